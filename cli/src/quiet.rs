@@ -1,9 +1,9 @@
 //! Keeps a node's log short when something goes wrong again and again: a member that is down, a slow disk, a wrong configuration.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use tracing::callsite::Identifier;
 use tracing::{Event, Level, Metadata, Subscriber};
 use tracing_subscriber::Layer;
@@ -61,7 +61,7 @@ pub struct Quiet {
 impl Quiet {
     fn count(&self, place: Identifier) -> (bool, u64) {
         let now = Instant::now();
-        let mut places = self.places.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut places = self.places.lock();
         places.entry(place).or_insert_with(|| Place::new(now)).count(now)
     }
 }
@@ -102,7 +102,7 @@ mod tests {
 
     impl Write for Written {
         fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
-            self.0.lock().unwrap_or_else(PoisonError::into_inner).write(bytes)
+            self.0.lock().write(bytes)
         }
 
         fn flush(&mut self) -> std::io::Result<()> {
@@ -133,7 +133,7 @@ mod tests {
                 tracing::warn!(target: "holdfast_gateway", request, "refused");
             }
         });
-        let bytes = written.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let bytes = written.0.lock().clone();
         let text = String::from_utf8_lossy(&bytes);
         let count = |word: &str| text.lines().filter(|line| line.contains(word)).count();
         assert_eq!(count("no answer"), LINES_MAX as usize, "{text}");

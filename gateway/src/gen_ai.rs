@@ -3,8 +3,9 @@
 
 use std::borrow::Cow;
 use std::collections::HashSet;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
+use parking_lot::RwLock;
 use prometheus_client::encoding::{EncodeLabelSet, prometheus_text};
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::histogram::Histogram;
@@ -151,7 +152,7 @@ impl GenAi {
     /// The label of a model: its name, while there is room. `is_named`: whether the price book or the configuration names it.
     /// `is_answered`: callers can send any name, so only an answer shows that there is such a model.
     pub(crate) fn model(&self, name: &str, is_answered: bool, is_named: impl FnOnce() -> bool) -> Arc<str> {
-        let models = self.models.read().unwrap_or_else(PoisonError::into_inner);
+        let models = self.models.read();
         if let Some(known) = models.labels.get(name) {
             return Arc::clone(known);
         }
@@ -161,7 +162,7 @@ impl GenAi {
             return OTHER.into();
         }
         drop(models);
-        let mut models = self.models.write().unwrap_or_else(PoisonError::into_inner);
+        let mut models = self.models.write();
         if !models.has_room(is_named) {
             return OTHER.into();
         }

@@ -1,7 +1,8 @@
 //! The source of all random choices of a world: a seeded generator, or a tape of earlier choices.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 
@@ -55,7 +56,7 @@ impl Choices {
         };
         self.taken.push(drawn);
         if let Some(copy) = &self.copy {
-            copy.lock().unwrap_or_else(PoisonError::into_inner).push(drawn);
+            copy.lock().push(drawn);
         }
         drawn
     }

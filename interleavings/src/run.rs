@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Sender, channel};
-use std::sync::{Arc, LazyLock, Mutex, PoisonError};
+use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
+use parking_lot::Mutex;
 
 use super::choices::Choices;
 use super::found::{Found, Kind};
@@ -114,7 +115,7 @@ pub fn run(options: &Options, progress: impl Fn(u64)) -> Report {
                 done.fetch_add(1, Ordering::Relaxed);
                 let part = parts.last().map(Arc::clone);
                 if let Some(part) = part {
-                    add_failing(&mut lock(&part), number, vec![Found::new(Kind::Assertion, said)]);
+                    add_failing(&mut part.lock(), number, vec![Found::new(Kind::Assertion, said)]);
                 }
                 if assertions >= ASSERTIONS_MAX || options.until_found {
                     next.store(options.count, Ordering::Relaxed);
@@ -137,7 +138,7 @@ pub fn run(options: &Options, progress: impl Fn(u64)) -> Report {
         trace: 0,
     };
     for part in parts {
-        add_part(&mut report, &lock(&part));
+        add_part(&mut report, &part.lock());
     }
     report.failing.sort_by_key(|failing| failing.number);
     report.failing.truncate(FAILING_KEPT_MAX);
@@ -178,7 +179,7 @@ fn spawn(
             if options.until_found && !report.found.is_empty() {
                 next.store(options.count, Ordering::Relaxed);
             }
-            add_world(&mut lock(&mine), number, report, &choices.into_tape());
+            add_world(&mut mine.lock(), number, report, &choices.into_tape());
             done.fetch_add(1, Ordering::Relaxed);
         }
         let _ = sender.send(Said::Finished);
@@ -193,10 +194,6 @@ const HISTOGRAM_MAX: u64 = 86_400_000;
 fn histogram() -> Histogram<u64> {
     Histogram::new_with_max(HISTOGRAM_MAX, 3)
         .unwrap_or_else(|error| panic!("three digits are allowed: {error}"))
-}
-
-fn lock(part: &Mutex<Part>) -> std::sync::MutexGuard<'_, Part> {
-    part.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn add_world(part: &mut Part, number: u64, report: WorldReport, tape: &[u32]) {

@@ -1,6 +1,6 @@
 //! Finds a short tape of choices that still causes the same kind of violation.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use super::choices::{Choices, Copied};
 use super::found::{Found, Kind};
@@ -14,7 +14,7 @@ pub fn tape_of(seed: u64, number: u64) -> Vec<u32> {
     let _ = guarded(move || {
         play(&mut Choices::seeded(seed, number).copied_to(&copy), None);
     });
-    copied.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    copied.lock().clone()
 }
 
 /// Simulates the world of a tape. Returns the violations and the choices that were used.

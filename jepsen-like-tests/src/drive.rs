@@ -1,9 +1,10 @@
 //! Runs one client: gets calls from its session, makes them through a [`Door`], and records the results.
 
 use std::future::Future;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use holdfast_proto::Failure;
+use parking_lot::Mutex;
 
 use crate::codes;
 use crate::history::{Answered, Call, Operation, Outcome, RefusalFacts};
@@ -82,12 +83,12 @@ pub struct Recorder(Arc<Mutex<Vec<Operation>>>);
 impl Recorder {
     /// Records an operation.
     pub fn push(&self, operation: Operation) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).push(operation);
+        self.0.lock().push(operation);
     }
 
     /// The number of operations.
     pub fn len(&self) -> usize {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).len()
+        self.0.lock().len()
     }
 
     /// Whether there are no operations yet.
@@ -97,12 +98,12 @@ impl Recorder {
 
     /// Takes all operations.
     pub fn take(&self) -> Vec<Operation> {
-        std::mem::take(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut self.0.lock())
     }
 
     /// Calls `look` with all operations.
     pub fn read<T>(&self, look: impl FnOnce(&[Operation]) -> T) -> T {
-        look(&self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        look(&self.0.lock())
     }
 }
 

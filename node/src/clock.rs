@@ -17,10 +17,11 @@ mod ledger_time;
 mod tests;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use openraft_rt::{AsyncRuntime, Instant};
+use parking_lot::{Mutex, MutexGuard};
 
 use self::ledger_time::LedgerTime;
 use crate::limits::CLOCK_STEP_MAX;
@@ -351,7 +352,7 @@ impl<R: AsyncRuntime> StampClock<R> {
     }
 
     fn lock(&self) -> MutexGuard<'_, ClockState<R::Instant>> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

@@ -1,9 +1,9 @@
 //! Records every applied entry in a file (`serve --applied-log`), and passes the effects on.
 
 use std::path::Path;
-use std::sync::{Mutex, PoisonError};
 
 use holdfast_ledger::Effect;
+use parking_lot::Mutex;
 
 use crate::replica::{BookView, EffectSink};
 use crate::storage::applied_log::{AppliedLog, AppliedRecord};
@@ -35,7 +35,7 @@ impl EffectSink for Recording {
     }
 
     fn recorded(&self, record: &AppliedRecord<'_>) {
-        let appended = self.log.lock().unwrap_or_else(PoisonError::into_inner).append(record);
+        let appended = self.log.lock().append(record);
         // The node itself does not need the file. Its readers report "inconclusive" if an entry is missing.
         if let Err(error) = appended {
             let index = record.index;

@@ -4,13 +4,14 @@
 //! once per entry (about 1 µs a command), so that a reader waits for one entry at most.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
 use bytes::Bytes;
 use holdfast_ledger::rules::RULES_VERSION_MAX;
 use holdfast_ledger::{Answer, Book, BookSnapshot, Command, Effect, EntryHeader};
 use holdfast_proto::log::{EntryError, decode_entry};
+use parking_lot::{Mutex, RwLock};
 
 use crate::earlier;
 use crate::raft::limits::{DIGEST_INTERVAL, DIGESTS_KEPT};
@@ -51,7 +52,7 @@ pub struct BookView(Arc<RwLock<Book>>);
 impl BookView {
     /// As [`Replica::begin_snapshot`].
     pub fn freeze(&self) -> BookSnapshot {
-        self.0.write().unwrap_or_else(PoisonError::into_inner).snapshot()
+        self.0.write().snapshot()
     }
 }
 
@@ -113,7 +114,7 @@ impl Replica {
 
     /// Reads the book between two entries. `look` must be short, because apply waits for it.
     pub fn read<T>(&self, look: impl FnOnce(&Book) -> T) -> T {
-        look(&self.book.read().unwrap_or_else(PoisonError::into_inner))
+        look(&self.book.read())
     }
 
     /// The revision after the last entry that this node applied.
@@ -155,7 +156,7 @@ impl Replica {
 
     /// The stored digests, oldest first.
     pub fn digests(&self) -> Vec<EntryDigest> {
-        self.digests.lock().unwrap_or_else(PoisonError::into_inner).iter().copied().collect()
+        self.digests.lock().iter().copied().collect()
     }
 
     /// Applies a committed entry and returns its answers.
@@ -191,7 +192,7 @@ impl Replica {
             earlier::read_as(self.rules_supported, &header, &mut commands)?;
         }
         let (applied, effects) = {
-            let mut book = self.book.write().unwrap_or_else(PoisonError::into_inner);
+            let mut book = self.book.write();
             let revision_before = book.revision();
             let applied = apply(&mut book, &header, &commands);
             let digest = book.digest();
@@ -214,19 +215,19 @@ impl Replica {
     /// A frozen copy of the book between two entries. The time does not grow with the number of rows.
     pub fn begin_snapshot(&self) -> BookSnapshot {
         // Needs the write lock although no row changes: the book's tables begin to share their segments.
-        self.book.write().unwrap_or_else(PoisonError::into_inner).snapshot()
+        self.book.write().snapshot()
     }
 
     /// Replaces the book with `book`, which was taken at log index `index`. Returns the replaced one: dropping it may take
     /// seconds.
     pub fn restore(&self, book: Book, index: u64) -> Book {
         let replaced = {
-            let mut held = self.book.write().unwrap_or_else(PoisonError::into_inner);
+            let mut held = self.book.write();
             let replaced = std::mem::replace(&mut *held, book);
             self.publish(&held);
             replaced
         };
-        self.digests.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        self.digests.lock().clear();
         self.effects.restored(index);
         replaced
     }
@@ -239,7 +240,7 @@ impl Replica {
     }
 
     fn keep_digest(&self, digest: EntryDigest) {
-        let mut digests = self.digests.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut digests = self.digests.lock();
         if digests.len() == DIGESTS_KEPT {
             digests.pop_front();
         }

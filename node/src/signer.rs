@@ -1,11 +1,11 @@
 //! Signs the certificates of emergency shards. The private key never reaches the book, the log, an answer or an error.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 
 use holdfast_ledger::shard::{SetShardKey, ShardKeyId};
 use holdfast_proto::certificate::Certificate;
 use holdfast_proto::v1;
+use parking_lot::Mutex;
 use ring::rand::{SecureRandom, SystemRandom};
 use ring::signature::{Ed25519KeyPair, KeyPair};
 use sha2::{Digest, Sha256};
@@ -43,7 +43,7 @@ impl Signer {
 
     /// The key. Blocks on the disk the first time.
     pub fn key(&self) -> Result<std::sync::Arc<Key>, SignerError> {
-        let mut known = self.key.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.key.lock();
         if let Some(key) = known.as_ref() {
             return Ok(std::sync::Arc::clone(key));
         }

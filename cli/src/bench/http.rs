@@ -1,7 +1,7 @@
 //! Callers of a gateway. Each has its own connection and sends one request at a time: chat completions, or reservations over the
 //! JSON API.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
@@ -9,12 +9,13 @@ use holdfast_tls::Connector;
 use http_body_util::{BodyExt, Full};
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HeaderName, HeaderValue};
 use hyper::{Request, StatusCode};
+use parking_lot::Mutex;
 use rand::seq::IndexedRandom;
 use serde_json::json;
 use tokio::task::JoinSet;
 
 use super::json_api::{self, Bodies};
-use super::load::{ERROR_PAUSE, Load, lock};
+use super::load::{ERROR_PAUSE, Load};
 use super::tally::Tally;
 use crate::failure::{Failure, Outcome};
 use crate::http::{Connection, HttpError};
@@ -90,7 +91,7 @@ pub async fn run(load: &Load, target: &Target) -> Outcome<Tally> {
     while let Some(ended) = callers.join_next().await {
         ended.map_err(|e| Failure::failed(format!("a caller stopped: {e}")))?;
     }
-    let total = lock(&tally).clone();
+    let total = tally.lock().clone();
     Ok(total)
 }
 
@@ -99,7 +100,7 @@ async fn drive(load: Load, target: Target, mut gateway: Connection, body: Bytes,
         let begun = Instant::now();
         let answer = ask(&load, &target, &mut gateway, body.clone()).await;
         if load.counts(begun) {
-            let mut tally = lock(&tally);
+            let mut tally = tally.lock();
             tally.waited(begun.elapsed());
             match answer {
                 Ok(()) => {

@@ -1,7 +1,7 @@
 //! Callers of the gateway's JSON API for reservations. Each has its own connection. In each round it reserves and starts, then
 //! settles.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
@@ -9,10 +9,11 @@ use holdfast_client::ReservationId;
 use http_body_util::Full;
 use hyper::Request;
 use hyper::header::CONTENT_TYPE;
+use parking_lot::Mutex;
 use serde_json::json;
 
 use super::http::{Target, send};
-use super::load::{ACTUAL, ERROR_PAUSE, HELD, Load, lock};
+use super::load::{ACTUAL, ERROR_PAUSE, HELD, Load};
 use super::tally::Tally;
 use crate::http::Connection;
 use crate::show::at_ms;
@@ -48,7 +49,7 @@ pub async fn drive(
         if done.is_err() {
             tokio::time::sleep(ERROR_PAUSE).await;
         } else if load.counts(begun) && load.in_time() {
-            lock(&tally).rounds += 1;
+            tally.lock().rounds += 1;
         }
     }
 }
@@ -73,7 +74,7 @@ async fn round(
             Err(_) => Err("malformed"),
         };
         if load.counts(begun) {
-            let mut tally = lock(tally);
+            let mut tally = tally.lock();
             tally.waited(begun.elapsed());
             match answer {
                 Ok(()) => tally.operations += u64::from(load.in_time()),

@@ -1,12 +1,13 @@
 //! Callers of the cluster. Each repeats the commands of the mix.
 
 use std::future::Future;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use holdfast_client::{Amounts, CallError, Client, Command, ReservationId, Unit};
 use holdfast_ledger::command::{Release, Request, Reserve, Settle, Start};
 use holdfast_ledger::ids::{OperationId, RouteName, TenantId, UserId};
+use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
 use super::tally::Tally;
@@ -117,10 +118,10 @@ pub async fn run(load: &Load, clients: &[Client]) -> Outcome<Tally> {
     while let Some(ended) = callers.join_next().await {
         ended.map_err(|e| Failure::failed(format!("a caller stopped: {e}")))?;
     }
-    let mut total = Tally { refused: lock(&refusals).refused, ..Tally::default() };
-    total.errors.clone_from(&lock(&refusals).errors);
+    let mut total = Tally { refused: refusals.lock().refused, ..Tally::default() };
+    total.errors.clone_from(&refusals.lock().errors);
     for tally in &tallies {
-        total.merge(&lock(tally));
+        total.merge(&tally.lock());
     }
     Ok(total)
 }
@@ -153,7 +154,7 @@ impl Caller {
             let answer = self.client.submit_brief(Command::Reserve(reserve)).await;
             let refused = matches!(answer, Err(CallError::Rejected(_)));
             if self.load.counts(begun) {
-                let mut tally = lock(&self.tally);
+                let mut tally = self.tally.lock();
                 match &answer {
                     Err(CallError::Rejected(_)) if self.load.in_time() => tally.refused += 1,
                     Err(CallError::Rejected(_)) => {}
@@ -192,7 +193,7 @@ impl Caller {
             }
         }
         if self.load.counts(begun) && self.load.in_time() {
-            lock(&self.tally).rounds += 1;
+            self.tally.lock().rounds += 1;
         }
         Ok(())
     }
@@ -226,7 +227,7 @@ impl Caller {
         let begun = Instant::now();
         let answer = call.await;
         if self.load.counts(begun) {
-            let mut tally = lock(&self.tally);
+            let mut tally = self.tally.lock();
             tally.waited(begun.elapsed());
             match &answer {
                 Ok(_) => tally.operations += u64::from(self.load.in_time()),
@@ -243,9 +244,4 @@ fn kind(error: &CallError) -> &'static str {
         CallError::Unknown(_) => "unknown",
         other => other.reason().map_or("unknown", |reason| reason.as_str()),
     }
-}
-
-/// The tally, even if another caller panicked while it held the lock.
-pub fn lock(tally: &Mutex<Tally>) -> MutexGuard<'_, Tally> {
-    tally.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -7,7 +7,7 @@
 //! books the same adjustment once.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Instant;
 
 use futures_util::future::join_all;
@@ -15,6 +15,7 @@ use holdfast_client::{CallError, Client, ErrorReason, v1};
 use holdfast_proto::ledger::ids::{ActorName, AdjustmentId};
 use holdfast_proto::ledger::record::LineageKey;
 use holdfast_proto::ledger::{Adjust, Adjustment};
+use parking_lot::{Mutex, MutexGuard};
 use prost::Message;
 use quick_cache::sync::Cache;
 use sha2::{Digest, Sha256};
@@ -286,7 +287,7 @@ impl Charges {
     }
 
     fn book(&self) -> MutexGuard<'_, Book> {
-        self.book.lock().unwrap_or_else(PoisonError::into_inner)
+        self.book.lock()
     }
 }
 

@@ -2,8 +2,9 @@
 //! not fill the log.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
+
+use parking_lot::Mutex;
 
 use crate::limits::ENVOY_NOTICE_PAUSE;
 
@@ -21,7 +22,7 @@ struct Notice {
 impl Notices {
     /// Notes a request with a problem. If a line is due, returns how many requests it is about.
     pub(super) fn due(&self, problem: &'static str) -> Option<u64> {
-        let mut notices = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut notices = self.0.lock();
         let notice = notices.entry(problem).or_default();
         notice.requests += 1;
         if notice.last.is_some_and(|last| last.elapsed() < ENVOY_NOTICE_PAUSE) {

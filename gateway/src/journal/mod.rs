@@ -23,9 +23,9 @@ mod writer;
 
 use std::fs::{File, TryLockError};
 use std::path::Path;
-use std::sync::{Mutex, PoisonError};
 use std::thread::JoinHandle;
 
+use parking_lot::Mutex;
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -110,7 +110,7 @@ impl Journal {
     /// Sets an entry soon, without waiting. After a crash, the entry may have its earlier value. Returns false if too many changes
     /// wait to be written; this one is dropped then.
     pub(crate) fn put_soon(&self, space: Space, key: &[u8], value: Vec<u8>) -> bool {
-        let queue = self.queue.lock().unwrap_or_else(PoisonError::into_inner);
+        let queue = self.queue.lock();
         // Callers of `put` get all other errors.
         let (Some(queue), Ok(change)) = (queue.as_ref(), Change::put(space, key, value)) else { return true };
         let queued = Queued { change: Some(change), written: None };
@@ -144,8 +144,8 @@ impl Journal {
 
     /// Writes all waiting changes and ends the thread.
     pub(crate) async fn close(&self) {
-        drop(self.queue.lock().unwrap_or_else(PoisonError::into_inner).take());
-        let writer = self.writer.lock().unwrap_or_else(PoisonError::into_inner).take();
+        drop(self.queue.lock().take());
+        let writer = self.writer.lock().take();
         if let Some(writer) = writer {
             let joined = tokio::task::spawn_blocking(move || writer.join()).await;
             if !matches!(joined, Ok(Ok(()))) {
@@ -163,7 +163,7 @@ impl Journal {
     }
 
     async fn send(&self, queued: Queued) -> Result<(), JournalError> {
-        let queue = self.queue.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let queue = self.queue.lock().clone();
         let Some(queue) = queue else { return Err(self.failure()) };
         queue.send(queued).await.map_err(|_| self.failure())
     }

@@ -12,7 +12,7 @@ mod reconcile;
 mod record;
 mod records;
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_client::core::{Operation, OperationEnd, OperationStep};
@@ -21,6 +21,7 @@ use holdfast_proto::ledger::ReservationId;
 use holdfast_proto::ledger::command::Renew;
 use holdfast_proto::ledger::ids::OperationId;
 use holdfast_proto::v1::QuotaLine;
+use parking_lot::Mutex;
 use tokio_util::task::TaskTracker;
 
 pub use receipts::{NoReceipts, OperationReceipts};
@@ -91,7 +92,7 @@ impl Drop for Journaled {
     fn drop(&mut self) {
         if !self.is_over {
             let record = std::mem::take(&mut self.record);
-            self.left.lock().unwrap_or_else(PoisonError::into_inner).push((self.id, record));
+            self.left.lock().push((self.id, record));
         }
     }
 }
@@ -176,14 +177,14 @@ impl Operations {
 
     /// The operations of an earlier start on which a provider may still work, with what [`Operations::goes_on`] has noted.
     pub(crate) fn going_on(&self) -> Vec<(ReservationId, Vec<u8>)> {
-        let left = self.left.lock().unwrap_or_else(PoisonError::into_inner);
+        let left = self.left.lock();
         let background = |(id, record): &(ReservationId, Record)| Some((*id, record.background.clone()?));
         left.iter().filter_map(background).collect()
     }
 
     /// Takes an operation of an earlier start that still runs. The reconciler does not end it then.
     pub(crate) fn resume(&self, id: ReservationId, usage_deadline_ms: u64) -> Option<Running> {
-        let mut left = self.left.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut left = self.left.lock();
         let place = left.iter().position(|(other, _)| *other == id)?;
         let name = left[place].1.operation.parse::<OperationId>().ok()?;
         let (id, record) = left.swap_remove(place);

@@ -2,7 +2,7 @@
 //! they ran.
 
 use std::collections::HashMap;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
@@ -43,7 +43,7 @@ impl Operations {
     /// due.
     async fn pass(&self, waiting: &mut HashMap<ReservationId, LeftOperation>) -> bool {
         let now = Instant::now();
-        let left = std::mem::take(&mut *self.left.lock().unwrap_or_else(PoisonError::into_inner));
+        let left = std::mem::take(&mut *self.left.lock());
         for (id, record) in left {
             let fresh = LeftOperation { record, due: now, pause: RECONCILE_INTERVAL };
             if waiting.insert(id, fresh).is_some() {

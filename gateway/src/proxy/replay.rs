@@ -1,13 +1,14 @@
 //! Repeated requests at this gateway: running ones and kept answers by their `Idempotency-Key`, and requests without an answer.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Instant;
 
 use axum::body::Body;
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::Response;
 use bytes::Bytes;
+use parking_lot::Mutex;
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
 
@@ -92,7 +93,7 @@ impl Replays {
         let same = |content: [u8; 16]| {
             if content == key.content { Ok(()) } else { Err(ErrorAnswer::key_conflict()) }
         };
-        let mut running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut running = self.running.lock();
         if let Some(content) = running.get(&key.name) {
             same(*content)?;
             return Err(in_progress());
@@ -128,7 +129,7 @@ impl StoredAnswer {
 
 impl Drop for InProgress {
     fn drop(&mut self) {
-        self.running.lock().unwrap_or_else(PoisonError::into_inner).remove(&self.name);
+        self.running.lock().remove(&self.name);
     }
 }
 

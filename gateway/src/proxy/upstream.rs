@@ -2,7 +2,6 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use axum::http::header::{self, HeaderMap, HeaderValue};
@@ -15,6 +14,7 @@ use holdfast_proto::ledger::ids::TenantId;
 use holdfast_proto::ledger::plan::Match;
 use http_body_util::Full;
 use hyper::body::Incoming;
+use parking_lot::{Mutex, MutexGuard};
 use quick_cache::sync::Cache;
 use tokio::sync::Semaphore;
 
@@ -240,7 +240,7 @@ impl Upstream {
     }
 
     fn breaker(&self) -> Option<MutexGuard<'_, Breaker>> {
-        self.breaker.as_ref().map(|breaker| breaker.lock().unwrap_or_else(PoisonError::into_inner))
+        self.breaker.as_ref().map(|breaker| breaker.lock())
     }
 
     fn now_ms(&self) -> u64 {

@@ -13,7 +13,7 @@ mod run;
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use holdfast_client::core::keeper::{Keeper, Place, ShardCaps, ShardPlan};
 use holdfast_client::core::wallet::Wallet;
@@ -21,6 +21,7 @@ use holdfast_client::{Client, Rejection};
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::{RouteName, ShardId};
 use holdfast_proto::ledger::plan::{Emergency, Level, OnUnavailable, Shape};
+use parking_lot::{Mutex, MutexGuard};
 
 use self::clock::Clock;
 use self::close::ClosedShard;
@@ -170,7 +171,7 @@ impl Shards {
     }
 
     fn book(&self) -> MutexGuard<'_, Book> {
-        self.book.lock().unwrap_or_else(PoisonError::into_inner)
+        self.book.lock()
     }
 
     /// What the plan says about this gateway's shards.

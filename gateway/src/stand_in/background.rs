@@ -1,8 +1,9 @@
 //! Responses with `background: true`. The stand-in answers at once, and the response grows at the ordered pace.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use serde_json::Value;
 use tokio::time::Instant;
 
@@ -82,7 +83,7 @@ impl Background {
     }
 
     fn lock(&self) -> MutexGuard<'_, VecDeque<Running>> {
-        self.last.lock().unwrap_or_else(PoisonError::into_inner)
+        self.last.lock()
     }
 }
 

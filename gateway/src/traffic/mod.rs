@@ -7,7 +7,6 @@ mod reports;
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use holdfast_proto::ledger::answer::{Reason, Rejection};
 use holdfast_proto::ledger::command::Request;
@@ -15,6 +14,7 @@ use holdfast_proto::ledger::ids::{LimitId, ModelName, TenantId};
 use holdfast_proto::ledger::plan::TokenClasses;
 use holdfast_proto::ledger::{Amounts, Unit};
 use holdfast_proto::v1::{AnsweredTraffic, RefusedTraffic};
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::limits::{TRAFFIC_PART_ROWS, TRAFFIC_PARTS};
 
@@ -123,20 +123,20 @@ impl Traffic {
     fn free_part(&self, tenant: &TenantId) -> MutexGuard<'_, Rows> {
         let own = self.hasher.hash_one(tenant) as usize % TRAFFIC_PARTS;
         let (before, after) = self.parts.split_at(own);
-        let free = after.iter().chain(before).find_map(|part| part.try_lock().ok());
-        free.unwrap_or_else(|| locked(&self.parts[own]))
+        let free = after.iter().chain(before).find_map(Mutex::try_lock);
+        free.unwrap_or_else(|| self.parts[own].lock())
     }
 
     /// Forgets everything that was counted.
     fn clear(&self) {
-        self.parts.iter().for_each(|part| locked(part).clear());
+        self.parts.iter().for_each(|part| part.lock().clear());
     }
 
     /// Takes out rows, at most `most` of them.
     fn take(&self, most: usize) -> (Vec<AnsweredTraffic>, Vec<RefusedTraffic>) {
         let mut taken = Rows::new();
         for part in &self.parts {
-            let mut rows = locked(part);
+            let mut rows = part.lock();
             // Equal rows of two parts become one, which leaves room for others.
             while taken.len() < most && !rows.is_empty() {
                 let room = most - taken.len();
@@ -167,10 +167,6 @@ impl Traffic {
         }
         (answered, refused)
     }
-}
-
-fn locked(part: &Mutex<Rows>) -> MutexGuard<'_, Rows> {
-    part.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]
@@ -228,7 +224,7 @@ mod tests {
         let traffic = Traffic::default();
         for free in [0, 1] {
             let others = traffic.parts.iter().enumerate().filter(|(at, _)| *at != free);
-            let busy: Vec<_> = others.map(|(_, part)| locked(part)).collect();
+            let busy: Vec<_> = others.map(|(_, part)| part.lock()).collect();
             traffic.answered(&tenant("acme"), Some("large"), TokenClasses::default(), 0);
             drop(busy);
         }
@@ -261,7 +257,7 @@ mod tests {
                     sent.0 += 1;
                 }
             }
-            let rows: usize = traffic.parts.iter().map(|part| locked(part).len()).sum();
+            let rows: usize = traffic.parts.iter().map(|part| part.lock().len()).sum();
             assert!(rows <= TRAFFIC_PARTS * (2 * TRAFFIC_PART_ROWS + 6), "seed {seed}: {rows}");
             let mut told = (0, 0);
             loop {

@@ -2,12 +2,12 @@
 
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
 use clap::Parser;
 use holdfast_interleavings::exhaustive::{Explored, Script, all, explore};
 use holdfast_interleavings::parked::guarded;
+use parking_lot::Mutex;
 
 /// Run every script in every order of its steps, and check the results
 #[derive(Parser)]
@@ -43,12 +43,12 @@ fn main() -> ExitCode {
                     names.get(at).map(|name| (at, *name))
                 } {
                     let explored = explore_by(name);
-                    results.lock().unwrap_or_else(PoisonError::into_inner).push((at, explored));
+                    results.lock().push((at, explored));
                 }
             });
         }
     });
-    let mut results = results.into_inner().unwrap_or_else(PoisonError::into_inner);
+    let mut results = results.into_inner();
     results.sort_by_key(|(at, _)| *at);
     let mut failed = 0;
     for (at, explored) in &results {

@@ -1,11 +1,12 @@
 //! Switches on one mutant at a time and simulates interleavings until a checker finds it. Fails if a mutant is not found.
 
 use std::process::ExitCode;
+use std::sync::LazyLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{LazyLock, Mutex, PoisonError};
 
 use clap::Parser;
 use indicatif::{ProgressBar, ProgressDrawTarget};
+use parking_lot::Mutex;
 
 use super::table::{MUTANTS, Mutant, unmatched};
 use super::{Caught, Plant, hunt};
@@ -64,14 +65,14 @@ pub fn run(plant: Plant) -> ExitCode {
                     chosen.get(at).map(|mutant| (at, mutant))
                 } {
                     let caught = hunt(plant, mutant.name, args.seed, args.most, args.more);
-                    results.lock().unwrap_or_else(PoisonError::into_inner).push((at, caught));
+                    results.lock().push((at, caught));
                     bar.inc(1);
                 }
             });
         }
     });
     bar.finish_and_clear();
-    let mut results = results.into_inner().unwrap_or_else(PoisonError::into_inner);
+    let mut results = results.into_inner();
     results.sort_by_key(|(at, _)| *at);
     println!("| mutant | what it breaks | caught by | in world | also noticed by |");
     println!("| --- | --- | --- | --- | --- |");

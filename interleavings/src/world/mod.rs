@@ -17,12 +17,13 @@ mod shards;
 mod trouble;
 mod turns;
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use holdfast_client::core::Routes;
 use holdfast_ledger::adjust::Adjust;
 use holdfast_ledger::command::Reserve;
 use holdfast_ledger::{ReservationId, Unit};
+use parking_lot::Mutex;
 
 use super::choices::Choices;
 use super::found::{Found, Kind};
@@ -61,11 +62,11 @@ pub struct Script(Arc<Mutex<Vec<String>>>);
 impl Script {
     /// The lines so far.
     pub fn lines(&self) -> Vec<String> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.lock().clone()
     }
 
     fn push(&self, line: String) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).push(line);
+        self.0.lock().push(line);
     }
 }
 

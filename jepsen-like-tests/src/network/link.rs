@@ -1,7 +1,7 @@
 //! A TCP proxy in front of one process.
 
 use std::io;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
@@ -45,7 +45,7 @@ impl Drop for Link {
 
 async fn connect(near: TcpStream, target: String, to: Party, shared: Arc<Shared>) {
     let from = {
-        let processes = shared.processes.lock().unwrap_or_else(PoisonError::into_inner);
+        let processes = shared.processes.lock();
         owner_of(&near, &processes).unwrap_or(OUTSIDE)
     };
     let rules = shared.rules.subscribe();

@@ -9,9 +9,10 @@ mod owner;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 pub use link::Link;
@@ -77,7 +78,7 @@ impl Network {
 
     /// Names the process of a party.
     pub fn set_process(&self, party: Party, process: u32) {
-        self.0.processes.lock().unwrap_or_else(PoisonError::into_inner).insert(party, process);
+        self.0.processes.lock().insert(party, process);
     }
 
     /// Cuts all links, or restores them. Connections stay open, and data waits.

@@ -12,7 +12,6 @@ use openraft_rt::{AsyncRuntime, Instant};
 use openraft_rt_sim::SimInstant;
 
 use super::Sim;
-use super::place::lock;
 use super::world::World;
 
 /// Longest time for one change of the membership, with all attempts.
@@ -25,7 +24,7 @@ impl World {
     /// Adds a machine with an empty disk, whose node will ask the others to join. Returns its id.
     pub fn add_machine(&self) -> u64 {
         let seeds = self.nodes().into_iter().map(address_of).collect();
-        let node = lock(&self.places).keys().next_back().map_or(1, |last| last + 1);
+        let node = self.places.lock().keys().next_back().map_or(1, |last| last + 1);
         self.cluster().add_seat(node);
         self.add_place(node, RaftStartMode::Join(seeds));
         node
@@ -44,7 +43,7 @@ impl World {
 
     /// How many more nodes may be down while the others still have a quorum. Lost members that were not removed have a vote.
     pub fn spare(&self) -> usize {
-        let places = lock(&self.places);
+        let places = self.places.lock();
         let alive = places.values().filter(|place| !place.is_lost).count();
         let voters = places.values().filter(|place| !place.is_removed).count();
         alive.saturating_sub(voters / 2 + 1)

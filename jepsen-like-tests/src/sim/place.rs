@@ -1,16 +1,13 @@
 //! What the simulation knows of each machine besides its simulated parts.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_node::raft::RaftStartMode;
+use parking_lot::Mutex;
 
 use super::tap::{Applied, Pace};
-
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 /// The places by node id.
 pub(super) type Places = Arc<Mutex<BTreeMap<u64, Place>>>;

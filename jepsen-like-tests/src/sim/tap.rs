@@ -1,7 +1,7 @@
 //! Records every entry that a replica applies, before its answers are sent. Also the speed of a machine.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use holdfast_ledger::Effect;
@@ -9,6 +9,7 @@ use holdfast_node::raft::machine::Machine;
 use holdfast_node::replica::EffectSink;
 use holdfast_node::storage::applied_log::AppliedRecord;
 use holdfast_proto::log::decode_entry;
+use parking_lot::Mutex;
 
 use super::Sim;
 use crate::applied::AppliedEntry;
@@ -66,11 +67,6 @@ impl EffectSink for Tap {
             return;
         };
         let AppliedRecord { revision_before, digest, .. } = *record;
-        self.applied.lock().unwrap_or_else(PoisonError::into_inner).push(AppliedEntry {
-            header,
-            revision_before,
-            commands,
-            digest,
-        });
+        self.applied.lock().push(AppliedEntry { header, revision_before, commands, digest });
     }
 }

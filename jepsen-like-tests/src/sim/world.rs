@@ -1,7 +1,7 @@
 //! The simulated cluster of a run, shared by clients and faults, and what is recorded of it.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_interleavings::seed;
@@ -14,13 +14,14 @@ use holdfast_node::storage::log::LogConfig;
 use holdfast_node::storage::sim_disk::Loss;
 use openraft_rt::{AsyncRuntime, Instant, WatchReceiver};
 use openraft_rt_sim::SimInstant;
+use parking_lot::{Mutex, MutexGuard};
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 
 use super::Sim;
 use super::lazy_disk::lazy_disk;
 use super::links::SimLinks;
-use super::place::{Place, Places, lock};
+use super::place::{Place, Places};
 use super::tap::Tap;
 use crate::applied::NodeApplied;
 use crate::evidence::{LeaderSeen, NodeAudit};
@@ -78,7 +79,7 @@ impl World {
         let places = Places::default();
         let paces = places.clone();
         let sync_latency = Arc::new(move |node: u64| {
-            let places = lock(&paces);
+            let places = paces.lock();
             places.get(&node).map_or(Duration::ZERO, |place| place.pace.sync())
         });
         let ids: Vec<u64> = (1..=nodes).collect();
@@ -104,21 +105,21 @@ impl World {
     }
 
     pub(super) fn add_place(&self, node: u64, first: RaftStartMode) {
-        let sync = Duration::from_micros(lock(&self.rng).random_range(200..3_000));
-        lock(&self.places).insert(node, Place::new(first, sync));
+        let sync = Duration::from_micros(self.rng.lock().random_range(200..3_000));
+        self.places.lock().insert(node, Place::new(first, sync));
     }
 
     pub(super) fn cluster(&self) -> MutexGuard<'_, Cluster<Sim>> {
-        lock(&self.cluster)
+        self.cluster.lock()
     }
 
     pub(super) fn with_place<T>(&self, node: u64, look: impl FnOnce(&mut Place) -> T) -> Option<T> {
-        lock(&self.places).get_mut(&node).map(look)
+        self.places.lock().get_mut(&node).map(look)
     }
 
     /// The ids of all nodes whose machines are not lost.
     pub fn nodes(&self) -> Vec<u64> {
-        let places = lock(&self.places);
+        let places = self.places.lock();
         places.iter().filter(|(_, place)| !place.is_lost).map(|(node, _)| *node).collect()
     }
 
@@ -164,25 +165,25 @@ impl World {
 
     /// Records a problem that no checker finds.
     pub fn mishap(&self, what: impl Into<String>) {
-        lock(&self.mishaps).push(what.into());
+        self.mishaps.lock().push(what.into());
     }
 
     /// The recorded problems.
     pub fn mishaps(&self) -> Vec<String> {
-        lock(&self.mishaps).clone()
+        self.mishaps.lock().clone()
     }
 
     /// All leaders so far, with their terms.
     pub fn leaders_seen(&self) -> Vec<LeaderSeen> {
-        lock(&self.leaders).clone()
+        self.leaders.lock().clone()
     }
 
     /// The applied entries of all nodes, also of lost ones.
     pub fn applied(&self) -> Vec<NodeApplied> {
-        let places = lock(&self.places);
+        let places = self.places.lock();
         let applied = |(node, place): (&u64, &Place)| NodeApplied {
             node: *node,
-            entries: lock(&place.applied).clone(),
+            entries: place.applied.lock().clone(),
         };
         places.iter().map(applied).collect()
     }
@@ -251,7 +252,7 @@ impl World {
         loop {
             let view = *changes.borrow_watched();
             if let Some(view) = view.filter(|view| view.is_me) {
-                lock(&self.leaders).push(LeaderSeen { term: view.term, node });
+                self.leaders.lock().push(LeaderSeen { term: view.term, node });
             }
             if changes.changed().await.is_err() {
                 return;
@@ -281,7 +282,7 @@ impl World {
     pub async fn crash_in_a_write(&self, node: u64, loss: Loss) {
         let disk = self.disk(node);
         let (nth, effect) = {
-            let mut rng = lock(&self.rng);
+            let mut rng = self.rng.lock();
             (rng.random_range(1..12), rng.random_bool(0.5))
         };
         disk.crash_at(nth, effect);
@@ -302,7 +303,7 @@ impl World {
     pub async fn crash(&self, node: u64, loss: Loss) {
         let dark = self.cluster().cut_power(node);
         if let Some(dark) = dark {
-            let seed = lock(&self.rng).random();
+            let seed = self.rng.lock().random();
             dark.restore(loss, seed).await;
         }
     }

@@ -1,12 +1,13 @@
 //! Gateways in front of the cluster, with callers that also ask for streams, and the check of what they admitted.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use holdfast_client::Client;
 use holdfast_gateway::stand_in::StandIn;
+use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 
 use super::options::PATIENCE_SECONDS;
@@ -78,7 +79,7 @@ struct Shared {
 
 impl Shared {
     fn address(&self, at: usize) -> String {
-        self.addresses.lock().unwrap_or_else(PoisonError::into_inner)[at].clone()
+        self.addresses.lock()[at].clone()
     }
 
     fn tally(&self, tenant: &str) -> &Tally {
@@ -159,7 +160,7 @@ impl Gateways {
             on_spawn: &on_spawn,
         };
         let door = Door::start(&self.program, &self.directory, settings).await?;
-        self.shared.addresses.lock().unwrap_or_else(PoisonError::into_inner)[at].clone_from(&door.address);
+        self.shared.addresses.lock()[at].clone_from(&door.address);
         self.doors[at] = Some(door);
         Ok(())
     }

@@ -5,12 +5,13 @@
 //! of that call.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Instant;
 
 use holdfast_ledger::rules::RULES_VERSION_FIRST;
 use holdfast_proto::upgrades::{GATEWAY_METADATA, RULES_METADATA};
 use holdfast_proto::v1;
+use parking_lot::{Mutex, MutexGuard};
 use tonic::Request;
 
 use super::connections::Connection;
@@ -70,7 +71,7 @@ impl Gateways {
     }
 
     fn recent(&self) -> MutexGuard<'_, BTreeMap<GatewayKey, GatewayStreams>> {
-        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.known.lock();
         known.retain(|_, seen| seen.streams > 0 || seen.last.elapsed() < GATEWAY_REMEMBERED);
         known
     }

@@ -1,9 +1,9 @@
 //! The values that are read from the node for each request for metrics.
 
 use std::fmt;
-use std::sync::{Mutex, PoisonError};
 
 use holdfast_ledger::answer::State;
+use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric, NoLabelSet};
 use prometheus_client::metrics::MetricType;
@@ -101,7 +101,7 @@ pub(super) struct LatestSample(Mutex<Sample>);
 
 impl LatestSample {
     pub(super) fn put(&self, sample: Sample) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = sample;
+        *self.0.lock() = sample;
     }
 }
 
@@ -113,7 +113,7 @@ impl fmt::Debug for LatestSample {
 
 impl Collector for LatestSample {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        let sample = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let sample = self.0.lock().clone();
         let mut page = Page { encoder };
         page.gauges(&sample)?;
         page.counters(&sample)?;

@@ -13,13 +13,14 @@
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use holdfast_ledger::answer::Refusal;
 use holdfast_ledger::command::{Request, Reserve};
 use holdfast_ledger::plan::Level;
 use holdfast_ledger::{Answer, Book, Command, ReservationId};
+use parking_lot::Mutex;
 
 use crate::raft::limits::{REFUSING_SCOPES_MAX, RELENT_AFTER};
 
@@ -58,7 +59,7 @@ impl Refuser {
     pub(super) fn begin(self: &Arc<Self>, commands: &[Command]) -> ReservesUnderWay {
         let ids: Vec<_> = commands.iter().filter_map(|command| Some(reserve_of(command)?.id)).collect();
         if !ids.is_empty() {
-            let mut under_way = lock(&self.under_way);
+            let mut under_way = self.under_way.lock();
             ids.iter().for_each(|id| *under_way.entry(*id).or_default() += 1);
         }
         ReservesUnderWay { refuser: Arc::clone(self), ids }
@@ -75,7 +76,7 @@ impl Refuser {
 
     fn suspect(&self, request: &Request, refusal: &Refusal) {
         let Some(level) = level_of(refusal) else { return };
-        let mut scopes = lock(&self.scopes);
+        let mut scopes = self.scopes.lock();
         if scopes.len() >= REFUSING_SCOPES_MAX {
             // The next refusal of a scope adds it again.
             scopes.clear();
@@ -89,7 +90,7 @@ impl Refuser {
         if self.refusing.load(Ordering::Acquire) == 0 {
             return Vec::new();
         }
-        let scopes = lock(&self.scopes);
+        let scopes = self.scopes.lock();
         let is_suspect = |command: &Command| {
             reserve_of(command).is_some_and(|reserve| {
                 reserve.attempt == 1 && scopes_of(&reserve.request).any(|scope| scopes.contains_key(&scope))
@@ -112,7 +113,7 @@ impl Refuser {
         for place in places {
             let Some(reserve) = commands.get(*place).and_then(reserve_of) else { continue };
             // Check this before the book. In the other order, a reserve that is applied between the two checks would be missed.
-            if lock(&self.under_way).contains_key(&reserve.id) {
+            if self.under_way.lock().contains_key(&reserve.id) {
                 continue;
             }
             match book.preview(reserve, at_ms) {
@@ -130,7 +131,7 @@ impl Refuser {
 
     /// Counts an admissible request. After [`RELENT_AFTER`] of them a scope is removed.
     fn relent(&self, request: &Request) {
-        let mut scopes = lock(&self.scopes);
+        let mut scopes = self.scopes.lock();
         for scope in scopes_of(request) {
             if let Some(left) = scopes.get_mut(&scope) {
                 *left -= 1;
@@ -146,7 +147,7 @@ impl Refuser {
 impl ReservesUnderWay {
     /// Whether each of these ids is reserved only once by the proposals under way, this one included.
     pub(super) fn has_alone(&self, ids: &[ReservationId]) -> bool {
-        let under_way = lock(&self.refuser.under_way);
+        let under_way = self.refuser.under_way.lock();
         ids.iter().all(|id| under_way.get(id) == Some(&1))
     }
 }
@@ -156,7 +157,7 @@ impl Drop for ReservesUnderWay {
         if self.ids.is_empty() {
             return;
         }
-        let mut under_way = lock(&self.refuser.under_way);
+        let mut under_way = self.refuser.under_way.lock();
         for id in &self.ids {
             if let Some(count) = under_way.get_mut(id) {
                 *count -= 1;
@@ -203,10 +204,6 @@ fn scope(level: Level, request: &Request) -> u64 {
         request.user.hash(&mut hash);
     }
     hash.finish()
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]
@@ -331,7 +328,7 @@ mod tests {
         assert_eq!(refuser.refuse(&book, &commands, &[0], NOW_MS), [], "it was proposed twice");
         drop(second);
         assert_eq!(refuser.refuse(&book, &commands, &[0], NOW_MS).len(), 1);
-        assert!(lock(&refuser.under_way).is_empty());
+        assert!(refuser.under_way.lock().is_empty());
     }
 
     #[test]

@@ -14,11 +14,11 @@
 //! running process has the same run, so nobody notices it.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use holdfast_proto::v1;
 use openraft_rt::{AsyncRuntime, Instant};
+use parking_lot::{Mutex, MutexGuard};
 use rand::RngExt;
 
 use super::handle::NodeHandle;
@@ -54,7 +54,7 @@ impl<R: AsyncRuntime> Runs<R> {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, Seen<R::Instant>>> {
-        self.members.lock().unwrap_or_else(PoisonError::into_inner)
+        self.members.lock()
     }
 
     /// The run of this process.

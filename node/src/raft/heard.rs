@@ -5,11 +5,11 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use openraft_rt::watch::WatchReceiver;
 use openraft_rt::{AsyncRuntime, Instant};
+use parking_lot::Mutex;
 
 use super::shared::{RaftNode, Shared};
 use super::types::NodeId;
@@ -55,27 +55,23 @@ impl<R: AsyncRuntime> Default for Contacts<R> {
 impl<R: AsyncRuntime> Contacts<R> {
     /// Notes that Raft accepted a message from `leader`.
     pub(super) fn note_leader(&self, leader: NodeId) {
-        *lock(&self.leader) = Some((leader, R::Instant::now()));
+        *self.leader.lock() = Some((leader, R::Instant::now()));
     }
 
     /// Notes a call or an answer of a member.
     pub(super) fn note(&self, member: NodeId) {
-        lock(&self.members).insert(member, R::Instant::now());
+        self.members.lock().insert(member, R::Instant::now());
     }
 
     fn leader_age(&self, leader: NodeId) -> Option<Duration> {
-        let (_, at) = lock(&self.leader).filter(|(from, _)| *from == leader)?;
+        let (_, at) = self.leader.lock().filter(|(from, _)| *from == leader)?;
         Some(R::Instant::now().saturating_duration_since(at))
     }
 
     fn has_heard_of(&self, member: NodeId, within: Duration) -> bool {
-        let at = lock(&self.members).get(&member).copied();
+        let at = self.members.lock().get(&member).copied();
         at.is_some_and(|at| R::Instant::now().saturating_duration_since(at) <= within)
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// The voters, and which of them are silent.

@@ -3,12 +3,13 @@
 //! Hints only refuse early or choose a target. Raft itself decides who may write and read.
 
 use std::cmp::Reverse;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::ServerState;
 use openraft_rt::watch::WatchReceiver;
 use openraft_rt::{AsyncRuntime, Instant};
+use parking_lot::{Mutex, MutexGuard};
 
 use super::heard::{NoLeader, known_leader};
 use super::limits::{
@@ -62,7 +63,7 @@ impl<R: AsyncRuntime> Leadership<R> {
     }
 
     fn hand_overs(&self) -> MutexGuard<'_, HandOvers<R::Instant>> {
-        self.hand_overs.lock().unwrap_or_else(PoisonError::into_inner)
+        self.hand_overs.lock()
     }
 
     pub(super) fn raft(&self) -> &RaftNode<R> {

@@ -8,12 +8,13 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use futures_util::Stream;
 use openraft_rt::{AsyncRuntime, Instant, OptionalSend};
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::points::{Action, Point, failure};
 
@@ -205,7 +206,7 @@ impl<R: AsyncRuntime> Machine<R> {
     }
 
     fn lock(&self) -> MutexGuard<'_, State<R::Instant>> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

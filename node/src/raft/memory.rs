@@ -6,12 +6,13 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
 use holdfast_proto::v1;
 use openraft_rt::{AsyncRuntime, BoxStream, Instant};
+use parking_lot::Mutex;
 
 use super::machine::{Host, Hosted};
 use super::transport::{
@@ -87,7 +88,7 @@ impl<R: AsyncRuntime> MemoryNetwork<R> {
 
     /// Connects a node that starts on the machine `host`. Returns the transport for its calls.
     pub(super) fn plug_in(&self, node: NodeId, host: &Arc<dyn Host>) -> Arc<dyn Transport> {
-        let mut nodes = self.nodes.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut nodes = self.nodes.lock();
         let entry = nodes.entry(node).or_default();
         entry.life += 1;
         entry.up = true;
@@ -104,7 +105,7 @@ impl<R: AsyncRuntime> MemoryNetwork<R> {
 
     /// Lets `server` answer the calls to the node.
     pub fn serve(&self, node: NodeId, server: Arc<dyn Peer>) {
-        let mut nodes = self.nodes.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut nodes = self.nodes.lock();
         nodes.entry(node).or_default().server = Some(server);
     }
 
@@ -124,17 +125,17 @@ impl<R: AsyncRuntime> MemoryNetwork<R> {
     }
 
     fn life(&self, node: NodeId) -> Option<u64> {
-        let nodes = self.nodes.lock().unwrap_or_else(PoisonError::into_inner);
+        let nodes = self.nodes.lock();
         nodes.get(&node).filter(|n| n.up).map(|n| n.life)
     }
 
     fn host(&self, node: NodeId) -> Option<Arc<dyn Host>> {
-        let nodes = self.nodes.lock().unwrap_or_else(PoisonError::into_inner);
+        let nodes = self.nodes.lock();
         nodes.get(&node)?.host.as_ref()?.upgrade()
     }
 
     fn server(&self, node: NodeId) -> Option<Server> {
-        let nodes = self.nodes.lock().unwrap_or_else(PoisonError::into_inner);
+        let nodes = self.nodes.lock();
         let node = nodes.get(&node).filter(|n| n.up)?;
         let host = node.host.as_ref().and_then(Weak::upgrade);
         Some(Server { life: node.life, host, peer: node.server.clone()? })
@@ -142,7 +143,7 @@ impl<R: AsyncRuntime> MemoryNetwork<R> {
 }
 
 fn unplug(nodes: &Mutex<BTreeMap<NodeId, Node>>, node: NodeId) {
-    let mut nodes = nodes.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut nodes = nodes.lock();
     let entry = nodes.entry(node).or_default();
     entry.up = false;
     entry.server = None;

@@ -7,12 +7,13 @@
 //! A member that hears of no leader calls the others too. If it was removed meanwhile, they say so, and it stops.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use futures_util::future::join_all;
 use holdfast_proto::v1;
 use openraft_rt::AsyncRuntime;
 use openraft_rt::watch::WatchReceiver;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::found::{identify, question};
 use super::leadership::Leadership;
@@ -66,7 +67,7 @@ pub(super) struct MovedMembers(Mutex<BTreeMap<NodeId, MovedMember>>);
 
 impl MovedMembers {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, MovedMember>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Notes new addresses. Those of this node itself need no check.

@@ -5,10 +5,11 @@
 //! while it sends that snapshot, up to [`RaftSettings::log_bytes_max`] and as long as its disk has room.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use openraft_rt::{AsyncRuntime, Instant, WatchReceiver};
+use parking_lot::{Mutex, MutexGuard};
 
 use super::limits::{SNAPSHOT_POLL, TRANSFER_REMEMBERED};
 use super::settings::RaftSettings;
@@ -37,7 +38,7 @@ impl<R: AsyncRuntime> Default for LogNeeds<R> {
 
 impl<R: AsyncRuntime> LogNeeds<R> {
     fn transfers(&self) -> MutexGuard<'_, BTreeMap<u64, Transfer<R::Instant>>> {
-        self.transfers.lock().unwrap_or_else(PoisonError::into_inner)
+        self.transfers.lock()
     }
 
     /// Keeps the log after `index` until the returned value was dropped, and a little longer: the member then asks for the next

@@ -1,10 +1,11 @@
 //! Watches the room on the disk. A node stops before its disk is full, if the others can go on without it: it then stops in order,
 //! with room for its next start. Otherwise it goes on until a write fails. The log stays whole in both cases.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
 use openraft_rt::{AsyncRuntime, Instant};
+use parking_lot::Mutex;
 
 use super::leadership::Leadership;
 use super::limits::{ROOM_POLL, ROOM_TURN};
@@ -38,7 +39,7 @@ pub(super) struct RoomSeen {
 
 impl RoomSeen {
     pub(super) fn last(&self) -> Option<DiskRoom> {
-        *self.last.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.last.lock()
     }
 
     /// Notes that the node stops because its disk has no room.
@@ -71,7 +72,7 @@ pub(super) async fn watch_room<R: AsyncRuntime>(
             let until_then = settings.snapshot_log_bytes.saturating_add(next_snapshot);
             let needed_bytes = settings.free_bytes_min.saturating_add(until_then);
             let room = DiskRoom { space, needed_bytes };
-            *shared.room.last.lock().unwrap_or_else(PoisonError::into_inner) = Some(room);
+            *shared.room.last.lock() = Some(room);
             if room.is_low() != was_low {
                 was_low = room.is_low();
                 tell(room);

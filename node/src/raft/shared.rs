@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -13,6 +13,7 @@ use holdfast_proto::v1;
 use openraft::Raft;
 use openraft_rt::watch::WatchReceiver;
 use openraft_rt::{AsyncRuntime, Watch, WatchSender};
+use parking_lot::{Mutex, MutexGuard};
 
 use super::copies::Runs;
 use super::heard::Contacts;
@@ -36,10 +37,6 @@ pub(super) type RaftNode<R> = Raft<TypeConfig<R>, StateMachine<R>>;
 
 type WatchSenderOf<R, T> = <<R as AsyncRuntime>::Watch as Watch>::Sender<T>;
 pub(super) type WatchReceiverOf<R, T> = <<R as AsyncRuntime>::Watch as Watch>::Receiver<T>;
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 /// Number of digests in a heartbeat, the newest ones: enough for a common index with a member that is slightly behind.
 const DIGESTS_SENT: usize = 4;
@@ -123,11 +120,11 @@ impl<R: AsyncRuntime> Shared<R> {
 
     /// Ends every task of [`Shared::until_stop`].
     pub(super) fn begin_stop(&self) {
-        lock(&self.stopping).send_if_different(true);
+        self.stopping.lock().send_if_different(true);
     }
 
     pub(super) fn is_stopping(&self) -> bool {
-        *lock(&self.stopping).borrow_watched()
+        *self.stopping.lock().borrow_watched()
     }
 
     /// Runs `task` until it ends or the node stops.
@@ -139,7 +136,7 @@ impl<R: AsyncRuntime> Shared<R> {
     }
 
     fn until_stop_boxed(&self, task: BoxFuture<'static, ()>) -> BoxFuture<'static, ()> {
-        let mut stopping = lock(&self.stopping).subscribe();
+        let mut stopping = self.stopping.lock().subscribe();
         async move {
             let stopped = async move {
                 // The tasks keep `Shared` and its sender alive, so only a stop ends this wait.
@@ -157,7 +154,7 @@ impl<R: AsyncRuntime> Shared<R> {
     /// Stops this node because of a fatal error. Keeps the first reason. Returns whether `why` is the first.
     pub(super) fn fail(&self, why: impl Into<String>) -> bool {
         let why = why.into();
-        lock(&self.fatal).send_if_modified(|held| {
+        self.fatal.lock().send_if_modified(|held| {
             let first = held.is_none();
             if first {
                 tracing::error!(node = self.me(), "this node stops after a fatal error: {why}");
@@ -168,11 +165,11 @@ impl<R: AsyncRuntime> Shared<R> {
     }
 
     pub(super) fn watch_fatal(&self) -> WatchReceiverOf<R, Option<String>> {
-        lock(&self.fatal).subscribe()
+        self.fatal.lock().subscribe()
     }
 
     pub(super) fn fatal(&self) -> Option<String> {
-        lock(&self.fatal).borrow_watched().clone()
+        self.fatal.lock().borrow_watched().clone()
     }
 
     /// The membership that this node uses. `None` before Raft runs.
@@ -334,7 +331,7 @@ impl<R: AsyncRuntime> Shared<R> {
     }
 
     pub(super) fn reports(&self) -> MutexGuard<'_, BTreeMap<NodeId, PeerReport>> {
-        lock(&self.reports)
+        self.reports.lock()
     }
 
     /// Voters whose book differs from a majority's.
@@ -353,7 +350,7 @@ impl<R: AsyncRuntime> Shared<R> {
 
     /// Counts and logs members whose book was not known to differ. Stops this node if it is one of them.
     fn note_odd(&self, odd: &[DivergedMember]) {
-        let mut known = lock(&self.odd);
+        let mut known = self.odd.lock();
         for one in odd.iter().filter(|one| !known.contains(&one.node_id)) {
             self.metrics.digest_mismatches.fetch_add(1, Ordering::Relaxed);
             tracing::error!(node = self.me(), odd = one.node_id, index = one.index, "{one}");

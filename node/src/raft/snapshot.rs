@@ -1,8 +1,8 @@
 //! Builds, sends and receives snapshots. Apply continues meanwhile, and no file is read or written on Raft's thread.
 
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,6 +11,7 @@ use holdfast_ledger::BookSnapshot;
 use holdfast_proto::records::encode_record;
 use holdfast_proto::v1;
 use openraft_rt::AsyncRuntime;
+use parking_lot::Mutex;
 use prost::Message;
 
 use super::limits::{SNAPSHOT_CHUNK_BYTES, SNAPSHOT_RECORDS_PER_STEP};
@@ -85,7 +86,7 @@ impl SnapshotFiles {
     }
 
     pub(super) fn newest(&self) -> Option<(RaftSnapshotMeta, OpenSnapshot)> {
-        self.newest.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.newest.lock().clone()
     }
 
     /// Whether the disk has room for the next snapshot, which is probably a little larger than the last one.
@@ -116,7 +117,7 @@ impl SnapshotFiles {
     /// Makes `file` the newest snapshot, unless there is a newer one: the leader may have sent it while this node still built
     /// `file`. The log between the two is gone, so the older one could no longer restore the book.
     pub(super) fn keep(&self, file: OpenSnapshot, meta: &RaftSnapshotMeta) {
-        let mut newest = self.newest.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut newest = self.newest.lock();
         if newest.as_ref().is_none_or(|(held, _)| held.last_log_id <= meta.last_log_id) {
             *newest = Some((meta.clone(), file));
         }

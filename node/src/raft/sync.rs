@@ -1,10 +1,11 @@
 //! Runs the log's sync worker: in a thread on a machine, in a task in the simulator.
 
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use openraft_rt::{AsyncRuntime, Select2, Watch, WatchReceiver, WatchSender};
+use parking_lot::Mutex;
 
 use crate::points::{self, Point};
 use crate::storage::log::{Log, SyncThread, SyncWorker, spawn_sync_thread};
@@ -42,7 +43,7 @@ impl<R: AsyncRuntime> Syncing<R> {
         let (wake, mut work) = R::Watch::channel(0u64);
         let wake = Mutex::new(wake);
         log.set_wake(Arc::new(move || {
-            wake.lock().unwrap_or_else(PoisonError::into_inner).send_if_modified(|count| {
+            wake.lock().send_if_modified(|count| {
                 *count = count.wrapping_add(1);
                 true
             });

@@ -25,9 +25,9 @@
 //! the others reach it. `copies.rs` is about a copy that runs beside the member itself.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use holdfast_proto::v1;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::types::NodeId;
 use crate::storage::log::LogPosition;
@@ -64,7 +64,7 @@ struct State {
 
 impl Witness {
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Sets what this member knows when it starts. `had` is the last entry that was ever on its disk, and `acknowledged` is

@@ -12,7 +12,9 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::{Mutex, MutexGuard};
 
 use super::disk::{Disk, DiskFile, DiskSpace};
 
@@ -116,7 +118,7 @@ struct TestFile {
 
 impl TestFile {
     fn held(&self) -> MutexGuard<'_, Vec<(u64, Vec<u8>)>> {
-        self.held.lock().unwrap_or_else(PoisonError::into_inner)
+        self.held.lock()
     }
 
     fn write_held(&self, held: &mut Vec<(u64, Vec<u8>)>) -> io::Result<()> {

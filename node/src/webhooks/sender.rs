@@ -1,8 +1,8 @@
 //! The task that follows the book's events, delivers them while this node leads, and stores the cursors in the book.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -11,6 +11,7 @@ use holdfast_ledger::command::AdvanceWebhook;
 use holdfast_ledger::event::{Event, EventKind};
 use holdfast_ledger::ids::TenantId;
 use holdfast_proto::events::tenant_of;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -36,11 +37,11 @@ impl Deliveries {
     /// The number of a tenant's failed deliveries in a row, and the last problem. `None` if the last delivery succeeded or
     /// this node does not lead.
     pub(crate) fn problem(&self, tenant: &TenantId) -> Option<(u32, String)> {
-        self.problems.lock().unwrap_or_else(PoisonError::into_inner).get(tenant).cloned()
+        self.problems.lock().get(tenant).cloned()
     }
 
     fn tell(&self, problems: BTreeMap<TenantId, (u32, String)>, waiting_since_ms: u64) {
-        *self.problems.lock().unwrap_or_else(PoisonError::into_inner) = problems;
+        *self.problems.lock() = problems;
         self.waiting_since_ms.store(waiting_since_ms, Ordering::Relaxed);
     }
 }

@@ -1,6 +1,6 @@
 //! A reserve and settle pair by compare-and-swap, retried after conflicts.
 
-use std::sync::Mutex;
+use parking_lot::Mutex;
 
 use crate::account::{Account, account_key, encode_reservation, reservation_key};
 use crate::kv::{Compare, KeyValue, Kv, RangeRequest, RequestOp, TxnRequest, TxnResponse, response_op};
@@ -138,7 +138,7 @@ impl Book {
 
     async fn look(&self, kv: &Kv, number: usize, key: &[u8]) -> Result<Seen, Failure> {
         if self.mode == Mode::Cached
-            && let Some(seen) = *lock(&self.cache[number])
+            && let Some(seen) = *self.cache[number].lock()
         {
             return Ok(seen);
         }
@@ -154,7 +154,7 @@ impl Book {
     }
 
     fn remember(&self, number: usize, seen: Seen) {
-        let mut slot = lock(&self.cache[number]);
+        let mut slot = self.cache[number].lock();
         if slot.is_none_or(|old| old.mod_revision < seen.mod_revision) {
             *slot = Some(seen);
         }
@@ -165,10 +165,6 @@ impl Book {
 async fn all_accounts(kv: &Kv, serializable: bool) -> Result<Vec<KeyValue>, Failure> {
     let request = RangeRequest { key: b"account/".to_vec(), range_end: b"account0".to_vec(), serializable };
     Ok(kv.range(request).await.map_err(|status| Failure::Status(status.code()))?.kvs)
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
 }
 
 /// The account in the answer to a conflict.

@@ -2,9 +2,9 @@
 
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv6Addr};
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use crate::limits::{
@@ -43,7 +43,7 @@ impl Attempts {
 
     /// Counts a refused call from an address.
     pub(super) fn note(&self, address: IpAddr, now: Instant) -> Noted {
-        let mut sources = self.sources.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut sources = self.sources.lock();
         let address = network_of(address);
         if sources.len() >= REFUSED_SOURCES_MAX && !sources.contains_key(&address) {
             sources.retain(|_, source| now.duration_since(source.last) < REFUSED_REMEMBERED);
@@ -136,7 +136,7 @@ mod tests {
         for source in 0..2 * REFUSED_SOURCES_MAX as u32 {
             attempts.note(address(source), start + Duration::from_millis(source.into()));
         }
-        let sources = attempts.sources.lock().unwrap();
+        let sources = attempts.sources.lock();
         assert_eq!(sources.len(), REFUSED_SOURCES_MAX);
         assert!(!sources.contains_key(&address(0)), "the oldest ones are forgotten");
     }

@@ -5,7 +5,9 @@ use std::cell::Cell;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, Once, PoisonError};
+use std::sync::Once;
+
+use parking_lot::Mutex;
 
 use super::record::HistoryRecord;
 
@@ -54,12 +56,12 @@ pub(super) fn guarded<T>(run: impl FnOnce() -> Result<T, HistoryError>) -> Resul
 
 /// Installs a hook: a panic inside the index, on any thread, writes a file at `marker` before the process aborts.
 pub(super) fn mark_panics(marker: &Path) {
-    MARKERS.lock().unwrap_or_else(PoisonError::into_inner).push(marker.to_owned());
+    MARKERS.lock().push(marker.to_owned());
     HOOK.call_once(|| {
         let previous = std::panic::take_hook();
         std::panic::set_hook(Box::new(move |panic| {
             if INSIDE.get() || is_sled_thread() {
-                for marker in MARKERS.lock().unwrap_or_else(PoisonError::into_inner).iter() {
+                for marker in MARKERS.lock().iter() {
                     // The process is about to end, so an error cannot be handled.
                     let _ = std::fs::write(marker, b"sled panicked\n");
                 }
@@ -82,7 +84,7 @@ pub(super) fn panic_if_asked(records: &[HistoryRecord]) {
 
 /// Forgets a marker's path after its index was closed.
 pub(super) fn unmark_panics(marker: &Path) {
-    MARKERS.lock().unwrap_or_else(PoisonError::into_inner).retain(|path| path != marker);
+    MARKERS.lock().retain(|path| path != marker);
 }
 
 /// Whether this is one of sled's own threads, by its name.

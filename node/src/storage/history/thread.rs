@@ -1,10 +1,12 @@
 //! The feed and the reader of the index, and the start of its thread.
 
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::mpsc::{SyncSender, sync_channel};
-use std::sync::{Arc, PoisonError, RwLock};
 use std::thread::{self, JoinHandle};
+
+use parking_lot::RwLock;
 
 use super::guard::HistoryError;
 use super::index::{Index, Meta};
@@ -209,7 +211,7 @@ impl HistoryReader {
         &self,
         read: impl FnOnce(&Index) -> Result<(Vec<HistoryRecord>, usize), HistoryError>,
     ) -> Result<HistoryPage, HistoryError> {
-        let guard = self.shared.index.read().unwrap_or_else(PoisonError::into_inner);
+        let guard = self.shared.index.read();
         let index = guard.as_ref().map_err(Clone::clone)?;
         let life = self.dropped();
         let (mut records, records_max) = read(index).inspect_err(|error| {

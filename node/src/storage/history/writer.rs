@@ -1,9 +1,9 @@
 //! The index's thread. It writes queued batches at a limited rate, and rebuilds a damaged index.
 
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
-use std::sync::{Arc, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -89,7 +89,7 @@ impl Writer {
 
     /// The last log index whose effects are in the index. `None` if there is no index.
     fn applied_index(&self) -> Option<u64> {
-        let index = self.shared.index.read().unwrap_or_else(PoisonError::into_inner);
+        let index = self.shared.index.read();
         index.as_ref().ok().map(|index| index.meta.applied_index)
     }
 
@@ -102,7 +102,7 @@ impl Writer {
     }
 
     fn write<T>(&self, write: impl FnOnce(&mut Index) -> Result<T, HistoryError>) -> Result<T, HistoryError> {
-        match self.shared.index.write().unwrap_or_else(PoisonError::into_inner).as_mut() {
+        match self.shared.index.write().as_mut() {
             Ok(index) => write(index),
             Err(error) => Err(error.clone()),
         }
@@ -138,7 +138,7 @@ impl Writer {
     }
 
     fn set(&self, index: Result<Index, HistoryError>) -> Result<Index, HistoryError> {
-        std::mem::replace(&mut *self.shared.index.write().unwrap_or_else(PoisonError::into_inner), index)
+        std::mem::replace(&mut *self.shared.index.write(), index)
     }
 
     /// Drops the index and creates a new one. If that fails, there is no index until the next start.

@@ -27,9 +27,10 @@ mod worker;
 
 use std::io;
 use std::ops::Range;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 pub use error::LogOpenError;
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use state::State;
 pub use thread::{SyncThread, spawn_sync_thread};
 pub use types::{Done, EntryKind, LogBounds, LogConfig, LogEntry, LogPosition, LogStats, LogVote};
@@ -52,12 +53,12 @@ pub(super) struct Shared {
 
 impl Shared {
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     fn notify(&self) {
         self.work.notify_one();
-        let wake = self.wake.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let wake = self.wake.lock().clone();
         if let Some(wake) = wake {
             wake();
         }
@@ -96,7 +97,7 @@ impl Log {
 
     /// Sets a function that the log calls when there is work for the sync worker. Any thread may call it.
     pub fn set_wake(&self, wake: Arc<dyn Fn() + Send + Sync>) {
-        *self.shared.wake.lock().unwrap_or_else(PoisonError::into_inner) = Some(wake);
+        *self.shared.wake.lock() = Some(wake);
     }
 
     fn change(&self, change: impl FnOnce(&mut State) -> io::Result<()>) -> io::Result<()> {

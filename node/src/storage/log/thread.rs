@@ -1,7 +1,6 @@
 //! The thread that runs the worker on a real machine.
 
 use std::io;
-use std::sync::PoisonError;
 use std::thread::{self, JoinHandle};
 
 use super::SyncWorker;
@@ -43,6 +42,6 @@ fn wait_for_work(worker: &SyncWorker) -> bool {
         if state.closed {
             return false;
         }
-        state = shared.work.wait(state).unwrap_or_else(PoisonError::into_inner);
+        shared.work.wait(&mut state);
     }
 }

@@ -11,11 +11,12 @@ mod random;
 mod tree;
 
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use faults::Faults;
 pub use faults::{Call, Loss};
 use file::SimFile;
+use parking_lot::{Mutex, MutexGuard};
 pub use random::SplitMix;
 use tree::Tree;
 
@@ -168,7 +169,7 @@ impl SimDisk {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Counts one changing call, and runs it if no fault prevents that.

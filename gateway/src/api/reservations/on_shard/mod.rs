@@ -7,7 +7,7 @@ mod moving;
 mod reservation;
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use axum::response::Response;
 use holdfast_client::{ReservationId, TenantId, Unit};
@@ -15,6 +15,7 @@ use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::{IdempotencyKey, OperationId};
 use holdfast_proto::ledger::limits::ID_AHEAD_MS;
 use holdfast_proto::ledger::plan::{OnUnavailable, Route};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::OwnedMutexGuard;
 
 pub(crate) use self::moving::hand_over;
@@ -51,7 +52,7 @@ pub(super) struct Asked {
 
 impl OnShards {
     fn book(&self) -> MutexGuard<'_, Book> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// The reservation with this id, else the one with this key.
