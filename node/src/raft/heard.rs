@@ -63,7 +63,8 @@ impl<R: AsyncRuntime> Contacts<R> {
         self.members.lock().insert(member, R::Instant::now());
     }
 
-    fn leader_age(&self, leader: NodeId) -> Option<Duration> {
+    /// The time since the last message of `leader`. `None` if the last one came from another leader.
+    pub(super) fn leader_age(&self, leader: NodeId) -> Option<Duration> {
         let (_, at) = self.leader.lock().filter(|(from, _)| *from == leader)?;
         Some(R::Instant::now().saturating_duration_since(at))
     }

@@ -34,6 +34,9 @@ pub const CLOCK_SAMPLE_HEARTBEATS: u32 = 4;
 /// other members start an election. Within the second one a new leader is known, if there is a quorum.
 pub const LEADER_SILENCE_ELECTIONS: u32 = 2;
 
+/// After a silence of this many heartbeats, a follower checks whether the leader's process still runs.
+pub const VACANCY_HEARTBEATS: u32 = 2;
+
 /// Shortest time between two attempts to hand leadership over because of the clock.
 pub const HAND_OVER_INTERVAL: Duration = Duration::from_secs(1);
 

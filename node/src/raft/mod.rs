@@ -45,6 +45,7 @@ mod steward;
 mod sync;
 pub mod transport;
 mod types;
+mod vacancy;
 mod watch;
 mod wire;
 mod witness;

@@ -31,6 +31,7 @@ use super::steward::care_for_members;
 use super::sync::{SyncDrive, Syncing};
 use super::transport::Transport;
 use super::types::{GROUP, Member, NodeId};
+use super::vacancy::VacancyWatch;
 use super::watch::{watch_core, watch_snapshots};
 use crate::clock::{Clock, ClockBounds, StampClock};
 use crate::points::{self, Point};
@@ -254,6 +255,9 @@ pub async fn start<R: AsyncRuntime>(parts: NodeParts) -> Result<NodeHandle<R>, S
         seeds: mode.peers(),
     };
     tasks.push(R::spawn(shared.until_stop(presence.run())));
+    let vacancy =
+        VacancyWatch { shared: shared.clone(), leadership: leadership.clone(), transport: transport.clone() };
+    tasks.push(R::spawn(shared.until_stop(vacancy.run())));
     if is_new {
         let founding = Founding { shared: shared.clone(), raft: raft.clone(), transport, me };
         tasks.push(R::spawn(shared.until_stop(founding.run(mode))));

@@ -22,3 +22,4 @@ mod snapshot_crashes;
 mod snapshots;
 mod stops;
 mod upgrades;
+mod vacancies;

@@ -1,0 +1,43 @@
+//! Early elections after the leader's process has ended. Times are virtual.
+
+use holdfast_node::raft::{RaftSettings, RaftStartMode};
+use holdfast_node::storage::sim_disk::Loss;
+use openraft_rt::{AsyncRuntime, Instant};
+use openraft_rt_sim::SimRuntime;
+
+use crate::harness::{Now, converged, founded, of, put_acked, run, settled};
+
+#[test]
+fn a_killed_leader_is_replaced_before_its_lease_ends() {
+    for seed in 0..12 {
+        run(seed, async move {
+            let (mut sim, _) = of(if seed % 3 == 0 { &[1, 2, 3, 4, 5] } else { &[1, 2, 3] }, seed);
+            sim.found().await.unwrap();
+            let leader = settled(&sim).await;
+            // Not all followers have this entry yet.
+            put_acked(&sim, 1).await;
+            let began = Now::now();
+            sim.crash(leader, Loss::Nothing, seed).await;
+            if seed % 2 == 0 {
+                sim.start(leader, RaftStartMode::Normal).await.unwrap();
+            }
+            put_acked(&sim, 2).await;
+            let took = began.elapsed();
+            assert!(took < RaftSettings::for_tests().election_max, "{took:?} with seed {seed}");
+        });
+    }
+}
+
+#[test]
+fn a_leader_that_is_only_silent_keeps_its_lease() {
+    run(1, async {
+        let (sim, wires, leader) = founded(1).await;
+        let term = put_acked(&sim, 1).await.term;
+        converged(&sim).await;
+        wires.isolate(leader, &[1, 2, 3]);
+        SimRuntime::sleep(RaftSettings::for_tests().election_max * 3 / 4).await;
+        wires.heal();
+        SimRuntime::sleep(RaftSettings::for_tests().election_max * 8).await;
+        assert_eq!(put_acked(&sim, 2).await.term, term);
+    });
+}
