@@ -80,7 +80,7 @@ impl Book {
         if let Some((unit, _)) = over_cap {
             return Some(Breach { unit, leg: None });
         }
-        row.legs().into_iter().find_map(|leg| {
+        row.each_leg().find_map(|leg| {
             let lineage = self.lineages.get(leg.lineage);
             let unit = lineage.unit;
             let debt_max = lineage.overdraft_max.or(route.debt_max.get(unit))?;

@@ -135,6 +135,12 @@ impl Derived {
         })
     }
 
+    /// The slot that probably has this reservation. Reads no row.
+    #[inline]
+    pub(crate) fn guess_slot(&self, id: ReservationId) -> Option<u32> {
+        self.ids.find(hash_id(id), |place| place & TOMBSTONE == 0)
+    }
+
     /// Adds an id to the index. It must not be there yet.
     pub(crate) fn add_id(&mut self, id: ReservationId, found: Found) {
         self.ids.insert(hash_id(id), place_of(found));

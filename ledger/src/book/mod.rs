@@ -109,6 +109,7 @@ mod operation_text;
 mod packed;
 mod pages;
 mod paths;
+mod prefetch;
 mod query;
 mod quota;
 mod replay;
@@ -276,7 +277,11 @@ impl Book {
     /// Begins an entry, applies its commands and ends it.
     pub fn apply_entry(&mut self, header: &EntryHeader, commands: &[Command]) -> Vec<Answer> {
         self.begin_entry(header);
-        let answers = commands.iter().map(|command| self.apply(command)).collect();
+        let mut answers = Vec::with_capacity(commands.len());
+        for part in commands.chunks(prefetch::PREFETCH_COMMANDS) {
+            self.prefetch(part);
+            answers.extend(part.iter().map(|command| self.apply(command)));
+        }
         self.end_entry();
         answers
     }
@@ -285,10 +290,13 @@ impl Book {
     /// carry.
     pub fn apply_entry_quietly(&mut self, header: &EntryHeader, commands: &[Command]) {
         self.begin_entry(header);
-        for command in commands {
-            self.header.revision += 1;
-            self.apply_command(command);
-            self.finish_command();
+        for part in commands.chunks(prefetch::PREFETCH_COMMANDS) {
+            self.prefetch(part);
+            for command in part {
+                self.header.revision += 1;
+                self.apply_command(command);
+                self.finish_command();
+            }
         }
         self.end_entry();
     }

@@ -35,7 +35,7 @@ pub(crate) fn split(operation: &OperationId, own: ReservationId) -> (&str, Endin
 
 /// The operation id that was split.
 pub(crate) fn join(beginning: &str, ending: Ending, own: ReservationId) -> OperationId {
-    let ulid = |id: u128| format!("{beginning}{}", show_ulid(id, &mut [0; ULID_BYTES]));
+    let ulid = |id: u128| [beginning, show_ulid(id, &mut [0; ULID_BYTES])].concat();
     match ending {
         Ending::Nothing => OperationId::known(beginning),
         Ending::Own => OperationId::known(&ulid(own.0)),

@@ -217,6 +217,13 @@ impl Packed {
         ReservationId::at_place(self.id)
     }
 
+    /// Reads each of its cache lines, and returns its hold.
+    #[inline]
+    pub(crate) fn prefetch(&self) -> &Hold {
+        std::hint::black_box((self.id[1], self.bytes().get(BYTES_INSIDE / 2).copied()));
+        &self.hold
+    }
+
     fn bytes(&self) -> &[u8] {
         match &self.bytes {
             Bytes::Inside { length, bytes } => &bytes[..usize::from(*length)],

@@ -160,6 +160,12 @@ impl Paths {
         Some((at, Box::new(path)))
     }
 
+    /// The path that a request with this hash probably has.
+    #[inline]
+    pub(crate) fn guess(&self, hash: u64) -> Option<&Path> {
+        self.places[self.ways(hash)].iter().find(|place| place.hash == hash)?.path.as_deref()
+    }
+
     pub(crate) fn give_back(&mut self, at: usize, path: Box<Path>) {
         self.places[at].path = Some(path);
     }
@@ -167,7 +173,7 @@ impl Paths {
     /// The places that a path with this hash can be in.
     fn ways(&self, hash: u64) -> std::ops::Range<usize> {
         let sets = self.places.len() / WAYS;
-        let first = if sets == 0 { 0 } else { hash as usize % sets * WAYS };
+        let first = if sets == 0 { 0 } else { (hash as usize & (sets - 1)) * WAYS };
         first..first + WAYS.min(self.places.len())
     }
 
@@ -199,7 +205,7 @@ impl Paths {
     }
 }
 
-fn hash_request(request: &Request) -> u64 {
+pub(crate) fn hash_request(request: &Request) -> u64 {
     hash_names(&[
         Some(request.tenant.as_str()),
         request.user.as_ref().map(UserId::as_str),

@@ -77,8 +77,13 @@ impl BookReservation {
     }
 
     pub(crate) fn legs(&self) -> Legs {
+        self.each_leg().collect()
+    }
+
+    /// As [`BookReservation::legs`], without a list.
+    pub(crate) fn each_leg(&self) -> impl ExactSizeIterator<Item = Leg> {
         let legs = self.hold.legs.iter().zip(&self.hold.places);
-        legs.map(|(leg, place)| Leg { amount: self.amount_on(leg), ..*place }).collect()
+        legs.map(|(leg, place)| Leg { amount: self.amount_on(leg), ..*place })
     }
 
     /// What it holds on an account: all that it reserved of the unit, but less in the shadow lane if a limit would have granted
@@ -312,7 +317,7 @@ impl Row for BookReservation {
     fn write_fixed(&self, out: &mut RowBytes) {
         out.put_raw(&self.request_digest);
         write_amounts(&self.reserved, out);
-        let legs = self.legs();
+        let legs = self.each_leg();
         out.put_words([
             self.id.0 as u64,
             (self.id.0 >> 64) as u64,

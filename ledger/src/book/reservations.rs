@@ -1,5 +1,6 @@
 //! The table of reservations, open and remembered.
 
+use crate::answer::Hold;
 use crate::book::bytes::RowBytes;
 use crate::book::cells::{AllCells, Cells, FrozenCells};
 use crate::book::counted::count;
@@ -77,6 +78,12 @@ impl Reservations {
 
     pub(crate) fn find(&self, slot: u32) -> Option<BookReservation> {
         self.cells.find(slot).map(Packed::unpack)
+    }
+
+    /// Brings a reservation into the processor's cache, and returns its hold.
+    #[inline]
+    pub(crate) fn prefetch(&self, slot: u32) -> Option<&Hold> {
+        self.cells.find(slot).map(Packed::prefetch)
     }
 
     /// Puts a reservation into the smallest free slot.

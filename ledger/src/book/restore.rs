@@ -1,18 +1,20 @@
 //! Restoring a book from the records of a snapshot.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use hashbrown::HashTable;
 use smallvec::SmallVec;
 
 use crate::adjust::AdjustmentRow;
 use crate::answer::Hold;
 use crate::book::events::hash_event;
+use crate::book::hash::hash_names;
 use crate::book::shadow::hash_shadow;
 use crate::book::small::{hash_calendar, hash_freeze, hash_plan, hash_tenant};
 use crate::book::statements::hash_statement;
 use crate::book::{Book, BookReservation, Counted, Found, can_share};
 use crate::credential::CredentialRow;
+use crate::ids::UserId;
 use crate::member::RetiredMember;
 use crate::query::{PublishedPlan, TenantVersion};
 use crate::record::{CalendarRow, ClosedAccount, Freeze, Header, Lineage, Record, RestoreError};
@@ -28,7 +30,7 @@ use crate::webhook::WebhookRow;
 struct Restoring {
     book: Book,
     /// The last hold of each subject. Reservations share subjects and holds, as in the book that was saved.
-    holds: BTreeMap<Arc<Subject>, Arc<Hold>>,
+    holds: HashTable<Arc<Hold>>,
 }
 
 impl Book {
@@ -47,6 +49,10 @@ impl Book {
         }
         restoring.finish(header, found)
     }
+}
+
+fn hash_subject(Subject { tenant, user, route }: &Subject) -> u64 {
+    hash_names(&[Some(tenant.as_str()), user.as_ref().map(UserId::as_str), Some(route.as_str())])
 }
 
 impl Restoring {
@@ -121,9 +127,8 @@ impl Restoring {
 
     fn add_lineage(&mut self, slot: u32, row: Lineage) -> Result<(), RestoreError> {
         let book = &mut self.book;
-        let what = row.key.to_string();
         if book.derived.find_lineage(&book.lineages, row.key.as_ref().into()).is_some() {
-            return Err(RestoreError::Duplicate(format!("lineage {what}")));
+            return Err(RestoreError::Duplicate(format!("lineage {}", row.key)));
         }
         let tally = &mut book.derived.tally;
         tally.held_on_accounts[row.unit as usize] += row.current.columns.reserved;
@@ -192,14 +197,15 @@ impl Restoring {
     }
 
     fn share_hold(&mut self, row: &ReservationRow) -> Arc<Hold> {
-        let last = self.holds.get(&row.subject);
-        if let Some(known) = last.filter(|known| can_share(known, row.shadow.is_some(), &row.legs)) {
-            return Arc::clone(known);
+        let new = |subject: &Arc<Subject>| Arc::new(self.book.hold(subject, SmallVec::from_slice(&row.legs)));
+        let is_same = |known: &Arc<Hold>| known.subject == row.subject;
+        let found =
+            self.holds.entry(hash_subject(&row.subject), is_same, |known| hash_subject(&known.subject));
+        let last = found.or_insert_with(|| new(&row.subject)).into_mut();
+        if !can_share(last, row.shadow.is_some(), &row.legs) {
+            *last = new(&last.subject);
         }
-        let subject = last.map_or(&row.subject, |known| &known.subject);
-        let hold = Arc::new(self.book.hold(subject, SmallVec::from_slice(&row.legs)));
-        self.holds.insert(Arc::clone(&hold.subject), Arc::clone(&hold));
-        hold
+        Arc::clone(last)
     }
 
     fn add_tombstone(&mut self, slot: u32, row: Tombstone) -> Result<(), RestoreError> {

@@ -44,12 +44,14 @@ impl<P: Place> Timers<P> {
         {
             slots.push(slot);
             if slots.len() > CHUNK_MAX {
-                slots.sort_by_cached_key(|slot| place_of(*slot));
+                let mut placed: Vec<(P, u32)> = slots.iter().map(|slot| (place_of(*slot), *slot)).collect();
                 // Timers that come in order leave full chunks behind.
-                let is_last = slots.last() == Some(&slot);
-                let later = slots.split_off(if is_last { CHUNK_MAX } else { CHUNK_MAX / 2 });
-                slots.shrink_to(CHUNK_MAX);
-                self.chunks.insert((due_ms, place_of(later[0])), later);
+                let is_last = placed.iter().all(|(other, _)| *other <= place);
+                let kept = if is_last { CHUNK_MAX } else { CHUNK_MAX / 2 };
+                let (first_later, _) = *placed.select_nth_unstable(kept).1;
+                let slots_of = |part: &[(P, u32)]| part.iter().map(|(_, slot)| *slot).collect();
+                *slots = slots_of(&placed[..kept]);
+                self.chunks.insert((due_ms, first_later), slots_of(&placed[kept..]));
             }
             return;
         }
