@@ -37,6 +37,7 @@ pub mod tenants;
 pub mod traffic;
 pub mod unary;
 pub mod upgrades;
+mod varint;
 pub mod webhooks;
 pub mod words;
 

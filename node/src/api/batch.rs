@@ -184,7 +184,14 @@ impl<W: Wire> Batch<W> {
                 Ok((command, hidden)) => {
                     let bounds = &self.cx.bounds;
                     let at = deadline::of_command(now, head.deadline_ms, bounds.deadline, self.deadline);
-                    group_for(&mut groups, now, at).add(head, command, hidden);
+                    let is_first = groups.is_empty();
+                    let group = group_for(&mut groups, now, at);
+                    if is_first {
+                        // It usually gets all commands.
+                        group.commands.reserve_exact(count);
+                        group.slots.reserve_exact(count);
+                    }
+                    group.add(head, command, hidden);
                 }
                 Err(failure) => {
                     self.cx.metrics.count_failure(failure.reason);

@@ -4,13 +4,17 @@ use std::str::FromStr;
 
 use holdfast_ledger::ids::IdError;
 use holdfast_ledger::{Amounts, Unit};
-use prost::encoding::{
-    DecodeContext, WireType, decode_key, decode_varint, encode_key, encode_varint, skip_field,
-};
+use prost::encoding::{DecodeContext, WireType, decode_key, skip_field};
 use prost::{DecodeError, Message};
 
 use crate::field::{FieldError, name};
+use crate::varint::{push_varint, take_varint};
 use crate::words::{Word, word};
+
+#[inline]
+fn put_key(out: &mut Vec<u8>, field: u32, wire_type: WireType) {
+    push_varint(out, u64::from(field << 3 | wire_type as u32));
+}
 
 /// Writes a number. Leaves out 0, as proto3 does.
 pub(super) fn put_number(out: &mut Vec<u8>, field: u32, value: u64) {
@@ -21,19 +25,19 @@ pub(super) fn put_number(out: &mut Vec<u8>, field: u32, value: u64) {
 
 /// Writes the number of an `optional` field, also if it is 0.
 pub(super) fn put_present(out: &mut Vec<u8>, field: u32, value: u64) {
-    encode_key(field, WireType::Varint, out);
-    encode_varint(value, out);
+    put_key(out, field, WireType::Varint);
+    push_varint(out, value);
 }
 
 pub(super) fn put_bytes(out: &mut Vec<u8>, field: u32, bytes: &[u8]) {
-    encode_key(field, WireType::LengthDelimited, out);
-    encode_varint(bytes.len() as u64, out);
+    put_key(out, field, WireType::LengthDelimited);
+    push_varint(out, bytes.len() as u64);
     out.extend_from_slice(bytes);
 }
 
 /// Writes a message whose length is known only after it was written.
 pub(super) fn put_message(out: &mut Vec<u8>, field: u32, write: impl FnOnce(&mut Vec<u8>)) {
-    encode_key(field, WireType::LengthDelimited, out);
+    put_key(out, field, WireType::LengthDelimited);
     let start = out.len();
     // Most messages are shorter than 128 bytes. Then their length takes one byte.
     out.push(0);
@@ -43,7 +47,7 @@ pub(super) fn put_message(out: &mut Vec<u8>, field: u32, write: impl FnOnce(&mut
         out[start] = len as u8;
     } else {
         let mut head = Vec::with_capacity(4);
-        encode_varint(len as u64, &mut head);
+        push_varint(&mut head, len as u64);
         drop(out.splice(start..=start, head));
     }
 }
@@ -91,15 +95,32 @@ pub(super) struct Fields<'a>(pub(super) &'a [u8]);
 
 impl<'a> Fields<'a> {
     /// The next field with its number; `None` at the end.
+    #[inline]
     pub(super) fn next_field(&mut self) -> Result<Option<(u32, Value<'a>)>, Malformed> {
-        if self.0.is_empty() {
-            return Ok(None);
+        match self.0 {
+            [] => Ok(None),
+            // The usual field: its key takes one byte, and so does its length.
+            [key @ 8..0x80, rest @ ..] if key & 7 == WireType::Varint as u8 => {
+                self.0 = rest;
+                Ok(Some(((key >> 3).into(), Value::Number(take_varint(&mut self.0).ok_or(Malformed)?))))
+            }
+            [key @ 8..0x80, len @ 0..0x80, rest @ ..] if key & 7 == WireType::LengthDelimited as u8 => {
+                let (bytes, rest) = rest.split_at_checked((*len).into()).ok_or(Malformed)?;
+                self.0 = rest;
+                Ok(Some(((key >> 3).into(), Value::Bytes(bytes))))
+            }
+            _ => self.any_field().map(Some),
         }
+    }
+
+    #[inline(never)]
+    fn any_field(&mut self) -> Result<(u32, Value<'a>), Malformed> {
         let (number, wire_type) = decode_key(&mut self.0)?;
         let value = match wire_type {
-            WireType::Varint => Value::Number(decode_varint(&mut self.0)?),
+            WireType::Varint => Value::Number(take_varint(&mut self.0).ok_or(Malformed)?),
             WireType::LengthDelimited => {
-                let len = usize::try_from(decode_varint(&mut self.0)?).map_err(|_| Malformed)?;
+                let len =
+                    usize::try_from(take_varint(&mut self.0).ok_or(Malformed)?).map_err(|_| Malformed)?;
                 let (bytes, rest) = self.0.split_at_checked(len).ok_or(Malformed)?;
                 self.0 = rest;
                 Value::Bytes(bytes)
@@ -109,7 +130,7 @@ impl<'a> Fields<'a> {
                 Value::Other
             }
         };
-        Ok(Some((number, value)))
+        Ok((number, value))
     }
 }
 

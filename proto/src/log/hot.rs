@@ -5,11 +5,11 @@
 //! Decoding accepts only the canonical form, with every field at most once and in order. For all other bytes, and for wrong
 //! fields, the caller uses the generated code, which supports all of protobuf and names the errors.
 
-use bytes::BufMut;
 use holdfast_ledger::command::{Release, Request, Reserve, Settle, Start};
 use holdfast_ledger::{Amounts, Command, ReservationId, Unit};
-use prost::encoding::{decode_varint, encode_varint, encoded_len_varint};
+use prost::encoding::encoded_len_varint;
 
+use crate::varint::{push_varint, take_varint};
 use crate::words::Word;
 
 /// A protobuf tag in one byte: the field's number · 8 + its wire type.
@@ -77,25 +77,25 @@ pub(super) fn encode(command: &Command, out: &mut Vec<u8>) -> bool {
 fn open(out: &mut Vec<u8>, variant: u8, body: usize) {
     let whole = field_len(body);
     out.reserve(whole + 10);
-    encode_varint(whole as u64, out);
+    push_varint(out, whole as u64);
     put_head(out, variant, body);
 }
 
 fn put_head(out: &mut Vec<u8>, number: u8, len: usize) {
-    out.put_u8(tag(number, BYTES));
-    encode_varint(len as u64, out);
+    out.push(tag(number, BYTES));
+    push_varint(out, len as u64);
 }
 
 fn put_bytes(out: &mut Vec<u8>, number: u8, bytes: &[u8]) {
     put_head(out, number, bytes.len());
-    out.put_slice(bytes);
+    out.extend_from_slice(bytes);
 }
 
 /// Leaves out 0, as proto3 does.
 fn put_varint(out: &mut Vec<u8>, number: u8, value: u64) {
     if value != 0 {
-        out.put_u8(tag(number, VARINT));
-        encode_varint(value, out);
+        out.push(tag(number, VARINT));
+        push_varint(out, value);
     }
 }
 
@@ -114,8 +114,8 @@ fn put_request(out: &mut Vec<u8>, request: &Request) {
     put_amounts(out, 6, amounts_len(&request.amounts), &request.amounts);
     if let Some(hold_ttl_ms) = request.hold_ttl_ms {
         // This field is `optional`, so it is written even if it is 0.
-        out.put_u8(tag(7, VARINT));
-        encode_varint(hold_ttl_ms, out);
+        out.push(tag(7, VARINT));
+        push_varint(out, hold_ttl_ms);
     }
     put_amounts(out, 8, amounts_len(&request.minimum), &request.minimum);
 }
@@ -251,7 +251,7 @@ impl<'a> Reader<'a> {
             return None;
         }
         self.0 = &self.0[1..];
-        let len = usize::try_from(decode_varint(&mut self.0).ok()?).ok()?;
+        let len = usize::try_from(take_varint(&mut self.0)?).ok()?;
         let (bytes, rest) = self.0.split_at_checked(len)?;
         self.0 = rest;
         Some(bytes)
@@ -276,6 +276,6 @@ impl<'a> Reader<'a> {
             return Some(None);
         }
         self.0 = &self.0[1..];
-        decode_varint(&mut self.0).ok().map(Some)
+        take_varint(&mut self.0).map(Some)
     }
 }

@@ -17,6 +17,7 @@ use prost::Message;
 use prost::encoding::{DecodeContext, decode_key, decode_varint, skip_field};
 
 use crate::field::FieldError;
+use crate::limits::BATCH_COMMANDS_MAX;
 use crate::v1;
 use command::supported_rules;
 
@@ -55,6 +56,9 @@ pub fn encode_entry<'a>(
     out.into()
 }
 
+/// Few commands are shorter. The list of commands gets its size from this, since a growing list copies them.
+const COMMAND_BYTES_USUAL_MIN: usize = 32;
+
 /// Field 3 of a `LogEntry`, length-delimited.
 const COMMAND_TAG: u8 = 3 << 3 | 2;
 
@@ -84,7 +88,7 @@ fn split(payload: &[u8], index: u64, term: u64) -> Option<(EntryHeader, Vec<Comm
     let head = v1::LogEntry::decode(&payload[..payload.len() - rest.len()]).ok()?;
     let epoch_bounds =
         head.epoch_bounds.into_iter().map(EpochBounds::try_from).collect::<Result<_, _>>().ok()?;
-    let mut commands = Vec::new();
+    let mut commands = Vec::with_capacity((rest.len() / COMMAND_BYTES_USUAL_MIN).min(BATCH_COMMANDS_MAX));
     while let Some((&tag, after)) = rest.split_first() {
         if tag != COMMAND_TAG {
             return None;
