@@ -166,6 +166,9 @@ pub const QUIET_SNAPSHOT_COMMANDS: u64 = 250_000;
 /// ... but only after one command for so many bytes of the last snapshot, since a large one costs seconds of a core.
 pub const QUIET_SNAPSHOT_BYTES_PER_COMMAND: u64 = 400;
 
+/// A snapshot above this size takes seconds of a core. The next one waits for a log of half its size.
+pub const LARGE_SNAPSHOT_BYTES: u64 = 256 << 20;
+
 /// Few commands come if there were fewer than this since the last check, [`SNAPSHOT_POLL`] ago.
 pub const QUIET_COMMANDS_PER_POLL: u64 = 1_000;
 

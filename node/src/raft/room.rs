@@ -12,6 +12,7 @@ use super::limits::{ROOM_POLL, ROOM_TURN};
 use super::settings::RaftSettings;
 use super::shared::Shared;
 use super::snapshot::SnapshotFiles;
+use super::watch::log_bytes_min;
 use crate::storage::{Disk, DiskSpace};
 
 /// The room on a node's disk.
@@ -69,7 +70,8 @@ pub(super) async fn watch_room<R: AsyncRuntime>(
         // An error says nothing about the room, and the log will meet it, too.
         if let Ok(Some(space)) = disk.space() {
             let next_snapshot = files.newest().map_or(0, |(_, file)| file.bytes + file.bytes / 4);
-            let until_then = settings.snapshot_log_bytes.saturating_add(next_snapshot);
+            let until_then =
+                settings.snapshot_log_bytes.max(log_bytes_min(next_snapshot)).saturating_add(next_snapshot);
             let needed_bytes = settings.free_bytes_min.saturating_add(until_then);
             let room = DiskRoom { space, needed_bytes };
             *shared.room.last.lock() = Some(room);

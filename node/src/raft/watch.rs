@@ -6,7 +6,8 @@ use std::sync::atomic::Ordering;
 use openraft_rt::{AsyncRuntime, Watch, WatchReceiver, WatchSender};
 
 use super::limits::{
-    QUIET_COMMANDS_PER_POLL, QUIET_SNAPSHOT_BYTES_PER_COMMAND, QUIET_SNAPSHOT_COMMANDS, SNAPSHOT_POLL,
+    LARGE_SNAPSHOT_BYTES, QUIET_COMMANDS_PER_POLL, QUIET_SNAPSHOT_BYTES_PER_COMMAND, QUIET_SNAPSHOT_COMMANDS,
+    SNAPSHOT_POLL,
 };
 use super::metrics::RaftCounters;
 use super::settings::RaftSettings;
@@ -90,15 +91,54 @@ pub(super) async fn watch_snapshots<R: AsyncRuntime>(
             continue;
         }
         let last_bytes = metrics.snapshot_bytes.load(Ordering::Relaxed);
-        let quiet_commands = QUIET_SNAPSHOT_COMMANDS.max(last_bytes / QUIET_SNAPSHOT_BYTES_PER_COMMAND);
-        let due = bytes_now - bytes >= settings.snapshot_log_bytes
-            || commands_now - commands >= settings.snapshot_commands
-            || is_quiet && commands_now - commands >= quiet_commands;
-        if due {
+        let growth = LogGrowth { bytes: bytes_now - bytes, commands: commands_now - commands, is_quiet };
+        if growth.needs_snapshot(last_bytes, &settings) {
             (bytes, commands) = (bytes_now, commands_now);
             if let Err(fatal) = raft.trigger().snapshot().await {
                 tracing::warn!(node = shared.me(), "cannot begin a snapshot: {fatal}");
             }
         }
+    }
+}
+
+/// What was applied since the last snapshot.
+struct LogGrowth {
+    bytes: u64,
+    commands: u64,
+    /// Whether few commands come at the moment.
+    is_quiet: bool,
+}
+
+impl LogGrowth {
+    /// `last_bytes`: the size of the last snapshot.
+    fn needs_snapshot(&self, last_bytes: u64, settings: &RaftSettings) -> bool {
+        let quiet_commands = QUIET_SNAPSHOT_COMMANDS.max(last_bytes / QUIET_SNAPSHOT_BYTES_PER_COMMAND);
+        let is_long =
+            self.bytes >= settings.snapshot_log_bytes || self.commands >= settings.snapshot_commands;
+        is_long && self.bytes >= log_bytes_min(last_bytes) || self.is_quiet && self.commands >= quiet_commands
+    }
+}
+
+/// The least log between two snapshots of this size on a busy node. Without this bound, a node with a large book would write
+/// snapshots all the time.
+pub(super) fn log_bytes_min(snapshot_bytes: u64) -> u64 {
+    if snapshot_bytes > LARGE_SNAPSHOT_BYTES { snapshot_bytes / 2 } else { 0 }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn large_snapshots_are_taken_less_often() {
+        let is_due = |log_mib: u64, snapshot_mib: u64, is_quiet| {
+            let growth = LogGrowth { bytes: log_mib << 20, commands: log_mib * 20_000, is_quiet };
+            growth.needs_snapshot(snapshot_mib << 20, &RaftSettings::default())
+        };
+        assert!(!is_due(99, 250, false));
+        assert!(is_due(100, 250, false));
+        assert!(!is_due(999, 2_000, false));
+        assert!(is_due(1_000, 2_000, false));
+        assert!(is_due(300, 2_000, true));
     }
 }

@@ -39,6 +39,9 @@ const _: () = assert!(
     LOG_SEGMENT_BYTES as usize + LOG_ENTRY_PAYLOAD_BYTES_MAX + LOG_FRAME_PAYLOAD_BYTES < u32::MAX as usize
 );
 
+/// A snapshot is synced in parts of this size while it is written. One sync of gigabytes would delay the syncs of the log by seconds.
+pub const SNAPSHOT_SYNC_BYTES: u64 = 8 << 20;
+
 /// Largest record of the history index. Receipts have at most 32 legs and take about 2 KiB.
 pub const HISTORY_RECORD_BYTES_MAX: usize = 64 << 10;
 

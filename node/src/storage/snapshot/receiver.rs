@@ -47,7 +47,7 @@ impl SnapshotReceiver {
                 self.announced_bytes
             )));
         }
-        self.temporary.file.write_at(offset, bytes)?;
+        self.temporary.write_at(offset, bytes)?;
         self.received_bytes = after;
         self.crc32c = crc32c::crc32c_append(self.crc32c, bytes);
         Ok(())

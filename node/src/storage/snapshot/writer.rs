@@ -7,7 +7,7 @@ use super::format::{self, End, RECORD_PREFIX_BYTES, SnapshotMeta};
 use super::store::{SnapshotFile, install};
 use crate::points::{self, Point};
 use crate::storage::disk::{Disk, DiskFile};
-use crate::storage::limits::{SNAPSHOT_BLOCK_BYTES, SNAPSHOT_RECORD_BYTES_MAX};
+use crate::storage::limits::{SNAPSHOT_BLOCK_BYTES, SNAPSHOT_RECORD_BYTES_MAX, SNAPSHOT_SYNC_BYTES};
 
 /// The name that a file without a name has for a moment, in the data directory.
 const UNNAMED: &str = "backup.tmp";
@@ -105,7 +105,7 @@ impl SnapshotWriter {
     }
 
     fn write(&mut self, bytes: &[u8]) -> Result<(), SnapshotError> {
-        self.temporary.file.write_at(self.end.bytes, bytes)?;
+        self.temporary.write_at(self.end.bytes, bytes)?;
         self.end.bytes += bytes.len() as u64;
         self.end.crc = crc32c::crc32c_append(self.end.crc, bytes);
         Ok(())
@@ -118,6 +118,17 @@ pub(super) struct Temporary {
     pub(super) file: Arc<dyn DiskFile>,
     pub(super) path: String,
     pub(super) renamed: bool,
+}
+
+impl Temporary {
+    /// Writes the next bytes, and syncs after each [`SNAPSHOT_SYNC_BYTES`].
+    pub(super) fn write_at(&self, offset: u64, bytes: &[u8]) -> std::io::Result<()> {
+        self.file.write_at(offset, bytes)?;
+        if offset % SNAPSHOT_SYNC_BYTES + bytes.len() as u64 >= SNAPSHOT_SYNC_BYTES {
+            self.file.sync()?;
+        }
+        Ok(())
+    }
 }
 
 impl Drop for Temporary {
