@@ -39,7 +39,8 @@ impl Client {
     ) -> Result<Decided, CallError> {
         let began = Instant::now();
         let (id, command) = (reserve.id, Command::Reserve(reserve));
-        let decided = self.core().run(&self.options, self.pinned(), command, 0, Ask::whole(start)).await?;
+        let decided =
+            self.core().run(&self.options, self.pinned(), command.into(), 0, Ask::whole(start)).await?;
         let (Some(operation), Done::Receipt(receipt)) = (start, &decided.done) else { return Ok(decided) };
         // An earlier request with the same idempotency key has the id and the operation of its own caller.
         if receipt.id != id || receipt.operation.as_ref() == Some(operation) {

@@ -3,12 +3,12 @@
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use holdfast_proto::FieldError;
 use holdfast_proto::answers::{Decided, Done};
 use holdfast_proto::fast::Want;
 use holdfast_proto::ledger::ReservationId;
 use holdfast_proto::ledger::command::Release;
 use holdfast_proto::ledger::ids::OperationId;
+use holdfast_proto::{Failure, FieldError};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 use tonic::metadata::{Ascii, MetadataValue};
@@ -20,7 +20,7 @@ use crate::command::Command;
 use crate::core::{Advice, CommandCall, LedgerClock, NextOf, OperationEnd, Reply, advice};
 use crate::dial::Connecting;
 use crate::error::{CallError, Unknown};
-use crate::link::{Submission, Time};
+use crate::link::{Ending, Submission, Time};
 use crate::options::{CallOptions, ClientBuilder};
 use crate::peer::{Peer, closed};
 use crate::reservation::Reservation;
@@ -172,7 +172,7 @@ impl Client {
         let nothing =
             "this call cannot be repeated; read what it would have changed, to see whether it was done";
         let command = command.ok_or_else(|| FieldError::new("command", nothing))?;
-        self.run(command, attempts, Ask::whole(None)).await
+        self.run(command.into(), attempts, Ask::whole(None)).await
     }
 
     /// Returns the guard of a reservation whose receipt came from [`Client::resolve`], [`Client::submit`] or [`Client::get`].
@@ -202,19 +202,26 @@ impl Client {
     /// Submits one command of the ledger service. For programs that keep ids and operations themselves; the other calls about
     /// reservations use this one. The attempt number and the digest of a reserve are filled in.
     pub async fn submit(&self, command: Command) -> Result<Decided, CallError> {
-        self.run(command, 0, Ask::whole(None)).await
+        self.run(command.into(), 0, Ask::whole(None)).await
     }
 
     /// As [`Client::submit`], but the answer has no receipt. This costs client and member less time. For callers that only need to
     /// know whether the command was done.
     pub async fn submit_brief(&self, command: Command) -> Result<Brief, CallError> {
         let id = command.reservation().ok_or_else(not_batched)?;
-        Ok(Brief::new(id, self.run(command, 0, Ask::brief()).await?))
+        Ok(Brief::new(id, self.run(command.into(), 0, Ask::brief()).await?))
     }
 
     /// Runs one command to its end. If the future of a reserve is dropped, the client ends what it may hold.
-    pub(crate) async fn run<T>(&self, command: Command, attempts: u32, ask: Ask<T>) -> Result<T, CallError> {
-        let undo = match &command {
+    ///
+    /// The command is on the heap, since each future on the way would have a copy of it otherwise.
+    pub(crate) async fn run<T>(
+        &self,
+        command: Arc<Command>,
+        attempts: u32,
+        ask: Ask<T>,
+    ) -> Result<T, CallError> {
+        let undo = match command.as_ref() {
             Command::Reserve(reserve) => Some(Undo::new(self, reserve.id, ask.start.clone())),
             _ => None,
         };
@@ -265,6 +272,17 @@ fn unix_ms() -> u64 {
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }
 
+/// An attempt whose reply the call has not read yet.
+enum SentAttempt {
+    /// The client is closed.
+    Closed,
+    To {
+        asked: Picked,
+        ending: Result<oneshot::Receiver<Ending>, Failure>,
+        is_release: bool,
+    },
+}
+
 impl Core {
     /// Milliseconds since the client was made.
     pub(crate) fn now_ms(&self) -> u64 {
@@ -281,7 +299,7 @@ impl Core {
         &self,
         options: &CallOptions,
         pinned: Option<&Arc<Peer>>,
-        command: Command,
+        command: Arc<Command>,
         attempts: u32,
         ask: Ask<T>,
     ) -> Result<T, CallError> {
@@ -289,52 +307,69 @@ impl Core {
         let mut at = Instant::now();
         let deadline_ms = self.ms_at(at).saturating_add(as_ms(options.deadline));
         let deadline = self.started + Duration::from_millis(deadline_ms);
-        let mut call = CommandCall::new(command, deadline_ms, attempts);
-        let mut next = call.resume_of(self.ms_at(at));
+        let mut call = CommandCall::of_shared(command, deadline_ms, attempts);
+        // Thousands of these futures wait at a time. So no large value lives across an `await`.
+        let mut sent: Option<SentAttempt> = None;
         loop {
-            match next {
-                NextOf::Send => {}
-                NextOf::Pause { ms } => {
-                    tokio::time::sleep(Duration::from_millis(ms)).await;
-                    at = Instant::now();
-                    next = call.resume_of(self.ms_at(at));
-                    continue;
+            let pause_ms = {
+                let next = match &mut sent {
+                    None => call.resume_of(self.ms_at(at)),
+                    // At the end of time, the call makes no further attempt.
+                    Some(SentAttempt::Closed) => {
+                        call.on_reply_of(u64::MAX, Reply::NotSent(closed()), None, 0)
+                    }
+                    Some(SentAttempt::To { asked, ending, is_release }) => {
+                        let (reply, told) = match ending {
+                            Ok(ending) => ask.read(ending.await, id, *is_release),
+                            Err(failure) => (Reply::NotSent(failure.clone()), None),
+                        };
+                        if pinned.is_none() {
+                            self.tell(asked, &reply);
+                        }
+                        // Only another attempt needs the time and a random number.
+                        let mut random = 0;
+                        if !matches!(reply, Reply::Done) {
+                            (at, random) = (Instant::now(), rand::random());
+                        }
+                        call.on_reply_of(self.ms_at(at), reply, told, random)
+                    }
+                };
+                match next {
+                    NextOf::Send => {
+                        let time = Time { deadline, since: at, patience: options.attempt_timeout };
+                        sent = Some(self.send(options, pinned, &call, &ask, time));
+                        continue;
+                    }
+                    NextOf::Pause { ms } => ms,
+                    NextOf::End(ended) => return ended,
                 }
-                NextOf::End(ended) => return ended,
-            }
-            let Some(asked) = self.pick(pinned) else {
-                // At the end of time, the call makes no further attempt.
-                next = call.on_reply_of(u64::MAX, Reply::NotSent(closed()), None, 0);
-                continue;
             };
-            let (reply, ending) = oneshot::channel();
-            let command = call.outgoing_shared();
-            let is_release = matches!(*command, Command::Release(_));
-            let submission = Submission {
-                command,
-                want: Want {
-                    receipt: ask.receipt,
-                    quota: options.want_quota,
-                    digest: options.want_digest && ask.receipt,
-                },
-                start: ask.start.clone(),
-                time: Time { deadline, since: at, patience: options.attempt_timeout },
-                reply,
-            };
-            let (reply, told) = match asked.peer.submit(submission) {
-                Ok(()) => ask.read(ending.await, id, is_release),
-                Err(failure) => (Reply::NotSent(failure), None),
-            };
-            if pinned.is_none() {
-                self.tell(&asked, &reply);
-            }
-            // Only another attempt needs the time and a random number.
-            let mut random = 0;
-            if !matches!(reply, Reply::Done) {
-                (at, random) = (Instant::now(), rand::random());
-            }
-            next = call.on_reply_of(self.ms_at(at), reply, told, random);
+            sent = None;
+            Box::pin(tokio::time::sleep(Duration::from_millis(pause_ms))).await;
+            at = Instant::now();
         }
+    }
+
+    /// Queues the next attempt of a call.
+    fn send<T>(
+        &self,
+        options: &CallOptions,
+        pinned: Option<&Arc<Peer>>,
+        call: &CommandCall,
+        ask: &Ask<T>,
+        time: Time,
+    ) -> SentAttempt {
+        let Some(asked) = self.pick(pinned) else { return SentAttempt::Closed };
+        let (reply, ending) = oneshot::channel();
+        let command = call.outgoing_shared();
+        let is_release = matches!(*command, Command::Release(_));
+        let want = Want {
+            receipt: ask.receipt,
+            quota: options.want_quota,
+            digest: options.want_digest && ask.receipt,
+        };
+        let queued = asked.peer.submit(Submission { command, want, start: ask.start.clone(), time, reply });
+        SentAttempt::To { asked, ending: queued.map(|()| ending), is_release }
     }
 
     /// Updates the routes by what a reply says about the member that gave it.

@@ -155,7 +155,7 @@ impl Reservation {
 
     async fn submit(&mut self, command: Command) -> Result<&Receipt, CallError> {
         let named = command.operation().cloned();
-        let mut answer = self.client.run(command, 0, Ask::brief()).await?;
+        let mut answer = self.client.run(command.into(), 0, Ask::brief()).await?;
         if !answer.quota.is_empty() {
             self.quota = std::mem::take(&mut answer.quota);
         }

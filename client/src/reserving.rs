@@ -87,14 +87,14 @@ impl Client {
         let mut reserve = request.into_reserve(clock.at(sent_ms), rand::random())?;
         if is_chosen {
             let id = reserve.id;
-            let decided = self.run(Command::Reserve(reserve), 0, Ask::whole(start)).await?;
+            let decided = self.run(Command::Reserve(reserve).into(), 0, Ask::whole(start)).await?;
             return Ok(self.adopt(decided)?.asked_as(id));
         }
         let mut answer = self.reserve_and_learn(&reserve, start, sent_ms).await;
         if answer.as_ref().is_err_and(is_about_time) {
             sent_ms = self.own_ms();
             reserve.id = ReservationId::from_parts(clock.at(sent_ms), rand::random());
-            answer = self.with_rest(began).reserve_and_learn(&reserve, start, sent_ms).await;
+            answer = Box::pin(self.with_rest(began).reserve_and_learn(&reserve, start, sent_ms)).await;
         }
         Ok(self.adopt(answer?)?.asked_as(reserve.id))
     }
@@ -111,7 +111,7 @@ impl Client {
         start: Option<&OperationId>,
         sent_ms: u64,
     ) -> Result<Decided, CallError> {
-        let answer = self.run(Command::Reserve(reserve.clone()), 0, Ask::whole(start)).await;
+        let answer = self.run(Command::Reserve(reserve.clone()).into(), 0, Ask::whole(start)).await;
         let clock = &self.core().clock;
         match &answer {
             Ok(Decided { done: Done::Receipt(receipt), .. }) if receipt.id == reserve.id => {

@@ -53,12 +53,17 @@ pub struct CommandCall {
 impl CommandCall {
     /// Makes a call that ends at `deadline_ms` at the latest. `attempts` were made before and may still take effect.
     pub fn new(command: Command, deadline_ms: u64, attempts: u32) -> Self {
-        let kind = match &command {
+        Self::of_shared(Arc::new(command), deadline_ms, attempts)
+    }
+
+    /// As [`CommandCall::new`], for a command that is on the heap already.
+    pub(crate) fn of_shared(command: Arc<Command>, deadline_ms: u64, attempts: u32) -> Self {
+        let kind = match *command {
             Command::Reserve(_) => Kind::Reserve,
             _ => Kind::Repeatable,
         };
         let call = Call::resumed(kind, deadline_ms, attempts);
-        CommandCall { command: Arc::new(command), call, closes: false }
+        CommandCall { command, call, closes: false }
     }
 
     /// The first step, and the step after each pause.
