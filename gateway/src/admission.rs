@@ -75,6 +75,9 @@ impl Admission {
     /// Like [`Admission::policy`], but waits for it as long as an admission may take, since a gateway that has just started will
     /// know it soon.
     pub(crate) async fn awaited_policy(&self) -> Option<Arc<Policy>> {
+        if let Some(policy) = self.policy() {
+            return Some(policy);
+        }
         let mut latest = self.policy.clone();
         let known = tokio::time::timeout(self.reach.deadline, latest.wait_for(Option::is_some)).await;
         known.ok()?.ok()?.clone()

@@ -12,9 +12,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use holdfast_tls::Connection;
 use hyper::body::{Body, Frame, SizeHint};
+use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::sync::watch;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep_until};
 
 /// The first bytes of a client that speaks HTTP/2 without asking.
 const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n";
@@ -35,48 +35,43 @@ enum Phase {
 
 /// The phase of one connection. Clones share it.
 #[derive(Clone, Debug)]
-pub(crate) struct Phases(Arc<watch::Sender<Phase>>);
+pub(crate) struct Phases(Arc<Mutex<Phase>>);
 
 impl Phases {
     pub(crate) fn new() -> Self {
-        Phases(Arc::new(watch::Sender::new(Phase::Arriving(Instant::now()))))
+        Phases(Arc::new(Mutex::new(Phase::Arriving(Instant::now()))))
     }
 
     /// Notes that a request is being answered, until the result is dropped.
     pub(crate) fn answering(&self) -> Answering {
-        self.0.send_replace(Phase::Answering);
+        *self.0.lock() = Phase::Answering;
         Answering(self.clone())
     }
 
     /// Completes when the connection has to be closed.
     pub(crate) async fn overdue(self, arrival: Duration, idle: Duration) {
-        let mut phase = self.0.subscribe();
         loop {
-            let now = *phase.borrow_and_update();
-            let until = match now {
+            let now = Instant::now();
+            // A phase that begins later cannot be overdue before this time. So no change of the phase has to wake the task.
+            let next_look = now + arrival.min(idle);
+            let until = match *self.0.lock() {
                 Phase::Arriving(since) => since + arrival,
                 Phase::Idle(since) => since + idle,
-                Phase::Answering => {
-                    // Never fails, since `self` is a sender.
-                    let _ = phase.changed().await;
-                    continue;
-                }
+                Phase::Answering => now + arrival.max(idle),
             };
-            if timeout_at(until, phase.changed()).await.is_err() {
+            if until <= now {
                 return;
             }
+            sleep_until(until.min(next_look)).await;
         }
     }
 
     /// If the connection is idle, notes what `next` makes of that.
     fn if_idle(&self, next: impl FnOnce(Instant) -> Phase) {
-        self.0.send_if_modified(|phase| {
-            let is_idle = matches!(phase, Phase::Idle(_));
-            if is_idle {
-                *phase = next(Instant::now());
-            }
-            is_idle
-        });
+        let mut phase = self.0.lock();
+        if matches!(*phase, Phase::Idle(_)) {
+            *phase = next(Instant::now());
+        }
     }
 }
 
@@ -86,7 +81,7 @@ pub(crate) struct Answering(Phases);
 
 impl Drop for Answering {
     fn drop(&mut self) {
-        self.0.0.send_replace(Phase::Idle(Instant::now()));
+        *self.0.0.lock() = Phase::Idle(Instant::now());
     }
 }
 

@@ -18,6 +18,9 @@ pub const JOURNAL_OPENINGS_MAX: u32 = 3;
 /// Parts of an answer that may wait for a slow client. After that, the upstream has to wait too.
 pub const ANSWER_PARTS_WAITING: usize = 16;
 
+/// Chunks of a stream that have arrived together are joined up to this size: one record of TLS.
+pub const GATHERED_BYTES_MAX: usize = 16 << 10;
+
 /// How long the gateway waits for the end of a stream after its last event.
 pub const DONE_PATIENCE: Duration = Duration::from_millis(50);
 

@@ -40,7 +40,7 @@ impl Events {
     /// The position after the first empty line. Lines end with LF, CR LF or CR.
     fn end(&self) -> Option<usize> {
         let bytes = &self.bytes[..];
-        (self.searched..bytes.len()).find_map(|at| {
+        (self.searched..bytes.len()).filter(|at| matches!(bytes[*at], b'\n' | b'\r')).find_map(|at| {
             let rest = &bytes[at..];
             let found =
                 [&b"\n\n"[..], b"\r\n\r\n", b"\r\r", b"\n\r\n"].into_iter().find(|end| rest.starts_with(end));

@@ -147,7 +147,7 @@ impl Operations {
     /// has confirmed it. If this takes longer than [`SETTLE_PATIENCE`], returns `None` and continues in the background.
     pub(crate) async fn end(self: &Arc<Self>, running: Running, end: OperationEnd) -> Option<Vec<QuotaLine>> {
         let operations = Arc::clone(self);
-        let task = self.tasks.spawn(async move { operations.end_to_end(running, end).await });
+        let task = self.tasks.spawn(Box::pin(async move { operations.end_to_end(running, end).await }));
         tokio::time::timeout(SETTLE_PATIENCE, task).await.ok()?.ok()?
     }
 
@@ -156,7 +156,7 @@ impl Operations {
         let pause = Duration::from_millis(deadline_ms) / RENEWALS_PER_DEADLINE;
         loop {
             tokio::time::sleep(pause).await;
-            self.renew_now(id, deadline_ms).await;
+            Box::pin(self.renew_now(id, deadline_ms)).await;
         }
     }
 

@@ -21,6 +21,7 @@ use tokio::time::timeout;
 
 use super::asked::Key;
 use super::exchange::{Caller, Counted};
+use super::gathered::Gathered;
 use super::headers::passed_on;
 use super::replay::Replays;
 use super::stored::TenantIds;
@@ -213,7 +214,7 @@ impl Answering {
     /// `is_background`: also reads the provider's id of the response if the caller has hung up.
     pub(super) async fn pass_on(
         &self,
-        mut body: Incoming,
+        body: Incoming,
         parts: &mpsc::Sender<Part>,
         hides_usage: bool,
         is_background: bool,
@@ -225,15 +226,16 @@ impl Answering {
         let (mut events, mut seen) = (Events::default(), Seen::default());
         let mut rest = BytesMut::new();
         let mut first_token = None;
+        let mut body = Gathered::new(body);
         let is_whole = loop {
             let frame = tokio::select! {
                 biased;
-                frame = timeout(pause, body.frame()) => frame,
+                frame = timeout(pause, body.next()) => frame,
                 () = parts.closed(), if !is_background || seen.response.is_some() => break false,
                 () = app.cut.cancelled() => break false,
             };
             match frame {
-                Ok(Some(Ok(frame))) => events.push(frame.data_ref().map_or(&[][..], |data| data)),
+                Ok(Some(Ok(bytes))) => events.push(&bytes),
                 Ok(None) => break true,
                 Ok(Some(Err(error))) => {
                     tracing::warn!(
@@ -272,10 +274,15 @@ impl Answering {
             }
             if seen.done {
                 // The body usually ends right after this. Reading its end allows the connection to be used again.
-                while let Ok(Some(Ok(_))) = timeout(DONE_PATIENCE, body.frame()).await {}
+                while let Ok(Some(Ok(_))) = timeout(DONE_PATIENCE, body.next()).await {}
                 break true;
             }
         };
+        // What has arrived counts, also if the stream was stopped before it was passed on.
+        events.push(&body.take());
+        while let Some(event) = events.next_event() {
+            seen.look(&event);
+        }
         let left = events.rest();
         if !left.is_empty() {
             seen.look(&left);

@@ -56,7 +56,7 @@ impl Job {
     /// Sends the request and passes the answer on. Returns how the operation ended, and what the caller still has to get.
     pub(super) async fn forward(&mut self, mut place: Place, mut caller: Caller) -> (OperationEnd, Last) {
         if self.lists_models() {
-            return self.list_models(place, caller).await;
+            return Box::pin(self.list_models(place, caller)).await;
         }
         loop {
             let Place { upstream, slot } = place;

@@ -176,7 +176,7 @@ impl Exchange {
     async fn begin(&mut self, route: Option<&Route>) -> Result<Counted, ErrorAnswer> {
         let Some(reservation) = self.admitted.reservation.take() else {
             return match self.admitted.shard.take() {
-                Some(run) => self.begin_on_shard(run).await,
+                Some(run) => Box::pin(self.begin_on_shard(run)).await,
                 None => Ok(Counted::Not),
             };
         };
@@ -189,7 +189,7 @@ impl Exchange {
                 let policy = Arc::clone(&self.admitted.policy);
                 let other = self.app.admission.without_ledger(&self.request, policy, error.to_string());
                 match other {
-                    Ok(Admitted { shard: Some(run), .. }) => self.begin_on_shard(run).await,
+                    Ok(Admitted { shard: Some(run), .. }) => Box::pin(self.begin_on_shard(run)).await,
                     Ok(_) => Ok(Counted::Not),
                     Err(_) => Err(ErrorAnswer::ledger_unavailable(&error.to_string())),
                 }
@@ -236,7 +236,7 @@ async fn keep(reservation: &mut Option<Reservation>, route: Option<&Route>) {
     let hold_ttl = Duration::from_millis(route.hold_ttl_ms);
     loop {
         tokio::time::sleep((reservation.hold_left() / 2).max(RENEW_PAUSE_MIN)).await;
-        let renewed = reservation.renew(hold_ttl).await.map_err(CallError::without_access);
+        let renewed = Box::pin(reservation.renew(hold_ttl)).await.map_err(CallError::without_access);
         if let Err(CallError::Rejected(_) | CallError::Invalid(_)) = renewed {
             return;
         }

@@ -1,4 +1,6 @@
 //! Runs a request upstream and settles its usage. Has one attempt at one upstream; `attempts` decides whether there is another.
+//!
+//! Steps that only some requests take are boxed. Otherwise the task of each request would have room for all of them.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -76,7 +78,7 @@ impl Job {
         if let Some(runs_at) = self.background.take() {
             app.replays.has_answer(self.question);
             // Before the caller knows the id, so that the journal has it.
-            background::follow(&app, counted, self.tally, runs_at).await;
+            Box::pin(background::follow(&app, counted, self.tally, runs_at)).await;
             return last.deliver(&self.answering, &app.replays).await;
         }
         if !last.is_unanswered() {
@@ -162,7 +164,7 @@ impl Job {
             upstream.log_refused_key(&self.tenant, status);
         }
         if let Some(problem) = problem_of(&answer, self.may_run) {
-            let problem = refused::explain(problem, answer, upstream).await;
+            let problem = Box::pin(refused::explain(problem, answer, upstream)).await;
             let end = if is_lost(status) { may_run(caller, problem) } else { unused(caller, problem) };
             return Outcome::Failed(failure(status)).with(end);
         }
@@ -181,7 +183,7 @@ impl Job {
         }
         if is_stream {
             upstream.answered();
-            Outcome::Answered.with(self.stream(answer, caller, upstream).await)
+            Outcome::Answered.with(Box::pin(self.stream(answer, caller, upstream)).await)
         } else {
             self.whole(answer, caller, upstream).await
         }
@@ -235,7 +237,7 @@ impl Job {
         let ending = match refused {
             Some(refused) => refused,
             None if self.asked.form == Form::Plain => {
-                background::told(&app, upstream.place, &self.head.uri, &body).await;
+                Box::pin(background::told(&app, upstream.place, &self.head.uri, &body)).await;
                 OperationEnd::used(Amounts::NONE)
             }
             None => {
@@ -279,7 +281,8 @@ impl Job {
         let mut ending = match self.asked.form {
             // It reserved no tokens, so the ledger would refuse them.
             Form::Plain => {
-                background::told_by_stream(&app, upstream.place, &self.head.uri, &passed.seen).await;
+                Box::pin(background::told_by_stream(&app, upstream.place, &self.head.uri, &passed.seen))
+                    .await;
                 OperationEnd::used(Amounts::NONE)
             }
             _ => {

@@ -6,6 +6,7 @@ mod attempts;
 mod azure;
 mod background;
 mod exchange;
+mod gathered;
 mod headers;
 mod job;
 mod models;
@@ -64,7 +65,7 @@ pub(crate) use upstreams::Upstreams;
 pub(crate) async fn forward(app: Arc<App>, rule: &PathRule, request: Request) -> Response {
     let span = trace::span(request.headers());
     let dialect = upstreams::dialect_of(rule, request.headers());
-    match handle(&app, rule, dialect, request).instrument(span).await {
+    match Box::pin(handle(&app, rule, dialect, request)).instrument(span).await {
         Ok(response) => response,
         Err(problem) => {
             app.metrics.count(problem.code());
@@ -157,7 +158,7 @@ async fn handle(
     };
     // The exchange continues if the caller hangs up, since what runs has to be settled.
     let (answer, answered) = oneshot::channel();
-    app.tasks.spawn(exchange.run(answer).in_current_span());
+    app.tasks.spawn(Box::pin(exchange.run(answer)).in_current_span());
     let gone = |_| {
         ErrorAnswer::new(
             StatusCode::INTERNAL_SERVER_ERROR,

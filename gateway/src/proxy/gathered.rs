@@ -1,0 +1,75 @@
+//! Reads together all chunks of a streamed body that have arrived. hyper hands them over one by one, and a write to the caller for
+//! each of them would cost more than all other work on the stream.
+
+use bytes::{Bytes, BytesMut};
+use http_body_util::BodyExt;
+use hyper::body::Body;
+
+use crate::limits::GATHERED_BYTES_MAX;
+
+/// A body that is read in larger parts.
+pub(super) struct Gathered<B: Body> {
+    body: B,
+    bytes: BytesMut,
+    has_ended: bool,
+    /// It is reported after the bytes before it.
+    error: Option<B::Error>,
+}
+
+impl<B: Body<Data = Bytes> + Unpin> Gathered<B> {
+    pub(super) fn new(body: B) -> Self {
+        Gathered { body, bytes: BytesMut::new(), has_ended: false, error: None }
+    }
+
+    /// The next bytes; `None` at the end. Waits for the network only while it has no bytes.
+    pub(super) async fn next(&mut self) -> Option<Result<Bytes, B::Error>> {
+        while !self.has_ended && self.bytes.len() < GATHERED_BYTES_MAX {
+            let frame = tokio::select! {
+                biased;
+                frame = self.body.frame() => frame,
+                // The connection's task runs meanwhile, and hands over the next chunk if it has one.
+                () = tokio::task::yield_now(), if !self.bytes.is_empty() => break,
+            };
+            match frame {
+                Some(Ok(frame)) => {
+                    self.bytes.extend_from_slice(frame.data_ref().map_or(&[][..], |data| data))
+                }
+                Some(Err(error)) => (self.has_ended, self.error) = (true, Some(error)),
+                None => self.has_ended = true,
+            }
+        }
+        if self.bytes.is_empty() { self.error.take().map(Err) } else { Some(Ok(self.take())) }
+    }
+
+    /// The bytes that a cancelled [`Gathered::next`] has read.
+    pub(super) fn take(&mut self) -> Bytes {
+        self.bytes.split().freeze()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::{StreamExt, stream};
+    use http_body_util::StreamBody;
+    use hyper::body::Frame;
+
+    use super::*;
+
+    fn chunk(text: &'static str) -> Result<Frame<Bytes>, &'static str> {
+        Ok(Frame::data(text.into()))
+    }
+
+    #[tokio::test]
+    async fn chunks_that_have_arrived_do_not_wait_for_more() {
+        let chunks = stream::iter([chunk("a"), chunk("b")]).chain(stream::pending());
+        assert_eq!(Gathered::new(StreamBody::new(chunks)).next().await, Some(Ok("ab".into())));
+    }
+
+    #[tokio::test]
+    async fn an_error_comes_after_the_bytes_before_it() {
+        let mut body = Gathered::new(StreamBody::new(stream::iter([chunk("a"), Err("cut"), chunk("b")])));
+        assert_eq!(body.next().await, Some(Ok("a".into())));
+        assert_eq!(body.next().await, Some(Err("cut")));
+        assert_eq!(body.next().await, None);
+    }
+}
