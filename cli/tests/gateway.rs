@@ -62,6 +62,10 @@ fn dev_has_a_gateway_that_degrades_before_it_refuses() {
     let measured_api = dev.ask(&bench_api).document();
     assert!(measured_api["pairs_per_s"].as_f64().unwrap() > 0.0, "{measured_api}");
 
+    let paced = ["bench", "--mix", "reserve", "--route", "chat.generate", "--clients", "2", "--seconds", "2"];
+    let paced = dev.ask(&[&paced[..], &["--rate", "10"]].concat()).document();
+    assert!((0.5..=12.0).contains(&paced["ops_per_s"].as_f64().unwrap()), "{paced}");
+
     // The same with a valid key, and with an invalid one.
     let secret = dev.ask(&["key", "create", "load", "--tenant", "beta"]).document()["secret"].clone();
     let keys = folder.path().join("keys");

@@ -97,6 +97,7 @@ fn wrong_usage_is_exit_code_2_and_says_nothing_on_stdout() {
         (&["dev", "--nodes", "0"], "--nodes"),
         (&["dev", "--port-base", "80"], "--port-base"),
         (&["bench", "--clients", "0"], "--clients"),
+        (&["bench", "--rate", "0"], "--rate"),
         (&["bench", "--data", "/tmp/x"], "--data"),
         (&["bench", "--pids", "a=b"], "--pids"),
         (&["bench", "--http"], "--dev"),

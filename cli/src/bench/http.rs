@@ -2,7 +2,6 @@
 //! JSON API.
 
 use std::sync::Arc;
-use std::time::Instant;
 
 use bytes::Bytes;
 use holdfast_tls::Connector;
@@ -16,6 +15,7 @@ use tokio::task::JoinSet;
 
 use super::json_api::{self, Bodies};
 use super::load::{ERROR_PAUSE, Load};
+use super::pace::Pace;
 use super::tally::Tally;
 use crate::failure::{Failure, Outcome};
 use crate::http::{Connection, HttpError};
@@ -96,8 +96,8 @@ pub async fn run(load: &Load, target: &Target) -> Outcome<Tally> {
 }
 
 async fn drive(load: Load, target: Target, mut gateway: Connection, body: Bytes, tally: Arc<Mutex<Tally>>) {
-    while Instant::now() < load.until {
-        let begun = Instant::now();
+    let mut pace = Pace::new(&load);
+    while let Some(begun) = pace.next_round().await {
         let answer = ask(&load, &target, &mut gateway, body.clone()).await;
         if load.counts(begun) {
             let mut tally = tally.lock();

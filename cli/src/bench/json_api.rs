@@ -14,6 +14,7 @@ use serde_json::json;
 
 use super::http::{Target, send};
 use super::load::{ACTUAL, ERROR_PAUSE, HELD, Load};
+use super::pace::Pace;
 use super::tally::Tally;
 use crate::http::Connection;
 use crate::show::at_ms;
@@ -43,8 +44,8 @@ pub async fn drive(
     bodies: Bodies,
     tally: Arc<Mutex<Tally>>,
 ) {
-    while Instant::now() < load.until {
-        let begun = Instant::now();
+    let mut pace = Pace::new(&load);
+    while let Some(begun) = pace.next_round().await {
         let done = round(&load, &target, &mut gateway, &bodies, &tally).await;
         if done.is_err() {
             tokio::time::sleep(ERROR_PAUSE).await;

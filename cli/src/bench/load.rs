@@ -1,6 +1,5 @@
 //! Callers of the cluster. Each repeats the commands of the mix.
 
-use std::future::Future;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -10,6 +9,7 @@ use holdfast_ledger::ids::{OperationId, RouteName, TenantId, UserId};
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
+use super::pace::Pace;
 use super::tally::Tally;
 use crate::failure::{Failure, Outcome};
 use crate::show::at_ms;
@@ -35,6 +35,8 @@ pub enum Mix {
     Hot,
     /// Reserve and start in one step, settle
     Started,
+    /// Reserve only, to fill the ledger with open reservations
+    Reserve,
 }
 
 impl Mix {
@@ -46,6 +48,7 @@ impl Mix {
             Mix::ReserveRelease => "reserve-release",
             Mix::Hot => "hot",
             Mix::Started => "started",
+            Mix::Reserve => "reserve",
         }
     }
 }
@@ -63,6 +66,8 @@ pub struct Load {
     pub route: RouteName,
     /// Number of callers.
     pub callers: u32,
+    /// Rounds a second of all callers together. `None`: as many as possible.
+    pub rate: Option<u32>,
     /// Number of additional callers whose requests are always refused, since they ask for too much.
     pub storm: u32,
     /// The tenant of the storm's requests. No other caller uses it.
@@ -139,8 +144,9 @@ struct Caller {
 
 impl Caller {
     async fn drive(self) {
-        while Instant::now() < self.load.until {
-            if self.round().await.is_err() {
+        let mut pace = Pace::new(&self.load);
+        while let Some(begun) = pace.next_round().await {
+            if self.round(begun).await.is_err() {
                 tokio::time::sleep(ERROR_PAUSE).await;
             }
         }
@@ -150,8 +156,8 @@ impl Caller {
     async fn storm(self) {
         while Instant::now() < self.load.until {
             let begun = Instant::now();
-            let reserve = self.reserve(self.load.storm_tenant.clone(), u64::MAX);
-            let answer = self.client.submit_brief(Command::Reserve(reserve)).await;
+            let reserve = self.reserve(new_id(), self.load.storm_tenant.clone(), u64::MAX);
+            let answer = self.client.submit_brief(reserve).await;
             let refused = matches!(answer, Err(CallError::Rejected(_)));
             if self.load.counts(begun) {
                 let mut tally = self.tally.lock();
@@ -168,31 +174,28 @@ impl Caller {
         }
     }
 
-    async fn round(&self) -> Result<(), ()> {
-        let begun = Instant::now();
+    async fn round(&self, begun: Instant) -> Result<(), ()> {
+        let mut at = begun;
         let tenant = self.load.any_tenant().clone();
         let actual = Amounts::NONE.with(Unit::Tokens, ACTUAL);
-        match self.load.mix {
-            Mix::Started => {
-                let request = self.request(tenant, HELD).into();
-                let started = self.client.reserve_started(request, self.operation.as_str());
-                let mut reservation = self.timed(started).await?;
-                self.timed(reservation.settle(actual)).await?;
-            }
-            mix => {
-                let reserve = self.reserve(tenant, HELD);
-                let id = reserve.id;
-                self.submit(Command::Reserve(reserve)).await?;
-                if mix == Mix::ReserveRelease {
-                    self.submit(Command::Release(Release { id })).await?;
-                } else {
-                    self.submit(Command::Start(Start { id, operation: self.operation.clone() })).await?;
-                    let settle = Settle { id, operation: self.operation.clone(), actual, estimated: false };
-                    self.submit(Command::Settle(settle)).await?;
-                }
+        let (client, operation) = (&self.client, || self.operation.clone());
+        if self.load.mix == Mix::Started {
+            let started = client.reserve_started(self.request(tenant, HELD).into(), self.operation.as_str());
+            let mut reservation = self.count(started.await, &mut at)?;
+            self.count(reservation.settle(actual).await, &mut at)?;
+        } else {
+            let id = new_id();
+            self.count(client.submit_brief(self.reserve(id, tenant, HELD)).await, &mut at)?;
+            if self.load.mix == Mix::ReserveRelease {
+                self.count(client.submit_brief(Command::Release(Release { id })).await, &mut at)?;
+            } else if self.load.mix != Mix::Reserve {
+                let start = Start { id, operation: operation() };
+                self.count(client.submit_brief(Command::Start(start)).await, &mut at)?;
+                let settle = Settle { id, operation: operation(), actual, estimated: false };
+                self.count(client.submit_brief(Command::Settle(settle)).await, &mut at)?;
             }
         }
-        if self.load.counts(begun) && self.load.in_time() {
+        if self.load.counts(begun) && at <= self.load.until {
             self.tally.lock().rounds += 1;
         }
         Ok(())
@@ -211,31 +214,29 @@ impl Caller {
         }
     }
 
-    fn reserve(&self, tenant: TenantId, tokens: u64) -> Reserve {
-        let id = ReservationId::from_parts(at_ms(), rand::random());
+    fn reserve(&self, id: ReservationId, tenant: TenantId, tokens: u64) -> Command {
         // The client sets the attempt, and the member that receives the call sets the digest.
         let request = self.request(tenant, tokens);
-        Reserve { id, attempt: 1, request, request_digest: [0; 32], key: None }
+        Command::Reserve(Reserve { id, attempt: 1, request, request_digest: [0; 32], key: None })
     }
 
-    async fn submit(&self, command: Command) -> Result<(), ()> {
-        self.timed(self.client.submit_brief(command)).await.map(drop)
-    }
-
-    /// Waits for a call and counts it.
-    async fn timed<T>(&self, call: impl Future<Output = Result<T, CallError>>) -> Result<T, ()> {
-        let begun = Instant::now();
-        let answer = call.await;
+    /// Counts a call that began `at` and has just ended. Sets `at` to its end, which is the beginning of the next call.
+    fn count<T>(&self, answer: Result<T, CallError>, at: &mut Instant) -> Result<T, ()> {
+        let begun = std::mem::replace(at, Instant::now());
         if self.load.counts(begun) {
             let mut tally = self.tally.lock();
-            tally.waited(begun.elapsed());
+            tally.waited(*at - begun);
             match &answer {
-                Ok(_) => tally.operations += u64::from(self.load.in_time()),
+                Ok(_) => tally.operations += u64::from(*at <= self.load.until),
                 Err(error) => tally.failed(kind(error)),
             }
         }
         answer.map_err(drop)
     }
+}
+
+fn new_id() -> ReservationId {
+    ReservationId::from_parts(at_ms(), rand::random())
 }
 
 /// The name under which an error is counted.

@@ -4,6 +4,7 @@ mod cpu;
 mod http;
 mod json_api;
 mod load;
+mod pace;
 mod report;
 mod shards;
 mod tally;
@@ -29,6 +30,8 @@ use crate::settings::Token;
 const WARM_UP: Duration = Duration::from_secs(2);
 /// Deadline of each command. Longer than an election, so that an election shows as latency and not as an error.
 const COMMAND_DEADLINE: Duration = Duration::from_secs(10);
+/// How long the stand-in is measured without the gateway.
+const DIRECT_TIME: Duration = Duration::from_millis(200);
 /// How often the progress bar moves.
 const PROGRESS_STEP: Duration = Duration::from_millis(100);
 
@@ -49,6 +52,10 @@ pub struct Plan {
     pub accounts: u32,
     /// Callers at the same time.
     pub clients: u32,
+    /// Rounds a second of all callers together. `None`: as many as possible.
+    pub rate: Option<u32>,
+    /// The address of the stand-in behind the gateway, to measure the latency without the gateway.
+    pub upstream: Option<String>,
     /// Number of additional callers whose requests are always refused.
     pub storm: u32,
     /// Clients of the library, each with its own stream.
@@ -93,6 +100,7 @@ pub async fn measure(plan: &Plan) -> Outcome<Report> {
         user: plan.user.clone(),
         route: plan.route.clone(),
         callers: plan.clients,
+        rate: plan.rate,
         storm: plan.storm,
         storm_tenant: tenant(&plan.tenant_prefix, "storm")?,
         count_from,
@@ -125,6 +133,7 @@ pub async fn measure(plan: &Plan) -> Outcome<Report> {
         client.close().await;
     }
     Ok(Report {
+        direct_p50_ms: direct_p50_ms(plan, load).await?,
         mix: plan.target.as_ref().map_or(plan.mix.name(), Target::mix),
         accounts,
         clients: plan.clients,
@@ -136,6 +145,16 @@ pub async fn measure(plan: &Plan) -> Outcome<Report> {
         cpu_us_per_op: cpu::per_operation(&before, &after, tally.operations),
         tally,
     })
+}
+
+/// The median latency of the stand-in for a single caller.
+async fn direct_p50_ms(plan: &Plan, load: Load) -> Outcome<Option<f64>> {
+    let (Some(target), Some(upstream)) = (&plan.target, &plan.upstream) else { return Ok(None) };
+    let target = Target { address: upstream.clone(), tls: None, ..target.clone() };
+    let count_from = Instant::now();
+    let load = Load { callers: 1, rate: None, count_from, until: count_from + DIRECT_TIME, ..load };
+    let tally = http::run(&load, &target).await?;
+    Ok(tally.errors.is_empty().then(|| tally.latency_ms(0.5)))
 }
 
 async fn connect(plan: &Plan) -> Outcome<Vec<Client>> {

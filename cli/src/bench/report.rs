@@ -28,6 +28,8 @@ pub struct Report {
     pub seconds: f64,
     /// Counts and latencies.
     pub tally: Tally,
+    /// The median latency of the upstream without the gateway, if it was measured.
+    pub direct_p50_ms: Option<f64>,
     /// CPU microseconds per operation, by process.
     pub cpu_us_per_op: BTreeMap<String, f64>,
 }
@@ -35,6 +37,11 @@ pub struct Report {
 impl Report {
     fn per_second(&self, count: u64) -> f64 {
         count as f64 / self.seconds
+    }
+
+    /// A quantile of the latency that gateway and ledger add to the upstream's.
+    fn added_ms(&self, quantile: f64) -> Option<f64> {
+        self.direct_p50_ms.map(|direct_ms| rounded(self.tally.latency_ms(quantile) - direct_ms))
     }
 
     /// The JSON document.
@@ -55,6 +62,8 @@ impl Report {
             "p99_ms": self.tally.latency_ms(0.99),
             "p999_ms": self.tally.latency_ms(0.999),
             "max_ms": self.tally.latency_ms(1.0),
+            "added_p50_ms": self.added_ms(0.5),
+            "added_p99_ms": self.added_ms(0.99),
             "errors": self.tally.errors,
             "cpu_us_per_op": self.cpu_us_per_op.iter().map(|(name, us)| (name.clone(), json!(rounded(*us))))
                 .collect::<serde_json::Map<_, _>>(),
@@ -82,6 +91,9 @@ impl Report {
         }
         for (name, quantile) in [("p50", 0.5), ("p99", 0.99), ("p99.9", 0.999), ("max", 1.0)] {
             rows.add([format!("latency {name}"), format!("{:.2} ms", self.tally.latency_ms(quantile))]);
+        }
+        if let (Some(p50), Some(p99)) = (self.added_ms(0.5), self.added_ms(0.99)) {
+            rows.add(["added by the gateway".into(), format!("p50 {p50:.2} ms, p99 {p99:.2} ms")]);
         }
         for (kind, count) in &self.tally.errors {
             rows.add([format!("errors: {kind}"), grouped(*count)]);

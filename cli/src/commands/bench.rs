@@ -68,6 +68,9 @@ pub struct Args {
     /// Number of concurrent callers in all, each with one command at a time [default: 2048, with --http or --json-api 256]
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     clients: Option<u32>,
+    /// Rounds per second that all callers together try to make [default: as many as possible]
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=10_000_000))]
+    rate: Option<u32>,
     /// Number of additional callers whose requests are always refused; they use a tenant of their own
     #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u32).range(0..=100_000))]
     storm: u32,
@@ -130,6 +133,8 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
         mix: args.mix,
         accounts: args.accounts,
         clients: args.clients.unwrap_or(clients_default),
+        rate: args.rate,
+        upstream: None,
         storm: args.storm,
         gateways,
         shards: args.shards,
@@ -168,6 +173,7 @@ async fn measure(
         running.open_door(stop).await?;
         target.address = running.gateway();
         target.tls = running.gateway_tls()?;
+        plan.upstream = (target.asks != Asks::Reservations).then(|| running.upstream());
     }
     plan.endpoints = running.client_addresses();
     plan.certificates = running.certificates.clone();

@@ -90,6 +90,11 @@ impl Running {
         self.layout.gateway()
     }
 
+    /// The address of the stand-in behind the gateway.
+    pub fn upstream(&self) -> String {
+        self.layout.upstream()
+    }
+
     /// Connects to the gateway. `None`: without TLS.
     pub fn gateway_tls(&self) -> Outcome<Option<Connector>> {
         let connector = |certificates| Connector::new(certificates, Server::Gateway, Protocol::Http1);
