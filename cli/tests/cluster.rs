@@ -1,17 +1,16 @@
 //! The commands against a real cluster: JSON and exit codes.
-#![allow(clippy::unwrap_used)]
-
-mod common;
 
 use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use common::node::Site;
-use common::{Dev, program};
 use holdfast_client::v1;
 use holdfast_ledger::plan::TenantRecord;
 use serde_json::Value;
+
+use crate::common;
+use crate::common::node::Site;
+use crate::common::{Dev, program};
 
 const ROUTE: [&str; 2] = ["--route", "chat.generate"];
 

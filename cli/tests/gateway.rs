@@ -1,14 +1,12 @@
 //! The gateway of a development cluster, and the commands about gateways.
-#![allow(clippy::unwrap_used)]
-
-mod common;
 
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 
-use common::http::{Reply, curl, send};
-use common::{Answer, Dev, program};
 use serde_json::{Value, json};
+
+use crate::common::http::{Reply, curl, send};
+use crate::common::{Answer, Dev, program};
 
 const CHAT: &str = r#"{"model":"large","messages":[{"role":"user","content":"Hello"}],"max_tokens":600}"#;
 

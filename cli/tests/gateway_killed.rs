@@ -1,15 +1,13 @@
 //! A gateway process that is killed while requests run.
-#![allow(clippy::unwrap_used)]
-
-mod common;
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Child, Stdio};
 
-use common::{Dev, program};
 use serde_json::{Value, json};
+
+use crate::common::{Dev, program};
 
 /// A second gateway beside the cluster's own. It is killed when this is dropped.
 struct Gateway(Child);

@@ -1,14 +1,12 @@
 //! The history index of a real node: its answers, and how it is rebuilt after its files are lost.
-#![allow(clippy::unwrap_used)]
-
-mod common;
 
 use std::os::unix::process::ExitStatusExt;
 
-use common::node::{Node, Site, eventually};
-use common::program;
 use holdfast_client::Request;
 use serde_json::Value;
+
+use crate::common::node::{Node, Site, eventually};
+use crate::common::program;
 
 /// The ledger forgets ended reservations after 10 seconds, plus the 5 seconds by which ids may be ahead of its clock.
 const PLAN: &str = "

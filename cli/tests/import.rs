@@ -1,12 +1,9 @@
 //! `holdfast import`: from the configuration of a LiteLLM proxy to a plan.
-#![allow(clippy::unwrap_used)]
-
-mod common;
 
 use std::path::Path;
 use std::process::Stdio;
 
-use common::{Answer, program};
+use crate::common::{Answer, program};
 
 const CONFIG: &str = "\
 model_list:

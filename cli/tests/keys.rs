@@ -1,14 +1,12 @@
 //! API keys for gateways, made by the program and checked by a real node.
-#![allow(clippy::unwrap_used)]
-
-mod common;
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-use common::node::{Node, Site};
-use common::{Answer, program};
 use holdfast_client::{CallError, ErrorReason};
+
+use crate::common::node::{Node, Site};
+use crate::common::{Answer, program};
 
 /// The holder of a secret: key, tenant, user, operator. `None`: the secret is not valid.
 fn who(node: &Node, secret: &str) -> Option<(String, Option<String>, Option<String>, bool)> {

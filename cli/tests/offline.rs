@@ -1,5 +1,4 @@
 //! Commands that need no cluster: good and bad input, exit codes, what goes to which stream.
-#![allow(clippy::unwrap_used)]
 
 use std::path::Path;
 use std::process::{Command, Output, Stdio};

@@ -1,13 +1,10 @@
 //! `holdfast prices`: from a price list to a plan.
-#![allow(clippy::unwrap_used)]
-
-mod common;
 
 use std::io::Write;
 use std::path::Path;
 use std::process::Stdio;
 
-use common::{Answer, program};
+use crate::common::{Answer, program};
 
 const LIST: &str = r#"{
   "big": {"litellm_provider": "maker", "input_cost_per_token": 1.25e-06, "output_cost_per_token": 1e-05,

@@ -1,20 +1,19 @@
 //! Compatibility with earlier releases: their data, programs written for them, and their commands, flags and routes still work.
 //! `scripts/record-data` records the data of a release.
-#![allow(clippy::unwrap_used)]
 
-mod common;
-#[path = "released/surface.rs"]
 mod surface;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use common::Dev;
-use common::node::eventually;
 use holdfast_proto::v1;
 use holdfast_proto::v1::quotas_client::QuotasClient;
 use serde_json::Value;
 use tonic::Streaming;
+
+use crate::common;
+use crate::common::Dev;
+use crate::common::node::eventually;
 
 /// The releases whose data is kept.
 const RELEASES: [&str; 1] = ["6a13c85"];

@@ -1,7 +1,4 @@
 //! `holdfast serve` as a process: when it refuses to start, and what stops it.
-#![allow(clippy::unwrap_used)]
-
-mod common;
 
 use std::collections::BTreeMap;
 use std::net::TcpListener;
@@ -12,12 +9,13 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::node::{Node, Site, refused, terminated_at_its_start};
-use common::{Answer, program, program_at};
 use holdfast_client::{Client, Request, ReservationId};
 use holdfast_node::points;
 use holdfast_node::storage::RealDisk;
 use holdfast_node::storage::log::{EntryKind, Log, LogConfig, LogEntry};
+
+use crate::common::node::{Node, Site, refused, terminated_at_its_start};
+use crate::common::{Answer, program, program_at};
 
 const PLAN: &str = "
 schema: admissionBudget.v1

@@ -1,15 +1,13 @@
 //! Emergency shards on a real node: issued, signed, verified by their keys, closed, and refused.
-#![allow(clippy::unwrap_used)]
-
-mod common;
 
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use common::node::{Site, eventually};
 use holdfast_client::{CallError, Client, ErrorReason, Failure, NotGood, ShardKeys, v1};
 use holdfast_ledger::ShardId;
 use serde_json::json;
+
+use crate::common::node::{Site, eventually};
 
 const PLAN: &str = "schema: admissionBudget.v1
 routes:

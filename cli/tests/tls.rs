@@ -1,16 +1,14 @@
 //! `holdfast cert`, and a whole development cluster with TLS.
-#![allow(clippy::unwrap_used)]
-
-mod common;
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Stdio;
 
-use common::node::eventually;
-use common::{Answer, Dev, program};
 use holdfast_tls::{Certificates, Connector, Protocol, Server, Settings};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+use crate::common::node::eventually;
+use crate::common::{Answer, Dev, program};
 
 fn run(directory: &Path, args: &[&str]) -> Answer {
     let output = program().current_dir(directory).args(args).stdin(Stdio::null()).output();

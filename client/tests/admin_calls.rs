@@ -1,14 +1,12 @@
 //! Reads and operators' calls: which member the client asks, and which calls it repeats.
-#![allow(clippy::unwrap_used)]
-
-mod support;
 
 use std::time::Duration;
 
 use holdfast_client::{CallError, Client, ErrorReason, Failure, LeaderHint, v1};
 use holdfast_proto::ledger::ids::LimitId;
 use holdfast_proto::ledger::plan::Override;
-use support::{Fake, PATIENCE, client, nobody};
+
+use crate::support::{Fake, PATIENCE, client, nobody};
 
 fn publishing(client: &Client) -> tokio::task::JoinHandle<Result<v1::PublishResponse, CallError>> {
     let client = client.clone();

@@ -1,17 +1,15 @@
 //! A backup is whole only if every announced byte has come.
-#![allow(clippy::unwrap_used)]
-
-mod support;
 
 use holdfast_client::v1::backups_server::{Backups, BackupsServer};
 use holdfast_client::v1::save_backup_response::Part;
 use holdfast_client::{CallError, ErrorReason, Failure, v1};
-use support::client;
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::{ReceiverStream, TcpListenerStream};
 use tonic::transport::Server;
 use tonic::{Request, Response, Status};
+
+use crate::support::client;
 
 type Answer = Result<v1::SaveBackupResponse, Status>;
 

@@ -1,7 +1,4 @@
 //! Reservations of callers that keep their ids themselves.
-#![allow(clippy::unwrap_used)]
-
-mod support;
 
 use std::time::Duration;
 
@@ -10,7 +7,8 @@ use holdfast_client::{
     Amounts, CallError, Done, ErrorReason, Failure, ReservationId, State, Unit, operation_of,
 };
 use holdfast_proto::ledger::command::{Request, Reserve};
-use support::{Asked, Fake, client};
+
+use crate::support::{Asked, Fake, client};
 
 fn reserve(id: ReservationId) -> Reserve {
     let request = Request {

@@ -1,8 +1,5 @@
 //! The table of cases for lost answers, `sdk/cases.json`, which all clients run. The stand-in for a member gives the answers of the
 //! table in the form of the gRPC API.
-#![allow(clippy::unwrap_used)]
-
-mod support;
 
 use std::convert::Infallible;
 use std::fs;
@@ -18,7 +15,9 @@ use holdfast_client::{
 use holdfast_proto::ledger::answer::State;
 use holdfast_proto::words::Word;
 use serde_json::Value;
-use support::{Asked, Fake, PATIENCE};
+
+use crate::support;
+use crate::support::{Asked, Fake, PATIENCE};
 
 const TABLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../sdk/cases.json");
 const ID: &str = "01ARZ3NDEKTSV4RRFFQ69G5FAV";

@@ -1,5 +1,4 @@
 //! Waiting tenants get their weighted shares, within the bound that docs/fairness.md proves.
-#![allow(clippy::unwrap_used)]
 
 #[allow(dead_code)]
 #[path = "../examples/fairness.rs"]

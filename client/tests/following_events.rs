@@ -1,16 +1,14 @@
 //! Following events while members fail, and the statements of a member of the first release.
-#![allow(clippy::unwrap_used)]
-
-mod support;
 
 use holdfast_client::v1::quotas_server::{Quotas, QuotasServer};
 use holdfast_client::{CallError, ErrorReason, Failure, v1};
-use support::{PATIENCE, client};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::{ReceiverStream, TcpListenerStream};
 use tonic::transport::Server;
 use tonic::{Request, Response, Status};
+
+use crate::support::{PATIENCE, client};
 
 /// The answers of a stream that starts at a number.
 type Script = fn(u64) -> Vec<Result<v1::WatchEventsResponse, Status>>;

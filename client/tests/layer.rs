@@ -1,7 +1,4 @@
 //! The `tower` layer, around a service of axum.
-#![allow(clippy::unwrap_used)]
-
-mod support;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,10 +16,11 @@ use holdfast_proto::ledger::Rejection;
 use holdfast_proto::ledger::answer::Reason;
 use holdfast_proto::ledger::plan::Level;
 use serde_json::{Value, json};
-use support::{Asked, Fake, PATIENCE, client, nobody};
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tower::Service;
+
+use crate::support::{Asked, Fake, PATIENCE, client, nobody};
 
 /// A service with a path that uses 212 tokens, one that does not say what it uses, and one that notifies `stuck` and never answers.
 fn service(client: &Client, stuck: &Arc<Notify>) -> Router {

@@ -1,7 +1,4 @@
 //! Reservations against members that fail in every way that a cluster can.
-#![allow(clippy::unwrap_used)]
-
-mod support;
 
 use std::time::Duration;
 
@@ -10,8 +7,9 @@ use holdfast_client::{
     Reservation, ReservationId, State, Unit, Unknown,
 };
 use holdfast_proto::ledger::command::Release;
-use support::{Asked, Fake, PATIENCE, client, nobody};
 use tokio::task::JoinHandle;
+
+use crate::support::{Asked, Fake, PATIENCE, client, nobody};
 
 fn request() -> Request {
     Request::new("acme", "chat").user("u1").tokens(600)

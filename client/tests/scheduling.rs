@@ -1,7 +1,4 @@
 //! Tasks that wait for a slot, with and without a reservation.
-#![allow(clippy::unwrap_used)]
-
-mod support;
 
 use std::time::{Duration, SystemTime};
 
@@ -10,9 +7,11 @@ use holdfast_client::{
     CallError, Client, ErrorReason, Failure, QueueFull, Request, Reservation, Scheduler, Slot, State,
     TenantId, Turn, Waited, v1,
 };
-use support::{Fake, PATIENCE};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
+
+use crate::support;
+use crate::support::{Fake, PATIENCE};
 
 fn turn(tenant: &str) -> Turn {
     Turn { tenant: TenantId::new(tenant).unwrap(), weight: 1, priority: 0, cost: 10 }

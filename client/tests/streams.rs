@@ -1,7 +1,4 @@
 //! The two streams of members, and reservations that are started at once.
-#![allow(clippy::unwrap_used)]
-
-mod support;
 
 use holdfast_client::v1::batch_command::Command as Wire;
 use holdfast_client::{
@@ -9,8 +6,9 @@ use holdfast_client::{
     ReservationId, State, Unit, v1,
 };
 use holdfast_proto::ledger::command::{Release, Start};
-use support::{Asked, Fake, client};
 use tokio::task::JoinHandle;
+
+use crate::support::{Asked, Fake, client};
 
 fn request() -> Request {
     Request::new("acme", "chat").tokens(600)

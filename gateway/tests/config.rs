@@ -1,5 +1,4 @@
 //! The configuration of a gateway: its defaults, its table in the documentation, and what is said of a wrong file.
-#![allow(clippy::unwrap_used)]
 
 use holdfast_config::{Configuration, Layer, env_name, keys, load, values};
 use holdfast_gateway::{CompletionBound, ConfigProblem, Dialect, EnvoyCount, EnvoyUnit, GatewayConfig};

@@ -1,7 +1,4 @@
 //! The messages of `FastLedger`: the hand-written code gives and reads the bytes of the generated code.
-#![allow(clippy::unwrap_used)]
-
-mod support;
 
 use bytes::Bytes;
 use holdfast_ledger::answer::{Answer, Receipt, State};
@@ -16,7 +13,8 @@ use holdfast_proto::limits::MESSAGE_PARTS_MAX;
 use holdfast_proto::v1::batch_command::Command as Wire;
 use holdfast_proto::{Failure, v1};
 use prost::Message;
-use support::{Random, batched};
+
+use crate::support::{Random, batched};
 
 fn head(random: &mut Random, command: &Command) -> Head {
     let want = Want { receipt: random.flip(), quota: random.flip(), digest: random.flip() };

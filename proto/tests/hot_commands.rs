@@ -1,13 +1,11 @@
 //! The fast code for log entries gives the same bytes and values as the generated code.
-#![allow(clippy::unwrap_used)]
-
-mod support;
 
 use holdfast_ledger::Command;
 use holdfast_proto::log::{decode_entry, encode_entry};
 use holdfast_proto::v1;
 use prost::Message;
-use support::Random;
+
+use crate::support::Random;
 
 fn generated(commands: &[Command]) -> v1::LogEntry {
     v1::LogEntry {

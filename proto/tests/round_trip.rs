@@ -1,7 +1,4 @@
 //! Every value stays the same after encoding and decoding.
-#![allow(clippy::unwrap_used)]
-
-mod support;
 
 use holdfast_ledger::answer::Answer;
 use holdfast_ledger::command::{
@@ -18,7 +15,8 @@ use holdfast_proto::log::{decode_entry, encode_entry};
 use holdfast_proto::records::{decode_record, encode_record};
 use holdfast_proto::{ErrorReason, FieldError, v1};
 use prost::Message;
-use support::{Random, batched};
+
+use crate::support::{Random, batched};
 
 const ROUNDS: u64 = 3_000;
 

@@ -1,5 +1,4 @@
 //! A real development cluster, and runs of the program against it.
-#![allow(dead_code, clippy::unwrap_used)]
 
 pub mod http;
 pub mod node;

@@ -11,7 +11,7 @@ use tokio::net::TcpSocket;
 
 use crate::common::node::{Node, Site, eventually};
 use crate::common::{Answer, program};
-use crate::page;
+use crate::operate::page;
 
 /// The sections of the page that these tests run.
 pub const SECTIONS: &[&str] = &["Back up and restore"];

@@ -5,8 +5,8 @@ use std::path::Path;
 use holdfast_client::Client;
 use serde_json::Value;
 
-use super::common::node::{Node, eventually};
-use super::common::{Dev, http, program};
+use crate::common::node::{Node, eventually};
+use crate::common::{Dev, http, program};
 use super::page;
 
 /// The sections of the page that these tests run.

@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::common::node::{Node, eventually};
 use crate::common::{Dev, http, program};
-use crate::page;
+use crate::operate::page;
 
 const SECTION: &str = "A disk was put back to an older copy";
 

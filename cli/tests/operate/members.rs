@@ -7,7 +7,7 @@ use tokio::net::TcpSocket;
 
 use crate::common::node::{Node, eventually, refused};
 use crate::common::{Answer, program};
-use crate::page;
+use crate::operate::page;
 
 const REPLACE: &str = "Replace a dead node";
 const MOVE: &str = "Give a node a new address";

@@ -12,8 +12,8 @@ use serde_json::Value;
 
 use crate::common::http::send;
 use crate::common::node::eventually;
-use crate::machine::Machine;
-use crate::page;
+use crate::operate::machine::Machine;
+use crate::operate::page;
 
 /// The sections of the page that these tests run.
 pub const SECTIONS: &[&str] = &["First start", "Upgrade", "Full disk"];

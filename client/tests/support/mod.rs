@@ -1,6 +1,5 @@
 //! Members under the control of a test. The test gets each command, and answers it, refuses it, answers it twice, ends the
 //! stream, or leaves it unanswered.
-#![allow(dead_code, clippy::unwrap_used)]
 
 mod fast;
 mod usage;
@@ -53,8 +52,6 @@ pub struct Asked {
     pub start: String,
     /// Whether it came over `FastLedger`.
     pub is_fast: bool,
-    /// Which stream of the member it came on, from 1.
-    pub stream: usize,
     /// Which message of the stream it came in, from 1.
     pub message: usize,
     answers: mpsc::Sender<Result<v1::BatchResponse, Status>>,
@@ -278,7 +275,7 @@ impl Member {
         if let Some(refusal) = self.refusal.lock().unwrap().clone() {
             return Err(refusal);
         }
-        let stream = self.streams.fetch_add(1, Ordering::SeqCst) + 1;
+        self.streams.fetch_add(1, Ordering::SeqCst);
         let (answers, stream_of_answers) = mpsc::channel(1_024);
         let asked = self.asked.clone();
         tokio::spawn(async move {
@@ -287,7 +284,7 @@ impl Member {
                 message += 1;
                 for (command, start) in commands {
                     let answers = answers.clone();
-                    let _ = asked.send(Asked { command, start, is_fast, stream, message, answers });
+                    let _ = asked.send(Asked { command, start, is_fast, message, answers });
                 }
             }
         });

@@ -7,9 +7,9 @@ use holdfast_proto::ledger::command::Start;
 use serde_json::{Value, json};
 
 use crate::cluster::eventually;
-use crate::reservations::{new_id, post, refusal, refused, reserve, show, with};
-use crate::schemas::Schemas;
-use crate::shards::{POOL, ROUTE, cut_off_soon};
+use crate::door::reservations::{new_id, post, refusal, refused, reserve, show, with};
+use crate::door::schemas::Schemas;
+use crate::door::shards::{POOL, ROUTE, cut_off_soon};
 use crate::world::{Door, World, plan};
 
 fn started() -> Value {

@@ -8,7 +8,7 @@ use tokio::net::TcpStream;
 
 use crate::client::{Answer, read};
 use crate::cluster::eventually;
-use crate::schemas::Schemas;
+use crate::door::schemas::Schemas;
 use crate::world::{Door, World, plan};
 
 const TOKENS: &str = "  tokens: { scope: tenant, unit: tokens, period: { limit: 1000, every: day } }\n";

@@ -9,7 +9,7 @@ use serde_json::json;
 
 use crate::client::chat;
 use crate::cluster::eventually;
-use crate::shards::{POOL, ROUTE, cut_off_soon, requests, warm};
+use crate::door::shards::{POOL, ROUTE, cut_off_soon, requests, warm};
 use crate::world::{Door, World, plan};
 
 /// The shard that a request was admitted from.

@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use crate::cluster::{Cluster, eventually};
-use crate::schemas::Schemas;
+use crate::door::schemas::Schemas;
 use crate::world::{Door, World, plan};
 
 const TOKENS: &str = "  tokens: { scope: tenant, unit: tokens, period: { limit: 1000, every: day } }\n";

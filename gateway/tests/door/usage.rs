@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use crate::client::chat;
 use crate::cluster::eventually;
-use crate::schemas::Schemas;
+use crate::door::schemas::Schemas;
 use crate::world::{Door, World, plan};
 
 /// No limit counts money. The price book says what a model costs all the same.

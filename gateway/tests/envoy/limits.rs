@@ -6,8 +6,8 @@ use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
 
-use crate::asking::{Asked, Code, Unit, header, request, told};
 use crate::cluster::{Cluster, eventually};
+use crate::envoy::asking::{Asked, Code, Unit, header, request, told};
 use crate::world::{World, plan};
 
 /// These buckets refill too slowly to matter during a test.

@@ -4,9 +4,9 @@ use futures_util::future::join_all;
 use holdfast_gateway::GatewayConfig;
 use tonic::Code as Grpc;
 
-use crate::asking::{Asked, Code, Said, header, is_undecided, problem, told};
 use crate::cluster::eventually;
-use crate::reports::count_tokens;
+use crate::envoy::asking::{Asked, Code, Said, header, is_undecided, problem, told};
+use crate::envoy::reports::count_tokens;
 use crate::world::{World, plan};
 
 const LIMITS: &str =

@@ -3,8 +3,8 @@
 use futures_util::future::join_all;
 use holdfast_gateway::{EnvoyCount, EnvoyUnit, GatewayConfig};
 
-use crate::asking::{Asked, Code, Said, request, told};
 use crate::cluster::eventually;
+use crate::envoy::asking::{Asked, Code, Said, request, told};
 use crate::world::{World, plan};
 
 const LIMITS: &str = "  all: { scope: tenant, unit: requests, period: { limit: 100, every: lifetime } }\n";

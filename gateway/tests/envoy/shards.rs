@@ -5,9 +5,9 @@ use std::cell::Cell;
 use holdfast_client::v1;
 use holdfast_gateway::GatewayConfig;
 
-use crate::asking::{Asked, Code, Said, header, is_undecided, request};
 use crate::cluster::eventually;
-use crate::reports::count_tokens;
+use crate::envoy::asking::{Asked, Code, Said, header, is_undecided, request};
+use crate::envoy::reports::count_tokens;
 use crate::world::{World, plan};
 
 const ROUTE: &str = "    on_unavailable: shard

@@ -1,7 +1,7 @@
 //! What Envoy's requests add to the traffic that operators see.
 
-use crate::asking::{Asked, Code, Said};
 use crate::cluster::eventually;
+use crate::envoy::asking::{Asked, Code, Said};
 use crate::world::{World, plan};
 
 const LIMITS: &str = "  all: { scope: tenant, unit: requests, period: { limit: 2, every: lifetime } }\n";

@@ -1,5 +1,4 @@
 //! Random ledger values from a seed: every variant, edge values of every number, absent and present options.
-#![allow(dead_code, clippy::unwrap_used)]
 
 mod shards;
 mod traffic;

@@ -1,10 +1,7 @@
 //! Runs the commands of docs/operate.md against real nodes.
-#![allow(clippy::unwrap_used)]
 
 mod backup;
 mod clocks;
-#[path = "../common/mod.rs"]
-mod common;
 mod disks;
 mod machine;
 mod members;

@@ -1,12 +1,4 @@
 //! Tests of the gateway with a real node and a stand-in provider, all in this process.
-#![allow(clippy::unwrap_used)]
-
-#[path = "../stand_in/client.rs"]
-#[allow(dead_code)]
-mod client;
-#[path = "../../../node/tests/api/cluster.rs"]
-#[allow(dead_code)]
-mod cluster;
 
 mod access;
 mod background;
@@ -33,4 +25,3 @@ mod told;
 mod upgrades;
 mod upstreams;
 mod usage;
-mod world;

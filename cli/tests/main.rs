@@ -1,0 +1,17 @@
+//! Tests of the `holdfast` program. They are one program, so that their shared code is compiled once.
+#![allow(clippy::unwrap_used)]
+
+mod cluster;
+mod common;
+mod gateway;
+mod gateway_killed;
+mod history;
+mod import;
+mod keys;
+mod offline;
+mod operate;
+mod prices;
+mod released;
+mod serve;
+mod shards;
+mod tls;

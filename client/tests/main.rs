@@ -1,0 +1,15 @@
+//! Tests of the client crate. They are one program, so that their shared code is compiled once.
+#![allow(clippy::unwrap_used)]
+
+mod admin_calls;
+mod backups;
+mod by_id;
+mod cases;
+mod fairness;
+mod following_events;
+mod layer;
+mod reserving;
+mod scheduling;
+mod streams;
+mod support;
+mod surface;

@@ -1,0 +1,12 @@
+//! Tests of the gateway. They are one program, so that their shared code is compiled once.
+#![allow(clippy::unwrap_used)]
+
+mod client;
+#[path = "../../node/tests/api/cluster.rs"]
+#[allow(dead_code)]
+mod cluster;
+mod config;
+mod door;
+mod envoy;
+mod stand_in;
+mod world;
