@@ -27,15 +27,15 @@ pub fn with_quiet_raft(filter: &str) -> String {
 }
 
 /// The lines of one place in the code.
-struct Place {
+struct LogSite {
     window_began: Instant,
     lines: u32,
     left_out: u64,
 }
 
-impl Place {
+impl LogSite {
     fn new(now: Instant) -> Self {
-        Place { window_began: now, lines: 0, left_out: 0 }
+        LogSite { window_began: now, lines: 0, left_out: 0 }
     }
 
     /// Counts a line. Returns whether it may be written, and how many lines were left out before it.
@@ -55,14 +55,14 @@ impl Place {
 /// Leaves out lines of a place that writes too many. The next line after that says how many are missing.
 #[derive(Default)]
 pub struct Quiet {
-    places: Mutex<HashMap<Identifier, Place>>,
+    places: Mutex<HashMap<Identifier, LogSite>>,
 }
 
 impl Quiet {
     fn count(&self, place: Identifier) -> (bool, u64) {
         let now = Instant::now();
         let mut places = self.places.lock();
-        places.entry(place).or_insert_with(|| Place::new(now)).count(now)
+        places.entry(place).or_insert_with(|| LogSite::new(now)).count(now)
     }
 }
 
@@ -143,7 +143,7 @@ mod tests {
     #[test]
     fn the_next_window_begins_with_the_number_of_missing_lines() {
         let now = Instant::now();
-        let mut place = Place::new(now);
+        let mut place = LogSite::new(now);
         for _ in 0..LINES_MAX {
             assert_eq!(place.count(now), (true, 0));
         }

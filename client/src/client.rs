@@ -30,7 +30,7 @@ use crate::router::{Picked, Router, follow_members};
 /// connections.
 #[derive(Clone, Debug)]
 pub struct Client {
-    shared: Arc<Shared>,
+    shared: Arc<SharedClient>,
     pub(crate) options: CallOptions,
     /// If set, calls go to this member only.
     pinned: Option<Arc<Peer>>,
@@ -41,7 +41,7 @@ pub struct Client {
 /// What the handles of a client share. The background task holds only the [`Core`], so that it ends when the last handle is
 /// gone.
 #[derive(Debug)]
-struct Shared {
+struct SharedClient {
     core: Arc<Core>,
     abandoned: Mutex<Option<Abandoned>>,
 }
@@ -76,7 +76,7 @@ impl Client {
         drop(tokio::spawn(follow_members(Arc::downgrade(&router), members_interval)));
         let core = Arc::new(Core { router, clock: LedgerClock::default(), started: Instant::now() });
         let abandoned = Abandoned::spawn(Arc::clone(&core), options);
-        let shared = Arc::new(Shared { core, abandoned: Mutex::new(Some(abandoned)) });
+        let shared = Arc::new(SharedClient { core, abandoned: Mutex::new(Some(abandoned)) });
         Client { shared, options, pinned: None, token: None }
     }
 

@@ -14,7 +14,7 @@ use crate::peer::Peer;
 #[derive(Debug)]
 pub(crate) struct Router {
     connecting: Connecting,
-    state: Mutex<State>,
+    state: Mutex<RouterState>,
     /// This router, for the peers that report lists of members.
     own: Weak<Router>,
 }
@@ -28,7 +28,7 @@ pub(crate) struct Picked {
 }
 
 #[derive(Debug)]
-struct State {
+struct RouterState {
     routes: Routes,
     peers: HashMap<String, Arc<Peer>>,
     /// The peer of the present choice. Saves a lookup in the usual case.
@@ -50,11 +50,11 @@ pub(crate) async fn follow_members(router: Weak<Router>, interval: Duration) {
 impl Router {
     pub(crate) fn new(configured: Vec<String>, connecting: Connecting) -> Arc<Self> {
         let routes = Routes::new(configured, rand::random());
-        let state = Mutex::new(State { routes, peers: HashMap::new(), chosen: None, is_closed: false });
+        let state = Mutex::new(RouterState { routes, peers: HashMap::new(), chosen: None, is_closed: false });
         Arc::new_cyclic(|own| Router { connecting, state, own: own.clone() })
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
+    fn lock(&self) -> MutexGuard<'_, RouterState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -83,7 +83,7 @@ impl Router {
         self.peer_in(&mut self.lock(), address)
     }
 
-    fn peer_in(&self, state: &mut State, address: &str) -> Arc<Peer> {
+    fn peer_in(&self, state: &mut RouterState, address: &str) -> Arc<Peer> {
         if let Some(peer) = state.peers.get(address) {
             return Arc::clone(peer);
         }

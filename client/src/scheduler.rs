@@ -19,11 +19,11 @@ use crate::reservation::Reservation;
 /// Clones share the slots. The scheduler runs no task and no timer. Its guarantees are in docs/fairness.md.
 #[derive(Clone, Debug)]
 pub struct Scheduler {
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<SchedulerState>>,
 }
 
 #[derive(Debug)]
-struct State {
+struct SchedulerState {
     queue: FairQueue,
     /// Wakers of the waiting tasks.
     wakers: BTreeMap<Ticket, Waker>,
@@ -63,7 +63,7 @@ impl Scheduler {
     /// Makes a scheduler for `slots` running and `queue_max` waiting requests. Both are at least 1; at most
     /// [`TURNS_WAITING_MAX`](crate::limits::TURNS_WAITING_MAX) requests wait.
     pub fn new(slots: usize, queue_max: usize) -> Self {
-        let state = State { queue: FairQueue::new(slots, queue_max), wakers: BTreeMap::new() };
+        let state = SchedulerState { queue: FairQueue::new(slots, queue_max), wakers: BTreeMap::new() };
         Scheduler { state: Arc::new(Mutex::new(state)) }
     }
 

@@ -7,11 +7,11 @@ pub struct Breaker {
     failures_max: u32,
     open_ms: u64,
     failures: u32,
-    state: State,
+    state: BreakerState,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum State {
+enum BreakerState {
     Closed,
     /// Blocks calls until this time, ms.
     Open(u64),
@@ -22,40 +22,40 @@ enum State {
 impl Breaker {
     /// Makes a closed breaker, which lets all calls through.
     pub fn new(failures_max: u32, open_ms: u64) -> Self {
-        Breaker { failures_max: failures_max.max(1), open_ms, failures: 0, state: State::Closed }
+        Breaker { failures_max: failures_max.max(1), open_ms, failures: 0, state: BreakerState::Closed }
     }
 
     /// Whether a call may be made now. Report its result with [`Breaker::answered`] or [`Breaker::failed`].
     pub fn lets_through(&mut self, now_ms: u64) -> bool {
         match self.state {
-            State::Closed => true,
-            State::Open(until_ms) | State::Trying(until_ms) if now_ms >= until_ms => {
-                self.state = State::Trying(now_ms.saturating_add(self.open_ms));
+            BreakerState::Closed => true,
+            BreakerState::Open(until_ms) | BreakerState::Trying(until_ms) if now_ms >= until_ms => {
+                self.state = BreakerState::Trying(now_ms.saturating_add(self.open_ms));
                 true
             }
-            State::Open(_) | State::Trying(_) => false,
+            BreakerState::Open(_) | BreakerState::Trying(_) => false,
         }
     }
 
     /// Reports that the other side answered, also if it refused. Returns true if that closes the breaker.
     pub fn answered(&mut self) -> bool {
         self.failures = 0;
-        std::mem::replace(&mut self.state, State::Closed) != State::Closed
+        std::mem::replace(&mut self.state, BreakerState::Closed) != BreakerState::Closed
     }
 
     /// Reports that the other side did not answer in time. Returns true if that opens the breaker.
     pub fn failed(&mut self, now_ms: u64) -> bool {
         self.failures = self.failures.saturating_add(1);
-        let was_closed = self.state == State::Closed;
+        let was_closed = self.state == BreakerState::Closed;
         if !was_closed || self.failures >= self.failures_max {
-            self.state = State::Open(now_ms.saturating_add(self.open_ms));
+            self.state = BreakerState::Open(now_ms.saturating_add(self.open_ms));
         }
-        was_closed && self.state != State::Closed
+        was_closed && self.state != BreakerState::Closed
     }
 
     /// Whether the breaker blocks calls.
     pub fn is_open(&self) -> bool {
-        self.state != State::Closed
+        self.state != BreakerState::Closed
     }
 }
 

@@ -327,8 +327,8 @@ pub struct UnreadablePlan {
 pub struct ResolveUnknown {
     /// The reservation.
     pub id: ReservationId,
-    /// What it used, of every unit that was held. Absent `requests` count as held; any other absent unit is an error, because
-    /// it may have been used; `slots` always end with 0 spent.
+    /// The actual usage of each held unit. If `requests` is missing, the held amount counts as used. `slots` always end with 0
+    /// spent. Any other missing unit is an error, because that unit may have been used.
     pub actual: Amounts,
     /// Who says so.
     pub actor: ActorName,

@@ -99,7 +99,7 @@ impl TryFrom<&v1::ReportTrafficRequest> for ReportTraffic {
         let found = answered.len() + refused.len();
         if found > TRAFFIC_ROWS_PER_REPORT_MAX {
             let problem = format!(
-                "has {found} rows together with `refused`; at most {TRAFFIC_ROWS_PER_REPORT_MAX} are allowed"
+                "and `refused` have {found} rows in total; send at most {TRAFFIC_ROWS_PER_REPORT_MAX}"
             );
             return Err(FieldError::new("answered", problem));
         }

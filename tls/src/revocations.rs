@@ -120,13 +120,13 @@ fn bits(input: &[u8]) -> Option<&[u8]> {
 /// What a program refuses at the moment.
 #[derive(Debug, Default)]
 pub(crate) struct Revocations {
-    state: RwLock<State>,
+    state: RwLock<RevocationState>,
     /// Grows with each new list. 0: there is none.
     version: AtomicU64,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct RevocationState {
     revoked: Revoked,
     /// Why the file cannot be used. `revoked` is then of an earlier one.
     problem: Option<String>,
@@ -139,14 +139,14 @@ impl Revocations {
         match found {
             Err(problem) => state.problem = Some(problem),
             Ok(revoked) => {
-                *state = State { revoked, problem: None };
+                *state = RevocationState { revoked, problem: None };
                 drop(state);
                 self.version.fetch_add(1, Ordering::Release);
             }
         }
     }
 
-    fn state(&self) -> RwLockReadGuard<'_, State> {
+    fn state(&self) -> RwLockReadGuard<'_, RevocationState> {
         self.state.read().unwrap_or_else(PoisonError::into_inner)
     }
 

@@ -243,7 +243,7 @@ fn patterns_of(provider: &str, models: &[Group], node: &Node, path: &str, notes:
             patterns.extend(group.aliases.iter().cloned());
         } else {
             let text =
-                format!("does not count the model on line {}: it has other providers, too", group.at.line);
+                format!("does not apply to the model on line {}, which has several providers", group.at.line);
             notes.add(&node.at, path, text);
         }
     }

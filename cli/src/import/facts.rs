@@ -1,4 +1,4 @@
-//! What a configuration and the exports beside it say, before it becomes a plan.
+//! The data read from LiteLLM's configuration and exports. The plan is built from this data.
 
 use std::collections::BTreeMap;
 

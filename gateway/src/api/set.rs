@@ -43,7 +43,9 @@ impl Set {
         let body = Body::parse(text)?;
         if let Some(unknown) = body.fields().find(|field| !FIELDS.contains(field)) {
             let known = FIELDS.join(", ");
-            return Err(ErrorAnswer::invalid(&format!("{unknown:?} is not known here; known are {known}")));
+            return Err(ErrorAnswer::invalid(&format!(
+                "{unknown:?} is an unknown field; the allowed fields are {known}"
+            )));
         }
         let tenant: String =
             body.read("tenantId")?.ok_or_else(|| ErrorAnswer::invalid("tenantId is missing"))?;

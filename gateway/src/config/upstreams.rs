@@ -118,7 +118,7 @@ impl CompletionBound {
 }
 
 impl Upstream {
-    /// Whether it speaks the API of a request, which is never `Both`.
+    /// Whether this upstream supports the API `asked`. `asked` is never `Both`.
     pub(crate) fn speaks(&self, asked: Dialect) -> bool {
         self.dialect == Dialect::Both || self.dialect == asked
     }

@@ -3,8 +3,8 @@
 //! The ledger remembers each adjustment for some time, and makes an event of it. So reports are added up by limit and subject, and
 //! a round makes one adjustment of each sum. Each limit is charged by itself: if one cannot be charged, the others still are.
 //!
-//! The journal has each charge until the ledger has confirmed it. A charge that was sent does not change any more, and the ledger
-//! books the same adjustment once.
+//! The journal keeps each charge until the ledger confirms it. A charge never changes after it was sent. So it can be sent
+//! again safely: the ledger books the same adjustment only once.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -62,13 +62,13 @@ pub(crate) struct Charges {
     client: Client,
     journal: Arc<Journal>,
     metrics: Arc<Metrics>,
-    book: Mutex<Book>,
+    book: Mutex<OpenCharges>,
     added: Notify,
     /// Charged reports, and when they came.
     known: Cache<u128, Instant>,
 }
 
-struct Book {
+struct OpenCharges {
     /// Charges that were not sent yet. Further reports are added to them.
     open: BTreeMap<Arc<LineageKey>, Charge>,
     /// Charges that an earlier start has left.
@@ -116,7 +116,7 @@ impl Charges {
             client: client.with_deadline(ENVOY_CHARGE_DEADLINE),
             journal,
             metrics,
-            book: Mutex::new(Book { open: BTreeMap::new(), left, last_number }),
+            book: Mutex::new(OpenCharges { open: BTreeMap::new(), left, last_number }),
             added: Notify::new(),
             known: Cache::new(ENVOY_REPORTS_KNOWN_MAX),
         })
@@ -147,7 +147,7 @@ impl Charges {
     ) -> Vec<(LineageKey, u64)> {
         let mut lost = Vec::new();
         let mut book = self.book();
-        let Book { open, last_number, .. } = &mut *book;
+        let OpenCharges { open, last_number, .. } = &mut *book;
         for (lineage, amount) in usage {
             if open.len() >= ENVOY_CHARGES_MAX && !open.contains_key(&lineage) {
                 lost.push((lineage, amount));
@@ -286,7 +286,7 @@ impl Charges {
         None
     }
 
-    fn book(&self) -> MutexGuard<'_, Book> {
+    fn book(&self) -> MutexGuard<'_, OpenCharges> {
         self.book.lock()
     }
 }

@@ -15,7 +15,7 @@ use crate::openai::{Body, Estimate, Form, bound_of, estimate};
 
 /// What a request asks for.
 #[derive(Clone, Debug)]
-pub(super) struct Asked {
+pub(super) struct ParsedRequest {
     pub(super) form: Form,
     /// `None` for bodies that are forwarded unread.
     pub(super) body: Option<Body>,
@@ -35,20 +35,20 @@ pub(super) struct Asked {
     pub(super) least: Option<u64>,
 }
 
-/// The header for [`Asked::least`].
+/// The header for [`ParsedRequest::least`].
 const LEAST: &str = "x-quota-min-tokens";
 
-impl Asked {
+impl ParsedRequest {
     /// Reads a body.
     pub(super) fn read(
         form: Form,
         headers: &HeaderMap,
         bytes: Bytes,
         completion_default: u64,
-    ) -> Result<Asked, ErrorAnswer> {
+    ) -> Result<ParsedRequest, ErrorAnswer> {
         if form == Form::Plain {
             let estimate = Estimate::default();
-            return Ok(Asked {
+            return Ok(ParsedRequest {
                 form,
                 body: None,
                 bytes,
@@ -79,7 +79,7 @@ impl Asked {
         let estimate = estimate(form, &body, completion_default)?;
         // Less could not be sent to the provider, so the ledger refuses it.
         let least = least.filter(|_| estimate.choices > 0).map(|least| least.max(form.bound_min()));
-        Ok(Asked {
+        Ok(ParsedRequest {
             form,
             body: Some(body),
             bytes: Bytes::new(),
@@ -264,8 +264,9 @@ mod tests {
     #[test]
     fn what_cannot_be_admitted_is_named() {
         let headers = HeaderMap::new();
-        let read =
-            |text: &'static str| Asked::read(Form::Chat, &headers, Bytes::from_static(text.as_bytes()), 10);
+        let read = |text: &'static str| {
+            ParsedRequest::read(Form::Chat, &headers, Bytes::from_static(text.as_bytes()), 10)
+        };
         assert!(format!("{:?}", read("{}").unwrap_err()).contains("model is missing"));
         assert!(
             format!("{:?}", read(r#"{"model":"a "}"#).unwrap_err()).contains("model has white space at its")
@@ -279,7 +280,8 @@ mod tests {
     #[test]
     fn case_111_what_is_answered_later_is_followed_or_refused_by_name() {
         let read = |form, text: &str| {
-            let asked = Asked::read(form, &HeaderMap::new(), Bytes::copy_from_slice(text.as_bytes()), 10);
+            let asked =
+                ParsedRequest::read(form, &HeaderMap::new(), Bytes::copy_from_slice(text.as_bytes()), 10);
             asked.map(|asked| asked.is_background)
         };
         let refused = read(Form::Chat, r#"{"model":"a","deferred":true}"#).unwrap_err();
@@ -295,7 +297,7 @@ mod tests {
     fn case_115_a_limit_that_the_provider_refuses_is_not_reserved() {
         let read = |headers: &HeaderMap, most: u64| {
             let body = format!(r#"{{"model":"a","max_output_tokens":{most}}}"#);
-            Asked::read(Form::Responses, headers, body.into(), 10)
+            ParsedRequest::read(Form::Responses, headers, body.into(), 10)
         };
         let mut headers = HeaderMap::new();
         assert!(format!("{:?}", read(&headers, 15).unwrap_err()).contains("max_output_tokens is 15"));
@@ -323,7 +325,8 @@ mod tests {
     #[test]
     fn a_request_runs_twice_only_if_that_does_no_harm() {
         let twice = |form, method, text: &str| {
-            let asked = Asked::read(form, &HeaderMap::new(), Bytes::copy_from_slice(text.as_bytes()), 10);
+            let asked =
+                ParsedRequest::read(form, &HeaderMap::new(), Bytes::copy_from_slice(text.as_bytes()), 10);
             asked.unwrap().may_run_twice(&method)
         };
         assert!(twice(Form::Chat, Method::POST, r#"{"model":"a","tools":[{"type":"function"}]}"#));
@@ -339,7 +342,7 @@ mod tests {
         let mut headers = HeaderMap::new();
         headers.insert(LEAST, "10".parse().unwrap());
         let body = Bytes::from_static(br#"{"model":"a","max_tokens":100,"n":2}"#);
-        let asked = Asked::read(Form::Chat, &headers, body, 10).unwrap();
+        let asked = ParsedRequest::read(Form::Chat, &headers, body, 10).unwrap();
         let prompt = asked.estimate.prompt;
         let price = Price { input: 1_000_000, output: 3_000_000, ..Price::default() };
         let price = Some(&price);
@@ -357,14 +360,14 @@ mod tests {
         assert_eq!(granted(50, 61), Some(10));
         assert_eq!(granted(50, 0), Some(0));
         headers.insert(LEAST, "0".parse().unwrap());
-        assert!(Asked::read(Form::Chat, &headers, Bytes::from_static(b"{}"), 10).is_err());
+        assert!(ParsedRequest::read(Form::Chat, &headers, Bytes::from_static(b"{}"), 10).is_err());
     }
 
     #[test]
     fn case_118_a_refusal_says_at_how_many_tokens_the_request_was_estimated() {
         let headers = HeaderMap::new();
         let read = |form, text: &'static str| {
-            Asked::read(form, &headers, Bytes::from_static(text.as_bytes()), 4_096).unwrap()
+            ParsedRequest::read(form, &headers, Bytes::from_static(text.as_bytes()), 4_096).unwrap()
         };
         let room = Amounts::NONE.with(Unit::Tokens, 2_000);
         let asked = read(Form::Chat, r#"{"model":"a"}"#);
@@ -403,7 +406,8 @@ mod tests {
         let mut headers = HeaderMap::new();
         let read = |headers: &HeaderMap, least| {
             let mut asked =
-                Asked::read(Form::Chat, headers, Bytes::from_static(br#"{"model":"a"}"#), 100).unwrap();
+                ParsedRequest::read(Form::Chat, headers, Bytes::from_static(br#"{"model":"a"}"#), 100)
+                    .unwrap();
             asked.take_at_least(least);
             asked.least
         };

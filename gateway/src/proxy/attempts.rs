@@ -12,7 +12,7 @@ use super::answering::Last;
 use super::exchange::Caller;
 use super::job::Job;
 use super::outgoing::{Added, Outgoing, Takes};
-use super::places::Place;
+use super::places::UpstreamSlot;
 use super::upstream::Upstream;
 
 /// The end of an attempt at one upstream.
@@ -54,12 +54,16 @@ impl Outcome {
 
 impl Job {
     /// Sends the request and passes the answer on. Returns how the operation ended, and what the caller still has to get.
-    pub(super) async fn forward(&mut self, mut place: Place, mut caller: Caller) -> (OperationEnd, Last) {
+    pub(super) async fn forward(
+        &mut self,
+        mut place: UpstreamSlot,
+        mut caller: Caller,
+    ) -> (OperationEnd, Last) {
         if self.lists_models() {
             return Box::pin(self.list_models(place, caller)).await;
         }
         loop {
-            let Place { upstream, slot } = place;
+            let UpstreamSlot { upstream, slot } = place;
             let Attempt { outcome, ending, mut last } = self.attempt(&upstream, caller).await;
             slot.finish(ending.actual.get(Unit::Tokens).unwrap_or(self.asked.estimate.total()).max(1));
             if let Some(name) = upstream.label() {
@@ -119,7 +123,7 @@ impl Job {
     /// Waits for a slot at the next upstream. `None` if the request must not go on, or if nobody waits for it any more.
     ///
     /// `may_run`: the upstream that has failed may still work on the request.
-    async fn next_place(&mut self, may_run: bool, last: &mut Last) -> Option<Place> {
+    async fn next_place(&mut self, may_run: bool, last: &mut Last) -> Option<UpstreamSlot> {
         if self.places.is_empty() || (may_run && !self.may_run_twice) {
             return None;
         }

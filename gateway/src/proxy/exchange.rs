@@ -15,12 +15,12 @@ use holdfast_proto::ledger::plan::{Price, Route};
 use tokio::sync::oneshot;
 
 use super::answering::Answering;
-use super::asked::{self, Asked, Key};
+use super::asked::{self, Key, ParsedRequest};
 use super::job::Job;
 use super::outgoing::Outgoing;
-use super::places::{Place, Places, busy};
+use super::places::{Places, UpstreamSlot, busy};
 use super::stored::TenantIds;
-use super::tally::Tally;
+use super::tally::UsageTally;
 use super::upstream::Upstream;
 use super::{KeyInUse, Room, tier_of};
 use crate::admission::Admitted;
@@ -40,7 +40,7 @@ pub(super) type Caller = oneshot::Sender<Result<Response, ErrorAnswer>>;
 pub(super) struct Exchange {
     pub(super) app: Arc<App>,
     pub(super) head: Parts,
-    pub(super) asked: Asked,
+    pub(super) asked: ParsedRequest,
     pub(super) request: command::Request,
     /// The API that the request belongs to.
     pub(super) dialect: Dialect,
@@ -89,7 +89,7 @@ impl Exchange {
         } = self;
         let of_model = || policy.price(asked.model.as_ref().map_or("", |model| model.as_str()));
         let job = Job {
-            tally: Tally::new(request.tenant.clone(), &asked, price, of_model),
+            tally: UsageTally::new(request.tenant.clone(), &asked, price, of_model),
             app,
             head,
             asked,
@@ -161,7 +161,7 @@ impl Exchange {
         places: &mut Places,
         route: Option<&Route>,
         caller: &mut Caller,
-    ) -> Option<Result<Place, ErrorAnswer>> {
+    ) -> Option<Result<UpstreamSlot, ErrorAnswer>> {
         let Exchange { app, admitted, .. } = self;
         tokio::select! {
             biased;

@@ -17,13 +17,13 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use super::answering::{Answering, Last, Part, collect};
-use super::asked::Asked;
+use super::asked::ParsedRequest;
 use super::attempts::{Attempt, Outcome};
 use super::background::{self, RunsAt};
 use super::exchange::{Caller, Counted, stopping};
 use super::outgoing::{Outgoing, Takes};
-use super::places::{Place, Places};
-use super::tally::Tally;
+use super::places::{Places, UpstreamSlot};
+use super::tally::UsageTally;
 use super::upstream::{NoAnswer, Upstream};
 use super::{Room, refused};
 use crate::answer::ErrorAnswer;
@@ -37,7 +37,7 @@ use crate::openai::{Form, ResponseState, is_error};
 pub(super) struct Job {
     pub(super) app: Arc<App>,
     pub(super) head: Parts,
-    pub(super) asked: Asked,
+    pub(super) asked: ParsedRequest,
     pub(super) tenant: TenantId,
     /// The API of the request.
     pub(super) dialect: Dialect,
@@ -57,12 +57,12 @@ pub(super) struct Job {
     pub(super) may_run: bool,
     /// Set if the provider has answered and still works on the request.
     pub(super) background: Option<RunsAt>,
-    pub(super) tally: Tally,
+    pub(super) tally: UsageTally,
 }
 
 impl Job {
     /// Runs the request to its end, also if the caller hangs up.
-    pub(super) async fn run(mut self, counted: Counted, place: Place, caller: Caller) {
+    pub(super) async fn run(mut self, counted: Counted, place: UpstreamSlot, caller: Caller) {
         let app = Arc::clone(&self.app);
         let began = Instant::now();
         app.metrics.running.inc();

@@ -50,7 +50,7 @@ use crate::limits::KEY_TRIES_MAX;
 use crate::openai::Form;
 use crate::policy::{Cost, Policy};
 use crate::shards::ShardRun;
-use asked::{Asked, Key};
+use asked::{Key, ParsedRequest};
 use exchange::Exchange;
 use replay::{Begun, InProgress};
 
@@ -106,7 +106,8 @@ async fn handle(
     let whose = [tenant.as_str(), user_name, rule.path.as_str()];
     let key = Key::read(&head, &whose, &bytes)?;
     let question = asked::question(&head, &whose, &bytes);
-    let mut asked = Asked::read(rule.form, &head.headers, bytes, app.config.requests.completion_tokens)?;
+    let mut asked =
+        ParsedRequest::read(rule.form, &head.headers, bytes, app.config.requests.completion_tokens)?;
     asked.take_at_least(rule.min_tokens);
     if let Some(ids) = &mut ids {
         ids.claim(&mut asked)?;

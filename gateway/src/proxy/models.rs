@@ -15,7 +15,7 @@ use tokio::time::timeout;
 use super::answering::{Last, collect};
 use super::exchange::{Caller, stopping};
 use super::job::{Job, bad_upstream};
-use super::places::Place;
+use super::places::UpstreamSlot;
 use super::upstream::Upstream;
 use super::upstreams::MODELS_PATH;
 use crate::config::Dialect;
@@ -30,9 +30,13 @@ impl Job {
     }
 
     /// Asks all upstreams that speak the caller's API, and joins their lists. Those that do not answer are left out.
-    pub(super) async fn list_models(&mut self, first: Place, mut caller: Caller) -> (OperationEnd, Last) {
+    pub(super) async fn list_models(
+        &mut self,
+        first: UpstreamSlot,
+        mut caller: Caller,
+    ) -> (OperationEnd, Last) {
         let app = Arc::clone(&self.app);
-        let Place { upstream, slot } = first;
+        let UpstreamSlot { upstream, slot } = first;
         let mut upstreams = self.places.take_all();
         upstreams.push(upstream);
         upstreams.sort_by_key(|upstream| upstream.place);

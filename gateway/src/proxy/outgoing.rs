@@ -7,7 +7,7 @@
 use axum::http::StatusCode;
 use bytes::Bytes;
 
-use super::asked::Asked;
+use super::asked::ParsedRequest;
 use crate::config::CompletionBound;
 use crate::limits::REFUSAL_BYTES_MAX;
 use crate::openai::{Body, BodyError, Form, ask_for_usage};
@@ -51,7 +51,7 @@ impl Outgoing {
     ///
     /// # Errors
     /// If `stream_options` is not an object.
-    pub(super) fn take(asked: &mut Asked) -> Result<Outgoing, BodyError> {
+    pub(super) fn take(asked: &mut ParsedRequest) -> Result<Outgoing, BodyError> {
         let Some(mut body) = asked.body.take() else {
             return Ok(Outgoing { bytes: std::mem::take(&mut asked.bytes), ..Outgoing::default() });
         };
@@ -130,7 +130,8 @@ mod tests {
     /// The request after a plan has limited its completion to 50 tokens.
     fn outgoing(text: &'static str) -> Outgoing {
         let mut asked =
-            Asked::read(Form::Chat, &HeaderMap::new(), Bytes::from_static(text.as_bytes()), 10).unwrap();
+            ParsedRequest::read(Form::Chat, &HeaderMap::new(), Bytes::from_static(text.as_bytes()), 10)
+                .unwrap();
         bound_completion(Form::Chat, asked.body.as_mut().unwrap(), 50).unwrap();
         Outgoing::take(&mut asked).unwrap()
     }

@@ -18,7 +18,7 @@ pub(super) struct Places {
 }
 
 /// An upstream with a slot for the request.
-pub(super) struct Place {
+pub(super) struct UpstreamSlot {
     pub(super) upstream: Arc<Upstream>,
     pub(super) slot: Slot,
 }
@@ -41,12 +41,12 @@ impl Places {
     ///
     /// # Errors
     /// None has a slot, or none is left.
-    pub(super) async fn next(&mut self) -> Result<Place, ErrorAnswer> {
+    pub(super) async fn next(&mut self) -> Result<UpstreamSlot, ErrorAnswer> {
         let mut why = "no other one is left";
         while let Some(upstream) = self.pick() {
             let patience = Duration::from_millis(upstream.config.turn_ms);
             match timeout(patience, upstream.scheduler.turn(self.turn.clone())).await {
-                Ok(Ok(slot)) => return Ok(Place { upstream, slot }),
+                Ok(Ok(slot)) => return Ok(UpstreamSlot { upstream, slot }),
                 Ok(Err(_)) => why = "too many requests wait for it",
                 Err(_) => why = "this request waited too long for its turn",
             }

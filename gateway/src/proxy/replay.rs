@@ -70,8 +70,8 @@ impl Replays {
         }
     }
 
-    /// Notes that an attempt at a question, which `began` at this time, has ended without an answer and may still run. Returns
-    /// whether an earlier attempt was charged for the same question.
+    /// Records that an attempt got no answer and may still run upstream. `question` is the digest of the request, and `began` is
+    /// the start of the attempt. Returns whether the attempt repeats an earlier one that was already charged.
     ///
     /// Only an attempt that began after the earlier one had ended repeats it, or one that its SDK marks as a retry. Other equal
     /// requests at the same time are several questions.

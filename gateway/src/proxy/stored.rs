@@ -18,7 +18,7 @@ use serde::de::IgnoredAny;
 use serde_json::json;
 use serde_json::value::RawValue;
 
-use super::asked::Asked;
+use super::asked::ParsedRequest;
 use super::scan_ids::with_ids;
 use super::tags::{Keeper, Tags, split};
 use crate::answer::ErrorAnswer;
@@ -144,7 +144,7 @@ impl TenantIds {
     ///
     /// # Errors
     /// The request continues or quotes an object that the tenant did not make.
-    pub(super) fn claim(&mut self, asked: &mut Asked) -> Result<(), ErrorAnswer> {
+    pub(super) fn claim(&mut self, asked: &mut ParsedRequest) -> Result<(), ErrorAnswer> {
         if let Some(body) = &mut asked.body {
             return self.claim_body(body);
         }

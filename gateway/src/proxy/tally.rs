@@ -9,13 +9,13 @@ use holdfast_proto::ledger::ids::{ModelName, TenantId};
 use holdfast_proto::ledger::plan::{Price, TokenClasses};
 use holdfast_proto::ledger::{Amounts, Unit};
 
-use super::asked::Asked;
+use super::asked::ParsedRequest;
 use crate::app::App;
 use crate::gen_ai::{Measured, Operation, operation_name};
 use crate::openai::{Answer, Estimate, Form, Seen, Usage, read_answer};
 
 /// What is known of a request while it runs.
-pub(super) struct Tally {
+pub(super) struct UsageTally {
     pub(super) tenant: TenantId,
     pub(super) form: Form,
     /// The model that answers.
@@ -36,15 +36,15 @@ pub(super) struct Tally {
     pub(super) used: Option<(TokenClasses, u64)>,
 }
 
-impl Tally {
+impl UsageTally {
     /// `price`: `None` if no limit counts money. `of_model`: the price of the model in that case.
     pub(super) fn new(
         tenant: TenantId,
-        asked: &Asked,
+        asked: &ParsedRequest,
         price: Option<Arc<Price>>,
         of_model: impl FnOnce() -> Option<Arc<Price>>,
-    ) -> Tally {
-        Tally {
+    ) -> UsageTally {
+        UsageTally {
             tenant,
             form: asked.form,
             model: asked.model.clone(),

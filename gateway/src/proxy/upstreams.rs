@@ -7,7 +7,7 @@ use axum::http::header::HeaderMap;
 use percent_encoding::percent_decode_str;
 use serde::Deserialize;
 
-use super::asked::Asked;
+use super::asked::ParsedRequest;
 use super::path::shown;
 use super::stored::{Home, StoredIds};
 use super::tags::Keeper;
@@ -74,7 +74,7 @@ impl Upstreams {
         config: &GatewayConfig,
         dialect: Dialect,
         path: &str,
-        asked: &Asked,
+        asked: &ParsedRequest,
         home: Home,
     ) -> Result<Vec<Arc<Upstream>>, ErrorAnswer> {
         if self.is_only_one && asked.form == Form::Plain {
@@ -196,7 +196,7 @@ mod tests {
         model: Option<&str>,
     ) -> String {
         let body = json!({"model": model, "max_tokens": 9}).to_string();
-        let asked = Asked::read(form, &HeaderMap::new(), Bytes::from(body), 10).unwrap();
+        let asked = ParsedRequest::read(form, &HeaderMap::new(), Bytes::from(body), 10).unwrap();
         match Upstreams::open(config).unwrap().for_request(config, dialect, path, &asked, Home::default()) {
             Ok(chosen) => names(&chosen),
             Err(problem) => problem.told(Style::Problem).1,

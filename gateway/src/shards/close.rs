@@ -8,7 +8,7 @@ use holdfast_client::{CallError, ErrorReason, Failure, v1};
 use holdfast_proto::ledger::ids::ShardId;
 use holdfast_proto::shards::decode_amounts;
 
-use super::{Book, Shards};
+use super::{Shards, ShardsState};
 
 /// A closed shard that the ledger has not confirmed yet.
 #[derive(Clone)]
@@ -25,7 +25,7 @@ impl Shards {
     /// Closes the shards that have no open runs, and queues the reports about them.
     pub(super) fn close_idle(&self, secret: &str, now_ms: u64) {
         let mut book = self.book();
-        let Book { wallet: Some(wallet), closing, untold, .. } = &mut *book else { return };
+        let ShardsState { wallet: Some(wallet), closing, untold, .. } = &mut *book else { return };
         let shards = wallet.shards(now_ms);
         let runs: BTreeMap<ShardId, (usize, u64)> =
             shards.map(|shard| (shard.terms.id, (shard.held + shard.running, shard.admitted))).collect();

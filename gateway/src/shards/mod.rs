@@ -47,11 +47,11 @@ pub(crate) struct Shards {
     metrics: Arc<Metrics>,
     journal: ShardJournal,
     clock: Clock,
-    book: Mutex<Book>,
+    book: Mutex<ShardsState>,
 }
 
 /// The state of the shards.
-struct Book {
+struct ShardsState {
     /// `None` until this start is registered.
     wallet: Option<Wallet>,
     keeper: Keeper,
@@ -98,7 +98,7 @@ impl Shards {
             metrics,
             journal,
             clock: Clock::new(),
-            book: Mutex::new(Book {
+            book: Mutex::new(ShardsState {
                 wallet: None,
                 keeper: Keeper::new(config.ledger.shards as usize),
                 named_routes: BTreeSet::new(),
@@ -147,7 +147,7 @@ impl Shards {
         let subject = policy.shard_subject(request);
         let now_ms = self.clock.now_ms();
         let mut book = self.book();
-        let Book { wallet, keeper, .. } = &mut *book;
+        let ShardsState { wallet, keeper, .. } = &mut *book;
         let wallet = wallet.as_mut().ok_or("this gateway has no emergency shards yet")?;
         match wallet.admit(&subject, request.user.as_ref(), request.amounts_asked(), now_ms) {
             Ok(run) => {
@@ -170,7 +170,7 @@ impl Shards {
         self.book().wallet.as_mut().map(|wallet| change(wallet, now_ms))
     }
 
-    fn book(&self) -> MutexGuard<'_, Book> {
+    fn book(&self) -> MutexGuard<'_, ShardsState> {
         self.book.lock()
     }
 
@@ -190,7 +190,7 @@ impl Shards {
     }
 }
 
-impl Book {
+impl ShardsState {
     /// Notes a route that a request names by itself. Busy routes stay known, however many others callers make up.
     fn note_route(&mut self, route: &RouteName) {
         if self.named_routes.contains(route) {

@@ -19,7 +19,7 @@ pub(crate) struct ShardRun {
     run: Run,
     /// The record that the journal has, or that is being written.
     record: StoredRun,
-    stage: Stage,
+    stage: RunStage,
 }
 
 /// Why a request must not go upstream. It no longer holds anything.
@@ -32,7 +32,7 @@ pub(crate) enum NotStarted {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Stage {
+enum RunStage {
     Held,
     Started,
     Over,
@@ -47,7 +47,7 @@ impl std::fmt::Debug for ShardRun {
 impl ShardRun {
     pub(super) fn new(shards: Arc<Shards>, run: Run, held: Amounts) -> ShardRun {
         let record = StoredRun { amounts: Some(held.into()), has_ended: false, named: None };
-        ShardRun { shards, run, record, stage: Stage::Held }
+        ShardRun { shards, run, record, stage: RunStage::Held }
     }
 
     pub(crate) fn shard(&self) -> ShardId {
@@ -70,7 +70,7 @@ impl ShardRun {
         let started = self.shards.with_wallet(|wallet, now_ms| wallet.start(id, named, now_ms));
         let why = match started {
             Some(Ok(())) => {
-                self.stage = Stage::Started;
+                self.stage = RunStage::Started;
                 return Ok(());
             }
             Some(Err(refusal)) => refusal.to_string(),
@@ -94,7 +94,7 @@ impl ShardRun {
             Some(Err(refusal)) => {
                 tracing::warn!(run = %id, %refusal, "the usage of this request was not booked on its emergency shard")
             }
-            Some(Ok(())) | None => self.stage = Stage::Over,
+            Some(Ok(())) | None => self.stage = RunStage::Over,
         }
     }
 }
@@ -104,9 +104,9 @@ impl Drop for ShardRun {
         let id = self.run.id;
         // An error means that the run has already ended.
         let _ = match self.stage {
-            Stage::Held => self.shards.with_wallet(|wallet, _| wallet.release(id).is_ok()),
-            Stage::Started => self.shards.with_wallet(|wallet, _| wallet.lose(id).is_ok()),
-            Stage::Over => None,
+            RunStage::Held => self.shards.with_wallet(|wallet, _| wallet.release(id).is_ok()),
+            RunStage::Started => self.shards.with_wallet(|wallet, _| wallet.lose(id).is_ok()),
+            RunStage::Over => None,
         };
     }
 }

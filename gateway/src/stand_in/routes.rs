@@ -55,7 +55,7 @@ const ENDPOINTS: [Endpoint; 6] = [
 
 /// What all requests share.
 #[derive(Clone)]
-struct Shared {
+struct StandInState {
     seen: Seen,
     /// Orders for requests that have no others.
     habits: Arc<Orders>,
@@ -64,25 +64,26 @@ struct Shared {
 
 /// All routes of the stand-in.
 pub fn routes(seen: Seen, habits: Orders) -> Router {
-    let shared = Shared { seen, habits: Arc::new(habits), background: Background::default() };
+    let shared = StandInState { seen, habits: Arc::new(habits), background: Background::default() };
     let mut routes = Router::new()
         .route("/v1/models", get(models))
         .route("/v1/responses/{id}", get(stored).delete(stored))
         .route("/v1/responses/{id}/cancel", post(stored))
         .route(
             "/stand-in/requests",
-            get(async |State(shared): State<Shared>| document(&shared.seen.document())),
+            get(async |State(shared): State<StandInState>| document(&shared.seen.document())),
         );
     for endpoint in ENDPOINTS {
-        let handler = async move |State(shared): State<Shared>, uri: Uri, headers: HeaderMap, body: Bytes| {
-            let query = uri.query().unwrap_or_default();
-            let answered = answer(endpoint, &shared, query, &headers, &body).await;
-            let mut response = answered.unwrap_or_else(|error| error.respond(endpoint.provider));
-            if endpoint.provider == Provider::Anthropic {
-                messages::put_headers(response.headers_mut());
-            }
-            response
-        };
+        let handler =
+            async move |State(shared): State<StandInState>, uri: Uri, headers: HeaderMap, body: Bytes| {
+                let query = uri.query().unwrap_or_default();
+                let answered = answer(endpoint, &shared, query, &headers, &body).await;
+                let mut response = answered.unwrap_or_else(|error| error.respond(endpoint.provider));
+                if endpoint.provider == Provider::Anthropic {
+                    messages::put_headers(response.headers_mut());
+                }
+                response
+            };
         routes = routes.route(endpoint.path, post(handler));
     }
     routes.fallback(unknown).layer(DefaultBodyLimit::max(BODY_BYTES_MAX)).with_state(shared)
@@ -90,7 +91,7 @@ pub fn routes(seen: Seen, habits: Orders) -> Router {
 
 async fn answer(
     endpoint: Endpoint,
-    shared: &Shared,
+    shared: &StandInState,
     query: &str,
     headers: &HeaderMap,
     body: &Bytes,
@@ -190,7 +191,7 @@ async fn models() -> Response {
 
 /// A stored response. The stand-in stores only those in the background, so it answers for every other id that it could have given.
 async fn stored(
-    State(shared): State<Shared>,
+    State(shared): State<StandInState>,
     method: Method,
     Path(id): Path<String>,
 ) -> Result<Response, ProviderError> {

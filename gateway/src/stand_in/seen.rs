@@ -53,7 +53,7 @@ pub struct SeenRequest {
 }
 
 #[derive(Debug, Default)]
-struct Book {
+struct RequestLog {
     by_path: BTreeMap<&'static str, u64>,
     /// Ordered by number, without gaps.
     last: VecDeque<SeenRequest>,
@@ -61,7 +61,7 @@ struct Book {
     most_at_once: usize,
 }
 
-impl Book {
+impl RequestLog {
     fn find(&mut self, number: u64) -> Option<&mut SeenRequest> {
         let first = self.last.front()?.number;
         self.last.get_mut(usize::try_from(number.checked_sub(first)?).ok()?)
@@ -71,7 +71,7 @@ impl Book {
 /// The requests so far. Clones share them.
 #[derive(Clone, Debug, Default)]
 pub struct Seen {
-    book: Arc<Mutex<Book>>,
+    book: Arc<Mutex<RequestLog>>,
 }
 
 impl Seen {
@@ -127,7 +127,7 @@ impl Seen {
         Entry { seen: self.clone(), number, has_ended: false }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Book> {
+    fn lock(&self) -> MutexGuard<'_, RequestLog> {
         self.book.lock()
     }
 }

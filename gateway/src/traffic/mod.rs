@@ -35,11 +35,11 @@ type Rows = HashMap<Row, Sum>;
 struct Row {
     /// `None`: all tenants for which there was no room.
     tenant: Option<TenantId>,
-    kind: Kind,
+    kind: RowKind,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-enum Kind {
+enum RowKind {
     /// Answered requests, by the model that answered. `None`: the request names none, or there was no room for it.
     Answered(Option<ModelName>),
     /// Refused requests. `None`: a freeze, or there was no room for the limit.
@@ -70,7 +70,7 @@ impl Traffic {
         let model = model.and_then(|model| model.parse().ok());
         let output_tokens = tokens.completion();
         let sum = Sum { requests: 1, tokens: tokens.total(), output_tokens, micros };
-        self.add(tenant, Kind::Answered(model), sum);
+        self.add(tenant, RowKind::Answered(model), sum);
     }
 
     /// Counts what Envoy says that a request has used. Some requests only ask and use nothing.
@@ -90,17 +90,17 @@ impl Traffic {
             output_tokens: 0,
             micros: amount(Unit::Micros),
         };
-        self.add(tenant, Kind::Answered(model.cloned()), sum);
+        self.add(tenant, RowKind::Answered(model.cloned()), sum);
     }
 
     /// Counts a request that a limit or a freeze has refused.
     pub(crate) fn refused(&self, tenant: &TenantId, rejection: &Rejection) {
         let limit = (rejection.reason != Reason::Frozen).then(|| rejection.limit.clone());
         let sum = Sum { requests: 1, ..Sum::default() };
-        self.add(tenant, Kind::Refused(limit, rejection.reason), sum);
+        self.add(tenant, RowKind::Refused(limit, rejection.reason), sum);
     }
 
-    fn add(&self, tenant: &TenantId, kind: Kind, sum: Sum) {
+    fn add(&self, tenant: &TenantId, kind: RowKind, sum: Sum) {
         let mut rows = self.free_part(tenant);
         let mut row = Row { tenant: Some(tenant.clone()), kind };
         if let Some(known) = rows.get_mut(&row) {
@@ -109,8 +109,8 @@ impl Traffic {
         // As the ledger does: the model and the limit go first, then the tenant.
         if rows.len() >= TRAFFIC_PART_ROWS {
             row.kind = match row.kind {
-                Kind::Answered(_) => Kind::Answered(None),
-                Kind::Refused(_, reason) => Kind::Refused(None, reason),
+                RowKind::Answered(_) => RowKind::Answered(None),
+                RowKind::Refused(_, reason) => RowKind::Refused(None, reason),
             };
         }
         if rows.len() >= 2 * TRAFFIC_PART_ROWS && !rows.contains_key(&row) {
@@ -150,11 +150,11 @@ impl Traffic {
             let tenant = tenant.map_or_else(String::new, |tenant| tenant.to_string());
             let Sum { requests, tokens, output_tokens, micros } = sum;
             match kind {
-                Kind::Answered(model) => {
+                RowKind::Answered(model) => {
                     let model = model.map_or_else(String::new, |model| model.to_string());
                     answered.push(AnsweredTraffic { tenant, model, requests, tokens, output_tokens, micros });
                 }
-                Kind::Refused(limit, reason) => {
+                RowKind::Refused(limit, reason) => {
                     let limit = limit.map_or_else(String::new, |limit| limit.to_string());
                     refused.push(RefusedTraffic {
                         tenant,

@@ -24,7 +24,7 @@ pub const MUTANTS: &[Mutant] = &[
     mutant("less-for-at-most", "`<` instead of `<=`: the last unit is never admitted"),
     mutant("ladder-one-percent-late", "tiers begin one percent too late"),
     mutant("wait-without-debt", "the wait for a bucket ignores that debt is repaid first"),
-    mutant("debt-elsewhere-is-ignored", "debt of a unit that the request does not name is ignored"),
+    mutant("debt-elsewhere-is-ignored", "the ledger ignores debt in units that the request lacks"),
     mutant("debt-dies-with-its-epoch", "debt always ends with its epoch"),
     mutant("refill-before-repaying", "a bucket in debt refills before the debt is repaid"),
     mutant("fractions-are-lost", "a refill drops the remainder of its division"),

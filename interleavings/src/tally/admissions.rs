@@ -190,7 +190,9 @@ impl Tally {
         held.sort_unstable();
         if said != held {
             let id = receipt.id;
-            self.find(Kind::OverIssue, || format!("{id} is held on {said:?}, not on {held:?}"));
+            self.find(Kind::OverIssue, || {
+                format!("the receipt of {id} lists the holds {said:?}; expected {held:?}")
+            });
         }
     }
 }

@@ -222,7 +222,7 @@ fn judge(outcome: &mut Outcome) {
     let rules = [
         (offline == 20, "the gateways did not spend exactly the 20 in their shards"),
         (refused > 0, "no request was refused after the shards were spent"),
-        (upstream == online + offline, "the provider got a different number of requests than were admitted"),
+        (upstream == online + offline, "the provider did not get exactly the admitted number of requests"),
         (used == online + offline + others, "the usage in the ledger differs from the requests that ran"),
     ];
     let broken = rules.iter().filter(|(holds, _)| !holds).map(|(_, what)| (*what).to_owned());

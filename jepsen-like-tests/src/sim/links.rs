@@ -24,7 +24,7 @@ pub struct Weather {
 /// A network without problems.
 pub(super) const FAIR: Weather = Weather { delay_us: 200..1_500, loss_percent: 0, twice_percent: 1 };
 
-struct State {
+struct LinksState {
     rng: ChaCha8Rng,
     weather: Weather,
     cut: BTreeSet<(u64, u64)>,
@@ -32,13 +32,13 @@ struct State {
 
 /// Links between the nodes, and from the clients to them.
 pub struct SimLinks {
-    state: Mutex<State>,
+    state: Mutex<LinksState>,
 }
 
 impl SimLinks {
     /// A network without problems, with `rng` as its source of random numbers.
     pub fn new(rng: ChaCha8Rng) -> Self {
-        SimLinks { state: Mutex::new(State { rng, weather: FAIR, cut: BTreeSet::new() }) }
+        SimLinks { state: Mutex::new(LinksState { rng, weather: FAIR, cut: BTreeSet::new() }) }
     }
 
     /// Changes the quality of the network.
@@ -74,7 +74,7 @@ impl SimLinks {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
+    fn lock(&self) -> MutexGuard<'_, LinksState> {
         self.state.lock()
     }
 }

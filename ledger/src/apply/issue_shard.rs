@@ -19,7 +19,7 @@ use crate::shard::{
 use crate::unit::{Amounts, Unit, saturate};
 
 /// The plan's terms for a subject's shards.
-struct Terms {
+struct ShardTerms {
     route: RouteName,
     /// `None`: a limiter's budget, which an operator bounds.
     emergency: Option<Emergency>,
@@ -150,7 +150,7 @@ impl Book {
         Ok(Answer::Shard(Arc::new(self.shards.get(slot).clone())))
     }
 
-    fn shard_terms(&self, path: &Path, issue: &IssueShard) -> Result<Terms, Refusal> {
+    fn shard_terms(&self, path: &Path, issue: &IssueShard) -> Result<ShardTerms, Refusal> {
         let plan = &self.generations.plan().ok_or_else(no_plan)?.published.plan;
         let route = &plan.routes[path.route];
         if path.lane == Lane::Shadow {
@@ -171,7 +171,7 @@ impl Book {
                 return Err(invalid("subject", problem));
             }
         };
-        Ok(Terms {
+        Ok(ShardTerms {
             route: route.name.clone(),
             emergency,
             ttl_ms,
@@ -185,7 +185,7 @@ impl Book {
         path: &Path,
         slot: u32,
         issue: &IssueShard,
-        terms: &Terms,
+        terms: &ShardTerms,
     ) -> Result<(), Refusal> {
         let row = self.shards.get(slot);
         let counted = path.legs.iter().filter(|leg| row.amounts.get(leg.unit).is_some());
@@ -215,7 +215,7 @@ impl Book {
     }
 
     /// What the plan's caps on shards leave of a unit. `None`: there is no cap. Negative: the caps were lowered.
-    fn left_of_caps(&self, terms: &Terms, gateway: &GatewayName, unit: Unit) -> Option<i128> {
+    fn left_of_caps(&self, terms: &ShardTerms, gateway: &GatewayName, unit: Unit) -> Option<i128> {
         let emergency = terms.emergency.as_ref()?;
         let (all, one) = self.derived.shards.out(&terms.route, gateway, unit);
         let left = |cap: Option<u64>, out: u128| cap.map(|cap| i128::from(cap) - out as i128);
@@ -230,7 +230,7 @@ impl Book {
         path: &Path,
         issue: &IssueShard,
         has: &Amounts,
-        terms: &Terms,
+        terms: &ShardTerms,
         unopened: &Unopened,
     ) -> Result<Amounts, Rejection> {
         let mut more = Amounts::NONE;
@@ -264,7 +264,7 @@ impl Book {
 
     /// The refusal of a shard. `by`: the limit that refuses. `None`: a cap of the plan refuses, and the refusal names the
     /// route.
-    fn no_shard(&self, by: Option<&Lineage>, terms: &Terms, unit: Unit, reason: Reason) -> Rejection {
+    fn no_shard(&self, by: Option<&Lineage>, terms: &ShardTerms, unit: Unit, reason: Reason) -> Rejection {
         Rejection {
             generation: self.header.generation,
             limit: by.map_or_else(|| LimitId::from(&terms.route), |lineage| lineage.key.limit.clone()),
@@ -293,7 +293,7 @@ impl Book {
     }
 
     /// An empty row, for [`Book::write_issue`] to fill.
-    fn insert_shard(&mut self, issue: &IssueShard, terms: &Terms) -> u32 {
+    fn insert_shard(&mut self, issue: &IssueShard, terms: &ShardTerms) -> u32 {
         let row = Shard {
             id: issue.id,
             holder: issue.holder.clone(),
@@ -324,7 +324,7 @@ impl Book {
         slot: u32,
         issue: &IssueShard,
         start: Start,
-        terms: &Terms,
+        terms: &ShardTerms,
         more: &Amounts,
         legs: &[Leg],
     ) {

@@ -61,7 +61,7 @@ impl Findings {
 
 /// Sums over the legs on one account.
 #[derive(Clone, Copy, Default)]
-struct Sums {
+struct AuditSums {
     open: u128,
     legs: u32,
     /// Legs of shards.
@@ -249,8 +249,8 @@ impl Everything<'_> {
     }
 
     /// Sums the legs by account, and checks that the tallies agree with the rows.
-    fn audit_reservations(&self, findings: &mut Findings) -> BTreeMap<(u32, u32), Sums> {
-        let mut by_account: BTreeMap<(u32, u32), Sums> = BTreeMap::new();
+    fn audit_reservations(&self, findings: &mut Findings) -> BTreeMap<(u32, u32), AuditSums> {
+        let mut by_account: BTreeMap<(u32, u32), AuditSums> = BTreeMap::new();
         let mut tally = Tally::default();
         for (_, row) in self.reservations.iter() {
             tally.enter(row.state);
@@ -285,7 +285,7 @@ impl Everything<'_> {
 
     fn audit_accounts(
         &self,
-        by_account: &BTreeMap<(u32, u32), Sums>,
+        by_account: &BTreeMap<(u32, u32), AuditSums>,
         findings: &mut Findings,
     ) -> [Columns; 4] {
         let mut sums = [Columns::default(); 4];

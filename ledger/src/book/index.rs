@@ -14,12 +14,12 @@ const LIST_MAX: usize = 64;
 
 /// A row's place, and half of the hash of its key. Thanks to the hash, neither a search nor a growing part reads other rows.
 #[derive(Clone, Copy, Debug)]
-struct Entry {
+struct IndexEntry {
     tag: u32,
     place: u32,
 }
 
-impl Entry {
+impl IndexEntry {
     /// The hash by which a part places it.
     fn hash(&self) -> u64 {
         hash_pair(0, self.tag)
@@ -31,7 +31,7 @@ pub(crate) struct Index {
     /// Hashes and places. Empty if there are parts.
     list: Vec<(u64, u32)>,
     /// Empty until there are too many rows for a list.
-    parts: Vec<HashTable<Entry>>,
+    parts: Vec<HashTable<IndexEntry>>,
 }
 
 /// The part of a hash, and what the part stores of it.
@@ -53,7 +53,7 @@ impl Index {
             });
             return found.map(|(_, place)| *place);
         };
-        let wanted = Entry { tag, place: 0 };
+        let wanted = IndexEntry { tag, place: 0 };
         let found = part.find(wanted.hash(), |known| {
             known.tag == tag && {
                 count("place of an index");
@@ -81,9 +81,9 @@ impl Index {
 
     fn insert_into_part(&mut self, hash: u64, place: u32) {
         let (part, tag) = split(hash);
-        let entry = Entry { tag, place };
+        let entry = IndexEntry { tag, place };
         count("place of an index");
-        self.parts[part].insert_unique(entry.hash(), entry, Entry::hash);
+        self.parts[part].insert_unique(entry.hash(), entry, IndexEntry::hash);
     }
 
     /// Removes a row, if it is there.
@@ -96,11 +96,11 @@ impl Index {
             }
             return;
         };
-        if let Ok(found) = part.find_entry(Entry { tag, place }.hash(), |known| known.place == place) {
+        if let Ok(found) = part.find_entry(IndexEntry { tag, place }.hash(), |known| known.place == place) {
             found.remove();
         }
         if part.len() * 4 < part.capacity() {
-            part.shrink_to(part.len() * 2, Entry::hash);
+            part.shrink_to(part.len() * 2, IndexEntry::hash);
         }
     }
 }

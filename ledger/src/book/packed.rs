@@ -1,4 +1,5 @@
-//! A reservation in few bytes: a book remembers tens of millions. Numbers are written as differences, 7 bits a byte.
+//! A compact encoding of reservations, since a book keeps tens of millions of them. Numbers are written as differences, with 7
+//! bits per byte.
 
 use std::sync::Arc;
 

@@ -98,7 +98,7 @@ impl Path {
 
 /// A place for a path. What a search and a growing cache need stands here, so that they read no other memory.
 #[derive(Debug, Default)]
-struct Place {
+struct CacheSlot {
     hash: u64,
     used_ms: u64,
     /// `None`: there is no path, or a reserve works with it.
@@ -114,7 +114,7 @@ const WAYS: usize = 4;
 pub(crate) struct Paths {
     now_ms: u64,
     /// Their number is a power of two.
-    places: Vec<Place>,
+    places: Vec<CacheSlot>,
     /// Where the search for old paths continues, and until when it has searched, ms.
     swept: usize,
     swept_ms: u64,
@@ -156,7 +156,7 @@ impl Paths {
         }
         let path = Path::of(plan, request)?;
         let at = known.unwrap_or_else(|| self.make_room(hash));
-        self.places[at] = Place { hash, used_ms: self.now_ms, path: None };
+        self.places[at] = CacheSlot { hash, used_ms: self.now_ms, path: None };
         Some((at, Box::new(path)))
     }
 
@@ -195,7 +195,7 @@ impl Paths {
     fn double(&mut self) {
         let places = (2 * self.places.len()).max(WAYS);
         let before = std::mem::take(&mut self.places);
-        self.places.resize_with(places, Place::default);
+        self.places.resize_with(places, CacheSlot::default);
         for place in before.into_iter().filter(|place| place.path.is_some()) {
             // All that share the new places shared the old ones, so there is room.
             if let Some(at) = self.ways(place.hash).find(|at| self.places[*at].path.is_none()) {

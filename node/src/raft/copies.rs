@@ -30,11 +30,11 @@ pub(super) struct Runs<R: AsyncRuntime> {
     me: NodeId,
     /// The run of this process.
     own: u64,
-    members: Mutex<BTreeMap<NodeId, Seen<R::Instant>>>,
+    members: Mutex<BTreeMap<NodeId, SeenRuns<R::Instant>>>,
 }
 
 /// The runs of one member.
-struct Seen<I>(Vec<Run<I>>);
+struct SeenRuns<I>(Vec<Run<I>>);
 
 struct Run<I> {
     id: u64,
@@ -53,7 +53,7 @@ impl<R: AsyncRuntime> Runs<R> {
         Runs { me, own: R::thread_rng().random::<u64>().max(1), members: Mutex::default() }
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, Seen<R::Instant>>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, SeenRuns<R::Instant>>> {
         self.members.lock()
     }
 
@@ -86,14 +86,14 @@ impl<R: AsyncRuntime> Runs<R> {
         &self,
         member: NodeId,
         run: u64,
-        may_take_part: impl FnOnce(&mut Seen<R::Instant>, R::Instant) -> bool,
+        may_take_part: impl FnOnce(&mut SeenRuns<R::Instant>, R::Instant) -> bool,
     ) -> Result<(), String> {
         if run == 0 || run == self.own {
             return Ok(());
         }
         let now = R::Instant::now();
         let mut members = self.lock();
-        let seen = members.entry(member).or_insert_with(|| Seen(Vec::new()));
+        let seen = members.entry(member).or_insert_with(|| SeenRuns(Vec::new()));
         if may_take_part(seen, now) {
             return Ok(());
         }
@@ -116,7 +116,7 @@ impl<R: AsyncRuntime> Runs<R> {
             }
             let now = R::Instant::now();
             let mut members = self.lock();
-            let seen = members.entry(member).or_insert_with(|| Seen(Vec::new()));
+            let seen = members.entry(member).or_insert_with(|| SeenRuns(Vec::new()));
             let known = seen.see(copy.run, now);
             if !known.is_copy {
                 known.is_copy = true;
@@ -161,7 +161,7 @@ impl<R: AsyncRuntime> Runs<R> {
     }
 }
 
-impl<I: Instant> Seen<I> {
+impl<I: Instant> SeenRuns<I> {
     /// Notes that a run has shown itself.
     fn see(&mut self, id: u64, now: I) -> &mut Run<I> {
         let runs = &mut self.0;

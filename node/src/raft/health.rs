@@ -20,7 +20,7 @@ use crate::storage::{Disk, clock_note};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Due {
     Nothing,
-    /// It has begun, or it still lasts.
+    /// Log that the trouble has begun or still lasts.
     Line,
     /// It was logged and has ended.
     End,

@@ -97,7 +97,7 @@ impl<T: Stream> Stream for Hosted<T> {
     }
 }
 
-struct State<I> {
+struct MachineState<I> {
     is_paused: bool,
     busy_until: Option<I>,
     /// Tasks that wait until the machine runs them again.
@@ -109,12 +109,12 @@ struct State<I> {
 
 /// A simulated machine on the time of the runtime `R`.
 pub struct Machine<R: AsyncRuntime> {
-    state: Mutex<State<R::Instant>>,
+    state: Mutex<MachineState<R::Instant>>,
 }
 
 impl<R: AsyncRuntime> Machine<R> {
     pub(super) fn new() -> Arc<Self> {
-        let state = State {
+        let state = MachineState {
             is_paused: false,
             busy_until: None,
             waiting: Vec::new(),
@@ -205,12 +205,12 @@ impl<R: AsyncRuntime> Machine<R> {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, State<R::Instant>> {
+    fn lock(&self) -> MutexGuard<'_, MachineState<R::Instant>> {
         self.state.lock()
     }
 }
 
-impl<I: Instant> State<I> {
+impl<I: Instant> MachineState<I> {
     fn runs(&mut self) -> bool {
         if self.busy_until.is_some_and(|until| until <= I::now()) {
             self.busy_until = None;

@@ -35,10 +35,10 @@ use crate::storage::witness::Acknowledged;
 
 /// What this member knows of all members' acknowledgements, and whether it may vote.
 #[derive(Default)]
-pub(super) struct Witness(Mutex<State>);
+pub(super) struct Witness(Mutex<WitnessState>);
 
 #[derive(Default)]
-struct State {
+struct WitnessState {
     me: NodeId,
     /// The voters that this member waited for, or still waits for: one set, or two during a change.
     voters: Vec<BTreeSet<NodeId>>,
@@ -63,7 +63,7 @@ struct State {
 }
 
 impl Witness {
-    fn lock(&self) -> MutexGuard<'_, State> {
+    fn lock(&self) -> MutexGuard<'_, WitnessState> {
         self.0.lock()
     }
 
@@ -77,7 +77,7 @@ impl Witness {
         acknowledged: Acknowledged,
     ) {
         let mut state = self.lock();
-        *state = State { me, voters: voters.to_vec(), had, acknowledged, ..State::default() };
+        *state = WitnessState { me, voters: voters.to_vec(), had, acknowledged, ..WitnessState::default() };
         state.check_own_disk();
     }
 
@@ -230,7 +230,7 @@ impl Witness {
     }
 }
 
-impl State {
+impl WitnessState {
     fn note(&mut self, member: NodeId, at: LogPosition) {
         if self.acknowledged.get(&member).is_none_or(|known| *known < at) {
             self.acknowledged.insert(member, at);

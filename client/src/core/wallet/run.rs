@@ -64,7 +64,7 @@ pub enum RunRefusal {
     #[error("the run is not known, or ended long ago")]
     NotFound,
     /// The state of the run does not allow the call.
-    #[error("the run is in state {0:?}, which does not allow this")]
+    #[error("this call is not allowed while the run is in state {0:?}")]
     WrongState(RunState),
     /// The run was settled with other amounts.
     #[error("the run was settled with other amounts")]

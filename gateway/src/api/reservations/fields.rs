@@ -68,8 +68,13 @@ impl<'a> Fields<'a> {
         let unknown = self.0.iter().map(|(name, _)| name).find(is_unknown).cloned();
         match unknown {
             None => Ok(self),
-            Some(name) if known.is_empty() => Err(invalid(format!("{name:?} is not known here"))),
-            Some(name) => Err(invalid(format!("{name:?} is not known here; known are {}", known.join(", ")))),
+            Some(name) if known.is_empty() => {
+                Err(invalid(format!("{name:?} is an unknown field; remove it")))
+            }
+            Some(name) => Err(invalid(format!(
+                "{name:?} is an unknown field; the allowed fields are {}",
+                known.join(", ")
+            ))),
         }
     }
 

@@ -73,7 +73,7 @@ struct Usage {
 }
 
 /// The parameters that were checked.
-struct Asked {
+struct UsageQuery {
     limit: Option<LimitId>,
     tenant: Option<TenantId>,
     hours: u64,
@@ -81,7 +81,7 @@ struct Asked {
 }
 
 impl Options {
-    fn check(&self) -> Result<Asked, ErrorAnswer> {
+    fn check(&self) -> Result<UsageQuery, ErrorAnswer> {
         let is_of_subjects = matches!(self.by, By::Tenants | By::Users);
         let is_of_traffic = matches!(self.by, By::Models | By::Refusals);
         let unused = [
@@ -102,7 +102,7 @@ impl Options {
         }
         let limit = self.limit.as_ref().map(|limit| limit.parse::<LimitId>()).transpose();
         let tenant = self.tenant.as_ref().map(|tenant| tenant.parse::<TenantId>()).transpose();
-        Ok(Asked {
+        Ok(UsageQuery {
             limit: limit.map_err(|error| ErrorAnswer::invalid(&format!("limit {error}")))?,
             tenant: tenant.map_err(|error| ErrorAnswer::invalid(&format!("tenant {error}")))?,
             hours,
@@ -163,7 +163,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
 
-    fn read(query: &str) -> Result<Asked, String> {
+    fn read(query: &str) -> Result<UsageQuery, String> {
         let uri = format!("http://a/api/usage?{query}").parse().unwrap();
         let Query(options) = Query::<Options>::try_from_uri(&uri).map_err(|error| error.body_text())?;
         options.check().map_err(|error| format!("{error:?}"))

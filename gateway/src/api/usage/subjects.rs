@@ -7,7 +7,7 @@ use holdfast_proto::json::{instant, put_u64, quota_line_document};
 use holdfast_proto::ledger::plan::Level;
 use serde_json::{Map, Value};
 
-use super::{Asked, Usage, of_read};
+use super::{Usage, UsageQuery, of_read};
 use crate::answer::ErrorAnswer;
 use crate::app::App;
 
@@ -31,7 +31,7 @@ const GLOBAL: [&str; 10] =
     ["id", "unit", "used", "held", "limit", "remaining", "ratio", "tier", "reset_at", "used_up_at"];
 
 /// The subjects that have used most of a limit.
-pub(super) async fn top(app: &App, asked: &Asked, level: Level) -> Result<Usage, ErrorAnswer> {
+pub(super) async fn top(app: &App, asked: &UsageQuery, level: Level) -> Result<Usage, ErrorAnswer> {
     let policy = app.admission.awaited_policy().await;
     let policy = policy.ok_or_else(|| ErrorAnswer::ledger_unavailable("the plan was not read yet"))?;
     let plan = policy.plan();
@@ -79,7 +79,7 @@ pub(super) async fn top(app: &App, asked: &Asked, level: Level) -> Result<Usage,
 }
 
 /// The limits of the global level.
-pub(super) async fn global(app: &App, asked: &Asked) -> Result<Usage, ErrorAnswer> {
+pub(super) async fn global(app: &App, asked: &UsageQuery) -> Result<Usage, ErrorAnswer> {
     let quota = app.client.quota_global().await.map_err(of_read)?;
     let mut about = heading("global", quota.revision, quota.at_ms);
     put_u64(&mut about, "generation", quota.generation);

@@ -9,7 +9,7 @@ use holdfast_proto::json::{instant, put_u64};
 use serde_json::{Map, Value};
 
 use super::subjects::heading;
-use super::{Asked, Usage, of_read};
+use super::{Usage, UsageQuery, of_read};
 use crate::answer::ErrorAnswer;
 use crate::app::App;
 
@@ -19,15 +19,15 @@ const REFUSALS: [&str; 4] = ["tenant", "limit", "reason", "requests"];
 
 /// Sums of answered requests.
 #[derive(Clone, Copy, Debug, Default)]
-struct Sums {
+struct TrafficSums {
     requests: u64,
     tokens: u64,
     output_tokens: u64,
     micros: u64,
 }
 
-impl Sums {
-    fn add(&mut self, other: Sums) {
+impl TrafficSums {
+    fn add(&mut self, other: TrafficSums) {
         self.requests = self.requests.saturating_add(other.requests);
         self.tokens = self.tokens.saturating_add(other.tokens);
         self.output_tokens = self.output_tokens.saturating_add(other.output_tokens);
@@ -43,7 +43,7 @@ impl Sums {
 }
 
 /// Reads the traffic of the last hours. Also returns the start of the first one.
-async fn read(app: &App, asked: &Asked) -> Result<(ListTrafficResponse, u64), ErrorAnswer> {
+async fn read(app: &App, asked: &UsageQuery) -> Result<(ListTrafficResponse, u64), ErrorAnswer> {
     let running_ms = app.client.ledger_ms() / HOUR_MS * HOUR_MS;
     let from_ms = running_ms.saturating_sub((asked.hours - 1) * HOUR_MS);
     let tenant = asked.tenant.as_ref().map(|tenant| tenant.as_str());
@@ -54,7 +54,7 @@ async fn read(app: &App, asked: &Asked) -> Result<(ListTrafficResponse, u64), Er
 async fn about(
     app: &App,
     by: &str,
-    asked: &Asked,
+    asked: &UsageQuery,
     traffic: &ListTrafficResponse,
     from_ms: u64,
 ) -> Map<String, Value> {
@@ -71,11 +71,11 @@ async fn about(
 }
 
 /// The models that have cost most.
-pub(super) async fn models(app: &App, asked: &Asked) -> Result<Usage, ErrorAnswer> {
+pub(super) async fn models(app: &App, asked: &UsageQuery) -> Result<Usage, ErrorAnswer> {
     let (traffic, from_ms) = read(app, asked).await?;
-    let (mut by_model, mut all) = (BTreeMap::<&str, Sums>::new(), Sums::default());
+    let (mut by_model, mut all) = (BTreeMap::<&str, TrafficSums>::new(), TrafficSums::default());
     for row in traffic.hours.iter().flat_map(|hour| &hour.answered) {
-        let sums = Sums {
+        let sums = TrafficSums {
             requests: row.requests,
             tokens: row.tokens,
             output_tokens: row.output_tokens,
@@ -87,7 +87,7 @@ pub(super) async fn models(app: &App, asked: &Asked) -> Result<Usage, ErrorAnswe
     let mut rows: Vec<_> = by_model.into_iter().collect();
     rows.sort_by_key(|(_, sums)| Reverse((sums.micros, sums.tokens, sums.requests)));
     let currency = app.admission.policy().and_then(|policy| policy.plan().currency.clone());
-    let line = |(model, sums): (&str, Sums)| {
+    let line = |(model, sums): (&str, TrafficSums)| {
         let mut line = Map::new();
         line.insert("model".into(), named(model));
         sums.put(&mut line);
@@ -105,7 +105,7 @@ pub(super) async fn models(app: &App, asked: &Asked) -> Result<Usage, ErrorAnswe
 }
 
 /// Who was refused most often, by what, and why.
-pub(super) async fn refusals(app: &App, asked: &Asked) -> Result<Usage, ErrorAnswer> {
+pub(super) async fn refusals(app: &App, asked: &UsageQuery) -> Result<Usage, ErrorAnswer> {
     let (traffic, from_ms) = read(app, asked).await?;
     let mut rows = BTreeMap::<[&str; 3], u64>::new();
     for row in traffic.hours.iter().flat_map(|hour| &hour.refused) {

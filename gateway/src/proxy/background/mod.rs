@@ -21,7 +21,7 @@ use tracing::Instrument;
 use super::exchange::Counted;
 use super::headers;
 use super::stored::is_about_stored;
-use super::tally::Tally;
+use super::tally::UsageTally;
 use super::upstream::Upstream;
 use crate::app::App;
 use crate::limits::{RESPONSE_AGE_MAX, RESPONSE_ASKED_MIN, RESPONSE_ON_SHARD_MAX};
@@ -53,7 +53,7 @@ pub(super) struct RunsAt {
 /// A response on which the provider still works.
 struct Response {
     counted: Counted,
-    tally: Tally,
+    tally: UsageTally,
     /// Ends the task that asks for it.
     watched: DropGuard,
 }
@@ -119,7 +119,7 @@ impl Background {
 }
 
 /// Follows a response on which the provider works from now on. Returns when the journal has it.
-pub(super) async fn follow(app: &Arc<App>, mut counted: Counted, tally: Tally, runs_at: RunsAt) {
+pub(super) async fn follow(app: &Arc<App>, mut counted: Counted, tally: UsageTally, runs_at: RunsAt) {
     if let (Counted::ByLedger(running), Some(upstream)) = (&mut counted, app.upstreams.at(runs_at.upstream)) {
         let record = Record::of(&tally, &upstream.config.name, &runs_at, running.usage_deadline_ms());
         if let Err(error) = app.operations.goes_on(running, record.to_bytes()).await {
@@ -196,7 +196,7 @@ async fn settle_all(app: &Arc<App>, upstream: usize, id: &str, ended: Ended<'_>)
 }
 
 /// Asks for a response in a task of its own until it has ended, and keeps its reservation open.
-fn watch(app: &Arc<App>, counted: Counted, tally: Tally, runs_at: RunsAt) {
+fn watch(app: &Arc<App>, counted: Counted, tally: UsageTally, runs_at: RunsAt) {
     let Some(upstream) = app.upstreams.at(runs_at.upstream) else { return };
     let RunsAt { upstream: place, id, address } = runs_at;
     let held = match &counted {

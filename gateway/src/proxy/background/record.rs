@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::RunsAt;
 use crate::gen_ai::provider_of;
 use crate::openai::{Estimate, Form};
-use crate::proxy::tally::Tally;
+use crate::proxy::tally::UsageTally;
 use crate::proxy::upstream::Upstream;
 use crate::unix_ms;
 
@@ -51,7 +51,7 @@ struct StoredPrice {
 }
 
 impl Record {
-    pub(super) fn of(tally: &Tally, upstream: &str, runs_at: &RunsAt, usage_deadline_ms: u64) -> Record {
+    pub(super) fn of(tally: &UsageTally, upstream: &str, runs_at: &RunsAt, usage_deadline_ms: u64) -> Record {
         let age_ms = u64::try_from(tally.began.elapsed().as_millis()).unwrap_or(u64::MAX);
         Record {
             upstream: upstream.to_owned(),
@@ -79,11 +79,11 @@ impl Record {
     }
 
     /// What [`Record::of`] was made of.
-    pub(super) fn resumed(&self, upstream: &Upstream) -> Result<(Tally, RunsAt), String> {
+    pub(super) fn resumed(&self, upstream: &Upstream) -> Result<(UsageTally, RunsAt), String> {
         let wrong = |what: &str| format!("its record has an invalid {what}");
         let age = Duration::from_millis(unix_ms().saturating_sub(self.began_ms));
         let model = self.model.as_ref().map(|model| model.parse::<ModelName>()).transpose();
-        let tally = Tally {
+        let tally = UsageTally {
             tenant: self.tenant.parse().map_err(|_| wrong("tenant"))?,
             form: Form::Responses,
             model: model.map_err(|_| wrong("model"))?,

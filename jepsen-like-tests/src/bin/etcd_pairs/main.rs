@@ -16,7 +16,7 @@ use clap::Parser;
 use hdrhistogram::Histogram;
 
 use kv::Kv;
-use pair::{ACTUAL, Book, Failure, Mode};
+use pair::{ACTUAL, EtcdLedger, Failure, Mode};
 
 /// Run reserve and settle pairs against etcd, and print the result as one line of JSON
 #[derive(Parser)]
@@ -77,7 +77,7 @@ async fn main() -> std::process::ExitCode {
 
 async fn run(args: Args) -> Result<(), String> {
     let connections = connect(&args).await?;
-    let book = Arc::new(Book::new(args.mode, args.accounts as usize));
+    let book = Arc::new(EtcdLedger::new(args.mode, args.accounts as usize));
     book.open(&connections[0]).await.map_err(|e| format!("cannot write the accounts: {e:?}"))?;
     if args.only_open {
         return Ok(());
@@ -132,7 +132,7 @@ async fn connect(args: &Args) -> Result<Vec<Kv>, String> {
 }
 
 async fn drive(
-    book: &Book,
+    book: &EtcdLedger,
     kv: &Kv,
     accounts: usize,
     count_from: Instant,
@@ -165,7 +165,7 @@ async fn drive(
 
 /// Compares the accounts' sums with the clients' counts. A failed pair may have taken effect in part, so this needs a run
 /// without errors.
-async fn check(book: &Book, kv: &Kv, total: &Tally) -> Result<(), String> {
+async fn check(book: &EtcdLedger, kv: &Kv, total: &Tally) -> Result<(), String> {
     let (reserved, spent) = book.sums(kv).await.map_err(|e| format!("cannot read the accounts: {e:?}"))?;
     let expected = (total.pairs + total.uncounted) * ACTUAL;
     if total.errors.is_empty() && (reserved, spent) != (0, expected) {

@@ -41,15 +41,15 @@ pub enum Failure {
 }
 
 /// Shared by the clients of a run.
-pub struct Book {
+pub struct EtcdLedger {
     mode: Mode,
     cache: Vec<Mutex<Option<Seen>>>,
 }
 
-impl Book {
+impl EtcdLedger {
     /// A number of accounts, none of which is read yet.
     pub fn new(mode: Mode, accounts: usize) -> Self {
-        Book { mode, cache: (0..accounts).map(|_| Mutex::new(None)).collect() }
+        EtcdLedger { mode, cache: (0..accounts).map(|_| Mutex::new(None)).collect() }
     }
 
     /// Writes every account's opening balance.

@@ -104,7 +104,7 @@ pub(super) enum Message {
     Stop,
 }
 
-pub(super) struct Shared {
+pub(super) struct SharedIndex {
     pub(super) index: RwLock<Result<Index, HistoryError>>,
     /// Number of queued records.
     pub(super) queued: AtomicUsize,
@@ -119,7 +119,7 @@ pub(super) struct Shared {
 /// Queues batches for the index, without ever waiting. Only one thread at a time may use it.
 pub struct HistoryFeed {
     sender: SyncSender<Message>,
-    shared: Arc<Shared>,
+    shared: Arc<SharedIndex>,
     queue_max: usize,
     covered_index: AtomicU64,
 }
@@ -170,7 +170,7 @@ pub struct HistoryPage {
 #[derive(Clone)]
 pub struct HistoryReader {
     sender: SyncSender<Message>,
-    shared: Arc<Shared>,
+    shared: Arc<SharedIndex>,
 }
 
 impl HistoryReader {
@@ -250,7 +250,7 @@ fn end_at_a_revision(records: &mut Vec<HistoryRecord>, records_max: usize) {
 pub struct HistoryThread {
     handle: JoinHandle<()>,
     sender: SyncSender<Message>,
-    shared: Arc<Shared>,
+    shared: Arc<SharedIndex>,
 }
 
 impl HistoryThread {
@@ -282,7 +282,7 @@ pub fn spawn_history(
 ) -> std::io::Result<(HistoryFeed, HistoryReader, HistoryThread)> {
     let (sender, receiver) = sync_channel(config.queue_max.max(1));
     let opening = Err(HistoryError::Unavailable("the node is opening it; try again later".into()));
-    let shared = Arc::new(Shared {
+    let shared = Arc::new(SharedIndex {
         index: RwLock::new(opening),
         queued: AtomicUsize::new(0),
         left_out: AtomicU64::new(0),

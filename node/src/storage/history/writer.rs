@@ -9,13 +9,13 @@ use std::time::{Duration, Instant};
 
 use super::guard::{HistoryError, mark_panics, unmark_panics};
 use super::index::{Index, Paths};
-use super::thread::{HistoryConfig, MakeBatch, Message, Shared, TellRetained};
+use super::thread::{HistoryConfig, MakeBatch, Message, SharedIndex, TellRetained};
 use crate::storage::limits::HISTORY_RETAINED_INTERVAL;
 
 pub(super) struct Writer {
     paths: Paths,
     config: HistoryConfig,
-    shared: Arc<Shared>,
+    shared: Arc<SharedIndex>,
     tell: TellRetained,
     pace: Pace,
     /// Whether records are missing that the book may still remember.
@@ -25,7 +25,12 @@ pub(super) struct Writer {
 }
 
 impl Writer {
-    pub(super) fn new(dir: &Path, config: HistoryConfig, shared: Arc<Shared>, tell: TellRetained) -> Self {
+    pub(super) fn new(
+        dir: &Path,
+        config: HistoryConfig,
+        shared: Arc<SharedIndex>,
+        tell: TellRetained,
+    ) -> Self {
         let pace = Pace::new(config.records_per_second_max);
         Self { paths: Paths::new(dir), config, shared, tell, pace, lost: false, ask_again: Instant::now() }
     }

@@ -31,7 +31,7 @@ use std::sync::Arc;
 
 pub use error::LogOpenError;
 use parking_lot::{Condvar, Mutex, MutexGuard};
-use state::State;
+use state::LogState;
 pub use thread::{SyncThread, spawn_sync_thread};
 pub use types::{Done, EntryKind, LogBounds, LogConfig, LogEntry, LogPosition, LogStats, LogVote};
 pub use worker::SyncWorker;
@@ -42,17 +42,17 @@ use super::disk::Disk;
 /// wait for the disk.
 #[derive(Clone)]
 pub struct Log {
-    shared: Arc<Shared>,
+    shared: Arc<SharedLog>,
 }
 
-pub(super) struct Shared {
-    state: Mutex<State>,
+pub(super) struct SharedLog {
+    state: Mutex<LogState>,
     work: Condvar,
     wake: Mutex<Option<Arc<dyn Fn() + Send + Sync>>>,
 }
 
-impl Shared {
-    fn lock(&self) -> MutexGuard<'_, State> {
+impl SharedLog {
+    fn lock(&self) -> MutexGuard<'_, LogState> {
         self.state.lock()
     }
 
@@ -64,7 +64,7 @@ impl Shared {
         }
     }
 
-    /// As [`Shared::fail`], but also wakes the worker, which has more completions to call.
+    /// As [`SharedLog::fail`], but also wakes the worker, which has more completions to call.
     fn fail_and_wake(&self, error: &io::Error) -> io::Error {
         let error = self.fail(error);
         self.notify();
@@ -90,7 +90,7 @@ impl Log {
     pub fn open(disk: Arc<dyn Disk>, config: LogConfig) -> Result<(Self, SyncWorker), LogOpenError> {
         let (state, start) = recover::recover(disk.as_ref(), &config)?;
         let shared =
-            Arc::new(Shared { state: Mutex::new(state), work: Condvar::new(), wake: Mutex::new(None) });
+            Arc::new(SharedLog { state: Mutex::new(state), work: Condvar::new(), wake: Mutex::new(None) });
         let worker = SyncWorker::new(Arc::clone(&shared), disk, config, start);
         Ok((Self { shared }, worker))
     }
@@ -100,7 +100,7 @@ impl Log {
         *self.shared.wake.lock() = Some(wake);
     }
 
-    fn change(&self, change: impl FnOnce(&mut State) -> io::Result<()>) -> io::Result<()> {
+    fn change(&self, change: impl FnOnce(&mut LogState) -> io::Result<()>) -> io::Result<()> {
         change(&mut self.shared.lock())?;
         self.shared.notify();
         Ok(())

@@ -8,10 +8,10 @@ use bytes::Bytes;
 use super::record::{Record, decode_all};
 use super::spans::Span;
 use super::types::LogEntry;
-use super::{Shared, frame};
+use super::{SharedLog, frame};
 use crate::storage::disk::read_up_to;
 
-pub(super) fn read(shared: &Shared, range: Range<u64>, bytes_max: usize) -> io::Result<Vec<LogEntry>> {
+pub(super) fn read(shared: &SharedLog, range: Range<u64>, bytes_max: usize) -> io::Result<Vec<LogEntry>> {
     let (start, end, spans, cached) = {
         let state = shared.lock();
         state.check()?;

@@ -7,7 +7,7 @@ use super::error::LogOpenError;
 use super::frame::{self, NoFrame};
 use super::replay::{Placed, Replay};
 use super::segment::{self, CREATED, CREATED_TEXT, DIR, Head, Segment, StoredSegment, create, number_of};
-use super::state::State;
+use super::state::LogState;
 use super::types::{LogBounds, LogConfig, LogStats};
 use super::worker::RecoveredLog;
 use crate::points::{self, Point};
@@ -16,7 +16,7 @@ use crate::storage::limits::{
     LOG_ENTRY_PAYLOAD_BYTES_MAX, LOG_FRAME_PAYLOAD_BYTES, LOG_SEGMENT_FILE_BYTES_MAX,
 };
 
-pub(super) fn recover(disk: &dyn Disk, config: &LogConfig) -> Result<(State, RecoveredLog), LogOpenError> {
+pub(super) fn recover(disk: &dyn Disk, config: &LogConfig) -> Result<(LogState, RecoveredLog), LogOpenError> {
     check_config(config)?;
     disk.create_dir(DIR)?;
     disk.sync_dir("")?;
@@ -260,7 +260,7 @@ impl<'a> Scan<'a> {
         self.disk.sync_dir(DIR)
     }
 
-    fn into_parts(self) -> (State, RecoveredLog) {
+    fn into_parts(self) -> (LogState, RecoveredLog) {
         let head = self.replay.head;
         let stats = LogStats {
             segments: self.kept.len() as u64,
@@ -269,7 +269,7 @@ impl<'a> Scan<'a> {
         };
         let bounds = LogBounds { purged: head.purged, last: head.last };
         let mut state =
-            State::new(self.config.clone(), head.vote, head.committed, bounds, self.replay.spans, stats);
+            LogState::new(self.config.clone(), head.vote, head.committed, bounds, self.replay.spans, stats);
         state.dropped = self.replay.dropped;
         (state, RecoveredLog { segments: self.kept.into(), seq: self.seq, head })
     }

@@ -56,7 +56,7 @@ struct Cached {
 }
 
 /// The state that the handles and the worker share.
-pub(super) struct State {
+pub(super) struct LogState {
     pub(super) vote: Option<LogVote>,
     pub(super) committed: Option<LogPosition>,
     pub(super) bounds: LogBounds,
@@ -85,7 +85,7 @@ fn invalid(message: String) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidInput, message)
 }
 
-impl State {
+impl LogState {
     pub(super) fn new(
         config: LogConfig,
         vote: Option<LogVote>,

@@ -9,7 +9,7 @@ use super::segment::{self, Head, StoredSegment};
 use super::spans::{Span, SpanChange};
 use super::state::{ChangeGroup, Op};
 use super::types::{Done, LogConfig, committed_within};
-use super::{Shared, frame};
+use super::{SharedLog, frame};
 use crate::points::{self, Point};
 use crate::storage::disk::Disk;
 use crate::storage::limits::LOG_FRAME_PAYLOAD_BYTES;
@@ -25,7 +25,7 @@ pub(super) struct RecoveredLog {
 
 /// Writes the log's queue. Each log has exactly one worker.
 pub struct SyncWorker {
-    shared: Arc<Shared>,
+    shared: Arc<SharedLog>,
     disk: Arc<dyn Disk>,
     config: LogConfig,
     /// The segments, oldest first. `buffer` will be written to the end of the last one.
@@ -52,7 +52,7 @@ struct OpenFrame {
 
 impl SyncWorker {
     pub(super) fn new(
-        shared: Arc<Shared>,
+        shared: Arc<SharedLog>,
         disk: Arc<dyn Disk>,
         config: LogConfig,
         start: RecoveredLog,
@@ -75,7 +75,7 @@ impl SyncWorker {
         }
     }
 
-    pub(super) fn shared(&self) -> &Shared {
+    pub(super) fn shared(&self) -> &SharedLog {
         &self.shared
     }
 

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use super::{Call, SimDisk, State};
+use super::{Call, DiskState, SimDisk};
 use crate::storage::disk::DiskFile;
 
 pub(super) struct SimFile {
@@ -12,7 +12,7 @@ pub(super) struct SimFile {
 }
 
 impl SimFile {
-    fn check_life(&self, state: &State) -> io::Result<()> {
+    fn check_life(&self, state: &DiskState) -> io::Result<()> {
         if state.life == self.life {
             Ok(())
         } else {

@@ -25,13 +25,13 @@ use super::disk::{Disk, DiskFile, DiskSpace, split_path};
 /// A simulated disk. All clones are the same disk, so a node finds its data after a reboot.
 #[derive(Clone, Default)]
 pub struct SimDisk {
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<DiskState>>,
     /// The only life in which this handle is valid. `None`: always.
     life: Option<u64>,
 }
 
 #[derive(Default)]
-struct State {
+struct DiskState {
     tree: Tree,
     faults: Faults,
     /// Number of reboots and of new processes. File handles from before the last one are invalid.
@@ -52,7 +52,7 @@ impl SimDisk {
         SimDisk { state: self.state.clone(), life: Some(state.life) }
     }
 
-    fn check_life(&self, state: &State) -> io::Result<()> {
+    fn check_life(&self, state: &DiskState) -> io::Result<()> {
         match self.life {
             Some(life) if life != state.life => {
                 Err(io::Error::other("the process that used the simulated disk has ended"))
@@ -168,7 +168,7 @@ impl SimDisk {
         self.lock().tree.contents(path)
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
+    fn lock(&self) -> MutexGuard<'_, DiskState> {
         self.state.lock()
     }
 

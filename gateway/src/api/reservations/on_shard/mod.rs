@@ -30,10 +30,10 @@ type Entry = Arc<tokio::sync::Mutex<OnShard>>;
 
 /// All of them.
 #[derive(Default)]
-pub(crate) struct OnShards(Mutex<Book>);
+pub(crate) struct OnShards(Mutex<ShardReservations>);
 
 #[derive(Default)]
-struct Book {
+struct ShardReservations {
     by_id: HashMap<ReservationId, Entry>,
     /// The ids of those with an idempotency key.
     by_key: HashMap<(TenantId, IdempotencyKey), ReservationId>,
@@ -51,7 +51,7 @@ pub(super) struct Asked {
 }
 
 impl OnShards {
-    fn book(&self) -> MutexGuard<'_, Book> {
+    fn book(&self) -> MutexGuard<'_, ShardReservations> {
         self.0.lock()
     }
 
@@ -71,7 +71,7 @@ impl OnShards {
     /// Ends those whose time is over, and forgets those that nobody asks about any more. Returns those that the ledger has to hear of.
     fn sweep(&self, now_ms: u64) -> Vec<Entry> {
         let mut book = self.book();
-        let Book { by_id, by_key } = &mut *book;
+        let ShardReservations { by_id, by_key } = &mut *book;
         let mut news = Vec::new();
         by_id.retain(|_, entry| {
             // If it is locked, a call needs it.

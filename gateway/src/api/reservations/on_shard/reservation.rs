@@ -36,7 +36,7 @@ pub(crate) struct OnShard {
     /// What it holds of the shard. `None` when it has ended.
     run: Option<ShardRun>,
     state: State,
-    /// Counts the changes of the state, in place of the ledger's revision: callers tell an earlier answer from a later one by it.
+    /// The number of state changes. Callers get it instead of the ledger's revision, to see which answer is newer.
     changes: u64,
     operation: Option<OperationId>,
     actual: Option<Amounts>,
