@@ -9,6 +9,9 @@ use jepsen_like_tests::sim::{Mutant, SimOptions, SimRun, TRAPS, simulate};
 use jepsen_like_tests::summary::Verdict;
 use serde::Serialize;
 
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// Simulate clusters with faults, and check the results
 #[derive(Parser)]
 #[command(name = "simulate")]
