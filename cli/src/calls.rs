@@ -37,7 +37,7 @@ pub fn with_tls(builder: ClientBuilder, certificates: Option<&Certificates>) -> 
     }
 }
 
-/// The same client, pinned to one member. Reads return that member's own applied state. A refused connection is an answer.
+/// The same client, pinned to one member. Reads return that member's own applied state. A refused connection is not retried.
 pub fn at_member(client: &Client, address: &str, deadline: Duration) -> Client {
     client.at(address).with_deadline(deadline.min(MEMBER_DEADLINE_MAX)).with_stale_reads().with_one_attempt()
 }
@@ -92,7 +92,8 @@ fn of_answer(what: &str, kind: Kind, answered: &Answered) -> Failure {
     }
 }
 
-/// A decision of the ledger is a refusal, except that something does not exist, does not match or is not supported.
+/// A decision of the ledger counts as a refusal, unless it says that something does not exist, does not match or is not
+/// supported.
 fn kind_of_decision(reason: ErrorReason) -> Kind {
     match reason {
         ErrorReason::NotFound | ErrorReason::WrongIdentity | ErrorReason::Unsupported => Kind::Failed,

@@ -17,7 +17,7 @@ pub enum Kind {
     Refused,
     /// No member could decide. The command certainly had no effect.
     Unavailable,
-    /// The command may have had an effect. The same id tells.
+    /// The command may have had an effect. Repeat it with the same id to learn the outcome.
     Unknown,
     /// A node or a gateway did not start, because its configuration is wrong.
     Configuration,
@@ -91,7 +91,7 @@ impl Failure {
         self
     }
 
-    /// Writes it to standard error; for programs as one JSON document.
+    /// Writes the failure to standard error. With `as_json`, writes it as one JSON document.
     pub fn write(&self, as_json: bool) {
         if as_json {
             eprintln!("{}", self.document());

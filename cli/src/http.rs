@@ -38,7 +38,7 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// To `HOST:PORT`. `None`: without TLS.
+    /// Creates a connection to `HOST:PORT`. If `tls` is `None`, the connection has no TLS.
     pub fn new(address: impl Into<String>, tls: Option<Connector>) -> Connection {
         Connection { address: address.into(), tls, sender: None }
     }

@@ -43,8 +43,8 @@ impl Listing {
         }
     }
 
-    /// Ends the list. `about` has the other fields of the JSON document. An empty table is only the text `nothing`; after others comes
-    /// the text `after`.
+    /// Ends the list. `about` has the other fields of the JSON document. If the table is empty, prints only `nothing`. Otherwise
+    /// prints `after` below the table.
     pub fn end(self, mut about: Map<String, Value>, nothing: &str, after: &str) -> Outcome {
         let Listing { output, field, documents, is_empty, .. } = self;
         if output.is_json() {

@@ -26,7 +26,7 @@ impl ServiceManager {
         }
     }
 
-    /// How often to send `WATCHDOG=1`, if the manager restarts a service that does not: twice in the time that it allows.
+    /// How often to send `WATCHDOG=1`: twice per watchdog timeout. `None` if the manager has no watchdog for this service.
     pub fn watchdog_interval(&self) -> Option<Duration> {
         self.socket.as_ref()?;
         let number = |name: &str| std::env::var(name).ok()?.parse::<u64>().ok();

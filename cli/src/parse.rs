@@ -13,7 +13,7 @@ pub enum Amount {
 }
 
 impl Amount {
-    /// Whether the plan's currency is needed to read it.
+    /// Whether parsing this amount needs the plan's currency.
     pub fn is_money(&self) -> bool {
         matches!(self, Amount::Money(_))
     }
@@ -54,8 +54,8 @@ fn currency_last(text: &str) -> String {
     }
 }
 
-/// Removes the spaces that group digits in tables, so that an amount can be typed as it is shown. Spreadsheets and web pages group
-/// with other spaces than the keyboard has.
+/// Removes the spaces that group digits in tables, so that an amount can be typed as it is shown. Spreadsheets and web pages
+/// group digits with special Unicode spaces.
 fn ungrouped(text: &str) -> String {
     let mut words = text.split_whitespace();
     let mut plain = words.next().unwrap_or_default().to_owned();
@@ -138,7 +138,7 @@ pub fn duration_ms(text: &str) -> Result<u64, String> {
     if text.is_empty() { Err(problem()) } else { Ok(sum) }
 }
 
-/// Where the characters at the beginning of a text end for which `goes_on` holds.
+/// The end of the longest prefix whose characters all satisfy `goes_on`.
 fn end_of(text: &str, goes_on: impl Fn(char) -> bool) -> usize {
     text.find(|c: char| !goes_on(c)).unwrap_or(text.len())
 }

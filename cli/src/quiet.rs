@@ -15,8 +15,8 @@ const LINES_MAX: u32 = 10;
 /// See [`LINES_MAX`].
 const WINDOW: Duration = Duration::from_secs(60);
 
-/// Raft's library writes several lines for each attempt to reach a member or to elect a leader. The node has its own lines about
-/// all of that. So a level for all modules lets only errors of the library pass, unless the filter names it.
+/// The Raft library writes several lines for each attempt to reach a member or to elect a leader. The node logs these events
+/// itself. So a global log level shows only the library's errors, unless the filter names the library.
 pub fn with_quiet_raft(filter: &str) -> String {
     let mut directives = filter.split(',').map(str::trim).filter(|directive| !directive.is_empty());
     let is_for_all = directives.any(|one| !one.contains('=') && !one.eq_ignore_ascii_case("off"));
@@ -66,7 +66,7 @@ impl Quiet {
     }
 }
 
-/// Whether lines of this place are counted. Who asks for `debug` or `trace` wants all of them.
+/// Whether the lines of this call site are rate-limited. A user who asks for `debug` or `trace` wants all lines.
 fn is_counted(metadata: &Metadata<'_>) -> bool {
     let is_of_node =
         ["holdfast_node", "holdfast_tls", "openraft"].iter().any(|name| metadata.target().starts_with(name));
@@ -81,7 +81,7 @@ impl<S: Subscriber> Layer<S> for Quiet {
         }
         let (may, left_out) = self.count(metadata.callsite());
         if left_out > 0 {
-            // From this module, so it is not counted itself.
+            // This line comes from this module, so it is not rate-limited.
             tracing::info!("left out {left_out} lines like the next one, to keep this log short");
         }
         may

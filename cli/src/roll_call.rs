@@ -1,5 +1,5 @@
-//! Asks all members at the same time, each for its own status. A refused connection is an answer, so a member that is down costs no
-//! time.
+//! Asks all members at the same time, each for its own status. A refused connection is not retried, so a member that is down
+//! causes no delay.
 
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ pub struct Asked {
 }
 
 impl Asked {
-    /// Whether the member refuses the caller. So it runs, but does not say more.
+    /// Whether the member refuses the caller. Such a member is running, but does not report its status.
     pub fn refuses(&self) -> bool {
         let reason = self.answer.as_ref().err().and_then(|failure| failure.reason);
         matches!(reason, Some(ErrorReason::Unauthenticated | ErrorReason::Denied))
@@ -122,8 +122,8 @@ async fn ask(client: &Client, member: &v1::Member, deadline: Duration) -> Outcom
     Ok(Present { status, leader, ledger_ms })
 }
 
-/// Gives a call that no member could decide its real reason, if the cluster has no quorum. The client only knows why the member that
-/// it asked last did not answer.
+/// If a call failed because the cluster has no quorum, puts this reason into the failure. The client itself only knows why its
+/// last attempt at one member failed.
 pub async fn explain(settings: &Settings, failure: Failure) -> Failure {
     let Ok(call) = RollCall::take(settings).await else { return failure };
     let attendance = call.attendance();

@@ -62,7 +62,7 @@ pub fn configuration<C: Configuration>(
         let named = if file.is_some() { format!("{name}: ") } else { String::new() };
         settings.output.show(&answer, || format!("{named}this configuration is fine\n{lines}"))?;
     }
-    // Problems are what a check looks for, so they are not a failed start.
+    // Problems found by `--check` do not get the exit code of a failed start.
     let kind = if check_only { Kind::Failed } else { Kind::Configuration };
     let config = loaded.map_err(|problems| wrong(kind, &name, &problems))?;
     Ok((!check_only).then_some(config))

@@ -75,7 +75,7 @@ pub struct Token(String);
 impl Token {
     /// Gives a client the credential, if there is one.
     pub fn give(token: Option<&Token>, builder: ClientBuilder) -> ClientBuilder {
-        // An empty variable is as good as none.
+        // An empty variable counts as unset.
         match token.map(|token| token.0.trim()).filter(|token| !token.is_empty()) {
             Some(token) => builder.token(token),
             None => builder,
@@ -102,7 +102,7 @@ impl Global {
     }
 }
 
-/// Whether results have to be JSON, for errors in the command line itself, which leave no [`Global`]. `args` are its words.
+/// Whether the raw arguments `args` call for JSON output. Used when the command line cannot be parsed, so there is no [`Global`].
 pub fn is_json_wanted(args: impl Iterator<Item = String>) -> bool {
     let mut args = args.take_while(|arg| arg != "--");
     while let Some(arg) = args.next() {

@@ -1,4 +1,4 @@
-//! Requests to stop a node, and the limit of its stop.
+//! Handles requests to stop a node, and limits how long the stop may take.
 
 use std::io;
 use std::process::exit;
@@ -49,7 +49,8 @@ async fn end_late_process(
     exit(limit(signals, stdin_closed, stop, STOP_MAX).await)
 }
 
-/// Waits until the node stops, and then until it has had enough time. Returns the exit code for the process, which is still there.
+/// Waits until the node begins to stop, and then until the time for the stop is over. Returns the exit code with which to end the
+/// process.
 async fn limit(
     mut signals: Signals,
     stdin_closed: Option<oneshot::Receiver<()>>,
@@ -109,7 +110,7 @@ impl Signals {
         })
     }
 
-    /// The next signal, and the exit code of a process that it ends.
+    /// Waits for the next signal. Returns its name and the exit code of a process ended by this signal.
     async fn next(&mut self) -> (&'static str, i32) {
         tokio::select! {
             _ = self.terminate.recv() => ("SIGTERM", 143),

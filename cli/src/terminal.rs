@@ -5,17 +5,17 @@ use std::io::IsTerminal;
 use crate::failure::Outcome;
 use crate::output::print;
 
-/// Opens the terminal's second screen, and turns off the cursor and the wrapping of long lines.
+/// Opens the terminal's alternate screen, and turns off the cursor and the wrapping of long lines.
 const ENTER: &str = "\x1b[?1049h\x1b[?25l\x1b[?7l";
 const LEAVE: &str = "\x1b[?7h\x1b[?25h\x1b[?1049l";
 
-/// The terminal's second screen. Dropping this goes back to the first one and leaves the last text there.
+/// The terminal's alternate screen. Dropping this value returns to the main screen and prints the last text there.
 pub struct Screen {
     last: String,
 }
 
 impl Screen {
-    /// `None` if standard output is no terminal, or one that cannot move its cursor.
+    /// Returns `None` if standard output is not a terminal, or if the terminal cannot move its cursor.
     pub fn open() -> Outcome<Option<Screen>> {
         let is_dumb = std::env::var_os("TERM").is_none_or(|term| term == "dumb");
         if is_dumb || !std::io::stdout().is_terminal() {
@@ -40,8 +40,8 @@ impl Drop for Screen {
     }
 }
 
-/// Draws over the last text. Each line is put at its place and clears only what is behind it, so nothing flickers. Lines below the
-/// screen do not scroll it: they all go to its last row.
+/// Draws over the last text. Each line is written at its position and clears only the rest of its row, so nothing flickers. Lines
+/// that do not fit all go to the last row, so the screen does not scroll.
 fn frame(text: &str) -> String {
     let line = |(row, line): (usize, &str)| format!("\x1b[{};1H{line}\x1b[K", row + 1);
     let lines: String = text.lines().enumerate().map(line).collect();

@@ -20,7 +20,7 @@ enum Item {
     End(Option<usize>),
 }
 
-/// Reads a document that is a valid plan, so its depth is bounded. `None`: this does not know its layout.
+/// Parses a document. It must be a valid plan, so its depth is bounded. Returns `None` if the layout is not supported.
 pub fn read(document: &str) -> Option<Node> {
     let lines: Vec<usize> =
         std::iter::once(0).chain(document.match_indices('\n').map(|(at, _)| at + 1)).collect();

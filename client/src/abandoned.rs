@@ -24,7 +24,7 @@ use crate::options::CallOptions;
 #[derive(Debug)]
 pub(crate) struct Abandoned {
     queue: mpsc::Sender<Dropped>,
-    /// Dropped when nothing shall be repeated any more. Has no values.
+    /// Dropping this sender stops the retries. The channel carries no values.
     open: watch::Sender<()>,
     task: JoinHandle<()>,
 }

@@ -87,7 +87,7 @@ impl Client {
         .await
     }
 
-    /// Publishes a plan document. `force` publishes it even if it removes limits that something is held on or owed to.
+    /// Publishes a plan document. `force` publishes the plan even if it removes limits that have holds or debt.
     ///
     /// The client does not repeat a publish that may have been done. If the outcome is *unknown*, read the plan in force.
     pub async fn publish_plan(
@@ -197,8 +197,8 @@ impl Client {
         self.unary(Kind::Once, request, methods::PLANS_SET_TENANT).await
     }
 
-    /// The record of a tenant as it is now. With a `generation`: the record that was last set by command up to that generation;
-    /// 0 means the one in force.
+    /// The record of a tenant as it is now. With a `generation`, returns the last record that a command set up to that
+    /// generation. 0 means the generation in force.
     pub async fn tenant(
         &self,
         tenant: &str,
@@ -232,7 +232,7 @@ impl Client {
     pub async fn resolve_unknown(&self, resolve: &ResolveUnknown) -> Result<Decided, CallError> {
         let request = v1::ResolveUnknownRequest::from(resolve);
         let answer = self.unary(Kind::Repeatable, request, methods::OPERATIONS_RESOLVE_UNKNOWN).await?;
-        // It was done, but this client cannot read the answer.
+        // The call succeeded, but this client cannot read the answer.
         Decided::try_from(answer).map_err(|error| {
             let command = Some(Command::ResolveUnknown(resolve.clone()));
             CallError::Unknown(Box::new(Unknown { command, attempts: 1, why: error.to_string() }))
@@ -258,7 +258,7 @@ impl Client {
     }
 
     /// The status of all members, or only of the asked member. With `only_this`, the client also learns the ledger's time from
-    /// the answer, unless it is for a single member ([`Client::at`]).
+    /// the answer, unless the handle is pinned to a single member ([`Client::at`]).
     pub async fn status(&self, only_this: bool) -> Result<v1::StatusResponse, CallError> {
         let request = v1::StatusRequest { only_this };
         let sent_ms = self.own_ms();

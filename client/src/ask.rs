@@ -1,4 +1,4 @@
-//! What a call wants to have in its answer.
+//! Selects the data that a call requests in its answer.
 
 use holdfast_proto::answers::Decided;
 use holdfast_proto::fast::{FastAnswer, FastDone};
@@ -9,7 +9,7 @@ use tokio::sync::oneshot::error::RecvError;
 use crate::core::Reply;
 use crate::link::Ending;
 
-/// See the module. `T` is what the caller gets.
+/// The data that a call requests in its answer. `T` is the type that the caller gets.
 pub(crate) struct Ask<T> {
     /// Whether the member has to send the whole receipt.
     pub(crate) receipt: bool,
@@ -27,7 +27,7 @@ impl Ask<Decided> {
 }
 
 impl Ask<FastAnswer> {
-    /// Asks for what the caller cannot know. An earlier release sends the whole receipt nevertheless.
+    /// Asks only for the fields that the caller cannot know. A member of an earlier release still sends the whole receipt.
     pub(crate) fn brief() -> Self {
         Ask { receipt: false, start: None, take: |answer, _| Some(answer) }
     }
@@ -42,7 +42,7 @@ impl<T> Ask<T> {
         is_release: bool,
     ) -> (Reply, Option<T>) {
         match ending {
-            // Only the release of an id can be done without a receipt. A newer member may say something that this program cannot read.
+            // Only a release can succeed without a receipt. A newer member may send an answer that this program cannot read.
             Ok(Ending::Answered(Ok(FastAnswer { done: FastDone::Tombstone, .. }))) if !is_release => {
                 (Reply::Lost("the member's answer has no receipt".to_owned()), None)
             }

@@ -37,8 +37,8 @@ pub struct Backup {
 }
 
 impl Client {
-    /// Takes a backup with every command that was acknowledged before this call. The member that is asked first gives it, also if
-    /// it does not lead. Choose another one with [`Client::at`].
+    /// Takes a backup with every command that was acknowledged before this call. The first member that the client asks sends the
+    /// backup, even if that member is not the leader. Choose another one with [`Client::at`].
     ///
     /// # Errors
     /// *Unavailable* if no member could confirm the point within the deadline, or if the members already send other backups.
@@ -58,8 +58,8 @@ impl Client {
 }
 
 impl Backup {
-    /// The next bytes of the file; `None` if it is whole. While the member writes the backup, the bytes are empty, and only
-    /// [`Backup::progress`] has changed.
+    /// The next bytes of the file; `None` if the file is complete. While the member writes the backup, the bytes are empty, and
+    /// only [`Backup::progress`] has changed.
     ///
     /// # Errors
     /// *Unavailable* if the transfer broke off. Delete what was received, and take another backup.
@@ -88,7 +88,7 @@ impl Backup {
         Ok(Some(bytes))
     }
 
-    /// How far the member is, and the length of the file when that is known.
+    /// The member's progress, and the length of the file once it is known.
     pub fn progress(&self) -> &v1::BackupProgress {
         &self.progress
     }

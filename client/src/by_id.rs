@@ -16,7 +16,7 @@ use crate::command::Command;
 use crate::error::{CallError, Unknown};
 use crate::request::name;
 
-/// The operation of a reservation that is started by its id alone. It has the text of the id.
+/// The operation id for a reservation that is started by its id alone. Both ids have the same text.
 ///
 /// # Errors
 /// Never fails: every id is a valid name of an operation.
@@ -42,7 +42,7 @@ impl Client {
         let decided =
             self.core().run(&self.options, self.pinned(), command.into(), 0, Ask::whole(start)).await?;
         let (Some(operation), Done::Receipt(receipt)) = (start, &decided.done) else { return Ok(decided) };
-        // An earlier request with the same idempotency key has the id and the operation of its own caller.
+        // An earlier request may have used the same idempotency key. The receipt then has that request's id and operation.
         if receipt.id != id || receipt.operation.as_ref() == Some(operation) {
             return Ok(decided);
         }
@@ -80,8 +80,8 @@ impl Client {
         self.of_its_operation(id, |operation| Command::Correct(Correct { id, operation, actual })).await
     }
 
-    /// Submits a command that names the operation of a reservation. Most reservations have that of [`operation_of`]. The ledger
-    /// refuses it for the others, and then tells theirs.
+    /// Submits a command that names the operation of a reservation. Most reservations use the operation from [`operation_of`].
+    /// For other reservations, the ledger refuses the command, and the client then gets the right operation from the ledger.
     async fn of_its_operation(
         &self,
         id: ReservationId,

@@ -38,8 +38,8 @@ pub struct Client {
     pub(crate) token: Option<MetadataValue<Ascii>>,
 }
 
-/// What the handles of a client share. The background task holds only the [`Core`], so that it ends when the last handle is
-/// gone.
+/// The state that the handles of a client share. The background task holds only the [`Core`], so the task ends when the last
+/// handle is dropped.
 #[derive(Debug)]
 struct SharedClient {
     core: Arc<Core>,
@@ -146,13 +146,14 @@ impl Client {
         self.pinned.as_ref()
     }
 
-    /// The ledger's time, ms since the Unix epoch, as far as answers to this client tell. The ledger refuses new ids whose time is
-    /// too far from its own, so take the time of your ids from here.
+    /// The ledger's time, ms since the Unix epoch, estimated from the answers to this client. The ledger refuses new ids whose
+    /// time is too far from its own, so take the time of your ids from here.
     pub fn ledger_ms(&self) -> u64 {
         self.core().clock.at(self.own_ms())
     }
 
-    /// How far this machine's clock is ahead of the ledger's, ms; negative if it is behind. `None` until an answer has told it.
+    /// How far this machine's clock is ahead of the ledger's, ms; negative if it is behind. `None` until an answer has reported
+    /// the ledger's time.
     pub fn clock_ahead_ms(&self) -> Option<i64> {
         self.core().clock.difference_ms().map(i64::saturating_neg)
     }
@@ -214,7 +215,7 @@ impl Client {
 
     /// Runs one command to its end. If the future of a reserve is dropped, the client ends what it may hold.
     ///
-    /// The command is on the heap, since each future on the way would have a copy of it otherwise.
+    /// The command is on the heap. Otherwise each nested future would hold a copy of it.
     pub(crate) async fn run<T>(
         &self,
         command: Arc<Command>,
@@ -244,7 +245,8 @@ impl Client {
         self.settle_later(id, operation, OperationEnd::unused())
     }
 
-    /// As [`Client::release_later`]. If the reservation was started with `operation`, settles it as that has ended.
+    /// As [`Client::release_later`]. If the reservation was started with `operation`, settles it with the result of that
+    /// operation.
     pub(crate) fn settle_later(
         &self,
         id: ReservationId,
@@ -289,7 +291,7 @@ impl Core {
         self.ms_at(Instant::now())
     }
 
-    /// The same for an instant.
+    /// Milliseconds from the creation of the client to `at`.
     fn ms_at(&self, at: Instant) -> u64 {
         as_ms(at.saturating_duration_since(self.started))
     }
@@ -314,7 +316,7 @@ impl Core {
             let pause_ms = {
                 let next = match &mut sent {
                     None => call.resume_of(self.ms_at(at)),
-                    // At the end of time, the call makes no further attempt.
+                    // Passes a time after every deadline, so the call makes no further attempt.
                     Some(SentAttempt::Closed) => {
                         call.on_reply_of(u64::MAX, Reply::NotSent(closed()), None, 0)
                     }

@@ -27,7 +27,7 @@ pub(crate) const AUTHORIZATION: &str = "authorization";
 #[derive(Clone, Debug)]
 pub(crate) struct Connecting {
     pub(crate) timeout: Duration,
-    /// Connects with TLS. `None`: without.
+    /// The TLS connector. `None`: connections do not use TLS.
     pub(crate) tls: Option<Connector>,
     pub(crate) token: Option<MetadataValue<Ascii>>,
     /// The gateway's name, if the program is one.
@@ -43,7 +43,7 @@ pub(crate) struct Connecting {
 }
 
 impl Connecting {
-    /// A request with the client's credential, and what the program supports.
+    /// Builds a request with the client's credential and the rules version that the program supports.
     pub(crate) fn request<T>(&self, message: T) -> Request<T> {
         let mut request = Request::new(message);
         if let Some(token) = &self.token {
@@ -115,7 +115,7 @@ impl Dial {
         let mut text = format!("cannot connect to {}: {error}", self.address);
         let mut source = error.source();
         while let Some(cause) = source {
-            // Some errors only repeat the one before.
+            // Some errors in the chain only repeat the text of the previous error.
             let cause_text = cause.to_string();
             if !text.ends_with(&cause_text) {
                 text.push_str(&format!(": {cause_text}"));
@@ -130,8 +130,8 @@ impl Dial {
         lock(&self.channel).take();
     }
 
-    /// Opens the batched stream. Asks for the list of members first, so that a client that was given one member knows the
-    /// others before that one fails.
+    /// Opens the batched stream. Asks for the list of members first. So a client that was given only one member learns the others
+    /// before that member fails.
     pub(crate) async fn open_stream(&self, messages: usize) -> Result<Stream, OpenError> {
         let opening = async {
             let channel = self.channel().await.map_err(OpenError::Unreachable)?;
@@ -168,7 +168,7 @@ impl Dial {
     pub(crate) async fn ask_members_again(&self) {
         let open = lock(&self.channel).clone();
         if let Some(channel) = open {
-            // Calls notice if the member does not answer.
+            // A timeout is ignored here. Normal calls detect a member that does not answer.
             tokio::time::timeout(self.connecting.timeout, self.ask_members(channel)).await.ok();
         }
     }

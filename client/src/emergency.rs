@@ -8,13 +8,13 @@ use crate::core::Kind;
 use crate::error::CallError;
 
 impl Client {
-    /// Registers a start of a gateway. Earlier starts of this gateway get no shards any more.
+    /// Registers a newly started process of a gateway. Earlier processes of this gateway get no more shards.
     ///
-    /// `secret` is a random text that this start has made, 32 to 128 characters. `before` is the last boot epoch that the
+    /// `secret` is a random text that this process has made, 32 to 128 characters. `before` is the last boot epoch that the
     /// gateway knows, 0 for none.
     ///
     /// # Errors
-    /// *Rejected* with WRONG_IDENTITY if another start is registered; the fact `boot_epoch` has its boot epoch.
+    /// *Rejected* with WRONG_IDENTITY if another process is registered; the fact `boot_epoch` has its boot epoch.
     pub async fn register_gateway(
         &self,
         gateway: &str,

@@ -16,7 +16,7 @@ pub enum CallError {
     /// The call is malformed. The failure names each wrong field and its problem. Nothing was changed.
     #[error("invalid: {0}")]
     Invalid(Failure),
-    /// No member could do it in time. Nothing was done, and nothing will be.
+    /// No member could execute the call in time. The call had no effect and will have none.
     #[error("unavailable, nothing was done: {0}")]
     Unavailable(Failure),
     /// The call may have been done, or may still be. Ask with [`Client::resolve`](crate::Client::resolve), or release the id.
@@ -41,9 +41,9 @@ impl CallError {
         }
     }
 
-    /// Makes a refusal of the client itself *unavailable*. Such a refusal says nothing about a reservation: its credential is
-    /// missing, not valid, or lacks a role, and with another one the same call may succeed. So whoever has to end an operation must
-    /// try again later.
+    /// Turns an access error into *unavailable*. The client's credential is missing, is invalid or lacks a role. Such an error
+    /// says nothing about the reservation, and the same call may succeed with another credential. So a caller that has to end an
+    /// operation must try again later.
     #[must_use]
     pub fn without_access(self) -> CallError {
         match self {

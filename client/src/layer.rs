@@ -106,7 +106,7 @@ where
     }
 
     fn call(&mut self, request: http::Request<B>) -> Self::Future {
-        // The service that was polled is ready, and its clone need not be.
+        // The polled service is ready, but its clone may not be.
         let next = self.inner.clone();
         let (mut inner, layer) = (std::mem::replace(&mut self.inner, next), self.layer.clone());
         Box::pin(async move {

@@ -35,10 +35,10 @@ pub const QUEUE_COMMANDS_MAX: usize = 8_192;
 pub const IN_FLIGHT_COMMANDS_MAX: usize = 8_192;
 
 /// Messages that may be sent without an answer before the next one has to wait. Commands that arrive meanwhile go into one
-/// message. As many as a node has log entries under way.
+/// message. The value equals the number of log entries that a node has in flight.
 pub const MESSAGES_UNANSWERED_MAX: usize = 4;
 
-/// If so many commands wait, they are sent without waiting for an answer: a message of this size gains nothing by waiting.
+/// If this many commands wait, they are sent without waiting for an answer: a message of this size gains nothing by waiting.
 pub const BATCH_FULL_COMMANDS: usize = 256;
 
 /// Messages that may wait in the transport's queue.
@@ -65,23 +65,24 @@ pub const ABANDONED_PAUSE: Duration = Duration::from_secs(1);
 /// Members that a client remembers; more than any cluster has.
 pub const MEMBERS_MAX: usize = 64;
 
-/// Attempts to change a tenant's record while others publish at the same time. In each round one of them succeeds, so this many
-/// may do it at once.
+/// Attempts to change a tenant's record while others publish at the same time. One publisher succeeds in each round, so this many
+/// publishers may work concurrently.
 pub const TENANT_CHANGE_TRIES_MAX: u32 = 64;
 
 /// Largest queue of a scheduler. A waiting request takes less than a kilobyte.
 pub const TURNS_WAITING_MAX: usize = 65_536;
 
-/// A request of priority p is due in 1 / (p + 1) of its time, and at least in 1 / `PRIORITY_LEAD_MAX`: priority 1 in half, 2 in
-/// a third, 7 and more in an eighth. Also, of so many starts in a row of one tenant, at least one is of its oldest request.
+/// Limits the advantage of priority. A request of priority p is due after 1 / (p + 1) of its normal time, but never after less
+/// than 1 / `PRIORITY_LEAD_MAX` of it. Priority 1 gives a half, 2 a third, 7 and more an eighth. Also, a tenant's oldest request
+/// gets at least one of this many consecutive starts of that tenant.
 pub const PRIORITY_LEAD_MAX: u32 = 8;
 
 /// Tenants without any request that a scheduler remembers because they have had more than their share. Past this number, it
 /// forgets the one with the smallest excess.
 pub const TENANTS_AHEAD_MAX: usize = 4_096;
 
-/// A shard is not used any more this long before its end, ms: clocks may run at different speeds, and requests may be on their
-/// way to an executor.
+/// A gateway stops using a shard this long before it expires, ms. Clocks may run at different speeds, and requests may be on
+/// their way to an executor.
 pub const SHARD_EARLY_MS: u64 = 2_000;
 
 /// How long the amounts of a shard are held for a request that does not start, ms. The same as in the ledger.
@@ -93,7 +94,7 @@ pub const RUNS_ENDED_MAX: usize = 65_536;
 /// Most named runs that are reported when a shard is closed.
 pub const RUNS_NAMED_MAX: usize = 256;
 
-/// Interval in which a gateway asks for, extends and closes shards, ms.
+/// How often a gateway requests, extends and closes shards, ms.
 pub const SHARD_ROUND_MS: u64 = 10_000;
 
 /// Shards of a gateway, by default.
@@ -109,13 +110,13 @@ pub const SHARD_ASKS_MAX: usize = 128;
 /// How long a gateway waits after the ledger refused it a shard, ms.
 pub const SHARD_RETRY_MS: u64 = 60_000;
 
-/// If a shard is more than so many times as large as it should be, it is closed, and a smaller one takes its place.
+/// A shard that exceeds its target size by more than this factor is closed and replaced by a smaller one.
 pub const SHARD_OVERSIZE: u64 = 4;
 
 /// Subjects whose traffic a gateway counts, to find the busiest. At less than a kilobyte each this is 8 MiB.
 pub const SUBJECTS_WATCHED_MAX: usize = 8 * SHARDS_MAX;
 
-/// Places where a limit has refused lately that a gateway remembers.
+/// How many places with a recent refusal by a limit a gateway remembers.
 pub const PLACES_SHORT_MAX: usize = 8 * SHARDS_MAX;
 
 const _: () = assert!(PRIORITY_LEAD_MAX >= 1);

@@ -111,7 +111,7 @@ macro_rules! paged {
             }
 
             fn join(&mut self, mut later: Self) {
-                // A member of the first release knows no pages and answers the whole list.
+                // A member of the first release does not support pagination and returns the whole list.
                 if let Some($entry) = self.$entries.last() {
                     let last = $place;
                     later.$entries.retain(|$entry| $place > last);

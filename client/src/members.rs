@@ -1,4 +1,4 @@
-//! Members that come and go. Each call may be repeated: it then tells how far the change is.
+//! Adds and removes members. Each call may be repeated, and then reports the progress of the change.
 
 use holdfast_proto::v1::{self, methods};
 
@@ -26,7 +26,7 @@ impl Client {
     /// Gives a learner a vote.
     ///
     /// # Errors
-    /// *Rejected* with WRONG_STATE while it lacks log entries.
+    /// *Rejected* with WRONG_STATE while the learner lacks log entries.
     pub async fn promote_member(&self, id: u64) -> Result<v1::MemberChange, CallError> {
         let request = v1::PromoteMemberRequest { id };
         self.later_unary(Kind::Repeatable, request, methods::MEMBERS_PROMOTE).await

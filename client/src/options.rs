@@ -129,8 +129,8 @@ impl ClientBuilder {
         self
     }
 
-    /// Connects with TLS to members whose certificates the authority in `certificates` has signed. If they have a certificate of the
-    /// program itself, the client shows it.
+    /// Connects with TLS to members whose certificates the authority in `certificates` has signed. If `certificates` includes a
+    /// client certificate, the client presents it.
     #[must_use]
     pub fn tls(mut self, certificates: Certificates) -> Self {
         self.tls = Some(certificates);

@@ -10,7 +10,7 @@ use crate::dial::{Dial, lock};
 use crate::limits::QUEUE_COMMANDS_MAX;
 use crate::link::{Link, Submission};
 
-/// One member. The stream's task does not hold the peer, so that it ends when the last client is gone.
+/// One member. The stream's task does not hold the peer, so the task ends when the last client is gone.
 #[derive(Debug)]
 pub(crate) struct Peer {
     dial: Arc<Dial>,

@@ -44,7 +44,7 @@ impl Reservation {
         Reservation { client, hold: Held::new(receipt, revision), quota, is_new: false, let_go: false }
     }
 
-    /// Notes under which id this guard's own call has reserved.
+    /// Records the id that this guard's own reserve call used.
     pub(crate) fn asked_as(mut self, id: ReservationId) -> Self {
         self.is_new = self.id() == id;
         self

@@ -18,8 +18,8 @@ use crate::reservation::Reservation;
 impl Client {
     /// Reserves the amounts of a request on every limit that applies, or on none.
     ///
-    /// If the request has no id, the client makes one by the ledger's clock. If the ledger refuses it for its time, the client
-    /// repeats the request at once under a new id, so a wrong clock of this machine does no harm.
+    /// If the request has no id, the client makes one by the ledger's clock. If the ledger refuses the id because of its
+    /// timestamp, the client repeats the request at once under a new id, so a wrong clock of this machine does no harm.
     ///
     /// If the future is dropped before it is done, the client releases the id in the background.
     ///
@@ -55,8 +55,8 @@ impl Client {
         if !reservation.is_new() || reservation.receipt().operation.as_ref() == Some(&operation) {
             return Ok(reservation);
         }
-        // Members of an earlier release only reserve, and others sometimes do. An id that the caller has chosen may also be started
-        // with another operation, and then the ledger refuses this start.
+        // The member reserved without starting. Members of an earlier release always do this, and others sometimes do. An id that
+        // the caller has chosen may also be started with another operation, and then the ledger refuses this start.
         let id = reservation.detach().id;
         let undo = Undo::new(self, id, Some(operation.clone()));
         match self.with_rest(began).submit(Command::Start(Start { id, operation })).await {
@@ -65,7 +65,7 @@ impl Client {
                 Ok(self.adopt(decided)?.asked_as(id))
             }
             Err(error) => {
-                // Whoever resolves an unknown start needs the reservation.
+                // Keep the reservation: the caller needs it to resolve a start with an unknown outcome.
                 if matches!(error, CallError::Unknown(_)) {
                     undo.disarm();
                 }
@@ -99,7 +99,7 @@ impl Client {
         Ok(self.adopt(answer?)?.asked_as(reserve.id))
     }
 
-    /// A handle for the rest of a call that began then.
+    /// A handle whose deadline is the remaining time of a call that began at `began`.
     pub(crate) fn with_rest(&self, began: Instant) -> Client {
         self.with_deadline(self.options.deadline.saturating_sub(began.elapsed()))
     }
@@ -124,7 +124,7 @@ impl Client {
     }
 }
 
-/// Whether the ledger refused an id for its time. Then nothing is held under it.
+/// Whether the ledger refused an id because of its timestamp. Nothing is held under such an id.
 fn is_about_time(error: &CallError) -> bool {
     let CallError::Rejected(failure) = error else { return false };
     matches!(failure.reason, ErrorReason::IdInFuture | ErrorReason::IdTooOld)

@@ -99,7 +99,7 @@ impl Router {
         peer
     }
 
-    /// Takes in what a call learned about the member that it asked.
+    /// Records what a call learned about the member that it asked.
     pub(crate) fn advise(&self, asked: &Peer, advice: Advice) {
         let mut state = self.lock();
         match advice {
@@ -115,7 +115,7 @@ impl Router {
         state.chosen = None;
     }
 
-    /// Takes in a list of members that a member sent.
+    /// Records a list of members that a member sent.
     pub(crate) fn learn(&self, list: v1::ListMembersResponse) {
         let addresses = list.members.into_iter().map(|member| member.client_address);
         let mut state = self.lock();

@@ -98,7 +98,7 @@ impl Scheduler {
         lock(&self.state).queue.waiting()
     }
 
-    /// Gives free slots to those whose turn it is.
+    /// Gives free slots to the requests that are next in the queue.
     fn give_slots(&self) {
         loop {
             let waker = {

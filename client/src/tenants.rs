@@ -40,7 +40,7 @@ impl Client {
         actor: &str,
         mut change: impl FnMut(&mut TenantRecord),
     ) -> Result<v1::PublishResponse, CallError> {
-        // After stale reads, the new record could undo a change that they missed.
+        // A stale read could miss a change, and the new record would then undo that change.
         let mut client = self.clone();
         client.options.stale = false;
         let mut tries = 1;

@@ -62,7 +62,7 @@ impl Unary {
     }
 }
 
-/// The answer as its type. It always has it.
+/// Downcasts the answer to `T`. The answer always has this type.
 fn typed<T: 'static>(answer: Answer) -> Result<T, CallError> {
     answer.downcast().map(|answer| *answer).map_err(|_| CallError::Unavailable(closed()))
 }
@@ -123,7 +123,7 @@ impl Client {
                 }
             }
             let Some(asked) = core.pick(self.pinned()) else {
-                // At the end of time, the call makes no further attempt.
+                // Passes a time after every deadline, so the call makes no further attempt.
                 step = call.on_reply(u64::MAX, Reply::NotSent(closed()), 0);
                 continue;
             };
@@ -156,7 +156,7 @@ impl Client {
             if self.pinned().is_none() && !tells_nothing {
                 core.tell(&asked, &reply);
             }
-            // At the end of time, the call makes no further attempt.
+            // `u64::MAX` is after every deadline, so the call then makes no further attempt.
             let now_ms = if self.options.once { u64::MAX } else { core.now_ms() };
             step = call.on_reply(now_ms, reply, rand::random());
         }
@@ -179,7 +179,8 @@ pub(crate) fn of_earlier_release(status: Status) -> Status {
     }
 }
 
-/// Reads a status. Only one that carries our error domain says what happened; gRPC libraries and proxies make others.
+/// Reads a gRPC status. Only a status with our error domain says what happened. Other statuses come from gRPC libraries and
+/// proxies.
 fn read(status: &Status, address: &str) -> Reply {
     if let Some(failure) = Failure::from_status(status) {
         return Reply::Failed(failure);

@@ -10,7 +10,7 @@ use crate::unary::unknown_call;
 
 impl Client {
     /// The subjects of a limit that use the most in the running epoch, and the sum over all subjects. `tenant`: only subjects of
-    /// this one. `most`: at most so many subjects, up to 1 000; 0 means 20.
+    /// this tenant. `most`: the maximum number of subjects, up to 1 000; 0 means 20.
     ///
     /// # Errors
     /// *Rejected* with NOT_FOUND if the plan has no such limit. The message names the limits that it has.
@@ -40,7 +40,7 @@ impl Client {
     }
 
     /// What all gateways have counted in the hours that end after `from_ms`, the newest first. `tenant`: only traffic of this
-    /// one. The ledger keeps 48 hours.
+    /// tenant. The ledger keeps 48 hours.
     pub async fn traffic(
         &self,
         from_ms: u64,

@@ -1,4 +1,4 @@
-//! Checks certificates of emergency shards, for executors that a gateway shows them to. Needs no network.
+//! Lets an executor verify the certificates of emergency shards that a gateway presents. Needs no network.
 //!
 //! ```
 //! use holdfast_client::{ShardKeys, v1};

@@ -1,7 +1,7 @@
 //! Reads a configuration from environment variables.
 //!
-//! A misspelt variable would set nothing, and nobody would notice. So a variable whose name begins like that of a key
-//! (`HOLDFAST_RAFT_…`) must be the variable of a key. Other names with the prefix belong to other programs.
+//! A misspelt variable would set nothing, and nobody would notice. So a variable that begins like a key's variable
+//! (`HOLDFAST_RAFT_…`) must match an existing key. Other names with the prefix belong to other programs.
 
 use crate::{ConfigProblem, Layer};
 
@@ -28,7 +28,7 @@ pub(crate) fn layers(
         let near = known.iter().map(|(name, _)| name.as_str());
         let near: Vec<&str> = near.filter(|name| first_word(name).as_ref() == Some(&first)).collect();
         if !near.is_empty() && !is_service_link(&source, &text) {
-            let problem = format!("this variable sets no key; known are {}", near.join(", "));
+            let problem = format!("this variable sets no key; similar variables are {}", near.join(", "));
             problems.push(ConfigProblem::new(source, problem));
         }
     }

@@ -10,7 +10,7 @@ use crate::document::{Document, Unreadable};
 use crate::text::lookalike;
 use crate::{ConfigProblem, Findings, Layer, Source, flatten, overlay};
 
-/// In a sample, the key that stands for any key: the table takes all names, with values of this type.
+/// The wildcard key in a sample. A table with this key accepts any name, with values of the wildcard's type.
 pub(crate) const ANY: &str = "*";
 
 /// A configuration that is being read.
@@ -52,7 +52,7 @@ impl<'a> Reading<'a> {
     pub fn layer(&mut self, layer: &Layer) {
         let Layer { source, key, text } = layer;
         let Some((written, form)) = find(&self.sample, key) else {
-            let problem = format!("there is no such key; known are {}", self.known_near(key));
+            let problem = format!("there is no such key; the known keys are {}", self.known_near(key));
             let source = Some(Source::Layer(source.clone()));
             return self.findings.add([ConfigProblem { key: key.clone(), source, problem }]);
         };
@@ -191,7 +191,8 @@ impl<'a> Reading<'a> {
         rows.into_iter().map(|(key, _)| key).collect()
     }
 
-    /// Suggestions for a key that does not exist: the keys in it, the keys of its table, or all keys.
+    /// Suggestions for an unknown key. If it names a table, these are the keys of that table. Otherwise they are the keys of the
+    /// table that contains it, or else all keys.
     fn known_near(&self, key: &str) -> String {
         let table = |key: &str| key.split_once('.').map_or(String::new(), |(table, _)| table.to_owned());
         let all = self.keys();
@@ -210,7 +211,7 @@ impl<'a> Reading<'a> {
             Some(key) => format!("there is no such key; did you mean {key}?"),
             None => {
                 let names: Vec<_> = form.keys().map(String::as_str).collect();
-                format!("there is no such key; known here are {}", names.join(", "))
+                format!("there is no such key; the known keys here are {}", names.join(", "))
             }
         }
     }

@@ -30,8 +30,9 @@ pub trait Configuration: Default + Serialize + DeserializeOwned {
     /// default. A table that takes any key has the key `*`. The loader takes the types of all values from it.
     fn sample() -> Self;
 
-    /// Its keys and values. A crate with a large struct has this method and the next one itself, with the same contents. So Serde's
-    /// long code is compiled there only, and not in every crate that loads the configuration.
+    /// The keys and values of the configuration. A crate with a large struct overrides this method and the next one with the same
+    /// bodies. So Serde's large generated code is compiled only in that crate, and not in every crate that loads the
+    /// configuration.
     fn to_table(&self) -> Table {
         to_table(self)
     }
@@ -52,7 +53,7 @@ pub trait Configuration: Default + Serialize + DeserializeOwned {
         Vec::new()
     }
 
-    /// What an operator should know about a configuration that is right.
+    /// Notes for the operator about a valid configuration.
     fn notes(&self) -> Vec<String> {
         Vec::new()
     }
@@ -120,7 +121,7 @@ pub fn values<C: Configuration>(config: &C) -> Vec<(String, Value)> {
     rows
 }
 
-/// Every key that can be set, sorted. Without those of tables that take any key.
+/// Every key that can be set, sorted. Leaves out the keys of tables that accept any key.
 pub fn keys<C: Configuration>() -> Vec<String> {
     values(&C::sample()).into_iter().map(|(key, _)| key).filter(|key| !key.ends_with(fit::ANY)).collect()
 }

@@ -19,7 +19,7 @@ pub fn decode(bytes: Vec<u8>) -> Result<String, String> {
 fn from_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, String> {
     let units = bytes.chunks(2).map(|pair| match pair {
         [one, other] => unit([*one, *other]),
-        // Half a unit becomes a surrogate without its partner, which is an error.
+        // An incomplete UTF-16 code unit becomes an unpaired surrogate, which is an error.
         _ => 0xd800,
     });
     let text: Result<String, _> = char::decode_utf16(units).collect();
@@ -38,7 +38,7 @@ fn from_utf8(bytes: Vec<u8>) -> Result<String, String> {
 /// The text of a configuration file.
 ///
 /// # Errors
-/// As for [`decode`]. Or TOML does not know the file's line ends.
+/// As for [`decode`]. Also fails if TOML does not support the file's line endings.
 pub fn from_bytes(bytes: Vec<u8>) -> Result<String, String> {
     let text = decode(bytes)?;
     if text.trim_ascii_end().contains('\r') && !text.contains('\n') {

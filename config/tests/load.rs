@@ -122,7 +122,7 @@ label = 7
     let said = problems_of(file, &variables, &flags);
     let expected = [
         "name (line 2): must not be empty",
-        "colour (line 3): there is no such key; known here are goods, name, open, owners, till",
+        "colour (line 3): there is no such key; the known keys here are goods, name, open, owners, till",
         "open (line 4): is the string \"yes\"; must be true or false",
         "owners[1] (line 5): is the integer 3; must be a string",
         "till.notes (line 8): is -4; must not be negative",
@@ -132,11 +132,11 @@ label = 7
         "goods[1].label (line 13): is missing",
         "goods[1].sizes[1] (line 14): is \"DRY\"; must be fresh or dry",
         "goods[2].label (line 16): is the integer 7; must be a string",
-        "SHOP_TILL_COIN: this variable sets no key; known are SHOP_TILL_COINS, SHOP_TILL_NOTES",
+        "SHOP_TILL_COIN: this variable sets no key; similar variables are SHOP_TILL_COINS, SHOP_TILL_NOTES",
         "till.notes (SHOP_TILL_NOTES): is \"many\"; must be an integer",
         "till.coins (--set): is 5000000000; must be at most 4294967295",
-        "tills (--set): there is no such key; known are goods, name, open, owners",
-        "till (--set): there is no such key; known are till.coins, till.notes",
+        "tills (--set): there is no such key; the known keys are goods, name, open, owners",
+        "till (--set): there is no such key; the known keys are till.coins, till.notes",
         "open (--set): is \"perhaps\"; must be true or false",
     ];
     assert_eq!(said, expected, "{said:#?}");
@@ -159,7 +159,7 @@ fn values_that_are_no_toml_hide_no_others() {
         "till.coins (line 5): is 5s; must be an integer",
         "coins (line 6): is set twice; keep one",
         "till.notes (line 7): has no value",
-        "till.cards (line 8): there is no such key; known here are coins, notes",
+        "till.cards (line 8): there is no such key; the known keys here are coins, notes",
     ];
     assert_eq!(said, expected, "{said:#?}");
 }

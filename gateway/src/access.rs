@@ -1,7 +1,7 @@
 //! Who may use the gateway's own paths and Envoy's port. `holdfast_proto::access` has the table of routes and roles.
 //!
-//! [`check`] stands before all own paths but the probes. Forwarded paths identify their callers themselves, since each API has its own
-//! format of errors.
+//! [`check`] guards all of the gateway's own paths except the probes. Forwarded paths identify their callers themselves, since
+//! each API has its own error format.
 
 use std::sync::Arc;
 
@@ -30,12 +30,12 @@ const PAGES: [&str; 3] = ["/metrics", "/openapi.json", "/usage"];
 /// The path of Envoy's call.
 const ENVOY: &str = "/envoy.service.ratelimit.v3.RateLimitService/ShouldRateLimit";
 
-/// Refuses callers without a role that the path takes. Handlers find the caller among the extensions of the request.
+/// Refuses callers whose role is not allowed for the path. Handlers find the caller in the extensions of the request.
 pub(crate) async fn check(State(app): State<Arc<App>>, request: Request, next: Next) -> Response {
     let (mut head, body) = request.into_parts();
     let path = head.uri.path().to_owned();
     let is_page = PAGES.contains(&path.as_str());
-    // A path without an entry takes the role that most callers have.
+    // A path without an entry in the table requires the role `Caller`.
     let may = of_gateway_route(&path).unwrap_or(May::Only(&[Role::Caller]));
     if may == May::Everybody || is_page && app.config.access.mode == AccessMode::Open {
         return next.run(Request::from_parts(head, body)).await;
@@ -55,7 +55,7 @@ pub(crate) async fn check(State(app): State<Arc<App>>, request: Request, next: N
         Err(problem) => {
             let mut response = problem.respond(Style::Problem);
             if is_page && response.status() == StatusCode::UNAUTHORIZED {
-                // A browser then asks for a name, which does not matter, and a password: the credential.
+                // A browser then asks for a user name and a password. The name is ignored, and the password is the credential.
                 let basic = HeaderValue::from_static("Basic realm=\"holdfast\"");
                 response.headers_mut().append(WWW_AUTHENTICATE, basic);
             }
@@ -64,7 +64,7 @@ pub(crate) async fn check(State(app): State<Arc<App>>, request: Request, next: N
     }
 }
 
-/// The password that a browser has asked for. Only pages take it: a browser also sends it for requests of other sites.
+/// The password of Basic authentication. Only pages accept it, because a browser also sends it with cross-site requests.
 fn password(headers: &HeaderMap) -> Option<String> {
     let (scheme, text) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
     let text = scheme.eq_ignore_ascii_case("basic").then(|| STANDARD.decode(text.trim()).ok())??;
@@ -95,7 +95,7 @@ pub(crate) fn client_of_operator(app: &App, headers: &HeaderMap) -> Result<Clien
     }
 }
 
-/// Refuses a call of Envoy without the role for it, unless access is open.
+/// Refuses an Envoy call that lacks the required role, unless access is open.
 pub(crate) async fn check_envoy(
     app: &App,
     metadata: &MetadataMap,

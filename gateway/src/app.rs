@@ -48,7 +48,7 @@ pub(crate) struct App {
     pub(crate) reports: Arc<Charges>,
     /// Reservations of callers of the JSON API.
     pub(crate) known: Known,
-    /// Those that emergency shards have admitted.
+    /// Reservations that emergency shards have admitted.
     pub(crate) on_shards: OnShards,
     /// What the gateway needs after a crash.
     pub(crate) journal: Arc<Journal>,

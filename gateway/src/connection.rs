@@ -1,7 +1,7 @@
 //! One HTTP connection of a caller: how long it may wait for a request, and how long a request may take to arrive.
 //!
-//! hyper has one time limit for both. Load balancers keep idle connections for a minute or more, and send the next request into
-//! one that the gateway has just closed if the gateway is less patient.
+//! hyper has one timeout for both. Load balancers keep idle connections for a minute or more. If the gateway's idle timeout is
+//! shorter, they may send a request on a connection that the gateway has just closed.
 
 use std::io;
 use std::pin::Pin;
@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, sleep_until};
 
-/// The first bytes of a client that speaks HTTP/2 without asking.
+/// The first bytes of a client that uses HTTP/2 without negotiation (prior knowledge).
 const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n";
 
 /// What the gateway tells such a client. Libraries show this text.
@@ -66,7 +66,7 @@ impl Phases {
         }
     }
 
-    /// If the connection is idle, notes what `next` makes of that.
+    /// If the connection is idle, changes its phase to the result of `next`.
     fn if_idle(&self, next: impl FnOnce(Instant) -> Phase) {
         let mut phase = self.0.lock();
         if matches!(*phase, Phase::Idle(_)) {
@@ -111,7 +111,7 @@ impl Body for AnswerBody {
     }
 }
 
-/// The bytes of a connection. Notes when they come and go.
+/// The byte stream of a connection. Records when bytes are read and written.
 pub(crate) struct Stream {
     stream: Connection,
     phases: Phases,

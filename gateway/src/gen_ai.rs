@@ -14,7 +14,7 @@ use prometheus_client::registry::{Registry, Unit};
 use crate::limits::{METRIC_MODELS_MAX, METRIC_MODELS_NAMED_MAX};
 use crate::openai::Form;
 
-/// The label of models without one of their own.
+/// The label for models that have no label of their own.
 const OTHER: &str = "_OTHER";
 
 // The conventions recommend these upper bounds.
@@ -52,7 +52,7 @@ pub(crate) struct GenAi {
 #[derive(Default)]
 struct Models {
     labels: HashSet<Arc<str>>,
-    /// How many of them neither the price book nor the configuration names.
+    /// How many of these models appear in neither the price book nor the configuration.
     unnamed: usize,
 }
 
@@ -157,7 +157,7 @@ impl GenAi {
             return Arc::clone(known);
         }
         let is_named = is_named();
-        // Most requests for other models end here, so they do not stop all threads.
+        // Most requests for models without a label return here, so they do not block all threads with the write lock.
         if !(is_named || is_answered) || !models.has_room(is_named) {
             return OTHER.into();
         }
@@ -246,7 +246,7 @@ mod tests {
             let label = metrics.model(&format!("m{at}"), true, || false);
             assert_eq!(&*label == OTHER, at >= METRIC_MODELS_MAX, "{at}");
         }
-        // A label stays, and what was never answered gets none.
+        // A model keeps its label. A model that never answered gets no label.
         assert_eq!(&*metrics.model("large", true, || true), "large");
         assert_eq!(&*metrics.model("large", false, || false), "large");
         assert_eq!(&*GenAi::new().model("guessed", false, || false), OTHER);

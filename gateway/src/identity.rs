@@ -89,7 +89,7 @@ impl Credentials {
         }
     }
 
-    /// The caller of a request. `peer`: whom the certificate of its connection names.
+    /// The caller of a request. `peer`: the identity in the client certificate of the connection.
     pub(crate) async fn caller(
         &self,
         headers: &HeaderMap,
@@ -212,7 +212,7 @@ fn caller_of(found: &CredentialEntry) -> Result<Caller, ErrorAnswer> {
     }
     let name: ActorName = found.id.parse().map_err(strange)?;
     match found.role() {
-        // This gateway does not look after the cluster, so an admin is an operator here.
+        // The gateway does not manage the cluster, so it treats an admin as an operator.
         HolderRole::Admin => Ok(Caller::Operator(name)),
         HolderRole::Unspecified if found.operator => Ok(Caller::Operator(name)),
         HolderRole::Gateway => Ok(Caller::Gateway(name)),
@@ -299,7 +299,7 @@ mod tests {
         for (own, role) in [(own, Role::Node), (Some("test"), Role::Admin), (None, Role::Admin)] {
             assert_eq!(of(own, &none, role, "3").await, None, "{role} at {own:?}");
         }
-        // Sent by a page that the holder looks at.
+        // A request from a web page that the certificate's holder has opened.
         let of_page = HeaderMap::from_iter([(ORIGIN, HeaderValue::from_static("https://example.org"))]);
         assert_eq!(of(own, &of_page, Role::Admin, "ada").await, None);
     }

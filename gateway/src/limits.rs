@@ -2,17 +2,18 @@
 
 use std::time::Duration;
 
-/// Largest server-sent event that the gateway reads, bytes. A chunk of a completion has some hundred bytes, one with a picture
-/// some million.
+/// Largest server-sent event that the gateway reads, bytes. A completion chunk has a few hundred bytes. A chunk with an image has
+/// a few million.
 pub const EVENT_BYTES_MAX: usize = 8 << 20;
 
-/// Most fields at the top level of a request body. OpenAI's requests have some forty. A field takes more memory than its bytes.
+/// The maximum number of top-level fields in a request body. OpenAI's requests have about forty. A parsed field takes more memory
+/// than its text.
 pub const BODY_FIELDS_MAX: usize = 1_000;
 
 /// Memory for bodies is given out in blocks of this size, bytes. So a 32-bit number of blocks covers 4 TiB.
 pub const BODY_BLOCK_BYTES: u64 = 1 << 10;
 
-/// If so many starts in a row end while they open the first release's journal, the journal counts as damaged.
+/// The first release's journal counts as damaged after the gateway dies this many times in a row while opening it.
 pub const JOURNAL_OPENINGS_MAX: u32 = 3;
 
 /// Parts of an answer that may wait for a slow client. After that, the upstream has to wait too.
@@ -52,8 +53,8 @@ pub const JOURNAL_KEY_BYTES_MAX: usize = 64;
 /// Largest value of an entry in the journal, bytes: room for 256 names of 255 bytes, and as much again for their other data.
 pub const JOURNAL_VALUE_BYTES_MAX: usize = 128 << 10;
 
-/// Most bytes of changes that are written to the journal at once, so that callers do not wait too long for each other. The
-/// change of an operation has some 70.
+/// The maximum size of one write to the journal, so that callers do not wait too long for each other. The change of one operation
+/// has about 70 bytes.
 pub const JOURNAL_FRAME_BYTES: usize = 1 << 20;
 
 /// Changes that may wait to be written to the journal.
@@ -62,8 +63,8 @@ pub const JOURNAL_QUEUE_MAX: usize = 4_096;
 /// How long a removal waits for other changes to be written with it.
 pub const JOURNAL_FORGET_PATIENCE: Duration = Duration::from_millis(100);
 
-/// Bytes of removed entries that the journal may hold, beyond as many bytes as its other entries have. After that it is written
-/// anew: at 5 000 requests per second of some 200 bytes each, four times a minute.
+/// The journal is rewritten when its removed entries exceed its live entries by this many bytes. At 5 000 requests per second of
+/// about 200 bytes each, this happens four times a minute.
 pub const JOURNAL_FORGOTTEN_BYTES_MAX: u64 = 16 << 20;
 
 /// How long the gateway waits for sled to release the first release's journal after closing it.
@@ -87,8 +88,8 @@ pub const POLICY_RETRY_MAX: Duration = Duration::from_secs(5);
 /// Pause before the gateway follows events again, after no member could be asked for them.
 pub const EVENTS_PAUSE: Duration = Duration::from_millis(500);
 
-/// How often the gateway asks whether there are changes of the plan or of tenants' records that no event has told. If one is still
-/// missing the next time, it reads everything.
+/// How often the gateway checks for changes of the plan or of tenant records that no event has reported. If a change is still
+/// missing at the next check, the gateway reads everything.
 pub const POLICY_CHECK: Duration = Duration::from_secs(30);
 
 /// Changed tenants whose records are read one by one. If there are more, the gateway reads all records.
@@ -103,11 +104,11 @@ pub const PRICES_CACHED_MAX: usize = 1_000;
 /// Largest body of a request for a reservation, bytes. The longest names take some 8 KiB if each of their bytes is escaped.
 pub const RESERVATION_BODY_BYTES_MAX: usize = 16 << 10;
 
-/// Most fields of an object in such a body. The largest one has 10.
+/// The maximum number of fields of an object in such a body. The largest one has 10.
 pub const RESERVATION_FIELDS_MAX: usize = 16;
 
-/// Reservations of which the gateway remembers whose they are, so that it need not ask the ledger before it ends one. At some 300
-/// bytes each this is 30 MB.
+/// The maximum number of cached reservation owners. The cache saves a call to the ledger before a reservation is ended. At about
+/// 300 bytes each this is 30 MB.
 pub const RESERVATIONS_KNOWN_MAX: usize = 100_000;
 
 /// How often an idempotency key is tried under another name, because the admission under the last one was released.
@@ -131,26 +132,26 @@ pub const REPLAY_TTL: Duration = Duration::from_secs(15 * 60);
 /// TLS handshakes of one port at the same time. Each takes up to 64 KiB of memory. Past this number, the oldest one ends.
 pub const HANDSHAKES_MAX: usize = 512;
 
-/// From this wait on, the answer tells clients not to retry by themselves. The official SDKs ignore such a long `Retry-After` and
-/// would come back within seconds.
+/// If the wait is at least this long, the answer tells clients not to retry automatically. The official SDKs ignore such a long
+/// `Retry-After` and would retry within seconds.
 pub const RETRY_WORTHWHILE: Duration = Duration::from_secs(60);
 
-/// Most bytes of an upstream's error that the gateway reads for the log.
+/// The maximum number of bytes of an upstream's error that the gateway reads for the log.
 pub const REFUSAL_BYTES_MAX: usize = 16 << 10;
 
 /// How long the gateway waits for the text of an upstream's error. The caller waits too.
 pub const REFUSAL_PATIENCE: Duration = Duration::from_secs(1);
 
-/// Most characters of an upstream's error that the log shows.
+/// The maximum number of characters of an upstream's error that the log shows.
 pub const REFUSAL_CHARS_MAX: usize = 300;
 
 /// Failures in a row after which requests go to other upstreams first.
 pub const UPSTREAM_FAILURES_MAX: u32 = 5;
 
-/// How long they do so. Then one request tries whether the upstream answers again.
+/// How long requests prefer other upstreams. Then one request tests whether the failed upstream answers again.
 pub const UPSTREAM_PAUSE: Duration = Duration::from_secs(10);
 
-/// Models of one upstream for which the gateway remembers what the upstream takes. An entry has some 50 bytes.
+/// The maximum number of models per upstream for which the gateway remembers the accepted fields. An entry has about 50 bytes.
 pub const UPSTREAM_MODELS_LEARNED_MAX: usize = 1_000;
 
 /// How long the gateway waits for the list of models of one of several upstreams.
@@ -159,27 +160,27 @@ pub const MODELS_PATIENCE: Duration = Duration::from_secs(10);
 /// Pause before the gateway asks a provider for the first time whether a background response has ended, ms.
 pub const RESPONSE_PAUSE_MS: u64 = 500;
 
-/// Longest pause between two such questions. Each pause is twice as long as the last one.
+/// Longest pause between two polls of a background response. Each pause is twice as long as the last one.
 pub const RESPONSE_PAUSE_MAX: Duration = Duration::from_secs(15);
 
 /// How long the provider may take to answer.
 pub const RESPONSE_PATIENCE: Duration = Duration::from_secs(30);
 
-/// Such questions to one upstream at the same time.
+/// The maximum number of concurrent polls to one upstream.
 pub const RESPONSE_QUESTIONS_MAX: usize = 32;
 
-/// How long the gateway asks for a background response. Providers end them within hours. If one does not, or no longer lets the gateway
-/// ask, the held amounts are charged after this time. Otherwise they would stay held for ever.
+/// How long the gateway polls a background response. Providers end responses within hours. If a provider does not end one, or
+/// refuses the polls, the held amounts are charged after this time. Otherwise they would stay held for ever.
 pub const RESPONSE_AGE_MAX: Duration = Duration::from_secs(24 * 3_600);
 
-/// How long a gateway that was started again asks at least, whatever the age of the response.
+/// The minimum time for which a restarted gateway polls a response, whatever the age of the response.
 pub const RESPONSE_ASKED_MIN: Duration = Duration::from_secs(3_600);
 
 /// How long the gateway asks for a background response that an emergency shard has admitted. A shard lives for 5 minutes, and the ledger
 /// counts all of it as used if its requests take longer.
 pub const RESPONSE_ON_SHARD_MAX: Duration = Duration::from_secs(60);
 
-/// If the provider says so many times in a row that it does not have a background response, the gateway stops asking.
+/// The gateway stops polling after the provider says this many times in a row that it does not have the response.
 pub const RESPONSE_GONE_TIMES: u32 = 4;
 
 /// Shortest secret that marks ids of stored responses, bytes. Shorter ones, such as `EMPTY`, could be guessed.
@@ -234,7 +235,7 @@ pub const ENVOY_QUESTIONS_MAX: usize = 100_000;
 /// Pause between two log lines of the port for Envoy about the same problem.
 pub const ENVOY_NOTICE_PAUSE: Duration = Duration::from_secs(10);
 
-/// Most concurrent requests of one Envoy connection.
+/// The maximum number of concurrent requests of one Envoy connection.
 pub const ENVOY_STREAMS_MAX: u32 = 4_096;
 
 /// How long the gateway waits for Envoy's connections to end when it stops. Answers take milliseconds; only a client that
@@ -244,33 +245,33 @@ pub const ENVOY_CLOSING: Duration = Duration::from_secs(1);
 /// How often the gateway reports to the ledger what its requests used, ms. An operator sees them after this time at the latest.
 pub const TRAFFIC_ROUND_MS: u64 = 10_000;
 
-/// Most rows of a traffic report. The ledger takes no more.
+/// The maximum number of rows of a traffic report. The ledger takes no more.
 pub const TRAFFIC_REPORT_ROWS: usize = 1_000;
 
 /// Parts of the counted traffic, each with its own lock.
 pub const TRAFFIC_PARTS: usize = 8;
 
-/// Rows of one part that name a model or a limit. As many more name only a tenant. A row has some 150 bytes, and up to 700 with
-/// the longest names.
+/// The maximum number of rows per part that name a model or a limit. The same number of further rows may name only a tenant. A
+/// row has about 150 bytes, and up to 700 with the longest names.
 pub const TRAFFIC_PART_ROWS: usize = 500;
 
 /// How long the gateway waits for the ledger to take the last traffic report when it stops.
 pub const TRAFFIC_LAST_PATIENCE: Duration = Duration::from_secs(2);
 
-/// Pause between two traffic reports while the rules version in force does not have them. So the gateway begins to report at most
-/// this long after `holdfast upgrade finish`.
+/// Pause between two traffic reports while the rules version in force does not support reports. So the gateway begins to report
+/// at most this long after `holdfast upgrade finish`.
 pub const TRAFFIC_UNSUPPORTED_PAUSE: Duration = Duration::from_secs(5 * 60);
 
 /// Hours of traffic that `/api/usage` can show. The ledger keeps no more.
 pub const USAGE_HOURS_MAX: u64 = 48;
 
-/// Most lines of an answer of `/api/usage`.
+/// The maximum number of lines of an answer of `/api/usage`.
 pub const USAGE_LINES_MAX: u64 = 1_000;
 
 /// Models that have a label of their own in metrics because they have answered. Each takes some 70 series.
 pub const METRIC_MODELS_MAX: usize = 100;
 
-/// The same for all models together, if the price book or the configuration names them.
+/// The maximum number of model labels in total, including the models that the price book or the configuration names.
 pub const METRIC_MODELS_NAMED_MAX: usize = 1_000;
 
 const _: () = assert!(REPLAY_ANSWER_BYTES_MAX as u64 <= REPLAY_BYTES_MAX / 16);
@@ -284,11 +285,12 @@ pub(crate) const SHARD_TICK_MAX: Duration = Duration::from_secs(1);
 /// Reservations of callers that the gateway keeps because emergency shards have admitted them. Each has less than a kilobyte.
 pub(crate) const ON_SHARDS_MAX: usize = 100_000;
 
-/// Pause between two attempts to hand them over to the ledger.
+/// Pause between two attempts to move reservations from shards to the ledger.
 pub(crate) const HAND_OVER_PAUSE: Duration = Duration::from_secs(1);
 
-/// How long one call for this may take. The caller of the reservation has to wait meanwhile.
+/// The deadline of one call that moves a reservation to the ledger. The caller of the reservation has to wait meanwhile.
 pub(crate) const HAND_OVER_DEADLINE: Duration = Duration::from_secs(1);
 
-/// Routes that may have emergency shards because requests of Envoy or of the JSON API name them. As many earlier ones also stay known.
+/// The maximum number of routes that may have emergency shards because requests of Envoy or of the JSON API name them. The
+/// gateway also remembers the same number of earlier routes.
 pub(crate) const SHARD_ROUTES_MAX: usize = 1_024;

@@ -87,9 +87,9 @@ pub(crate) struct Attempt {
 /// A certificate, as a label.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 pub(crate) struct ByCertificate {
-    /// Whom the gateway shows it: `callers` or `ledger`.
+    /// The side that the gateway presents the certificate to: `callers` or `ledger`.
     pub(crate) shown_to: &'static str,
-    /// `own`, or that of the `authority`.
+    /// `own` for the gateway's certificate, or `authority` for the authority's certificate.
     pub(crate) certificate: &'static str,
 }
 

@@ -15,7 +15,7 @@ use crate::metrics::Metrics;
 pub(crate) struct Reach {
     /// How long one call may take.
     pub(crate) deadline: Duration,
-    /// Places for calls that wait for the ledger.
+    /// Permits for calls that wait for the ledger.
     waiting: Semaphore,
     breaker: Mutex<Breaker>,
     started: Instant,
@@ -54,7 +54,7 @@ impl Reach {
         })
     }
 
-    /// Takes a place for a call to the ledger. Report the result with [`Reach::answered`] or [`Reach::failed`].
+    /// Takes a permit for a call to the ledger. Report the result with [`Reach::answered`] or [`Reach::failed`].
     ///
     /// # Errors
     /// Says why the call must not be made now.

@@ -110,7 +110,7 @@ impl Gateway {
     /// Serves until `shutdown` completes, then finishes running requests and stops.
     ///
     /// # Errors
-    /// Why it did not start, or that its journal has failed.
+    /// The gateway could not start, or its journal has failed.
     pub async fn run(self, shutdown: impl Future<Output = ()>) -> Result<(), ServeError> {
         let stop = CancellationToken::new();
         let mut running = self.run_boxed(stop.clone());
@@ -137,7 +137,7 @@ impl Gateway {
         };
         let (http, grpc) = (acceptor(Protocol::Http1)?, acceptor(Protocol::Http2)?);
         let (background, stop) = (TaskTracker::new(), CancellationToken::new());
-        // In boxes, so that the runtime's code is compiled once for all of them.
+        // The tasks are boxed, so that the runtime's code is compiled once for all of them.
         let begin = |task: BoxFuture<'static, ()>| drop(background.spawn(task));
         let following = policy::follow(
             app.client.clone(),

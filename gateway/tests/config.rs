@@ -130,7 +130,7 @@ methods = ["get"]
         "endpoints[1] (line 5): is the integer 3; must be a string",
         "endpoints[0] (line 5): is \"127.0.0.1\"; must be HOST:PORT",
         "log_level (line 6): has \"hyper=loud\"; the level must be off, error",
-        "lsten (line 7): there is no such key; known here are ",
+        "lsten (line 7): there is no such key; the known keys here are ",
         "upstream.url (line 9): is \"ftp://x\"; must be a URL",
         "upstream.slots (line 10): is 0; must be at least 1",
         "upstream.turn_ms (line 11): is the string \"30s\"; must be an integer",

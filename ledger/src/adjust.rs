@@ -9,7 +9,7 @@ use crate::unit::Unit;
 /// See [`crate::Command::Adjust`]. Two adjustments are the same command if all fields are equal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Adjust {
-    /// The operator's id for it. The book books the same id with the same content once.
+    /// The id that the operator chose. A repeated adjustment with the same id and content is booked only once.
     pub id: AdjustmentId,
     /// The limit with its scope values; always of the enforced lane.
     pub lineage: Arc<LineageKey>,
@@ -29,7 +29,7 @@ pub struct Adjust {
 pub enum Adjustment {
     /// More capacity in the running epoch: repays debt, then fills `available`.
     Grant(u64),
-    /// Less capacity in the running epoch: what is available of it is forfeited. Never makes debt.
+    /// Lowers the capacity of the running epoch. The available part of the amount is forfeited. Never makes debt.
     Take(u64),
     /// More usage, as if it had been settled: taken from `available`, and the rest becomes debt.
     Charge(u64),
@@ -66,9 +66,9 @@ pub struct AdjustmentReceipt {
     pub generation: u64,
     /// Start of that account's epoch, ms; `None` = `continuous`.
     pub epoch_start_ms: Option<u64>,
-    /// The lineage's figures before it.
+    /// The lineage's figures before the adjustment.
     pub before: Standing,
-    /// The lineage's figures after it.
+    /// The lineage's figures after the adjustment.
     pub after: Standing,
 }
 

@@ -53,7 +53,7 @@ pub enum Answer {
         /// Whether anything changed.
         changed: bool,
     },
-    /// A start of a gateway is registered (or was already).
+    /// A gateway process is registered (or was already).
     Gateway(GatewayRow),
     /// A shard was issued, extended, closed or corrected (or was so already).
     Shard(Arc<Shard>),
@@ -66,7 +66,7 @@ pub enum Answer {
     TrafficReported,
     /// A member's id and disk are remembered as removed (or were already).
     MemberRetired {
-        /// Whether they were not before.
+        /// Whether the member was not recorded as removed before.
         changed: bool,
     },
     /// Timer work was done.
@@ -96,7 +96,8 @@ pub struct Receipt {
     pub id: ReservationId,
     /// Its state now.
     pub state: State,
-    /// For whom and on which accounts it is held. Receipts with the same content share it; most receipts of one subject do.
+    /// The subject and the accounts of the reservation. Receipts with an equal hold share this value, as most receipts of one
+    /// subject do.
     pub hold: Arc<Hold>,
     /// The digest of the canonical request.
     pub request_digest: [u8; 32],
@@ -122,26 +123,26 @@ pub struct Receipt {
     pub ended_at_ms: Option<u64>,
     /// The revision that ended it.
     pub ended_revision: Option<u64>,
-    /// Debt of its lineages that remained right after it was settled, per unit, the largest of each unit.
+    /// For each unit, the largest debt among the reservation's lineages right after the settlement.
     pub debt: Amounts,
     /// Rare values; `None` for most reservations.
     pub extras: Option<Arc<Extras>>,
-    /// What the shadow lane decided of it; `None`: it is in the enforced lane. `tier`, which a gateway acts on,
-    /// is NORMAL in the shadow lane.
+    /// The shadow lane's decision; `None`: the reservation is in the enforced lane. `tier`, which a gateway acts on, is NORMAL in
+    /// the shadow lane.
     pub shadow: Option<Arc<ShadowDecision>>,
 }
 
-/// Values that few reservations have. A type of its own, so that the others need no memory for them. Shared by a reservation
-/// and its receipts.
+/// Values that few reservations have. They are a separate type, so that other reservations need no memory for them. Shared by a
+/// reservation and its receipts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Extras {
-    /// What was asked, for the units of which less was granted.
+    /// The requested amounts of the units that were granted only in part.
     pub asked: Amounts,
     /// The idempotency key it was made with.
     pub key: Option<IdempotencyKey>,
     /// Its estimated settlement; `None`: its settlement was exact, or it has none.
     pub estimate: Option<Estimate>,
-    /// The operator who said what it used; `None`: the executor said so.
+    /// The operator who reported the usage; `None`: the executor reported it.
     pub resolved_by: Option<ActorName>,
 }
 
@@ -157,11 +158,11 @@ pub struct Estimate {
 pub struct Correction {
     /// Book time, ms.
     pub at_ms: u64,
-    /// The revision that did it.
+    /// The revision that booked the correction.
     pub revision: u64,
     /// What the operation really used.
     pub actual: Amounts,
-    /// Debt of its lineages that remained right after it, per unit, the largest of each unit.
+    /// For each unit, the largest debt among the reservation's lineages right after the correction.
     pub debt: Amounts,
 }
 
@@ -171,12 +172,12 @@ impl Receipt {
         self.extras.as_ref()?.estimate.as_ref()?.correction.as_ref()
     }
 
-    /// What it used, as far as it is known: what a correction says, else what it was settled with.
+    /// The known usage: the corrected amounts if there is a correction, otherwise the settled amounts.
     pub fn used(&self) -> Option<Amounts> {
         self.correction().map(|correction| correction.actual).or(self.actual)
     }
 
-    /// The lane that it was admitted in, where it settles too.
+    /// The lane in which the reservation was admitted. It settles in the same lane.
     pub fn lane(&self) -> Lane {
         if self.shadow.is_some() { Lane::Shadow } else { Lane::Enforced }
     }
@@ -225,7 +226,7 @@ pub struct LegReceipt {
     pub generation: u64,
     /// Start of the account's accounting epoch, ms; `None` = `continuous`.
     pub epoch_start_ms: Option<u64>,
-    /// Its end, at which the limit resets, ms; `None`: it has none.
+    /// End of the epoch, when the limit resets, ms; `None`: the epoch has no end.
     pub epoch_end_ms: Option<u64>,
 }
 
@@ -309,60 +310,59 @@ pub enum Refusal {
         /// The state of the reservation that has the id.
         state: State,
     },
-    /// The reservation's state does not allow it.
+    /// The reservation's state does not allow the command.
     WrongState {
         /// The state.
         state: State,
     },
     /// No such reservation (never made, or ended and forgotten).
     NotFound,
-    /// An unknown id from before the book's floor.
+    /// The id is unknown, and its timestamp is before the book's id floor.
     IdTooOld {
         /// The floor, ms.
         floor_ms: u64,
     },
-    /// An unknown id from after the book's clock.
+    /// The id is unknown, and its timestamp is too far ahead of the book's clock.
     IdInFuture {
         /// The latest time allowed, ms.
         latest_ms: u64,
     },
     /// The generation in force is not the one that the caller expected.
     GenerationMismatch {
-        /// The one in force.
+        /// The generation in force.
         generation: u64,
     },
-    /// The plan would destroy what is held on limits or owed to them, and the publish was not forced (or this cannot be
-    /// forced).
+    /// The plan would destroy holds or debts of limits. The publish was not forced, or the change cannot be forced.
     Destructive {
-        /// What it would do, by limit id.
+        /// The losses, by limit id.
         losses: Vec<LimitLoss>,
     },
     /// The same adjustment id with other content.
     AdjustmentConflict,
     /// The command names an accounting epoch that is not running. A closed epoch is final.
     EpochClosed {
-        /// Start of the running one, ms; `None` = `continuous`.
+        /// Start of the running epoch, ms; `None` = `continuous`.
         running_start_ms: Option<u64>,
     },
-    /// It needs a later rules version than the one in force.
+    /// The command needs a later rules version than the one in force.
     NeedsRules {
-        /// What needs it, and which version.
+        /// The feature, and the version that it needs.
         need: Need,
         /// The version in force.
         in_force: u32,
     },
     /// The gateway is not registered, or its registration was forgotten: it has to register first.
     NotRegistered,
-    /// A later start of the gateway is registered, so this one gets no shards any more.
+    /// A newer process of the gateway is registered, so this process gets no more shards.
     Fenced {
-        /// The number of the later start.
+        /// The boot epoch of the newer process.
         boot_epoch: u64,
     },
-    /// The shard belongs to another gateway, or to another start of it.
+    /// The shard belongs to another gateway, or to another process of this gateway.
     ForeignShard,
     /// No such shard: it was never issued, or it ended and was forgotten.
     NoShard,
-    /// The shard id was used with other content, or its state does not allow it.
+    /// The shard id was used with other content, or the shard's state does not allow the command.
     ShardConflict {
         /// The shard's state.
         state: ShardState,

@@ -40,8 +40,8 @@ pub struct EntryHeader {
 pub struct EpochBounds {
     /// The calendar.
     pub calendar: Arc<Calendar>,
-    /// At least two instants, strictly increasing. The first is the start of an epoch that the book
-    /// already knows the end of, or of the calendar's first epoch.
+    /// At least two instants, strictly increasing. The first instant is the start of an epoch whose end the book already knows,
+    /// or the start of the calendar's first epoch.
     pub bounds_ms: Vec<u64>,
 }
 
@@ -60,13 +60,13 @@ pub enum Command {
     Correct(Correct),
     /// Extend the hold TTL or the usage deadline.
     Renew(Renew),
-    /// The gateway lost sight of the operation: STARTED → USAGE_UNKNOWN.
+    /// The gateway no longer knows the state of the operation: STARTED → USAGE_UNKNOWN.
     ReportUnknown(ReportUnknown),
     /// An operator says what an operation with unknown usage used: USAGE_UNKNOWN ends.
     ResolveUnknown(ResolveUnknown),
     /// Publish a plan.
     PublishPlan(PublishPlan),
-    /// A publish in the log whose document is no plan under the rules in force. Never proposed.
+    /// A publish in the log whose document is not a valid plan under the rules in force. Never proposed.
     UnreadablePlan(UnreadablePlan),
     /// Publish the plan of an earlier generation again.
     RollBack(RollBack),
@@ -110,7 +110,7 @@ pub enum Command {
 }
 
 impl Command {
-    /// The reservation that it is about; `None`: it is not about a single reservation.
+    /// The reservation that the command refers to; `None` if it does not refer to a single reservation.
     pub fn reservation(&self) -> Option<ReservationId> {
         match self {
             Command::Reserve(reserve) => Some(reserve.id),
@@ -159,8 +159,8 @@ pub struct Request {
     pub region: Option<RegionName>,
     /// How much per unit. `requests` and `slots` default to 1.
     pub amounts: Amounts,
-    /// The least that is enough, for units of which less than asked may be granted. A unit that is absent is granted in full or
-    /// not at all.
+    /// The smallest acceptable amount of each unit that may be granted in part. A unit that is absent is granted in full or not
+    /// at all.
     pub minimum: Amounts,
     /// Hold TTL, ms; `None`: the route's.
     pub hold_ttl_ms: Option<u64>,
@@ -188,8 +188,8 @@ impl Request {
     }
 
     /// SHA-256 over the canonical request: every field that decides what is admitted, each with its length or presence, so that
-    /// different requests have different bytes. Defaults are filled in: leaving out `requests` and asking for 1 is the same
-    /// request, and so is a minimum of all that is asked.
+    /// different requests have different bytes. Defaults are filled in first. So leaving out `requests` equals asking for 1, and
+    /// a minimum of the full amount equals no minimum.
     pub fn digest(&self) -> [u8; 32] {
         let mut hash = Sha256::new();
         hash.update(b"holdfast.request.v1");
@@ -234,7 +234,7 @@ impl Request {
 /// See [`Command::Reserve`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reserve {
-    /// The caller's id for it.
+    /// The reservation id that the caller chose.
     pub id: ReservationId,
     /// 1 for the first attempt, and 1 more after each attempt that may have had an effect. Only attempt 1 may be refused
     /// without a log entry.
@@ -264,8 +264,8 @@ pub struct Settle {
     pub id: ReservationId,
     /// The operation that was bound at start.
     pub operation: OperationId,
-    /// What it used, per unit. A unit that was held and is absent here settles at the held amount for `requests` and at 0 for
-    /// others, or at the held amount for all if this is an estimate. `slots` always settle with 0 spent.
+    /// What it used, per unit. If a held unit is absent here, `requests` settles at the held amount and other units at 0. In an
+    /// estimate, all absent units settle at the held amount. `slots` always settle with 0 spent.
     pub actual: Amounts,
     /// True: the execution ended without a report of its usage, so `actual` is an estimate. It may be corrected once.
     pub estimated: bool,
@@ -330,7 +330,7 @@ pub struct ResolveUnknown {
     /// The actual usage of each held unit. If `requests` is missing, the held amount counts as used. `slots` always end with 0
     /// spent. Any other missing unit is an error, because that unit may have been used.
     pub actual: Amounts,
-    /// Who says so.
+    /// The operator who reports the usage.
     pub actor: ActorName,
     /// The reason that the operator gave.
     pub reason: String,

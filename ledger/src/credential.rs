@@ -66,7 +66,7 @@ pub struct Credential {
     pub secret_hash: SecretHash,
     /// Who it belongs to.
     pub holder: Holder,
-    /// For people; may be empty.
+    /// A human-readable label; may be empty.
     pub label: String,
     /// Book time at which it expires, ms; `None`: never.
     pub expires_at_ms: Option<u64>,

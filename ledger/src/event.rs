@@ -69,7 +69,7 @@ pub enum EventKind {
     Breached {
         /// The reservation.
         reservation: ReservationId,
-        /// What is frozen, if anything is: the narrowest of its scopes and its route.
+        /// The scope of the freeze, if there is one: the reservation's narrowest scope, on its route.
         scope: FreezeScope,
         /// Its lane. In the shadow lane nothing is ever frozen.
         lane: Lane,
@@ -82,7 +82,7 @@ pub enum EventKind {
     },
     /// An operator lifted a freeze.
     Unfrozen {
-        /// What it is on.
+        /// The scope of the freeze.
         scope: FreezeScope,
         /// Who did it.
         actor: ActorName,
@@ -106,7 +106,7 @@ pub enum EventKind {
     },
     /// An operator froze a route for a subject.
     Frozen {
-        /// What it is on.
+        /// The scope of the freeze.
         scope: FreezeScope,
         /// Who did it.
         actor: ActorName,
@@ -148,7 +148,7 @@ pub enum EventKind {
     CredentialSet {
         /// The credential's name.
         id: CredentialId,
-        /// Whose it is; `None`: an operator's.
+        /// The tenant that owns the credential; `None` for an operator's credential.
         tenant: Option<TenantId>,
         /// Whether it was removed.
         removed: bool,
@@ -162,11 +162,11 @@ pub enum EventKind {
         /// Who did it.
         actor: ActorName,
     },
-    /// A start of a gateway was registered. Earlier starts get no more shards.
+    /// A gateway process was registered. Earlier processes of this gateway get no more shards.
     GatewayRegistered {
         /// The gateway.
         name: GatewayName,
-        /// The number of the start.
+        /// The boot epoch of the process.
         boot_epoch: u64,
     },
     /// Something happened to an emergency shard.

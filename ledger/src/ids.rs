@@ -254,7 +254,7 @@ macro_rules! ulid {
         impl FromStr for $type {
             type Err = IdError;
             fn from_str(text: &str) -> Result<Self, IdError> {
-                // 26 characters have 130 bits: those of a ULID begin with 0 to 7. The crate drops the two bits above.
+                // 26 characters encode 130 bits, so a valid ULID begins with 0 to 7. The `ulid` crate drops the two highest bits.
                 match ulid::Ulid::from_string(text) {
                     Ok(id) if text.as_bytes().first().is_some_and(|first| *first <= b'7') => Ok($type(id.0)),
                     _ => Err(IdError::NotAUlid),
@@ -290,19 +290,19 @@ ulid!(
 );
 
 impl RouteName {
-    /// Sorts before every name. It is none itself.
+    /// A value that sorts before every name. It is not a valid name itself.
     pub(crate) fn before_all() -> Self {
         RouteName("".into())
     }
 }
 
 impl ReservationId {
-    /// Its place in the order of ids, without the alignment of 128 bits.
+    /// A sort key for the id that does not need 128-bit alignment.
     pub(crate) fn place(self) -> [u64; 2] {
         [(self.0 >> 64) as u64, self.0 as u64]
     }
 
-    /// The id with this place.
+    /// The id with this sort key.
     pub(crate) fn at_place([high, low]: [u64; 2]) -> Self {
         ReservationId(u128::from(high) << 64 | u128::from(low))
     }

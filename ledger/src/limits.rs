@@ -12,8 +12,8 @@ pub const ID_WINDOW_MS: u64 = 15 * 60 * 1000;
 /// How far an unknown id may be ahead of the book's clock.
 pub const ID_AHEAD_MS: u64 = 5_000;
 
-/// Most revisions, and most events, that a cluster makes in a millisecond: six times what the fastest one did. A book that is restored
-/// from a backup leaves out as many numbers for each millisecond since the backup.
+/// Most revisions, and most events, that a cluster makes in a millisecond: six times what the fastest one did. A book restored
+/// from a backup skips this many numbers for each millisecond since the backup.
 pub const NUMBERS_PER_MS_MAX: u64 = 1_000;
 
 /// How long EXPIRING lasts before the units come back.
@@ -33,7 +33,7 @@ pub const DROPS_PER_ENTRY_MAX: usize = 8 * COMMANDS_PER_ENTRY_MAX;
 /// Most lineages that one entry touches because time repays their debt or ends a boost: 1 per command.
 pub const WAKES_PER_ENTRY_MAX: usize = COMMANDS_PER_ENTRY_MAX;
 
-/// When to check a lineage again that could not be dropped, if the time at which it can be is unknown.
+/// The delay before the book checks again whether it can drop a lineage, if the exact time is unknown.
 pub const DROP_AGAIN_MS: u64 = 24 * 3_600_000;
 
 /// Most admission paths in the cache. At 2 KiB each this is 128 MiB.
@@ -88,32 +88,32 @@ pub const PLANS_KEPT_MAX: usize = 64;
 /// The number of newest plans that stay when the others are dropped. Since [`crate::rules::BOUNDED_WORK`], [`PLANS_KEPT_MAX`] stay.
 pub const PLANS_KEPT_MIN: usize = PLANS_KEPT_MAX / 2;
 
-/// Most plans that are no longer needed but by lineages that have to catch up. The book then refuses new ones. At 1 MiB for the
-/// largest plan each this is 1 GiB.
+/// Most plans that are kept only for lineages that have to catch up. The book then refuses new ones. At 1 MiB for the largest
+/// plan each this is 1 GiB.
 pub const PLANS_WAITING_MAX: usize = 1_024;
 
 /// Most plans that one entry drops: computing the hash of the largest plan takes half a millisecond.
 pub const PLANS_DROPPED_PER_ENTRY_MAX: usize = 4;
 
 /// Most superseded versions of tenant records that the book keeps, to advance lineages that nobody touches. If there are more,
-/// the book does as for plans.
+/// the book advances the lineages and drops the oldest versions, as it does for plans.
 pub const TENANT_VERSIONS_KEPT_MAX: usize = 4_096;
 
 /// Most superseded versions of tenant records, also while lineages have to catch up: one for each tenant with a record. The book
 /// then refuses to set records.
 pub const TENANT_VERSIONS_WAITING_MAX: usize = TENANTS_MAX;
 
-/// The work that one entry does to drop old versions of tenant records: 1 for each, and for each limit and user in it. Twice as
-/// many as one entry sets.
+/// The work that one entry may do to drop old versions of tenant records. A version costs 1, plus 1 for each limit and user in
+/// it. The value is twice the number of records that one entry can set.
 pub const TENANT_VERSIONS_DROPPED_PER_ENTRY_MAX: usize = 2 * COMMANDS_PER_ENTRY_MAX;
 
 /// Most lineages that one entry brings to the plan in force, so that an older one can be dropped. Each may have to pass all plans
 /// that are kept, which takes some microseconds.
 pub const CATCH_UPS_PER_ENTRY_MAX: usize = COMMANDS_PER_ENTRY_MAX / 2;
 
-/// Once the lineages that one entry brings to the plan in force have passed this many plans and records, the others wait for the
-/// next entry. The same holds for those that it checks for dropping. A tenant's record may have thousands of versions, and each
-/// lineage of its users passes them.
+/// Once an entry has replayed this many plans and records to bring lineages to the plan in force, the remaining lineages wait for
+/// the next entry. The same bound applies to lineages that the entry checks for dropping. A tenant's record may have thousands of
+/// versions, and each lineage of its users replays them.
 pub const GENERATIONS_PASSED_PER_ENTRY_MAX: usize = 131_072;
 
 /// The earlier name of [`TENANT_VERSIONS_KEPT_MAX`].
@@ -224,7 +224,7 @@ pub const CORRECTION_WINDOW_MS_MAX: u64 = 35 * 24 * 3_600_000;
 /// Default life of an emergency shard.
 pub const SHARD_TTL_MS: u64 = 5 * 60_000;
 
-/// Default share of what a total or a cap has left that may be in shards, percent.
+/// The default share of the remaining capacity of a total or a cap that shards may hold, percent.
 pub const SHARD_SHARE_PERCENT: u8 = 25;
 
 /// Most emergency shards, open and remembered: 100 gateways with 1 024 subjects each, and some more. At 600 bytes each this is
@@ -254,7 +254,7 @@ pub const TRAFFIC_KEPT_MS: u64 = 48 * 3_600_000;
 /// longest names, 120 MiB.
 pub const TRAFFIC_ROWS_MAX: usize = 2_000;
 
-/// Rows of an hour from which on a new one names no model and no limit. So there is room for the tenants that come later.
+/// Once an hour has this many rows, new rows name no model and no limit. This leaves room for tenants that come later.
 pub const TRAFFIC_DETAILED_ROWS_MAX: usize = 1_500;
 
 /// Most rows of one report, answered and refused together. Applying them takes less than 1 ms, as a full entry does.

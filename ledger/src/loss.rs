@@ -41,7 +41,7 @@ pub enum LossyChange {
 }
 
 impl LossyChange {
-    /// Whether a forced publish may do it.
+    /// Whether a forced publish may make this change.
     pub fn is_forceable(self) -> bool {
         match self {
             LossyChange::Removed | LossyChange::Rescoped | LossyChange::KindChanged => true,

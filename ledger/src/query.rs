@@ -57,7 +57,7 @@ pub struct Drain {
     pub usage_unknown: u64,
     /// What they hold, per unit, in the order of [`Unit::ALL`]. An amount that is held on several limits counts once.
     pub held: [u128; 4],
-    /// Debt that is not repaid yet and that settlements of their reservations began, by limit.
+    /// Unpaid debt that began with settlements of these generations' reservations, by limit.
     pub debts: BTreeMap<LimitId, DrainDebt>,
 }
 
@@ -160,7 +160,8 @@ pub struct EpochStatement {
     pub unit: Unit,
     /// Start of the accounting epoch, ms.
     pub epoch_start_ms: u64,
-    /// The last generation that it has an account in. 0: this is the sum of users whose own statements were too many.
+    /// The last generation with an account in this epoch. 0: this is a sum over the users whose own statements did not fit in the
+    /// book.
     pub generation: u64,
     /// What was spent or given to shards, minus corrections and what shards gave back.
     pub used: u64,
@@ -191,7 +192,7 @@ pub struct Counts {
     pub indebted: u64,
     /// Freezes in force.
     pub frozen: u64,
-    /// Since when the oldest reservation in USAGE_UNKNOWN has been in it, ms; `None`: there is none.
+    /// When the oldest reservation in USAGE_UNKNOWN entered that state, ms; `None`: there is none.
     pub oldest_unknown_ms: Option<u64>,
 }
 

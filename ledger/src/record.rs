@@ -227,7 +227,7 @@ pub struct Columns {
     pub available: u128,
     /// Held by open reservations.
     pub reserved: u128,
-    /// Used by settled ones.
+    /// Used by settled reservations.
     pub spent: u128,
     /// Retired to emergency shards.
     pub to_shards: u128,
@@ -252,7 +252,7 @@ pub struct Account {
     pub columns: Columns,
     /// Number of legs on it, of reservations and shards that are open or remembered.
     pub legs: u32,
-    /// The part of `to_shards` that went to shards forgotten since.
+    /// The part of `to_shards` that belongs to shards that the book has forgotten.
     pub shards_past: u128,
 }
 
@@ -376,9 +376,9 @@ pub struct ReservationRow {
     pub operation: Option<OperationId>,
     /// Book time of the start, ms; 0: not started.
     pub started_at_ms: u64,
-    /// Since when its usage has been unknown, ms; 0: it is not.
+    /// When the usage became unknown, ms; 0 if the usage is not unknown.
     pub unknown_at_ms: u64,
-    /// What the shadow lane decided of it; `None`: it is in the enforced lane.
+    /// The shadow lane's decision; `None`: the reservation is in the enforced lane.
     pub shadow: Option<Arc<ShadowDecision>>,
     /// Its end.
     pub ended: Option<Box<ReservationEnd>>,
@@ -415,7 +415,7 @@ pub struct Tombstone {
     pub forget_at_ms: u64,
 }
 
-/// What a freeze is on.
+/// The requests that a freeze applies to.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct FreezeScope {
     /// The tenant.
@@ -458,7 +458,7 @@ impl fmt::Display for FreezeScope {
 /// A freeze: nothing is admitted for its scope until an operator lifts it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Freeze {
-    /// What it is on.
+    /// The scope of the freeze.
     pub scope: FreezeScope,
     /// Book time, ms.
     pub at_ms: u64,
@@ -489,7 +489,7 @@ pub enum FreezeCause {
     },
 }
 
-/// Why records do not make a book.
+/// Why a book cannot be restored from the records.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RestoreError {
     /// The first record is not a header, or a second one follows.
@@ -498,9 +498,9 @@ pub enum RestoreError {
     /// Fewer or more records than the header says.
     #[error("the snapshot has {found} records, but its header says {announced}")]
     Records {
-        /// By the header.
+        /// The number that the header states.
         announced: u64,
-        /// In the snapshot.
+        /// The number found in the snapshot.
         found: u64,
     },
     /// Two rows in one slot, under one id or with one name.
@@ -512,12 +512,12 @@ pub enum RestoreError {
     /// The rows' digest is not the header's.
     #[error("the digest of the snapshot's rows is {found:032x}, but its header says {announced:032x}")]
     Digest {
-        /// By the header.
+        /// The digest that the header states.
         announced: u128,
-        /// Of the rows.
+        /// The digest computed from the rows.
         found: u128,
     },
-    /// Written under rules that this version of the ledger does not keep.
+    /// The snapshot has a rules version that this ledger does not support.
     #[error("the snapshot needs rules version {0}, which this release does not know: upgrade this node")]
     RulesVersion(u32),
 }

@@ -88,8 +88,8 @@ impl fmt::Display for Need {
     }
 }
 
-/// The newest feature that a document uses; `None`: only features of the first version. Always equal, so that plans with the
-/// same meaning are equal, however they are written.
+/// The newest feature that a document uses; `None`: only features of the first version. All values of this type compare as equal.
+/// So plans with the same meaning are equal, however they are written.
 #[derive(Clone, Debug, Default)]
 pub struct Needs(pub Option<Need>);
 
@@ -111,13 +111,13 @@ impl Needs {
 }
 
 impl Need {
-    /// The need of a name, or of a pattern on names, that members of earlier releases cannot read. `what`: what it names.
+    /// The version requirement of a name or pattern that members of earlier releases cannot read. `what`: the kind of name.
     pub(crate) fn of_name(what: &str, name: &str) -> Need {
         Need { rules_version: TEXT_NAMES, what: format!("the {what} {name:?}").into() }
     }
 }
 
-/// The need of the first name that does not have the syntax of an id.
+/// The version requirement of the first name that does not have the syntax of an id.
 fn need_of_names(
     tenant: Option<&TenantId>,
     user: Option<&UserId>,
@@ -199,7 +199,7 @@ impl Command {
             | Command::RegisterGateway(_)
             | Command::CloseShard(_)
             | Command::SetShardKey(_)
-            // Its kind needs a later version than any name in it.
+            // This kind of command needs a later version than any of its names does.
             | Command::ReportTraffic(_)
             | Command::RetireMember(_)
             | Command::Tick
@@ -207,7 +207,7 @@ impl Command {
         }
     }
 
-    /// The need of this kind of command, or of the plan in it.
+    /// The version requirement of this kind of command, or of the plan in it.
     ///
     /// Add new kinds of commands here, with their version.
     fn need_for_kind(&self) -> Option<&Need> {

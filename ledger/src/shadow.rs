@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::answer::{Rejection, Tier};
 use crate::ids::{LimitId, RouteName, TenantId};
 
-/// What the shadow lane decided of a reservation, which it never refuses.
+/// The shadow lane's decision about a reservation. This lane never refuses the reservation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ShadowDecision {
     /// It would have been admitted, and is held in the shadow lane.

@@ -31,14 +31,14 @@ impl fmt::Display for Fence {
     }
 }
 
-/// A registered gateway. Only its latest start may have shards.
+/// A registered gateway. Only its latest process may have shards.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GatewayRow {
     /// The gateway's name.
     pub name: GatewayName,
-    /// The hash of the secret that its latest start made.
+    /// The hash of the secret that the gateway's latest process generated.
     pub boot: SecretHash,
-    /// The number of that start: the revision of its registration. A later start has a greater one.
+    /// The boot epoch of that process: the revision of its registration. A later process has a greater boot epoch.
     pub boot_epoch: u64,
     /// The log position of the registration.
     pub fence: Fence,
@@ -64,11 +64,11 @@ pub struct ShardSubject {
 /// Who spends a shard.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ShardHolder {
-    /// One start of a gateway. The plan bounds its shards, and unused amounts come back.
+    /// One process of a gateway. The plan bounds its shards, and unused amounts come back.
     Gateway {
         /// The gateway.
         name: GatewayName,
-        /// The hash of the secret that the start made.
+        /// The hash of the secret that the process generated.
         boot: SecretHash,
     },
     /// An older limiter with a fixed budget during a roll-out. It gives nothing back, except slots.
@@ -169,7 +169,7 @@ pub struct Shard {
     pub route: RouteName,
     /// Its state.
     pub state: ShardState,
-    /// All that was taken from the limits for it.
+    /// The total amounts that the shard took from the limits.
     pub amounts: Amounts,
     /// The accounts that it was taken from.
     pub legs: SmallVec<[Leg; 8]>,
@@ -179,17 +179,17 @@ pub struct Shard {
     pub epoch_start_ms: u64,
     /// The tier of its requests.
     pub tier: Tier,
-    /// The number of the start that holds it; 0: a limiter holds it.
+    /// The boot epoch of the process that holds the shard; 0: a limiter holds it.
     pub boot_epoch: u64,
-    /// The log position of that start's registration.
+    /// The log position of that process's registration.
     pub registration: Fence,
     /// The log position of the command that last issued or extended it.
     pub fence: Fence,
     /// Book time of that command, ms.
     pub issued_at_ms: u64,
-    /// From when on it may not be spent any more, ms.
+    /// When the shard expires and may no longer be spent, ms.
     pub expires_at_ms: u64,
-    /// When all of it counts as used if nobody has reported its usage, ms.
+    /// When the whole shard counts as used if nobody has reported its usage, ms.
     pub lost_at_ms: u64,
     /// The key that it is signed with; `None`: a limiter holds it, whose shards are not signed.
     pub key: Option<ShardKeyId>,
@@ -221,7 +221,7 @@ pub struct ShardEnd {
 pub struct ShardUsage {
     /// What was used.
     pub spent: Amounts,
-    /// What may have been used or not. It counts as used.
+    /// Amounts whose usage is unknown. They count as used.
     pub unknown: Amounts,
     /// A digest of the runs that were reported with it.
     pub runs_digest: u128,
@@ -234,28 +234,27 @@ pub struct ShardCorrection {
     pub at_ms: u64,
     /// What was really used, in all.
     pub spent: Amounts,
-    /// What came back to the limits because of it.
+    /// The amounts that the correction returned to the limits.
     pub back: Amounts,
-    /// Who said so.
+    /// The operator who made the correction.
     pub actor: ActorName,
 }
 
-/// Register a start of a gateway.
+/// Register a newly started process of a gateway.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RegisterGateway {
     /// The gateway.
     pub name: GatewayName,
-    /// The hash of a secret that this start has made.
+    /// The hash of a secret that this process generated.
     pub boot: SecretHash,
-    /// The number of the latest start that the gateway knows of; 0: there was none. With it, a late message cannot replace a
-    /// later start.
+    /// The latest boot epoch that the gateway knows; 0: there was none. This keeps a late message from replacing a newer process.
     pub before: u64,
 }
 
 /// Issue a shard, or extend it and fill it up. It takes the amounts from all global and tenant limits, or from none.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IssueShard {
-    /// The holder's id for it.
+    /// The shard id that the holder chose.
     pub id: ShardId,
     /// Who will spend it.
     pub holder: ShardHolder,
@@ -263,7 +262,7 @@ pub struct IssueShard {
     pub subject: ShardSubject,
     /// The total that it should have, including what it has already.
     pub amounts: Amounts,
-    /// The least that is enough; 1 for an absent unit.
+    /// The smallest acceptable amounts; 1 for an absent unit.
     pub minimum: Amounts,
     /// How long a limiter's budget lasts, ms. A gateway's shard lasts as long as the plan says.
     pub ttl_ms: Option<u64>,
@@ -271,29 +270,29 @@ pub struct IssueShard {
     pub key: Option<ShardKeyId>,
 }
 
-/// End a shard by what was used of it.
+/// End a shard and report its usage.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CloseShard {
     /// The shard.
     pub id: ShardId,
-    /// Who says so.
+    /// Who reports the usage.
     pub by: ShardCloser,
     /// What was used.
     pub spent: Amounts,
-    /// What may have been used or not.
+    /// Amounts whose usage is unknown.
     pub unknown: Amounts,
     /// Requests with an idempotency key that ran on it.
     pub runs: Vec<ShardRun>,
 }
 
-/// Who says what was used of a shard.
+/// Who reports the usage of a shard.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ShardCloser {
     /// The gateway that holds it.
     Gateway {
-        /// The hash of the secret of the start that it was issued to.
+        /// The hash of the secret of the process that received the shard.
         boot: SecretHash,
-        /// The last fence in the journal of that start, if a later start closes the shard; `None`: that start itself closes it.
+        /// The last fence in that process's journal, if a later process closes the shard; `None`: the holder itself closes it.
         journal: Option<Fence>,
     },
     /// An operator.

@@ -24,9 +24,9 @@ pub struct ReportTraffic {
 /// Which answered requests a row counts.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct AnsweredKey {
-    /// Who pays; `None`: all tenants without room of their own.
+    /// Who pays; `None`: all tenants for which there was no room for a separate row.
     pub tenant: Option<TenantId>,
-    /// The model that answered; `None`: requests without a model, and all models without room of their own.
+    /// The model that answered; `None`: requests without a model, and all models for which there was no room for a separate row.
     pub model: Option<ModelName>,
 }
 
@@ -57,9 +57,9 @@ impl AnsweredSums {
 /// Which refused requests a row counts.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RefusedKey {
-    /// Who asked; `None`: all tenants without room of their own.
+    /// Who asked; `None`: all tenants for which there was no room for a separate row.
     pub tenant: Option<TenantId>,
-    /// The limit that refused; `None`: a freeze, and all limits without room of their own.
+    /// The limit that refused; `None`: a freeze, and all limits for which there was no room for a separate row.
     pub limit: Option<LimitId>,
     /// Why.
     pub reason: Reason,

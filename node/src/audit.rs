@@ -29,7 +29,7 @@ impl Audit {
     /// Checks every rule. Blocks for a time that grows with the number of rows: run it on a blocking thread.
     pub fn run(self, replica: &Replica) -> AuditReport {
         let mut report = self.frozen.audit();
-        // While the snapshot shares a segment, the first write to it copies it.
+        // While the snapshot shares a segment, the first write has to copy that segment.
         drop(self.frozen);
         let mut from = Some(0);
         while let Some(slot) = from {

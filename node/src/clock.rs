@@ -110,13 +110,13 @@ impl<I: Instant> ClockState<I> {
     }
 }
 
-/// What the members' clocks say.
+/// The result of comparing the members' clocks.
 struct Verdict {
-    /// The time that they show.
+    /// The time that the members' clocks show.
     clocks_ms: u64,
     /// The time that each clock has to agree with.
     right_ms: u64,
-    /// Whether most clocks made a step that the ledger does not follow yet. Its own time is then the right one.
+    /// Whether most clocks made a step that the ledger does not follow yet. The ledger's own time then counts as right.
     is_step: bool,
     /// This node's clock minus the right time, ms.
     off_ms: i64,
@@ -148,7 +148,8 @@ impl<R: AsyncRuntime> StampClock<R> {
         self.clock.now_ms()
     }
 
-    /// The ledger's time as far as this node knows it, ms: for projections, not for stamps. Without any knowledge, the wall clock.
+    /// The ledger's time as far as this node knows it, ms: for projections, not for stamps. Returns the wall clock if the node
+    /// does not know the ledger's time.
     pub fn now_ms(&self) -> u64 {
         let ledger = self.lock().ledger_at(R::Instant::now());
         ledger.map_or_else(|| self.clock.now_ms(), |ledger| ms(ledger.time))
@@ -178,7 +179,7 @@ impl<R: AsyncRuntime> StampClock<R> {
         }
     }
 
-    /// After a start: the ledger did not follow this node's clock, which was ahead by `ahead_ms`.
+    /// Restores the state from before a restart: this node's clock was ahead by `ahead_ms`, and the ledger did not follow it.
     pub fn resume(&self, ahead_ms: u64) {
         self.adopt((self.clock.now_ms().saturating_sub(ahead_ms), 0));
     }
@@ -261,8 +262,8 @@ impl<R: AsyncRuntime> StampClock<R> {
         by_ms.unsigned_abs() > self.bounds.off_ms_max
     }
 
-    /// A stamp for a new entry: the ledger's time now. `book_ms` is the clock of this node's book. With `must` it only refuses
-    /// without a quorum.
+    /// A stamp for a new entry: the ledger's time now. `book_ms` is the clock of this node's book. If `must` is set, fails only
+    /// when there is no quorum.
     ///
     /// # Errors
     /// This node's clock is wrong and another member's is right, or too few clocks are known.
@@ -296,7 +297,7 @@ impl<R: AsyncRuntime> StampClock<R> {
         Ok(self.judge(&clocks, state.ledger_at(now)))
     }
 
-    /// `clocks` begins with this node's.
+    /// The first element of `clocks` is this node's clock.
     fn judge(&self, clocks: &[u64], ledger: Option<LedgerTime>) -> Verdict {
         let clocks_ms = median(clocks, ledger.map(|ledger| ms(ledger.time)));
         let step = ledger.filter(|ledger| Duration::from_millis(clocks_ms) > ledger.latest());

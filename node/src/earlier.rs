@@ -5,7 +5,7 @@ use holdfast_ledger::{Command, EntryHeader};
 use holdfast_proto::FieldError;
 use holdfast_proto::log::EntryError;
 
-/// Changes the commands to what a program reads that supports rules up to version `supported`.
+/// Changes the commands to what an older program would read. That program supports rules up to version `supported`.
 ///
 /// # Errors
 /// The entry has a later rules version. The member must stop, or its book would differ from the others'.
@@ -24,7 +24,8 @@ pub(crate) fn read_as(
     }
     let is_new = |command: &&Command| !matches!(command, Command::PublishPlan(_));
     if commands.iter().filter(is_new).any(|command| command.need_beyond(supported).is_some()) {
-        // An earlier program does not know this kind of command and finds none, or cannot read a name in it.
+        // An earlier program would fail here. It does not know this kind of command and sees it as missing, or it cannot read a
+        // name in it.
         return Err(FieldError::missing("command").into());
     }
     for command in commands {

@@ -14,7 +14,7 @@ pub struct EventBell {
     next: Box<dyn EffectSink>,
 }
 
-/// Gives receivers of the last event's number.
+/// Creates receivers that watch the number of the last event.
 #[derive(Clone, Debug)]
 pub struct EventEar(Arc<watch::Sender<u64>>);
 

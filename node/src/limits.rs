@@ -49,7 +49,7 @@ pub const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// Slots of the book that an audit compares with the index under one lock: about 1 ms, like applying a full entry.
 pub const AUDIT_SLOTS_PER_LOOK: u32 = 8_192;
 
-/// Slots of the book in which a search for the top users of a limit looks under one lock: at most 0.5 ms if all of them belong to
+/// Slots of the book that a search for a limit's top users reads under one lock. This takes at most 0.5 ms if all slots belong to
 /// the limit.
 pub const TOP_SLOTS_PER_LOOK: u32 = 1_024;
 
@@ -123,7 +123,8 @@ pub const CREDENTIAL_WAIT: Duration = Duration::from_millis(500);
 /// How often a node checks that the credential of an open stream is still valid.
 pub const CREDENTIAL_CHECK: Duration = Duration::from_secs(2);
 
-/// Refused calls of one address before further refusals wait: some wrong starts of a person or a program.
+/// The number of refusals for one address before further refusals are delayed. This allows a person or a program a few failed
+/// attempts.
 pub const REFUSED_FREE: u32 = 10;
 
 /// The first pause before a refusal. Each further one is twice as long.
@@ -166,7 +167,7 @@ pub const BACKUP_RECORDS_PER_STEP: u64 = 1 << 18;
 /// would stop.
 pub const BACKUP_ROOM_LEFT: u64 = 64 << 20;
 
-/// Records of a backup that are written between two looks at the room on the disk: some MB.
+/// Records of a backup that are written between two checks of the free disk space: a few MB.
 pub const BACKUP_RECORDS_PER_LOOK: u64 = 1 << 14;
 
 /// How often a member that does not lead checks whether it has applied what a backup must have.
@@ -199,7 +200,7 @@ const _: () = assert!(MESSAGE_BYTES_FLOOR < MESSAGE_BYTES_CEILING);
 /// Most entries on one page of a list: some hundred bytes each. Reading them takes about 1 ms, like applying a full entry.
 pub const PAGE_ENTRIES_MAX: usize = 1_000;
 
-/// Size from which on a page gets no further entry. A page with one entry may be larger.
+/// A page that has reached this size gets no further entry. A page with one entry may be larger.
 pub const PAGE_BYTES_MAX: usize = 1 << 20;
 
 /// Most deliveries to webhooks at a time. If 64 receivers hang until their deadline, the others get 6 deliveries a second.
@@ -231,14 +232,16 @@ pub const WEBHOOK_DEADLINE_MS_CEILING: u64 = 60_000;
 /// correct by hours in normal operation, and machines are rarely paused for so long.
 pub const CLOCK_STEP_MAX: Duration = Duration::from_secs(3_600);
 
-/// After so many times its own size, the ledger believes a larger step of the clocks: one of 8 h after 21 h. Until then there is time
-/// to correct the clocks.
+/// The ledger accepts a larger clock step after this multiple of the step's size. For example, it accepts a step of 8 h after 21
+/// h. This leaves time to correct the clocks.
 pub const CLOCK_STEP_PROOF: u32 = 3;
 
-/// If the members' clocks are behind the ledger's time, it loses one part in so many: buckets still fill, and 8 h are gone after 80 h.
+/// If the members' clocks are behind, the ledger's time runs slower by 1 / `CLOCK_SLOWER`. Buckets still fill, and a difference
+/// of 8 h disappears after 80 h.
 pub const CLOCK_SLOWER: u32 = 10;
 
-/// How long a cluster may have been stopped if its clocks say so. A machine without a time source may start decades ahead.
+/// The longest downtime of a cluster that the ledger accepts from the clocks alone. A machine without a time source may start
+/// decades ahead.
 pub const CLOCK_UNKNOWN_MAX: Duration = Duration::from_secs(366 * 86_400);
 
 /// Largest difference between the members' clocks and an operator's when the operator confirms them, ms.

@@ -235,7 +235,7 @@ fn nothing_is_said_of_values_that_nobody_set() {
 fn a_flag_that_sets_no_key_tells_those_that_there_are() {
     let said = problems_of("", &[], [flag("raft.nope", "1")]);
     assert!(said[0].ends_with(
-        "known are raft.clock_bound_ms, raft.election_ms_max, raft.election_ms_min, raft.heartbeat_ms"
+        "the known keys are raft.clock_bound_ms, raft.election_ms_max, raft.election_ms_min, raft.heartbeat_ms"
     ));
     assert!(problems_of("", &[], [flag("nope", "1")])[0].contains("cluster_id"));
 }

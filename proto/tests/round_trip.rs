@@ -113,7 +113,7 @@ fn expected(answer: &Answer, revision: u64, digest: Option<DigestAt>) -> Result<
             Ok(Decided { revision, digest, done: Done::Tombstone(*id), quota: Vec::new() })
         }
         Answer::Refused(refusal) => Err(Failure::from(refusal).at_revision(revision)),
-        other => panic!("{other:?} is no answer of the ledger service"),
+        other => panic!("{other:?} is not an answer of the ledger service"),
     }
 }
 

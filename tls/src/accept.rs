@@ -56,7 +56,7 @@ struct Tls {
 /// The first byte of a TLS connection.
 const HANDSHAKE_RECORD: u8 = 0x16;
 
-/// How a client begins that speaks HTTP/2.
+/// The first bytes that an HTTP/2 client sends.
 const HTTP2_PREFACE: &[u8] = b"PRI";
 
 /// What callers without TLS are told. Libraries show this text.

@@ -1,6 +1,6 @@
 //! A small certificate authority: a directory with its certificate, its key, and the certificates that it has signed.
 //!
-//! Whoever makes a certificate again keeps the key and gets a new end. Only a revoked key is replaced.
+//! Renewing a certificate keeps its key and sets a new expiry time. Only a revoked key is replaced.
 
 mod folder;
 mod revoke;
@@ -22,7 +22,7 @@ use folder::{key_pair, lock, pem, read_certificate, read_key, write};
 
 pub use revoke::Revoked;
 
-/// Clocks may differ by this much: certificates are valid from so long before they are made.
+/// The allowed clock skew. Certificates are backdated by this much.
 const CLOCKS_DIFFER: Duration = Duration::from_secs(300);
 
 /// The name of the authority's files.
@@ -38,14 +38,14 @@ pub struct Authority {
 /// When a certificate is valid, in seconds since the Unix epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Validity {
-    /// Its begin.
+    /// The start of the validity period.
     pub from_s: u64,
-    /// Its end.
+    /// The end of the validity period.
     pub until_s: u64,
 }
 
 impl Validity {
-    /// From now on, for so many days.
+    /// A validity period of `days` days from now.
     pub fn days(days: u32) -> Self {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         Validity {
@@ -121,7 +121,7 @@ impl Authority {
         &self.cluster
     }
 
-    /// The authority's own certificate, which everybody needs who connects or is connected to.
+    /// The authority's own certificate. Every client and every server needs it.
     pub fn certificate(&self) -> PathBuf {
         files(&self.directory, AUTHORITY).0
     }
@@ -191,7 +191,7 @@ fn cluster_of(cert: &Path) -> Result<Option<String>, TlsError> {
     match parsed.valid_uri_names().find_map(of_ours) {
         Some(cluster) => Ok(Some(cluster)),
         None => {
-            Err(TlsError::new(cert, "is no authority that `holdfast cert` has made; use another directory"))
+            Err(TlsError::new(cert, "is not an authority made by `holdfast cert`; use another directory"))
         }
     }
 }

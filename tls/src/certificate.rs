@@ -1,14 +1,14 @@
-//! What a certificate says: who its holder is, and when it ends.
+//! Reads the holder and the expiry time of a certificate.
 
 use rustls::pki_types::CertificateDer;
 use webpki::EndEntityCert;
 
 use crate::peer::Peer;
 
-/// Who a certificate names. `None` if it has no name of ours.
+/// The holder that a certificate names. `None` if the certificate has no `holdfast://` name.
 ///
 /// # Errors
-/// The certificate cannot be read, has a wrong name, or has two.
+/// The certificate cannot be read, has an invalid name, or names two holders.
 pub(crate) fn holder(certificate: &CertificateDer<'_>) -> Result<Option<Peer>, String> {
     let parsed = EndEntityCert::try_from(certificate)
         .map_err(|error| format!("the certificate cannot be read: {error}"))?;
@@ -31,7 +31,7 @@ const SEQUENCE: u8 = 0x30;
 const UTC_TIME: u8 = 0x17;
 const GENERALIZED_TIME: u8 = 0x18;
 
-/// When a certificate ends, in seconds since the Unix epoch. `None` if that cannot be read.
+/// When a certificate expires, in seconds since the Unix epoch. `None` if that cannot be read.
 pub(crate) fn end(certificate: &[u8]) -> Option<u64> {
     let (body, _) = sequence(certificate)?;
     let (mut rest, _) = sequence(body)?;
@@ -119,14 +119,14 @@ mod tests {
         }
     }
 
-    /// A certificate comes from strangers, so nothing in it may stop the program.
+    /// A certificate is untrusted input, so no content may crash the program.
     #[test]
     fn any_bytes_are_read_or_refused() {
         let mut random = ChaCha8Rng::seed_from_u64(1);
         for _ in 0..100_000 {
             let mut bytes = vec![0; random.random_range(0..60)];
             random.fill(&mut bytes[..]);
-            // Most have the tags of a certificate, so that the reader gets further.
+            // Most inputs have the tags of a certificate, so that the reader gets further.
             for (at, tag) in [(0, SEQUENCE), (2, SEQUENCE)] {
                 if let Some(byte) = bytes.get_mut(at).filter(|_| random.random_ratio(9, 10)) {
                     *byte = tag;

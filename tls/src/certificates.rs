@@ -52,7 +52,7 @@ pub struct Certificates(Arc<Shared>);
 
 pub(crate) struct Shared {
     pub(crate) settings: ServerSettings,
-    /// Whom the own certificate must name.
+    /// The holder that this program's certificate must name.
     owner: Option<Peer>,
     current: RwLock<Arc<Loaded>>,
     revocations: Revocations,
@@ -66,17 +66,17 @@ pub(crate) struct Loaded {
     pub(crate) roots: Arc<RootCertStore>,
     /// Checks callers' certificates. `None` without an authority.
     pub(crate) callers: Option<Arc<dyn ClientCertVerifier>>,
-    /// The own certificate with its key.
+    /// This program's certificate with its key.
     pub(crate) own: Option<Arc<CertifiedKey>>,
-    /// Whom the own certificate names.
+    /// The holder that this program's certificate names.
     pub(crate) holder: Option<Peer>,
-    /// The end of the own certificate, in seconds since the Unix epoch.
+    /// When this program's certificate expires, in seconds since the Unix epoch.
     end: Option<u64>,
-    /// The end of the authority that lasts longest.
+    /// The latest expiry time among the authorities.
     authority_end: Option<u64>,
 }
 
-/// The contents of the files. Has no `Debug`, since one is a secret.
+/// The contents of the files. Has no `Debug`, since one file contains the private key.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Texts {
     ca: Vec<u8>,
@@ -101,7 +101,7 @@ impl Certificates {
         Self::open(&settings.clone().into(), Some(owner))
     }
 
-    /// As [`Certificates::read`], for a node or a gateway. If there is an `owner`, the own certificate must name it.
+    /// As [`Certificates::read`], for a node or a gateway. If there is an `owner`, this program's certificate must name it.
     ///
     /// # Errors
     /// As [`Certificates::read_as`], or the revocation list cannot be used.
@@ -124,7 +124,7 @@ impl Certificates {
         let watch = Watch::new(&shared, texts, list);
         let thread = std::thread::Builder::new().name("certificates".into()).spawn(move || watch.run());
         thread.map_err(|error| {
-            TlsError::new(&settings.cert, format!("the system gave no thread to watch it: {error}"))
+            TlsError::new(&settings.cert, format!("cannot start a thread to watch this file: {error}"))
         })?;
         Ok(Certificates(shared))
     }
@@ -142,7 +142,7 @@ impl Certificates {
         self.0.revocations.count()
     }
 
-    /// Whether certificates that were revoked lately may still be accepted: the list cannot be used, or has ended.
+    /// Whether certificates that were revoked lately may still be accepted: the list cannot be used, or has expired.
     pub fn misses_revocations(&self) -> bool {
         self.0.revocations.problem(now_s()).is_some()
     }
@@ -156,7 +156,7 @@ impl Certificates {
         &self.0.settings
     }
 
-    /// Whom the own certificate names.
+    /// The holder that this program's certificate names.
     pub fn holder(&self) -> Option<Peer> {
         self.current().holder.clone()
     }
@@ -165,19 +165,19 @@ impl Certificates {
         self.0.refused.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// How many connections were refused before they had said who they are: without TLS, with a wrong certificate, or too slow.
+    /// How many connections were refused before the caller was identified: without TLS, with a wrong certificate, or too slow.
     pub fn refused(&self) -> u64 {
         self.0.refused.load(Ordering::Relaxed)
     }
 
-    /// How long the certificates are still valid, in seconds: `own` and `authority`. Negative: they have ended.
+    /// How long the certificates are still valid, in seconds: `own` and `authority`. Negative: they have expired.
     pub fn left_s(&self) -> Vec<(&'static str, i64)> {
         let (current, now_s) = (self.current(), now_s());
         let ends = [("own", current.end), ("authority", current.authority_end)];
         ends.into_iter().filter_map(|(name, end)| Some((name, left(end?, now_s)))).collect()
     }
 
-    /// A sentence for operators if a certificate ends soon or has ended.
+    /// A sentence for operators if a certificate expires soon or has expired.
     pub fn notice(&self) -> Option<String> {
         self.0.notice_of_end(&self.current(), now_s())
     }
@@ -239,7 +239,7 @@ impl Shared {
             let certificates = self.revocations.count();
             tracing::info!(
                 certificates,
-                "the revocation list was read again; connections of its certificates end"
+                "the revocation list was read again; connections with revoked certificates are closed"
             );
         }
     }
@@ -327,7 +327,7 @@ impl Loaded {
     }
 }
 
-/// The one set of cryptography of the whole program.
+/// The only cryptography provider of the program.
 pub(crate) fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }

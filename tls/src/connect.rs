@@ -58,11 +58,11 @@ impl Connector {
     /// Connects to a host, which is a name or an IP address.
     ///
     /// # Errors
-    /// Nobody answers, or the wrong one.
+    /// No server answers, or the server has the wrong identity.
     pub async fn connect(&self, host: &str, port: u16) -> io::Result<Connection> {
         let host = host.trim_start_matches('[').trim_end_matches(']');
         let name = ServerName::try_from(host.to_owned())
-            .map_err(|_| io::Error::new(io::ErrorKind::InvalidInput, format!("{host:?} is no host")))?;
+            .map_err(|_| io::Error::new(io::ErrorKind::InvalidInput, format!("{host:?} is not a host")))?;
         let (stream, address) = open(host, port).await?;
         match self.tls.connect(name, stream).await {
             Ok(stream) => Connection::tls(stream, address, &self.certificates),

@@ -58,7 +58,7 @@ impl Secured {
 /// Who is at the other end. Every gRPC request on a [`Connection`] has it in its extensions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Caller {
-    /// Whom the certificate names. `None` without a certificate.
+    /// The holder of the caller's certificate. `None` without a certificate.
     pub peer: Option<Peer>,
     /// The address.
     pub address: SocketAddr,
@@ -88,7 +88,8 @@ impl Connection {
         let stream = stream.into();
         let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
         let peer = certificate.map_or(Ok(None), holder).map_err(io::Error::other)?;
-        // The list may have changed since the handshake, so the first byte is checked by any version.
+        // The revocation list may have changed since the handshake. So the first read or write checks it, whatever its version
+        // is.
         let secured = Secured { stream, certificates: certificates.clone(), checked: 0, is_revoked: false };
         Ok(Connection { io: Io::Tls(Box::new(secured)), peer, address })
     }
@@ -105,7 +106,7 @@ impl Connection {
         checked
     }
 
-    /// Whom the certificate of the other end names. `None` without a certificate.
+    /// The holder of the other end's certificate. `None` without a certificate.
     pub fn peer(&self) -> Option<&Peer> {
         self.peer.as_ref()
     }

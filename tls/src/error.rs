@@ -4,7 +4,8 @@ use std::io;
 
 use rustls::{AlertDescription, CertificateError, Error};
 
-/// What began an error, such as the refusal of a certificate. The libraries between only say that a connection has failed.
+/// The root cause of an error, such as a refused certificate. The libraries that wrap the cause only say that a connection has
+/// failed.
 pub fn first_cause(error: &dyn std::error::Error) -> Option<String> {
     let causes = std::iter::successors(error.source(), |cause| cause.source());
     causes.last().map(|cause| cause.to_string())

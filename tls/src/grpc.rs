@@ -14,7 +14,7 @@ use crate::connect::Connector;
 /// Connects to `endpoint`. Without a connector, the connection has no TLS.
 ///
 /// # Errors
-/// Nobody answers, or the wrong one.
+/// No server answers, or the server has the wrong identity.
 pub fn connect(
     endpoint: Endpoint,
     connector: Option<Connector>,

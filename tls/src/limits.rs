@@ -15,7 +15,7 @@ pub const FILE_BYTES_MAX: u64 = 1 << 20;
 /// Largest file of revocation lists. A revoked certificate takes some 40 bytes.
 pub const LIST_BYTES_MAX: u64 = 16 << 20;
 
-/// So long before its end, a certificate is reported in the log and in the status.
+/// The log and the status report a certificate this long before it expires.
 pub const END_NOTICE: Duration = Duration::from_secs(30 * 86_400);
 
 /// Pause between two equal log lines about what operators have to do, such as to renew a certificate.

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-/// How the names in certificates begin. Other names in a certificate have no meaning here, except addresses.
+/// The prefix of holder names in certificates. Other names in a certificate have no meaning here, except addresses.
 const SCHEME: &str = "holdfast://";
 
 /// Longest cluster id and longest name, bytes.
@@ -18,7 +18,7 @@ pub struct Peer {
     pub cluster: String,
     /// What the holder is, or may do.
     pub role: Role,
-    /// Of a node its number, of a caller its tenant, otherwise the holder's own name.
+    /// The number of a node, the tenant of a caller, or the name of any other holder.
     pub name: String,
 }
 
@@ -69,7 +69,7 @@ impl FromStr for Role {
     fn from_str(text: &str) -> Result<Self, String> {
         let known = Role::ALL.into_iter().find(|role| role.as_str() == text);
         known.ok_or_else(|| {
-            format!("{text:?} is no role; roles are {}", Role::ALL.map(Role::as_str).join(", "))
+            format!("{text:?} is not a role; the roles are {}", Role::ALL.map(Role::as_str).join(", "))
         })
     }
 }
@@ -85,7 +85,7 @@ impl Peer {
         if self.role == Role::Node { self.name.parse().ok() } else { None }
     }
 
-    /// Whether the holder may always connect, even if callers use all connections.
+    /// Whether the holder may always connect, even if other callers have reached the connection limit.
     pub fn keeps_a_place(&self) -> bool {
         matches!(self.role, Role::Operator | Role::Admin)
     }
@@ -95,10 +95,10 @@ impl Peer {
         format!("{SCHEME}{}/{}/{}", self.cluster, self.role, self.name)
     }
 
-    /// Reads a name of a certificate. `None` if it is not one of ours.
+    /// Reads a name of a certificate. `None` if it is not a `holdfast://` name.
     ///
     /// # Errors
-    /// Says what is wrong with a name that begins like ours.
+    /// Says what is wrong with a name that begins with `holdfast://`.
     pub fn from_uri(uri: &str) -> Option<Result<Self, String>> {
         uri.strip_prefix(SCHEME).map(|parts| read(parts).map_err(|why| format!("names {uri:?}: {why}")))
     }
@@ -138,7 +138,7 @@ pub fn check_part(text: &str) -> Result<(), String> {
     let may_stand = |c: char| c.is_ascii_graphic() && !"/?#%\"<>\\".contains(c);
     match text.chars().find(|c| !may_stand(*c)) {
         None => Ok(()),
-        Some(c) => Err(format!("{text:?} has {c:?}, which cannot stand in the name of a certificate")),
+        Some(c) => Err(format!("{text:?} has {c:?}, which is not allowed in the name of a certificate")),
     }
 }
 

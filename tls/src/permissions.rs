@@ -3,7 +3,8 @@
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-/// Says in the log if other users may read a file or a directory with secrets. Changes nothing, since somebody may want it so.
+/// Logs a message if other users may read a file or a directory with secrets. Does not change the permissions, because they may
+/// be intended.
 pub fn report_permissions(path: &Path) {
     let Ok(metadata) = std::fs::metadata(path) else { return };
     let mode = metadata.permissions().mode() & 0o777;

@@ -1,4 +1,4 @@
-//! Certificates that are revoked before their end, by the lists of their authorities (RFC 5280, section 5).
+//! Certificates that are revoked before they expire, by the lists of their authorities (RFC 5280, section 5).
 
 use std::collections::HashSet;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,7 +17,7 @@ use crate::certificate::{element, seconds, sequence};
 pub(crate) struct Revoked {
     /// Issuer and serial number of each, as they are encoded.
     certificates: HashSet<(Vec<u8>, Vec<u8>)>,
-    /// When the first of the lists ends, in seconds since the Unix epoch. Its authority should have replaced it by then.
+    /// When the first of the lists expires, in seconds since the Unix epoch. Its authority should have replaced it by then.
     end: Option<u64>,
 }
 
@@ -73,9 +73,9 @@ impl Revoked {
     }
 }
 
-/// The parts of a list that the library reads and does not show.
+/// The parts of a revocation list that the library parses but does not expose.
 struct Parts<'a> {
-    /// What the signature is for.
+    /// The signed bytes.
     signed: &'a [u8],
     issuer: &'a [u8],
     end: u64,
@@ -90,7 +90,7 @@ impl<'a> Parts<'a> {
         let signed = contents.get(..contents.len() - rest.len())?;
         let (algorithm, rest) = sequence(rest)?;
         let signature = bits(rest)?;
-        // Before the issuer come the version and the algorithm, and before the end the begin.
+        // The fields are in this order: version, algorithm, issuer, start time, expiry time.
         let (_, _, rest) = element(body)?;
         let (_, rest) = sequence(rest)?;
         let (issuer, rest) = sequence(rest)?;
@@ -117,7 +117,7 @@ fn bits(input: &[u8]) -> Option<&[u8]> {
     contents.strip_prefix(&[0_u8])
 }
 
-/// What a program refuses at the moment.
+/// The revoked certificates that a program currently refuses.
 #[derive(Debug, Default)]
 pub(crate) struct Revocations {
     state: RwLock<RevocationState>,
@@ -128,7 +128,7 @@ pub(crate) struct Revocations {
 #[derive(Debug, Default)]
 struct RevocationState {
     revoked: Revoked,
-    /// Why the file cannot be used. `revoked` is then of an earlier one.
+    /// Why the file cannot be used. `revoked` then comes from an earlier version of the file.
     problem: Option<String>,
 }
 
@@ -202,7 +202,7 @@ mod tests {
         (std::fs::read(authority.list()).unwrap(), roots)
     }
 
-    /// A list is copied by hand. It counts as it was signed, or not at all.
+    /// Operators copy a list by hand. The list is accepted only if it is exactly as it was signed.
     #[test]
     fn a_changed_list_is_refused() {
         let folder = tempfile::tempdir().unwrap();

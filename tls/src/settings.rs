@@ -10,9 +10,9 @@ use serde::{Deserialize, Serialize};
 pub struct Settings {
     /// The certificates of the authorities that sign the others' certificates (PEM).
     pub ca: PathBuf,
-    /// The own certificate, and those between it and the authority (PEM).
+    /// This program's certificate and the intermediate certificates (PEM).
     pub cert: PathBuf,
-    /// The key of the own certificate (PEM).
+    /// The key of this program's certificate (PEM).
     pub key: PathBuf,
     /// Whether connections without TLS are accepted too.
     pub mode: Mode,
@@ -28,7 +28,7 @@ pub struct ServerSettings {
     pub cert: PathBuf,
     /// As [`Settings::key`].
     pub key: PathBuf,
-    /// The revocation lists of the authorities (PEM). Empty: no certificate is refused before its end.
+    /// The revocation lists of the authorities (PEM). Empty: no certificate is refused before it expires.
     pub crl: PathBuf,
     /// As [`Settings::mode`].
     pub mode: Mode,
@@ -41,7 +41,7 @@ pub enum Mode {
     /// Every connection needs TLS.
     #[default]
     Required,
-    /// Both kinds are accepted. A program that connects tries TLS first. For the time in which a running cluster changes to TLS.
+    /// Both kinds are accepted. A program that connects tries TLS first. Use this mode while a running cluster migrates to TLS.
     Optional,
 }
 
@@ -51,8 +51,8 @@ impl Settings {
         [&self.ca, &self.cert, &self.key].iter().all(|path| path.as_os_str().is_empty())
     }
 
-    /// What is wrong with the files of a program that serves with them: the key and the problem. `needs_ca`: it also checks
-    /// certificates of others.
+    /// Checks the file settings of a server. Returns each problem with its configuration key. `needs_ca`: the server also
+    /// verifies certificates of others.
     pub fn problems(&self, needs_ca: bool) -> Vec<(&'static str, String)> {
         if self.is_empty() {
             let wrong = "is \"optional\", but tls.cert is empty; name the certificate, or remove this key";
@@ -66,7 +66,7 @@ impl Settings {
             .collect()
     }
 
-    /// What is wrong with the files of a program that connects with them.
+    /// Checks the file settings of a client.
     pub fn problems_of_caller(&self) -> Vec<(&'static str, String)> {
         let has = |path: &PathBuf| !path.as_os_str().is_empty();
         let mut problems = Vec::new();

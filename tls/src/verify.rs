@@ -29,7 +29,7 @@ pub enum Callers {
 /// Who must answer a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Server {
-    /// A node of the cluster. A certificate without a name of ours must be valid for the address.
+    /// A node of the cluster. A certificate without a `holdfast://` name must be valid for the address.
     Node,
     /// The node with this number; 0: any node. For calls between members.
     Member(u64),
@@ -47,7 +47,7 @@ fn check_cluster(own: Option<&Peer>, peer: &Peer) -> Result<(), Error> {
     }
 }
 
-/// Whether one of the authorities has signed a certificate, the first of `chain`. Ignores when it ends.
+/// Whether one of the authorities has signed a certificate, the first of `chain`. Ignores the expiry time.
 pub(crate) fn is_signed(
     chain: &[CertificateDer<'_>],
     authorities: &RootCertStore,
@@ -64,7 +64,7 @@ pub(crate) fn is_signed(
     )
 }
 
-/// Refuses a certificate that is revoked, or one of those between it and the authority.
+/// Refuses a certificate if it or one of its intermediate certificates is revoked.
 fn check_revoked(
     certificates: &Certificates,
     end_entity: &CertificateDer<'_>,
@@ -152,8 +152,8 @@ pub(crate) struct ServerVerifier {
 }
 
 impl ServerVerifier {
-    /// Whether a certificate that the authority has signed is the right one. A name of ours counts more than an address: an
-    /// address may change, and the authority gives each name to one holder.
+    /// Whether a certificate that the authority has signed is the right one. A `holdfast://` name takes precedence over an
+    /// address. An address may change, but the authority gives each name to one holder.
     fn check(&self, own: Option<&Peer>, peer: &Peer) -> Result<(), Error> {
         let is_right = match self.server {
             Server::Node | Server::Member(0) => peer.role == Role::Node,
@@ -221,7 +221,7 @@ impl ServerCertVerifier for ServerVerifier {
     }
 }
 
-/// Shows the own certificate that is in use at the moment.
+/// Presents this program's current certificate.
 #[derive(Debug)]
 pub(crate) struct OwnCertificate(pub(crate) Certificates);
 

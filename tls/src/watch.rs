@@ -12,7 +12,7 @@ pub(crate) struct Watch {
     certificates: Changes<Texts>,
     /// The revocation list, or why it cannot be read.
     list: Changes<Result<Vec<u8>, String>>,
-    /// Whether the last look at the certificates failed.
+    /// Whether the last read of the certificates failed.
     unreadable: bool,
     /// What the log last told operators, and when.
     told: Option<(Instant, Vec<String>)>,
@@ -49,7 +49,7 @@ impl Watch {
                 self.unreadable = false;
                 if let Some(texts) = self.certificates.settled(texts) {
                     shared.renew(&texts);
-                    // The authorities that must have signed the list may be others.
+                    // The authorities may have changed, so the list's signature must be checked again.
                     self.list.tried = None;
                 }
             }
@@ -77,16 +77,16 @@ impl Watch {
     }
 }
 
-/// Tells new contents of files from those that somebody is still writing.
+/// Distinguishes complete new file contents from contents that are still being written.
 struct Changes<T> {
     /// The contents that are in use, or that were found unusable. `None`: they have to be checked again.
     tried: Option<T>,
-    /// Newer contents. They are used if they are still the same at the next look.
+    /// Newer contents. They are used if they are still the same at the next read.
     seen: Option<T>,
 }
 
 impl<T: Clone + PartialEq> Changes<T> {
-    /// Takes what a look has found. Returns it if it is new and two looks have found the same.
+    /// Takes the contents from one read. Returns them if they are new and two reads have found the same contents.
     fn settled(&mut self, found: T) -> Option<T> {
         if self.tried.as_ref() == Some(&found) {
             self.seen = None;

@@ -21,7 +21,7 @@ use crate::failure::{Failure, Outcome};
 use crate::http::{Connection, HttpError};
 use crate::task::task;
 
-/// Most tokens of an answer. Small, so that the gateway is measured and not its upstream.
+/// The maximum number of tokens of an answer. Small, so that the gateway is measured and not its upstream.
 const ANSWER_TOKENS: u64 = 10;
 
 /// The gateway to measure.
@@ -29,7 +29,7 @@ const ANSWER_TOKENS: u64 = 10;
 pub struct Target {
     /// Its address.
     pub address: String,
-    /// Connects to it. `None`: without TLS.
+    /// The TLS connector for the gateway. `None`: without TLS.
     pub tls: Option<Connector>,
     /// Values for the header `Authorization`. If empty, callers name their tenant in `X-Tenant`, which needs `dev_identity`.
     pub keys: Arc<[HeaderValue]>,

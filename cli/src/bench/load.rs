@@ -74,12 +74,12 @@ pub struct Load {
     pub storm_tenant: TenantId,
     /// Only operations that begin after this time are counted.
     pub count_from: Instant,
-    /// No operation begins after. One that ends after counts for latency and errors, but not for the rates.
+    /// No operation begins after this time. An operation that ends later counts for latency and errors, but not for the rates.
     pub until: Instant,
 }
 
 impl Load {
-    /// Whether an operation that began then is counted.
+    /// Whether an operation that began at `begun` is counted.
     pub fn counts(&self, begun: Instant) -> bool {
         begun >= self.count_from && begun <= self.until
     }

@@ -62,7 +62,7 @@ pub struct Plan {
     pub gateways: u32,
     /// Gateways that renew their emergency shards meanwhile.
     pub shards: u32,
-    /// Most commands in one message of a stream.
+    /// The maximum number of commands in one message of a stream.
     pub batch: usize,
     /// Whether to use the stream of the first release.
     pub old_stream: bool,

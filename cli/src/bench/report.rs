@@ -22,7 +22,7 @@ pub struct Report {
     pub gateways: u32,
     /// Gateways that renewed their emergency shards each minute.
     pub shards: u32,
-    /// Most commands in one message of a stream; `None`: the callers speak HTTP.
+    /// The maximum number of commands in one message of a stream; `None`: the callers speak HTTP.
     pub batch: Option<usize>,
     /// Measured time, in seconds.
     pub seconds: f64,

@@ -8,8 +8,8 @@ use hdrhistogram::Histogram;
 const LATENCY_US_MAX: u64 = 3_600_000_000;
 const DIGITS: u8 = 3;
 
-/// Counts of one caller, or the sum of many. Everything that began in the measured time is counted; for the rates, it must
-/// have ended in it too.
+/// Counts of one caller, or the sum of many. Every operation that began in the measured time is counted. The rates include only
+/// operations that also ended in that time.
 #[derive(Clone, Debug)]
 pub struct Tally {
     /// Commands that succeeded.

@@ -13,9 +13,9 @@ use crate::settings::Settings;
 
 /// Ten years: everybody needs a new copy of the authority's certificate when it ends.
 const AUTHORITY_DAYS: u32 = 3_650;
-/// A year for servers, which are told in time.
+/// One year for servers. They get a warning before their certificate expires.
 const SERVER_DAYS: u32 = 365;
-/// People lose their machines.
+/// A shorter time for people, because a person may lose a machine.
 const PERSON_DAYS: u32 = 90;
 
 /// Commands for certificates.

@@ -7,8 +7,8 @@ use holdfast_ledger::record::LineageKey;
 
 use super::plan::in_force;
 
-/// For an adjustment of a limit that the plan does not have: the plan's limits of the same level. For one that does not name what
-/// the limit is keyed by: the options for it.
+/// Advice for a failed adjustment. If the plan does not have the limit, lists the plan's limits of the same level. If the
+/// adjustment does not name the keys of the limit, lists the options that name them.
 pub async fn for_adjustment(client: &Client, subject: &LineageKey) -> Option<String> {
     let plan = in_force(client).await.ok()?;
     if let Some(limit) = plan.limit(&subject.limit) {
@@ -42,8 +42,8 @@ fn options(scope: Scope, subject: &LineageKey) -> Option<String> {
     })
 }
 
-/// For a record that names a tier or limit that the plan does not have: the plan's tiers, or the limits that a record can
-/// change. `before` is the record before the change; it may be older than the plan.
+/// Advice for a record that names a tier or limit that the plan does not have. Lists the plan's tiers, or the limits that a
+/// record can change. `before` is the record before the change; it may be older than the plan.
 pub async fn for_record(client: &Client, before: &TenantRecord, record: &TenantRecord) -> Option<String> {
     let plan = in_force(client).await.ok()?;
     let mut choices = Vec::new();

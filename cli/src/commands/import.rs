@@ -94,14 +94,15 @@ fn read_prices(file: &Path) -> Outcome<PriceList> {
         .ok_or_else(|| Failure::failed(format!("{} is not a price list of LiteLLM", file.display())))
 }
 
-/// Writes a file that is not there yet, since a plan may have been edited. The same content is no problem.
+/// Writes a new file. Never overwrites one, since the user may have edited the plan. An existing file with the same content is
+/// accepted.
 fn write_new(path: &Path, text: &str) -> Outcome {
     let cannot = |error: std::io::Error| Failure::failed(format!("cannot write {}: {error}", path.display()));
     match OpenOptions::new().write(true).create_new(true).open(path) {
         Ok(mut file) => {
             let written = file.write_all(text.as_bytes()).and_then(|()| file.sync_all());
             if written.is_err() {
-                // A part of a plan helps nobody. The first error is the one to report.
+                // Remove the incomplete plan. If the removal fails too, report only the first error.
                 std::fs::remove_file(path).ok();
             }
             written.map_err(cannot)

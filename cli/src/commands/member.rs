@@ -1,4 +1,4 @@
-//! `holdfast member`: the members of the cluster, and how they come and go.
+//! `holdfast member`: lists, adds and removes the members of the cluster.
 
 use std::time::{Duration, Instant};
 
@@ -12,7 +12,7 @@ use crate::output::{Rows, grouped};
 use crate::settings::Settings;
 use crate::show::bytes_hex;
 
-/// Pause before the command looks again how far a change is.
+/// Pause between two checks of the progress of a change.
 const POLL: Duration = Duration::from_millis(200);
 
 /// Shortest time between two lines about the progress.
@@ -145,7 +145,7 @@ where
         tokio::time::sleep(POLL).await;
         match call().await {
             Ok(now) => change = v1::MemberChange { changed: change.changed || now.changed, ..now },
-            // The cluster knows what to do. Perhaps it elects a leader.
+            // The cluster already has the change. Keep waiting, since it may be electing a leader.
             Err(CallError::Unavailable(_) | CallError::Unknown(_)) => {}
             Err(error) => return Err(calls::failure(what, error)),
         }
@@ -153,7 +153,7 @@ where
     Ok(change)
 }
 
-/// How far a new member is.
+/// The progress of a joining member, as text.
 fn join_progress(change: &v1::MemberChange) -> String {
     match (change.lag, has_vote(change)) {
         (None, _) => "waiting until the new member answers".to_owned(),

@@ -53,7 +53,7 @@ use crate::settings::Settings;
 
 /// Runs the command. If no member could decide, finds out whether the cluster has no quorum.
 pub fn run(settings: &Settings, command: Command) -> Outcome {
-    // The others ask every member themselves, or run a part of a cluster.
+    // The commands listed here ask every member themselves, or run a part of a cluster.
     let calls_the_cluster = !matches!(
         command,
         Command::Status(_)

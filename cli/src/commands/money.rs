@@ -1,4 +1,4 @@
-//! Money that is typed or shown. Both need the currency of the plan in force, which is read only then.
+//! Parses and formats money. Both need the currency of the plan in force. The plan is read only if an amount is money.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use crate::parse::{self, Amount, UnitAmount};
 use crate::settings::Settings;
 use crate::show::Money;
 
-/// How long a table waits for the leader to tell the currency. Afterwards, any member may tell it.
+/// How long to wait for the leader when a table needs the currency. After this time, any member may answer.
 const LEADER_PATIENCE: Duration = Duration::from_secs(1);
 
 /// The typed amounts by unit.
@@ -46,7 +46,7 @@ pub fn of_limit(typed: &Amount, limit: &LimitId, plan: Option<&Plan>) -> Outcome
     typed.number(currency).map_err(Failure::usage)
 }
 
-/// For a result with amounts of these units.
+/// The money format for a result with amounts of these units.
 pub async fn shown(settings: &Settings, client: &Client, units: impl IntoIterator<Item = i32>) -> Money {
     let has_money = units.into_iter().any(|unit| unit == v1::Unit::Micros as i32);
     for_table(settings, client, has_money).await
@@ -62,7 +62,7 @@ pub async fn for_page(
     if known.plan().is_some() { known } else { shown(settings, client, units).await }
 }
 
-/// For a result that is shown as a table. JSON has numbers only.
+/// The money format for a result that is shown as a table. JSON has numbers only.
 pub async fn for_table(settings: &Settings, client: &Client, has_money: bool) -> Money {
     if !has_money || settings.output.is_json() {
         Money::default()
@@ -71,7 +71,7 @@ pub async fn for_table(settings: &Settings, client: &Client, has_money: bool) ->
     }
 }
 
-/// In the currency of the plan in force, also for JSON.
+/// The money format with the currency of the plan in force, even if the output is JSON.
 pub async fn in_currency(settings: &Settings, client: &Client) -> Money {
     let asks_leader = client.with_deadline(settings.deadline.min(LEADER_PATIENCE));
     let plan = match in_force(&asks_leader).await {
@@ -82,7 +82,8 @@ pub async fn in_currency(settings: &Settings, client: &Client) -> Money {
     Money::of(plan)
 }
 
-/// Says on standard error which numbers of a limit on money have probably lost their currency. `money` comes from [`for_table`].
+/// Warns on standard error about amounts of a money limit where the user probably forgot the currency. `money` comes from
+/// [`for_table`].
 pub fn note_doubts<'a>(money: &Money, limit: &LimitId, typed: impl Iterator<Item = &'a Amount>) {
     if !money.limits().any(|known| known == limit.as_str()) {
         return;

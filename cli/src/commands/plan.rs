@@ -119,8 +119,8 @@ pub fn problems(document: &str) -> Vec<PlanError> {
     parsed.err().map(|problems| with_lookalikes(document, problems)).unwrap_or_default()
 }
 
-/// Adds to the problems of a document the characters that look like others, such as a non-breaking space, if they are in the
-/// lines of these problems.
+/// Searches the lines with problems for lookalike characters, such as a non-breaking space. Adds these characters to the
+/// problems.
 pub fn with_lookalikes(document: &str, problems: Vec<PlanError>) -> Vec<PlanError> {
     let lines: Vec<&str> = document.lines().collect();
     let mut found = BTreeMap::new();

@@ -11,14 +11,14 @@ use crate::yaml::{self, Node};
 /// The keys of a limit that are amounts of its unit.
 const AMOUNTS: [&str; 5] = ["limit", "amount", "burst", "carry_over", "overdraft_max"];
 
-/// No model's price for a million tokens is lower, in millionths.
+/// The lowest plausible price of a million tokens, in millionths.
 const PRICE_MIN: u64 = 1_000;
 
-/// Most notes about one plan.
+/// The maximum number of notes about one plan.
 const NOTES_MAX: usize = 20;
 
-/// A line if limits count money and no model has a price. Then one for each number that is worth much less than its author probably
-/// thinks: `limit: 150` is 0.00015 EUR.
+/// Returns one note if limits count money and no model has a price. Adds one note for each number that is worth much less than
+/// its author probably thinks: `limit: 150` is 0.00015 EUR.
 pub fn notes(document: &str) -> Vec<String> {
     let (Some(root), Ok(plan)) = (yaml::read(document), Plan::parse(document)) else { return Vec::new() };
     let of_money = plan.limits.iter().find(|limit| limit.unit == Unit::Micros && plan.prices.is_none());
@@ -50,7 +50,7 @@ pub fn notes(document: &str) -> Vec<String> {
     unpriced.into_iter().chain(scalars.into_iter().filter_map(note)).take(NOTES_MAX).collect()
 }
 
-/// The values that are not mappings, each with its keys from the root on.
+/// Collects the values that are not mappings, each with its key path from the root.
 fn collect<'a>(path: Vec<&'a str>, node: &'a Node, scalars: &mut Vec<(Vec<&'a str>, &'a Node)>) {
     if node.entries.is_empty() {
         scalars.push((path, node));

@@ -124,12 +124,12 @@ fn money(args: &Import, target: Option<&Target>) -> Outcome<(String, Decimal)> {
         (false, Some(rate)) => Ok((currency, rate)),
         (false, None) => Err(Failure::usage(format!("the list is in USD, and the plan in {currency}"))
             .advise(format!("Say with --rate what 1 USD costs in {currency}."))),
-        (true, Some(_)) => Err(Failure::usage("--rate is for a plan in another currency than USD")
+        (true, Some(_)) => Err(Failure::usage("--rate is for a plan in a currency other than USD")
             .advise("Name the currency with --currency.")),
     }
 }
 
-/// Reads the prices as a plan has them. So nothing is written that a plan cannot have.
+/// Parses the generated prices as part of a plan, so that invalid prices are never written.
 fn read_back(block: &str, currency: &str) -> Outcome<PriceBook> {
     let around = format!(
         "schema: admissionBudget.v1\ncurrency: {currency}\nroutes: [{{ name: all }}]\nlimits: {{}}\n"

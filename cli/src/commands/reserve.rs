@@ -86,7 +86,7 @@ async fn request(client: &Client, id: ReservationId, args: Args) -> Outcome<Requ
     Ok(request)
 }
 
-/// If the outcome is unknown, the advice names the id, by which the caller can find out.
+/// If the outcome is unknown, the advice names the id. The caller can look up the outcome with this id.
 fn failure(id: ReservationId, error: CallError) -> Failure {
     let unknown = matches!(error, CallError::Unknown(_));
     let failure = calls::failure(&format!("reserve {id}"), error);

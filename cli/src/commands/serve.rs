@@ -81,7 +81,8 @@ pub fn run(settings: &Settings, args: Args) -> Outcome {
     };
     let options = StartOptions { mode, applied_log: args.applied_log };
     let stdin_closed = if args.stop_with_stdin { Some(stdin::watch()?) } else { None };
-    // Before the start, so that a signal stops the node cleanly as soon as it serves. The limit of a stop also ends a long start.
+    // Watch for signals before the start, so that a signal stops the node cleanly as soon as it serves. The stop timeout also
+    // ends a slow start.
     let stop = stopping::watch(stdin_closed)?;
     let failed = |fatal: Fatal| {
         let kind = if matches!(fatal, Fatal::DiskFull { .. }) { Kind::DiskFull } else { Kind::Failed };

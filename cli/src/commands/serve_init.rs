@@ -1,4 +1,5 @@
-//! `holdfast serve --init`: writes the configuration of a new node. Its access is closed, so a secret for the first admin comes with it.
+//! `holdfast serve --init`: writes the configuration of a new node. The node requires credentials, so the command also creates a
+//! secret for the first admin.
 
 use std::fs::OpenOptions;
 use std::io::Write;
@@ -15,13 +16,13 @@ use super::key::make_secret;
 use crate::failure::{Failure, Kind, Outcome};
 use crate::settings::Settings;
 
-/// Where the configuration goes if the command does not say it.
+/// The default path of the configuration file.
 const FILE: &str = "holdfast.toml";
 
 /// The file with the first admin's secret, beside the configuration.
 const SECRET_FILE: &str = "admin.key";
 
-/// Keys that the file has even if they have their defaults: most nodes need others.
+/// Keys that are written even if they have their default values, because most nodes need other values.
 const ALWAYS: [&str; 9] = [
     "cluster_id",
     "node_id",

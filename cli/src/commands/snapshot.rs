@@ -74,7 +74,7 @@ async fn save(settings: &Settings, path: &Path) -> Outcome {
         _ => Path::new("."),
     };
     let client = calls::client(settings)?;
-    // The name of an unfinished file shows what it is. Dropping it removes it.
+    // The file name shows that the file is unfinished. Dropping `partial` removes the file.
     let mut partial = tempfile::Builder::new()
         .prefix(&format!("{}.", name.to_string_lossy()))
         .suffix(".partial")
@@ -108,7 +108,7 @@ fn put_in_place(partial: NamedTempFile, folder: &Path, path: &Path) -> io::Resul
         Err(failed) => return Err(failed.error),
     }
     match File::open(folder)?.sync_all() {
-        // Nor can some of them sync a directory.
+        // Some network file systems cannot sync a directory.
         Err(error) if error.kind() == io::ErrorKind::InvalidInput => Ok(()),
         synced => synced,
     }

@@ -9,10 +9,10 @@ use crate::roll_call::{Asked, Present, RollCall};
 use crate::settings::Settings;
 use crate::show::{about, bytes_hex, role};
 
-/// Smallest difference between a member's clock and the others that gets a line, ms: the default of `raft.clock_bound_ms`.
+/// A member's clock is reported if it differs from the others by this much, ms. This is the default of `raft.clock_bound_ms`.
 const CLOCK_OFF_MS: u64 = 500;
 
-/// Smallest difference between the ledger's time and the members' clocks that gets a line, ms.
+/// The ledger's time is reported if it differs from the members' clocks by this much, ms.
 const LEDGER_AHEAD_MS: u64 = 10_000;
 
 /// Options of `status`.
@@ -141,12 +141,12 @@ fn notes(call: &RollCall) -> Vec<String> {
     notes
 }
 
-/// What is open to everybody who reaches the members' ports.
+/// Notes on what is accessible to anybody who can reach the members' ports.
 fn open(call: &RollCall) -> Vec<String> {
     said_by_members(call, |status| &status.open)
 }
 
-/// Sentences that members say of themselves, each once with all who say it.
+/// The messages that members report about themselves. Each message appears once, with all members that report it.
 fn said_by_members(call: &RollCall, of: fn(&v1::MemberStatus) -> &Vec<String>) -> Vec<String> {
     let mut said: Vec<(&String, Vec<String>)> = Vec::new();
     for (member, present) in call.present() {
@@ -247,7 +247,7 @@ mod tests {
         assert!(electing.contains("No member leads at the moment"), "{electing}");
     }
 
-    /// While a cluster is being closed, some members take a caller without a credential, and others do not.
+    /// While a cluster changes to closed access, some members accept a caller without a credential, and others do not.
     #[test]
     fn a_member_that_refuses_the_caller_is_not_down() {
         let refusal = |id| {

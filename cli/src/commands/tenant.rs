@@ -87,7 +87,8 @@ async fn get(settings: &Settings, client: &Client, tenant: &str, generation: Opt
     })
 }
 
-/// Says that a record that a command has set hides one of the plan, if it does: edits of the plan then have no effect on the tenant.
+/// A warning if the record set by a command hides the tenant's record in the plan. Edits of the plan then have no effect on the
+/// tenant.
 pub fn hidden_text(tenant: &str, money: &Money) -> String {
     match money.plan().is_some_and(|plan| plan.tenants.contains_key(tenant)) {
         true => format!(
@@ -154,7 +155,7 @@ async fn list(settings: &Settings, client: &Client) -> Outcome {
     loop {
         let page = client.tenants_page(&after).await;
         let page = page.map_err(|error| calls::failure("tenant list", error))?;
-        // That of the first page: a later one may have changes that earlier pages lack.
+        // Use the generation of the first page. A later generation may have changes that earlier pages lack.
         let generation = *generation.get_or_insert(page.generation);
         for (entry, from) in in_force(&page.tenants, money.plan(), &after, &page.next) {
             // The list has only the records that a command has set, as in the first release.

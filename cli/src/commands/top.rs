@@ -57,7 +57,7 @@ pub struct Args {
     watch: bool,
 }
 
-/// One look at the cluster.
+/// The result of one query to the cluster.
 struct Seen {
     document: Value,
     text: String,
@@ -80,7 +80,7 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
     settings.output.show(&document, || text)
 }
 
-/// Ends only if the first look fails, or if nobody reads the output any more.
+/// Ends only if the first query fails, or if nobody reads the output any more.
 async fn watch(settings: &Settings, client: &Client, args: &Args) -> Outcome {
     let mut seen = look(settings, client, args).await?;
     let mut screen = if settings.output.is_json() { None } else { Screen::open()? };
@@ -100,7 +100,7 @@ async fn watch(settings: &Settings, client: &Client, args: &Args) -> Outcome {
                     seen = next;
                     break;
                 }
-                // For example during an election. The last table stays.
+                // A refresh can fail, for example during an election. The last table stays on the screen.
                 (Err(failure), Some(screen)) => screen.draw(format!("{}\n{failure}\n", seen.text))?,
                 (Err(failure), None) => failure.write(settings.output.is_json()),
             }

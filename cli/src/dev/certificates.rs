@@ -8,7 +8,7 @@ use holdfast_tls::{Role, ServerSettings, Settings, TlsError};
 use super::layout::NodePlace;
 use crate::failure::{Failure, Outcome};
 
-/// How long they are valid. Each start renews them.
+/// How long the certificates are valid. Each start renews them.
 const DAYS: u32 = 365;
 /// The name of the gateway, and of the person who tries the cluster.
 const NAME: &str = "dev";

@@ -67,7 +67,7 @@ pub struct Fleet {
 }
 
 impl Fleet {
-    /// Starts all of them.
+    /// Starts all processes.
     pub fn start(starts: &[Start]) -> Outcome<Fleet> {
         let (stop, _) = watch::channel(false);
         let (report, deaths) = mpsc::channel(starts.len().max(1));
@@ -126,7 +126,7 @@ fn spawn(start: &Start) -> Outcome<Child> {
         .stdin(Stdio::piped())
         .stdout(log)
         .stderr(errors)
-        // Keeps Ctrl-C in the terminal from the children: this process shuts them down.
+        // A separate process group, so that Ctrl-C in the terminal does not reach the children. This process shuts them down.
         .process_group(0)
         .kill_on_drop(true);
     command.spawn().map_err(|e| Failure::failed(format!("cannot start {name} ({}): {e}", program.display())))

@@ -41,7 +41,7 @@ pub struct Running {
     pub certificates: Option<Certificates>,
     /// A client of the cluster.
     pub client: Client,
-    /// The generation that was in force before and goes on; `None`: the first plan was published.
+    /// The generation that was already in force and was kept. `None`: the first plan was published.
     pub kept_generation: Option<u64>,
 }
 
@@ -183,7 +183,7 @@ impl Running {
     }
 }
 
-/// Returns the generation that goes on, if the plan in force stays.
+/// Publishes the first plan or keeps the plan in force. Returns the generation if the plan was kept.
 async fn put_in_force(client: &Client, plan: FirstPlan) -> Outcome<Option<u64>> {
     let document = match plan {
         FirstPlan::Publish(document) => document,

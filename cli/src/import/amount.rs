@@ -1,4 +1,4 @@
-//! Amounts and durations in the words of LiteLLM.
+//! Parses amounts and durations in LiteLLM's syntax.
 
 use std::borrow::Cow;
 
@@ -6,10 +6,11 @@ use crate::prices::Decimal;
 
 const MICROS: u64 = 1_000_000;
 
-/// Digits after the point of a whole millionth.
+/// The number of decimal places of one millionth.
 const PLACES: usize = 6;
 
-/// Reads dollars as millionths, rounded up, and whether that changed them. `None`: it is negative, or no number.
+/// Parses dollars as millionths, rounded up. Also returns whether rounding changed the amount. `None`: the text is negative or
+/// not a number.
 pub fn money(text: &str) -> Option<(u64, bool)> {
     let text = plain(text);
     let (whole, fraction) = text.split_once('.').unwrap_or((&text, ""));
@@ -21,7 +22,7 @@ pub fn money(text: &str) -> Option<(u64, bool)> {
     Some((whole.parse::<u64>().ok()?.checked_mul(MICROS)?.checked_add(micros)?, false))
 }
 
-/// Reads a whole number, also one such as `60.0`. `None`: it is something else.
+/// Parses a whole number, which may be written as `60.0`. Returns `None` for any other text.
 pub fn whole(text: &str) -> Option<u64> {
     let text = plain(text);
     match digits(&text) {
@@ -37,7 +38,7 @@ fn digits(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
 }
 
-/// A number as JSON has it. YAML and Python also read `+5`, `1_000`, `.5` and `5.`.
+/// Converts a number to JSON syntax. YAML and Python also accept `+5`, `1_000`, `.5` and `5.`.
 pub fn plain(text: &str) -> Cow<'_, str> {
     let text = text.trim();
     let text = text.strip_prefix('+').unwrap_or(text);
@@ -50,12 +51,12 @@ pub fn plain(text: &str) -> Cow<'_, str> {
     Cow::Owned(format!("{}{text}{}", zero(text.starts_with('.')), zero(text.ends_with('.'))))
 }
 
-/// When a budget begins anew, as the `every` of a plan. `None` is a budget without a duration: it never does.
+/// Converts the duration of a budget to the `every` of a plan. If `duration` is `None`, the budget never resets.
 ///
 /// LiteLLM renews `1d` at midnight, `7d` on Monday, and `30d` on the first of a month.
 ///
 /// # Errors
-/// It is no duration, or a plan cannot have it.
+/// The text is not a duration, or plans do not support this duration.
 pub fn every(duration: Option<&str>) -> Result<String, &'static str> {
     let Some(duration) = duration else { return Ok("lifetime".to_owned()) };
     let duration = match duration.trim().to_lowercase().as_str() {
@@ -67,7 +68,7 @@ pub fn every(duration: Option<&str>) -> Result<String, &'static str> {
     };
     let end = duration.find(|c: char| !c.is_ascii_digit()).unwrap_or(duration.len());
     let (number, unit) = duration.split_at(end);
-    let number: u64 = number.parse().map_err(|_| "is no duration such as 30d")?;
+    let number: u64 = number.parse().map_err(|_| "is not a duration such as 30d")?;
     let (days, rest) = match unit {
         _ if number == 0 => return Err("is 0, and a period has a length"),
         unit if unit.starts_with("mo") => {
@@ -86,7 +87,7 @@ pub fn every(duration: Option<&str>) -> Result<String, &'static str> {
         unit if unit.starts_with('h') => (number.checked_mul(3_600), Some('h')),
         unit if unit.starts_with('m') => (number.checked_mul(60), Some('m')),
         unit if unit.starts_with('s') => (Some(number), Some('s')),
-        _ => return Err("is no duration such as 30d"),
+        _ => return Err("is not a duration such as 30d"),
     };
     match (days, rest) {
         (Some(7), None) => Ok("week".to_owned()),
@@ -130,7 +131,7 @@ mod tests {
             ("1.e-2", 10_000),
             // More digits than a float has.
             ("1234567890123.456789", 1_234_567_890_123_456_789),
-            // The noise of a float.
+            // A floating-point rounding error.
             ("0.30000000000000004", 300_000),
             ("19.999999999999996", 20_000_000),
         ] {

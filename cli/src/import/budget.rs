@@ -9,7 +9,7 @@ use super::node::{At, Node};
 use super::notes::Notes;
 use crate::prices::write_money;
 
-/// What a limit counts, and when it begins anew. Each kind is one limit of the plan at each level.
+/// What a limit counts, and when it resets. Each kind is one limit of the plan at each level.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
     /// Money in a period, with the `every` of the plan.
@@ -36,7 +36,7 @@ pub enum Counted {
 pub struct Found {
     /// In the smallest parts of the unit; `None`: unlimited.
     pub amount: Option<u64>,
-    /// Where it stands.
+    /// The location in the source file.
     pub at: At,
 }
 
@@ -58,7 +58,7 @@ const RATES: [(&str, Kind); 8] = [
 /// The keys of a budget in money and of its duration.
 const MONEY: [(&str, &str); 2] = [("max_budget", "budget_duration"), ("budget_limit", "time_period")];
 
-/// Keys that a plan has no counterpart for, and what to do.
+/// Keys that have no equivalent in a plan, each with advice for the user.
 const OTHERS: [(&str, &str); 9] = [
     ("model_max_budget", "is not imported: write a limit with `match: { model: … }` for each model"),
     ("model_rpm_limit", "is not imported: write a limit with `match: { model: … }` for each model"),
@@ -95,7 +95,7 @@ impl Kind {
         }
     }
 
-    /// An amount, as a plan has it. `None`: unlimited.
+    /// Formats an amount in plan syntax. `None`: unlimited.
     pub fn amount(&self, amount: Option<u64>) -> String {
         match (amount, self) {
             (None, _) => "unlimited".to_owned(),
@@ -133,7 +133,7 @@ impl Counted {
     }
 }
 
-/// Whether a key has to do with budgets, so that a note says if it was not imported.
+/// Whether a key concerns budgets. Such a key gets a note if it is not imported.
 pub fn is_about_budgets(key: &str) -> bool {
     let has = |words: &[&str]| words.iter().any(|word| key.contains(word));
     has(&["budget", "limit", "rpm", "tpm", "rpd", "tpd", "parallel", "cost", "price", "pricing", "quota"])
@@ -197,7 +197,7 @@ fn read_money(node: &Node, path: &str, notes: &mut Notes, budget: &mut Budget) {
 const FROM_ENVIRONMENT: &str =
     "is in an environment variable, which is not read here: write the limit into the plan";
 
-/// Reads an amount. `None`: there is none, or a note says what is wrong with it.
+/// Reads an amount. Returns `None` if the amount is absent or invalid. An invalid amount gets a note.
 pub fn read_amount(value: &Node, kind: &Kind, path: &str, notes: &mut Notes) -> Option<Found> {
     if value.is_from_environment() {
         notes.add(&value.at, path, FROM_ENVIRONMENT);
@@ -206,9 +206,12 @@ pub fn read_amount(value: &Node, kind: &Kind, path: &str, notes: &mut Notes) -> 
     let text = value.text().unwrap_or_default();
     let (read, wanted) = match kind {
         Kind::Money(_) => {
-            (amount::money(text), "is no amount of dollars such as 100 or 0.25; the limit is left out")
+            (amount::money(text), "is not an amount of dollars such as 100 or 0.25; the limit is left out")
         }
-        _ => (amount::whole(text).map(|number| (number, false)), "is no whole number; the limit is left out"),
+        _ => (
+            amount::whole(text).map(|number| (number, false)),
+            "is not a whole number; the limit is left out",
+        ),
     };
     let Some((amount, is_rounded)) = read else {
         notes.add(&value.at, path, wanted);
@@ -220,7 +223,7 @@ pub fn read_amount(value: &Node, kind: &Kind, path: &str, notes: &mut Notes) -> 
     Some(Found { amount: Some(amount), at: value.at.clone() })
 }
 
-/// Adds a limit. Of two for the same, the smaller one counts.
+/// Adds a limit. If the budget already has a limit of this kind, the smaller amount is kept.
 pub fn put(budget: &mut Budget, kind: Kind, found: Found) {
     let is_smaller = |known: &Found| found.amount.unwrap_or(u64::MAX) < known.amount.unwrap_or(u64::MAX);
     if budget.get(&kind).is_none_or(is_smaller) {

@@ -62,7 +62,7 @@ const READ: [(&str, &str); 18] = [
     ("router_settings", "provider_budget_config"),
 ];
 
-/// What to do about keys that have limits and no counterpart.
+/// Advice for keys that set limits but have no equivalent in a plan.
 const OTHERS: [(&str, &str); 5] = [
     ("max_end_user_budget", CUSTOMERS),
     ("max_end_user_budget_id", CUSTOMERS),
@@ -99,7 +99,7 @@ pub fn read(config: &Node, list: Option<&PriceList>, notes: &mut Notes) -> Facts
     }
     for (key, value) in config.fields() {
         if !SECTIONS.contains(&key.as_str()) && !OTHER_SECTIONS.contains(&key.as_str()) {
-            notes.add(&value.at, key.as_str(), "is no section of LiteLLM's configuration; it is left out");
+            notes.add(&value.at, key.as_str(), "is not a section of LiteLLM's configuration; it is left out");
         }
     }
     for (section, node) in SECTIONS.iter().zip([settings, general, router]) {
@@ -114,7 +114,7 @@ fn read_settings(settings: &Node, facts: &mut Facts, notes: &mut Notes) {
         let name = zone.text().unwrap_or_default();
         match jiff::tz::TimeZone::get(name).is_ok() {
             true => facts.zone = Some(name.to_owned()).filter(|name| name != "UTC"),
-            false => notes.add(&zone.at, path("timezone"), "is no time zone; budgets begin anew in UTC"),
+            false => notes.add(&zone.at, path("timezone"), "is not a time zone; budgets reset in UTC"),
         }
     }
     let is_midnight = |text: &str| text.chars().all(|c| matches!(c, '0' | ':'));
@@ -128,7 +128,7 @@ fn read_settings(settings: &Node, facts: &mut Facts, notes: &mut Notes) {
     }
     let whole = picked(settings, ["max_budget", "budget_duration"]);
     let mut whole = budget::read(&whole, "litellm_settings", notes);
-    // LiteLLM takes 0 for no budget here.
+    // Here LiteLLM treats 0 as "no budget".
     whole.retain(|_, found| found.amount != Some(0));
     facts.everybody.push(Common { name: "proxy".to_owned(), patterns: None, budget: whole });
 
@@ -149,7 +149,7 @@ fn read_settings(settings: &Node, facts: &mut Facts, notes: &mut Notes) {
     }
 }
 
-/// A mapping with the budget in money that has these keys.
+/// Copies the values of `keys` into a new mapping, as `max_budget` and `budget_duration`.
 fn picked(settings: &Node, keys: [&str; 2]) -> Node {
     let fields = ["max_budget", "budget_duration"].into_iter().zip(keys);
     let fields = fields.filter_map(|(name, key)| Some((name.to_owned(), settings.get(key)?.clone())));
@@ -178,7 +178,7 @@ fn read_general(general: &Node, facts: &mut Facts, notes: &mut Notes) {
     }
 }
 
-/// Budgets of tags. If requests can choose their tags, a plan cannot tell who they are.
+/// Reads the budgets of tags. If requests can choose their own tags, a plan cannot identify the callers of a tag.
 fn read_tags(settings: &Node, general: &Node, facts: &mut Facts, notes: &mut Notes) {
     let is_free = !general.get("reject_clientside_metadata_tags").is_some_and(Node::is_true);
     for (tag, node) in settings.get("tag_budget_config").map(Node::fields).unwrap_or_default() {
@@ -250,7 +250,7 @@ fn patterns_of(provider: &str, models: &[Group], node: &Node, path: &str, notes:
     patterns
 }
 
-/// Notes the limits that were not read, and lists the settings that are none.
+/// Adds a note for each limit that was not read. Lists the settings that are not limits in `ignored`.
 fn note_others(section: &str, node: &Node, ignored: &mut Vec<String>, notes: &mut Notes) {
     for (key, value) in node.fields() {
         let path = format!("{section}.{key}");

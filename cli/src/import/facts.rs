@@ -39,7 +39,7 @@ pub const NO_TEAM: &str = "no-team";
 pub struct Common {
     /// The beginning of the limits' ids.
     pub name: String,
-    /// The models that it is for; `None`: all.
+    /// The patterns of the models that are limited. `None`: all models.
     pub patterns: Option<Vec<String>>,
     /// The limits.
     pub budget: Budget,
@@ -48,9 +48,9 @@ pub struct Common {
 /// A budget that several callers share.
 #[derive(Debug)]
 pub struct Shared {
-    /// Where it stands.
+    /// The location in the source file.
     pub at: At,
-    /// How notes name it.
+    /// The path of this budget in notes.
     pub path: String,
     /// The name of the tag or the organization.
     pub name: String,
@@ -61,11 +61,11 @@ pub struct Shared {
 /// A team.
 #[derive(Debug)]
 pub struct Tenant {
-    /// Where it stands.
+    /// The location in the source file.
     pub at: At,
-    /// Its name for people.
+    /// The display name of the team.
     pub alias: Option<String>,
-    /// Whether an export has it. Then it has no other limits than those that are listed.
+    /// Whether an export lists this team. A listed team has only the limits in the export.
     pub is_listed: bool,
     /// Its limits.
     pub budget: Budget,
@@ -84,7 +84,7 @@ impl Tenant {
 /// A user of a tenant.
 #[derive(Debug)]
 pub struct User {
-    /// Where it stands.
+    /// The location in the source file.
     pub at: At,
     /// Its limits.
     pub budget: Budget,
@@ -93,15 +93,15 @@ pub struct User {
 /// A key that callers have. Its secret is not known here.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Credential {
-    /// Where it stands.
+    /// The location in the source file.
     pub at: At,
     /// The id of the new key.
     pub id: String,
-    /// The tenant and the user; `None`: it is an operator's.
+    /// The tenant and the user. `None`: the key belongs to an operator.
     pub holder: Option<(String, String)>,
     /// Its name in LiteLLM.
     pub label: Option<String>,
-    /// When it ends, as LiteLLM writes it.
+    /// The expiry time, in LiteLLM's format.
     pub expires: Option<String>,
 }
 

@@ -13,21 +13,21 @@ use crate::show::one_line;
 /// The key with the files to include.
 const INCLUDE: &str = "include";
 
-/// Most included files.
+/// The maximum number of included files.
 const INCLUDES_MAX: usize = 100;
 
-/// Reads a configuration. As in LiteLLM, lists of an included file are added to those of the same name, and everything else
-/// replaces what has the same name. `read` reads the text of a file.
+/// Reads a configuration. As in LiteLLM, a list in an included file extends the list of the same name. Any other value replaces
+/// the value of the same name. `read` reads the text of a file.
 ///
 /// # Errors
-/// A file cannot be read, is no valid YAML, or is no configuration of LiteLLM's proxy.
+/// A file cannot be read, is not valid YAML, or is not a configuration of LiteLLM's proxy.
 pub fn load(path: &Path, read: &dyn Fn(&Path) -> Outcome<String>, notes: &mut Notes) -> Outcome<Node> {
     let file: Arc<str> = super::name_of(path).into();
     let root = yaml::read(&read(path)?, &file, notes).map_err(refused)?;
     let mut pending = includes(&root, path, notes);
     let at = root.at.clone();
     let Value::Map(mut fields) = root.value else {
-        return Err(wrong(&at, "is no mapping, so it is no configuration of LiteLLM"));
+        return Err(wrong(&at, "is not a mapping, so it is not a LiteLLM configuration"));
     };
     let whole = |path: &Path| path.canonicalize().unwrap_or_else(|_| path.to_owned());
     let mut known = BTreeSet::from([whole(path)]);
@@ -65,17 +65,17 @@ fn wrong(at: &At, text: &str) -> Failure {
     refused(Note { at: at.clone(), path: "document".to_owned(), text: text.to_owned() })
 }
 
-/// The files that a file includes: where it says so, their names, and the file itself.
+/// The includes of a file. Each has its location, the name of the included file, and the path of the including file.
 fn includes(root: &Node, path: &Path, notes: &mut Notes) -> Vec<(At, String, PathBuf)> {
     let mut found = Vec::new();
     let Some(list) = root.get(INCLUDE) else { return found };
     if list.items().is_empty() {
-        notes.add(&list.at, INCLUDE, "is no list of files");
+        notes.add(&list.at, INCLUDE, "is not a list of files");
     }
     for entry in list.items() {
         match entry.text() {
             Some(name) => found.push((entry.at.clone(), name.to_owned(), path.to_owned())),
-            None => notes.add(&entry.at, INCLUDE, "is no name of a file"),
+            None => notes.add(&entry.at, INCLUDE, "is not a file name"),
         }
     }
     found

@@ -1,6 +1,6 @@
 //! Budgets that several callers share in LiteLLM: those of organizations and of tags.
 //!
-//! A plan counts for everybody, by tenant and by user. So such a budget fits if its callers are all that there are, or one team, or one
+//! A plan counts globally, by tenant and by user. So a shared budget can be imported if it covers all callers, one team, or one
 //! key.
 
 use std::collections::BTreeSet;
@@ -15,11 +15,11 @@ use super::records::{Key, path_of_team};
 struct Callers<'a> {
     /// Teams with all their keys.
     teams: BTreeSet<&'a str>,
-    /// Keys of other teams, or of none: their places among all keys.
+    /// The indexes of keys that belong to other teams or to no team.
     keys: BTreeSet<usize>,
 }
 
-/// Gives the budgets of organizations and tags to those that a plan counts. Notes the others.
+/// Assigns the budgets of organizations and tags to subjects that a plan can count. Adds a note for each remaining budget.
 pub fn share(
     organizations: &[&Node],
     teams: &[&Node],
@@ -62,7 +62,7 @@ pub fn share(
 }
 
 impl<'a> Callers<'a> {
-    /// The teams that belong to a group, and the other keys that do.
+    /// Finds the teams that belong to a group, and the group's keys outside these teams.
     fn of(teams: &[&'a Node], keys: &[Key<'_>], belongs: impl Fn(&Node) -> bool) -> Callers<'a> {
         let teams = teams.iter().copied().filter(|team| belongs(team));
         let teams: BTreeSet<&'a str> = teams.filter_map(|team| team.word("team_id")).collect();
@@ -81,8 +81,8 @@ fn has_tag(node: &Node, tag: &str) -> bool {
     tags.iter().any(|item| item.text() == Some(tag))
 }
 
-/// Adds a budget to the limits of its callers, if the plan counts exactly them. Where they have the same kind of limit, the smaller
-/// amount counts.
+/// Adds a budget to the limits of its callers, if the plan can count exactly these callers. If they already have a limit of the
+/// same kind, the smaller amount is kept.
 fn place(shared: Shared, callers: &Callers<'_>, keys: &mut [Key<'_>], facts: &mut Facts, notes: &mut Notes) {
     let Shared { at, path, name, budget } = shared;
     if budget.is_empty() {

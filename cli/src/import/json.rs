@@ -10,12 +10,12 @@ use super::node::{At, Node, Value};
 /// Deepest nesting that is read. What LiteLLM says about budgets needs 6 levels.
 const DEPTH_MAX: usize = 32;
 
-/// Reads a file; `None`: it is no JSON, or nested too deep.
+/// Parses a file. Returns `None` if the file is not JSON or is nested too deeply.
 pub fn read(document: &str, file: &Arc<str>) -> Option<Node> {
     let root: &RawValue = serde_json::from_str(document).ok()?;
     let breaks: Vec<usize> = document.match_indices('\n').map(|(at, _)| at).collect();
     let start = document.as_ptr() as usize;
-    // The texts of the values are parts of the document, so their addresses tell their lines.
+    // The text of each value is a slice of the document, so its memory address gives its line.
     let place = |text: &str| {
         let offset = (text.as_ptr() as usize).saturating_sub(start);
         At { file: Arc::clone(file), line: breaks.partition_point(|at| *at < offset) + 1 }

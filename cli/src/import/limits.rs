@@ -1,4 +1,4 @@
-//! Chooses the limits of the plan. Those of teams and users have one amount for all, which records override.
+//! Chooses the limits of the plan. Each team limit and user limit has one default amount, which records override.
 
 use std::collections::BTreeMap;
 
@@ -16,26 +16,26 @@ use super::notes::Notes;
 pub struct Limit {
     /// Its id.
     pub id: String,
-    /// What it counts, and when it begins anew.
+    /// What the limit counts, and when it resets.
     pub kind: Kind,
-    /// What has its own balance.
+    /// The scope of the limit: each subject of this scope has its own balance.
     pub scope: &'static str,
-    /// The models that it is for; `None`: all.
+    /// The patterns of the models that are limited. `None`: all models.
     pub patterns: Option<Vec<String>>,
     /// Its amount; `None`: unlimited.
     pub amount: Option<u64>,
-    /// Where it stands in LiteLLM's files. If it is unlimited: where the first record with an amount stands.
+    /// The location in LiteLLM's files. For an unlimited limit, this is the location of the first record that sets an amount.
     pub at: At,
-    /// How many records have an amount of it.
+    /// How many records set an amount for this limit.
     uses: usize,
 }
 
-/// The beginnings of the ids of limits that records override.
+/// The id prefixes of the limits that records override.
 pub const OF_TENANT: &str = "tenant";
 /// See [`OF_TENANT`].
 pub const OF_USER: &str = "user";
 
-/// All limits, at most as many as a plan and a request can have.
+/// Chooses the limits, up to the maximum number for a plan and for a request.
 pub fn choose(facts: &Facts, notes: &mut Notes) -> Vec<Limit> {
     let mut limits = Vec::new();
     for common in &facts.everybody {
@@ -81,7 +81,7 @@ impl Limit {
     }
 }
 
-/// A part of an id.
+/// Converts a name to a part of an id.
 fn id_of(name: &str) -> String {
     let safe = |c: char| if c.is_ascii_alphanumeric() || "._-".contains(c) { c } else { '-' };
     name.chars().map(safe).take(64).collect()
@@ -141,7 +141,8 @@ fn of_models(
     limits
 }
 
-/// Removes the limits that the fewest records use, until a request for any model has few enough.
+/// Removes limits until no request exceeds the maximum number of limits, whatever its model. Limits with the fewest records are
+/// removed first.
 fn bound_legs(limits: &mut Vec<Limit>, models: &[Group], notes: &mut Notes) {
     loop {
         let for_all = limits.iter().filter(|limit| limit.patterns.is_none()).count();
@@ -158,7 +159,7 @@ fn bound_legs(limits: &mut Vec<Limit>, models: &[Group], notes: &mut Notes) {
         let limit = limits.remove(place);
         leave_out(
             &limit,
-            &format!("a request can have at most {LEGS_MAX} limits, and fewer use this one"),
+            &format!("a request can have at most {LEGS_MAX} limits, and this one is used least"),
             notes,
         );
     }

@@ -1,7 +1,7 @@
 //! Turns the limits of LiteLLM's proxy into a plan.
 //!
-//! Its configuration has the models, what they cost, and limits of the whole proxy. Teams, keys and users are in its database. Saved
-//! answers of its API have them.
+//! The proxy's configuration has the models, their prices, and the limits of the whole proxy. Teams, keys and users are in
+//! LiteLLM's database. The import reads them from saved answers of LiteLLM's API.
 //!
 //! | LiteLLM | plan |
 //! | --- | --- |
@@ -45,7 +45,7 @@ use crate::show::one_line;
 /// The currency of all of LiteLLM's amounts.
 pub const CURRENCY: &str = "USD";
 
-/// A plan with what belongs to it.
+/// The result of an import: the plan and related data.
 #[derive(Debug)]
 pub struct Imported {
     /// The plan's document.
@@ -84,7 +84,7 @@ pub fn import(
     }
 }
 
-/// Reads a saved answer of LiteLLM's API. `None`: it is no JSON.
+/// Reads a saved answer of LiteLLM's API. Returns `None` if the text is not JSON.
 pub fn read_export(text: &str, path: &Path) -> Option<Node> {
     json::read(text, &name_of(path).into())
 }

@@ -14,21 +14,21 @@ use crate::prices::{Class, Model};
 /// The deployments that callers reach under one name.
 #[derive(Clone, Debug)]
 pub struct Group {
-    /// The name that callers send; perhaps the beginning of one and `*`.
+    /// The model name that callers send, or a prefix followed by `*`.
     pub name: String,
     /// The pattern of a plan that fits the name.
     pub pattern: String,
-    /// Where its first deployment stands.
+    /// The location of the model's first deployment.
     pub at: At,
-    /// Patterns of other names for it.
+    /// The patterns of the model's aliases.
     pub aliases: Vec<String>,
     /// What all its deployments allow together.
     pub budget: Budget,
-    /// What it allows to each key that has no other limit.
+    /// The model's default limits for each key that has no other limit.
     pub of_key: Budget,
-    /// The providers of its deployments. An empty one is not known.
+    /// The providers of the deployments. An empty string means an unknown provider.
     pub providers: BTreeSet<String>,
-    /// What it costs, if that is known, by pattern. A name with `*` may have a price for each model that fits.
+    /// The known prices, by pattern. A name with `*` may have a price for each matching model.
     pub prices: BTreeMap<String, Model>,
 }
 
@@ -48,7 +48,7 @@ pub fn read(config: &Node, list: Option<&PriceList>, notes: &mut Notes) -> Vec<G
     let mut places: BTreeMap<String, usize> = BTreeMap::new();
     let models = config.get("model_list");
     if let Some(node) = models.filter(|node| !matches!(node.value, Value::List(_))) {
-        notes.add(&node.at, "model_list", "is no list, so it has no models");
+        notes.add(&node.at, "model_list", "is not a list, so it has no models");
     }
     for (number, entry) in models.map(Node::items).unwrap_or_default().iter().enumerate() {
         let path = format!("model_list[{number}]");
@@ -96,7 +96,7 @@ fn read_deployment(
     let info = entry.get("model_info").unwrap_or(&nothing);
     let params_path = format!("{path}.litellm_params");
     let mut budget = budget::read(params, &params_path, notes);
-    // LiteLLM takes 0 for no budget here, and needs a duration.
+    // Here LiteLLM treats 0 as "no budget", and requires a duration.
     budget.retain(|kind, found| match kind {
         Kind::Money(every) if every == "lifetime" => {
             let text = "has no budget_duration, so LiteLLM does not use it";
@@ -134,7 +134,7 @@ fn read_deployment(
     Deployment { at: entry.at.clone(), path, provider, budget, of_key, prices }
 }
 
-/// The provider in LiteLLM's name for a model. Models of OpenAI and Anthropic may stand there without it.
+/// Extracts the provider from a LiteLLM model name. Names of OpenAI and Anthropic models may omit the provider.
 fn provider_of(model: &str) -> &str {
     let begins = |beginnings: &[&str]| beginnings.iter().any(|beginning| model.starts_with(beginning));
     match model.split_once('/') {
@@ -145,7 +145,7 @@ fn provider_of(model: &str) -> &str {
     }
 }
 
-/// What the deployments of a model are together.
+/// Combines the deployments of a model into one group.
 fn group(name: String, pattern: String, deployments: &[Deployment], notes: &mut Notes) -> Option<Group> {
     let at = deployments.first()?.at.clone();
     let mut of_key = Budget::new();
@@ -180,7 +180,7 @@ fn group(name: String, pattern: String, deployments: &[Deployment], notes: &mut 
     })
 }
 
-/// The sum of the deployments' limits. If one of them has none, there is none for the model.
+/// The sum of the deployments' limits. If one deployment is unlimited, the model is unlimited too.
 fn together(deployments: &[Deployment], notes: &mut Notes) -> Budget {
     let mut sums = Budget::new();
     let kinds: BTreeSet<&Kind> = deployments.iter().flat_map(|deployment| deployment.budget.keys()).collect();

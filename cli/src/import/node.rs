@@ -18,7 +18,7 @@ impl fmt::Display for At {
     }
 }
 
-/// A value. That of a mapping has the line of its key.
+/// A value. A value inside a mapping has the line number of its key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Node {
     /// Its place.
@@ -34,7 +34,7 @@ pub enum Value {
     Scalar {
         /// As it is written. Numbers keep all their digits.
         text: String,
-        /// Whether it was in quotes, so that it is no number.
+        /// Whether the value was quoted. A quoted value is not a number.
         is_quoted: bool,
     },
     /// A list.
@@ -71,7 +71,7 @@ impl Node {
         self.text().is_some_and(|text| ["true", "yes", "on"].contains(&text.to_lowercase().as_str()))
     }
 
-    /// The items of a list; none for others.
+    /// The items of a list. Empty for other values.
     pub fn items(&self) -> &[Node] {
         match &self.value {
             Value::List(items) => items,
@@ -79,7 +79,7 @@ impl Node {
         }
     }
 
-    /// The keys and values of a mapping; none for others.
+    /// The keys and values of a mapping. Empty for other values.
     pub fn fields(&self) -> &[(String, Node)] {
         match &self.value {
             Value::Map(fields) => fields,
@@ -101,7 +101,7 @@ impl Node {
         self.get(key)?.text()
     }
 
-    /// How many values it has and how many levels, itself included.
+    /// The number of values in this node and its depth. Both include the node itself.
     pub fn extent(&self) -> (usize, usize) {
         let inner: Vec<(usize, usize)> = match &self.value {
             Value::Scalar { .. } => Vec::new(),

@@ -8,15 +8,15 @@ use serde_json::{Value, json};
 use super::node::At;
 use crate::show::one_line;
 
-/// Something that the plan does not have, or has otherwise. It names keys and lines and never a value, because that could be a
-/// secret.
+/// A note about a setting that the import omitted or changed. A note names keys and lines. It never contains a value, because a
+/// value could be a secret.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Note {
-    /// Where it stands.
+    /// The location in the source file.
     pub at: At,
     /// Its key, or the name of the team, key or user.
     pub path: String,
-    /// What happened to it, and what to do.
+    /// What happened to the setting, and what the user should do.
     pub text: String,
 }
 
@@ -36,7 +36,7 @@ impl Notes {
         self.0.insert(Note { at: at.clone(), path: path.into(), text: text.into() });
     }
 
-    /// One line for each.
+    /// Formats the notes, one per line.
     pub fn text(&self) -> String {
         self.0.iter().map(|note| format!("{note}\n")).collect()
     }

@@ -18,7 +18,7 @@ fn reader() -> Reader {
 }
 
 impl PriceList {
-    /// Reads a list; `None`: it is none.
+    /// Parses a price list. Returns `None` if the text is not a price list.
     pub fn read(text: &str) -> Option<PriceList> {
         let mut by_name: BTreeMap<String, Vec<Model>> = BTreeMap::new();
         for model in read(text, &mut reader())? {
@@ -27,11 +27,11 @@ impl PriceList {
         Some(PriceList(by_name))
     }
 
-    /// The price of a model, by LiteLLM's name for it: `azure/gpt-4o`. The price of that provider goes first, then the maker's, then
-    /// the highest.
+    /// Finds the price for a LiteLLM model name such as `azure/gpt-4o`. Prefers the price of the named provider, then the price
+    /// of the model's maker, then the highest price.
     pub fn find(&self, model: &str) -> Option<Model> {
         let (provider, name) = model.split_once('/').unwrap_or(("", model));
-        // Some names have a way before the model, as in `bedrock/converse/nova`.
+        // Some names have an API route before the model, as in `bedrock/converse/nova`.
         let last = name.rsplit('/').next().unwrap_or(name);
         let same = [last, name, model].into_iter().filter_map(|name| self.0.get(name)).flatten();
         let place = |model: &&Model| {
@@ -52,13 +52,13 @@ impl PriceList {
     }
 }
 
-/// Whether a provider of the list is meant. LiteLLM adds the kind of model to some, as in `vertex_ai-anthropic_models`.
+/// Whether `provider` matches `wanted`. LiteLLM appends the model family to some providers, as in `vertex_ai-anthropic_models`.
 fn is_from(provider: &str, wanted: &str) -> bool {
     !wanted.is_empty()
         && provider.strip_prefix(wanted).is_some_and(|rest| rest.is_empty() || rest.starts_with(['-', '_']))
 }
 
-/// The price that a deployment has in the configuration itself. Notes what a plan does not have of it.
+/// The price that the configuration itself sets for a deployment. Adds notes for the parts that a plan cannot express.
 pub fn own_price(info: &Node, params: &Node, path: &str, notes: &mut Notes) -> Option<Model> {
     let is_price = |key: &str| key.contains("cost") || key.contains("pricing");
     let mut fields: BTreeMap<&str, String> = BTreeMap::new();
@@ -72,12 +72,12 @@ pub fn own_price(info: &Node, params: &Node, path: &str, notes: &mut Notes) -> O
         return None;
     }
     if tokens.iter().any(|key| fields.contains_key(key)) {
-        // As in LiteLLM, the other one costs nothing.
+        // As in LiteLLM, a missing input price or output price is 0.
         for key in tokens {
             fields.entry(key).or_insert_with(|| "0".to_owned());
         }
     }
-    // By such a key, the reader of price lists knows that this is one.
+    // The price list parser needs such a key to recognize the format.
     fields.entry("output_cost_per_image").or_insert_with(|| "0".to_owned());
     let mut text = format!("{{\"model\": {{\"mode\": {}", quoted(info.word("mode").unwrap_or_default()));
     for (key, value) in fields {
@@ -89,7 +89,7 @@ pub fn own_price(info: &Node, params: &Node, path: &str, notes: &mut Notes) -> O
     for (reason, detail) in reader.notes.details() {
         let text = match reason {
             Reason::NoTokenPrice => "has no price for tokens, and a plan has no others".to_owned(),
-            Reason::Unreadable => "has a price that is no number, or negative".to_owned(),
+            Reason::Unreadable => "has a price that is negative or not a number".to_owned(),
             Reason::OtherPrices => format!("{detail} is not imported: a plan has prices for tokens only"),
             Reason::RoundedUp => "has a price that is rounded up to a millionth of a dollar".to_owned(),
             Reason::ServiceTier => {

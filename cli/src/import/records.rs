@@ -11,7 +11,7 @@ use super::groups;
 use super::node::{Node, Value};
 use super::notes::Notes;
 
-/// The user that LiteLLM names if the administrator makes something. It is nobody.
+/// The user id that LiteLLM records when the administrator creates something. It is not a real user.
 const ADMINISTRATOR: &str = "default_user_id";
 
 /// Longest label of a key. Longer names are cut.
@@ -55,7 +55,7 @@ fn entries<'a>(pages: &'a [Node], name: &str, notes: &mut Notes) -> Vec<&'a Node
         };
         match list {
             Some(list) => found.extend(list.items()),
-            None => notes.add(&page.at, name, "are not in this file; it is no saved answer of LiteLLM's API"),
+            None => notes.add(&page.at, name, "are not in this file; it is not an answer of LiteLLM's API"),
         }
         let all = page.word("total_pages").and_then(|pages| pages.parse::<usize>().ok());
         if let Some(all) = all.filter(|all| *all > pages.len()) {
@@ -67,7 +67,7 @@ fn entries<'a>(pages: &'a [Node], name: &str, notes: &mut Notes) -> Vec<&'a Node
     found
 }
 
-/// A name that a tenant or a user can have. Notes another one.
+/// Reads a tenant name or user name. Adds a note if the name is invalid.
 fn name<T: std::str::FromStr>(node: &Node, key: &str, path: &str, notes: &mut Notes) -> Option<String> {
     let name = node.word(key)?;
     if name.parse::<T>().is_err() {
@@ -87,7 +87,7 @@ fn read_team(team: &Node, facts: &mut Facts, notes: &mut Notes) {
     let path = path_of_team(team);
     let Some(id) = name::<TenantId>(team, "team_id", &path, notes) else { return };
     if facts.tenants.get(&id).is_some_and(|known| known.is_listed) {
-        return notes.add(&team.at, path, "is there twice; the first one counts");
+        return notes.add(&team.at, path, "appears twice; the first entry is used");
     }
     if team.get("blocked").is_some_and(Node::is_true) {
         notes.add(&team.at, &*path, "is blocked in LiteLLM; `holdfast route freeze` does that here");
@@ -113,7 +113,7 @@ fn read_user(user: &Node, facts: &mut Facts, notes: &mut Notes) {
     let Some(id) = name::<UserId>(user, "user_id", &path, notes) else { return };
     let tenant = facts.tenants.entry(NO_TEAM.to_owned()).or_insert_with(|| Tenant::new(&user.at));
     if tenant.users.contains_key(&id) {
-        return notes.add(&user.at, path, "is there twice; the first one counts");
+        return notes.add(&user.at, path, "appears twice; the first entry is used");
     }
     let budget = budget::read(user, &path, notes);
     tenant.users.insert(id, User { at: user.at.clone(), budget });
@@ -182,7 +182,7 @@ fn add_keys(found: Vec<Key<'_>>, facts: &mut Facts, notes: &mut Notes) {
     }
 }
 
-/// Adds a key and its limits. They become those of its user. `is_alone`: the user has no other key in the tenant.
+/// Adds a key. The key's limits become the limits of its user. `is_alone`: the user has no other key in the tenant.
 fn add_key(key: Key<'_>, is_alone: bool, facts: &mut Facts, notes: &mut Notes) {
     let Key { node, id, path, tenant, user, budget } = key;
     let user = match user {

@@ -8,7 +8,7 @@ use rand_chacha::ChaCha8Rng;
 use super::*;
 use crate::failure::Outcome;
 
-/// Each secret in the tests' files begins so.
+/// The prefix of every secret in the test files.
 const SECRET: &str = "sk-9f8e7d";
 
 const CONFIG: &str = r#"model_list:
@@ -167,11 +167,11 @@ fn what_is_wrong_is_named_by_line_and_never_shown() {
         let notes = notes.text();
         for part in [
             "config.yaml:2: max_budget: appears twice; as in LiteLLM, the one on line 3 counts",
-            "config.yaml:3: litellm_settings.max_budget: is no amount",
-            "config.yaml:5: litellm_settings.default_team_params.max_budget: is no amount",
-            "config.yaml:6: litellm_settings.default_team_params.rpm_limit: is no whole number",
+            "config.yaml:3: litellm_settings.max_budget: is not an amount",
+            "config.yaml:5: litellm_settings.default_team_params.max_budget: is not an amount",
+            "config.yaml:6: litellm_settings.default_team_params.rpm_limit: is not a whole number",
             "config.yaml:7: litellm_settings.default_team_params.tpm_limit: is in an environment variable",
-            "config.yaml:8: model_lst: is no section",
+            "config.yaml:8: model_lst: is not a section",
             "config.yaml:10: model_list[0].model_name: is left out",
             "config.yaml:11: model_list[1]: has no model_name",
         ] {
@@ -181,7 +181,7 @@ fn what_is_wrong_is_named_by_line_and_never_shown() {
     }
     for (config, said) in [
         ("", "config.yaml:1: document: is empty"),
-        ("- a\n", "is no mapping"),
+        ("- a\n", "is not a mapping"),
         ("a: 1\n", "has no model_list"),
         ("model_list: []\n---\na: 1\n", "second YAML document"),
         ("model_list: [\n", "config.yaml:"),

@@ -38,7 +38,8 @@ pub fn plan(source: &str, facts: &Facts, limits: &[Limit], notes: &mut Notes) ->
     text
 }
 
-/// The price book. A request for a model without a price would be refused, so such models cost as much as the dearest one.
+/// The price book. A request for a model without a price would be refused, so such models get the price of the most expensive
+/// model.
 fn prices(facts: &Facts, limits: &[Limit], notes: &mut Notes) -> String {
     let has_money = limits.iter().any(|limit| matches!(limit.kind, Kind::Money(_)));
     let mut lines: BTreeMap<&str, (&At, &Model)> = BTreeMap::new();
@@ -104,7 +105,7 @@ fn limits_text(facts: &Facts, limits: &[Limit]) -> String {
     text
 }
 
-/// The records of teams. Who has no amount of a limit that others have by default gets `unlimited`, as in LiteLLM.
+/// The records of teams. If a limit has a default amount and a record sets none, the record gets `unlimited`, as in LiteLLM.
 fn tenants(facts: &Facts, limits: &[Limit]) -> String {
     let ids: BTreeSet<&str> = limits.iter().map(|limit| limit.id.as_str()).collect();
     let mut text = String::new();
@@ -156,7 +157,7 @@ fn overrides(level: &str, budget: &Budget, defaults: Option<&Budget>, ids: &BTre
         ids.contains(id.as_str()).then(|| format!("{id}: {}", kind.amount(amount)))
     };
     let own = budget.iter().filter_map(|(kind, found)| line(kind, found.amount));
-    // LiteLLM's cap for each key holds for all keys without their own.
+    // LiteLLM's default cap applies to every key that has no cap of its own.
     let is_missing = |kind: &&Kind| !budget.contains_key(*kind) && **kind != Kind::Parallel;
     let others = defaults.into_iter().flat_map(Budget::keys).filter(is_missing);
     own.chain(others.filter_map(|kind| line(kind, None))).collect()

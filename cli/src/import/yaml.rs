@@ -11,7 +11,7 @@ use super::notes::{Note, Notes};
 /// Deepest nesting. LiteLLM's own settings need 8 levels.
 const DEPTH_MAX: usize = 64;
 
-/// Most values, those of aliases included. An alias can repeat a value that has aliases itself.
+/// The maximum number of values, those of aliases included. An alias can repeat a value that has aliases itself.
 const VALUES_MAX: usize = 300_000;
 
 /// The key that takes over the entries of another mapping.
@@ -32,7 +32,7 @@ enum Open {
 /// Reads a file. Notes keys that are there twice.
 ///
 /// # Errors
-/// It is no valid YAML, or too large. The note has the line.
+/// The document is not valid YAML, or is too large. The note has the line number.
 pub fn read(document: &str, file: &Arc<str>, notes: &mut Notes) -> Result<Node, Note> {
     let mut frames: Vec<Frame> = Vec::new();
     let mut anchors: BTreeMap<usize, Node> = BTreeMap::new();
@@ -106,7 +106,7 @@ pub fn read(document: &str, file: &Arc<str>, notes: &mut Notes) -> Result<Node, 
     root.ok_or_else(|| wrong(1, "is empty"))
 }
 
-/// Adds a value to the collection around it. The error is the line of a key that is none.
+/// Adds a value to the enclosing collection. If a key is invalid, the error is its line number.
 fn add(frame: &mut Frame, node: Node) -> Result<(), usize> {
     match &mut frame.open {
         Open::List(items) => items.push(node),
@@ -121,7 +121,7 @@ fn add(frame: &mut Frame, node: Node) -> Result<(), usize> {
     Ok(())
 }
 
-/// The entries with each key once: the last one counts. Entries of a merged mapping only count if the key is not there.
+/// Removes duplicate keys: the last entry wins. An entry of a merged mapping is used only if its key is otherwise absent.
 fn once(entries: Vec<(String, Node)>, notes: &mut Notes) -> Vec<(String, Node)> {
     let mut places: BTreeMap<String, usize> = BTreeMap::new();
     let mut kept: Vec<(String, Node)> = Vec::with_capacity(entries.len());

@@ -11,18 +11,18 @@ use super::{Class, Model, Notes, Reader, Reason};
 /// Which models to take; everything if empty.
 #[derive(Clone, Debug, Default)]
 pub struct Choice {
-    /// Providers. The price of an earlier one goes first.
+    /// The chosen providers. The price of an earlier provider takes precedence.
     pub providers: Vec<String>,
     /// Patterns on the models' names.
     pub models: Vec<String>,
 }
 
-/// Reads a pattern on providers, whose names are in small letters in both lists.
+/// Parses a provider pattern. Both price lists write provider names in lower case.
 pub fn check_provider(text: &str) -> Result<String, String> {
     check_pattern(&text.to_lowercase())
 }
 
-/// Reads a pattern: a name, or the beginning of one and `*`.
+/// Parses a pattern: a name, or a prefix followed by `*`.
 pub fn check_pattern(text: &str) -> Result<String, String> {
     if text.is_empty() {
         return Err("is empty".into());
@@ -69,14 +69,14 @@ pub fn choose(listed: Vec<Model>, reader: &mut Reader) -> Result<BTreeMap<String
     Ok(by_name.into_iter().filter_map(one).collect())
 }
 
-/// Whether a provider is meant. LiteLLM adds the kind of model to some, as in `vertex_ai-anthropic_models`.
+/// Whether `provider` matches `wanted`. LiteLLM appends the model family to some providers, as in `vertex_ai-anthropic_models`.
 fn is_from(provider: &str, wanted: &str) -> bool {
     pattern_matches(wanted, provider)
         || provider.strip_prefix(wanted).is_some_and(|rest| rest.starts_with('-'))
 }
 
-/// The one that is taken of several with the same name, each with the place of its provider in the choice: the maker's price, else
-/// the most frequent one, else the highest. A price of 0 often belongs to a subscription, so it comes last.
+/// Picks one of several models with the same name. Each model comes with the index of its provider in the choice. Prefers the
+/// maker's price, then the most frequent price, then the highest. A price of 0 often belongs to a subscription, so it comes last.
 fn one_of(mut models: Vec<(usize, Model)>, notes: &mut Notes) -> Option<Model> {
     let first = models.iter().map(|(place, _)| *place).min()?;
     models.retain(|(place, _)| *place == first);
@@ -99,7 +99,7 @@ fn one_of(mut models: Vec<(usize, Model)>, notes: &mut Notes) -> Option<Model> {
     best.map(|(_, model)| model)
 }
 
-/// Leaves out models if there are more than `most`. Names with a `/` go first: they are names of resellers and regions.
+/// Drops models if there are more than `most`. Names with a `/` are dropped first: they are names of resellers and regions.
 pub fn bounded(models: &mut BTreeMap<String, Model>, most: usize, notes: &mut Notes) {
     let mut names: Vec<String> = models.keys().cloned().collect();
     names.sort_by_key(|name| name.matches('/').count());

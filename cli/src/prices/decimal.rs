@@ -1,6 +1,6 @@
 //! Decimal numbers, read from their text. Floats would add rounding noise to prices.
 
-/// Significant digits that are kept. Prices have fewer. If a program has computed them with floats, noise follows.
+/// The number of significant digits that are kept. Real prices have fewer. Further digits are floating-point rounding errors.
 const DIGITS_MAX: usize = 15;
 
 /// `digits` times ten to the power of `exponent`.
@@ -14,7 +14,7 @@ impl Decimal {
     /// The number 1.
     pub const ONE: Decimal = Decimal { digits: 1, exponent: 0 };
 
-    /// Reads a number such as `0.25` or `1.25e-06`. `None`: it is negative, or no number.
+    /// Parses a number such as `0.25` or `1.25e-06`. `None`: the text is negative or not a number.
     pub fn parse(text: &str) -> Option<Decimal> {
         let (mantissa, power) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
         let power = i64::from(power.parse::<i32>().ok()?);
@@ -45,7 +45,8 @@ impl Decimal {
         }
     }
 
-    /// The number times ten to the power of `power`, rounded up, and whether that changed it. `None`: it has more than 64 bits.
+    /// Multiplies the number by ten to the power of `power` and rounds up. Also returns whether rounding changed the result.
+    /// `None`: the result does not fit in 64 bits.
     pub fn rounded_up(self, power: i64) -> Option<(u64, bool)> {
         let power = self.exponent.saturating_add(power);
         let factor = u32::try_from(power.unsigned_abs()).ok().and_then(|power| 10_u128.checked_pow(power));
@@ -82,7 +83,7 @@ mod tests {
             ("1e+0", 1_000_000_000_000),
             ("0", 0),
             ("0.0e99", 0),
-            // As programs write that compute with floats.
+            // Programs that compute with floats write such numbers.
             ("1.0000000000000001e-07", 100_000),
             ("2.9999999999999997e-07", 300_000),
             ("1.5000020000000002e-05", 15_000_020),
@@ -103,7 +104,7 @@ mod tests {
         assert_eq!(price.times(rate).rounded_up(12), Some((17_808_500, false)));
     }
 
-    /// Every notation of an amount gives the amount, also with the noise of a float.
+    /// Every notation of an amount parses to that amount, even with a floating-point rounding error.
     #[test]
     fn random_amounts_arrive_exactly() {
         let mut random = ChaCha8Rng::seed_from_u64(1);
@@ -132,7 +133,7 @@ mod tests {
             let length = random.random_range(0..8);
             let text: String = (0..length).map(|_| PIECES[random.random_range(0..PIECES.len())]).collect();
             let read = Decimal::parse(&text);
-            // Whatever JSON takes as a number that is not negative is one here.
+            // The parser accepts every JSON number that is not negative.
             let is_json = serde_json::from_str::<serde_json::Number>(&text).is_ok();
             assert!(read.is_some() || !is_json || text.starts_with('-') || text.trim() != text, "{text}");
             if let Some(number) = read {

@@ -7,10 +7,10 @@ use serde_json::value::RawValue;
 
 use super::{Class, Fields, Model, Rates, Reader, Reason, fields, has_amount, whole};
 
-/// Entries that are no models.
+/// Entries that are not models.
 const OTHER_ENTRIES: [&str; 2] = ["sample_spec", "fallback_generalizations"];
 
-/// The fields with prices of tokens. Some have an ending, so a longer name stands before its own beginning.
+/// The fields with token prices. A field may have a suffix, so each name is listed before any name that is its prefix.
 const CLASSES: [(&str, Class); 8] = [
     ("input_cost_per_token", Class::Input),
     ("output_cost_per_token", Class::Output),
@@ -25,7 +25,7 @@ const CLASSES: [(&str, Class); 8] = [
 /// From dollars for a token to millionths for a million tokens.
 const POWER: i64 = 12;
 
-/// Most percentage points between the classes of a service tier that count as one discount.
+/// The classes of a service tier count as one discount if they differ by at most this many percentage points.
 const DIFFERENCE_MAX: u32 = 2;
 
 /// Reads all models.
@@ -39,7 +39,7 @@ pub fn read(entries: &Fields<'_>, reader: &mut Reader) -> Vec<Model> {
     found
 }
 
-/// The fields of an entry, or of the one that it is another name for.
+/// The fields of an entry. For an alias, returns the fields of its target.
 fn fields_of<'a>(entries: &Fields<'a>, entry: &'a RawValue) -> Option<Fields<'a>> {
     let own = fields(entry)?;
     match own.get("alias_of").and_then(|name| entries.get(&text(name)?)) {
@@ -67,7 +67,7 @@ fn read_model(key: &str, fields: &Fields<'_>, reader: &mut Reader) -> Option<Mod
             Some((class, None, None)) => Some((class, &mut model.rates)),
             Some((class, Some(tokens), None)) => Some((class, model.above.entry(tokens).or_default())),
             Some((class, None, Some(tier))) => Some((class, tiers.entry(tier).or_default())),
-            // A service tier changes the price of a long prompt as it changes the other.
+            // A service tier changes the price of a long prompt in the same way as the base price.
             Some((_, Some(_), Some(_))) => None,
             None if field == "tiered_pricing" => {
                 read_ranges(key, value, &mut model, reader);
@@ -107,8 +107,8 @@ fn without_provider<'a>(key: &'a str, provider: &str) -> &'a str {
     key.split_once('/').filter(|(first, _)| is_provider(first)).map_or(key, |(_, name)| name)
 }
 
-/// The class of a field, the length of the prompt above which it applies, and its service tier. `None`: it is no price of tokens,
-/// or not of a known class.
+/// Splits a field name into its class, the prompt length above which it applies, and its service tier. `None`: the field is not a
+/// token price of a known class.
 fn part_of(field: &str) -> Option<(Class, Option<u64>, Option<&'static str>)> {
     let (class, rest) =
         CLASSES.iter().find_map(|(name, class)| Some((*class, field.strip_prefix(*name)?)))?;
@@ -150,8 +150,8 @@ fn read_ranges(key: &str, value: &RawValue, model: &mut Model, reader: &mut Read
     }
 }
 
-/// What a service tier costs in percent of the price, by its input or its output, whichever is higher. `note` gets what a plan does
-/// not have of it.
+/// The price of a service tier in percent of the base price. Uses the input or output percentage, whichever is higher. Calls
+/// `note` for what a plan cannot express.
 fn percent_of(tier: &Rates, price: &Rates, mut note: impl FnMut(Reason)) -> Option<u32> {
     let percent = |class: &Class| {
         let (tier, price) = (u128::from(*tier.get(class)?), u128::from(*price.get(class)?));

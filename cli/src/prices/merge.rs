@@ -6,8 +6,8 @@ use std::ops::Range;
 use super::Line;
 use crate::yaml::{Node, read};
 
-/// The document with these prices, each under its key in the price book. `head`: what stands before the prices if the document has
-/// none. `None`: this function does not know the layout of the document. The caller checks the result, too.
+/// Inserts these prices into the document, each under its key in the price book. If the document has no prices yet, `head` is
+/// written before them. Returns `None` if the layout of the document is not supported. The caller checks the result, too.
 pub fn merged(document: &str, lines: &BTreeMap<String, Line>, head: &str) -> Option<String> {
     let newline = if document.contains("\r\n") { "\r\n" } else { "\n" };
     let root = read(document)?;
@@ -32,7 +32,7 @@ pub fn merged(document: &str, lines: &BTreeMap<String, Line>, head: &str) -> Opt
     apply(document, edits)
 }
 
-/// Replaces the price of a model, and moves the comments in it above its line.
+/// Replaces the price of a model. Comments inside the old price move above the model's line.
 fn replace_price(
     document: &str,
     key: &Node,
@@ -96,7 +96,7 @@ fn insertion(
     Some((last.at.end..last.at.end, new.iter().map(|line| format!(", {line}")).collect()))
 }
 
-/// Applies the edits. `None` if two of them are about the same text.
+/// Applies the edits. Returns `None` if two edits overlap.
 fn apply(document: &str, mut edits: Vec<(Range<usize>, String)>) -> Option<String> {
     edits.sort_by_key(|(at, _)| (at.start, at.end));
     let (mut text, mut done) = (String::new(), 0);

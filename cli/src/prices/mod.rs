@@ -112,7 +112,7 @@ fn has_amount(value: &RawValue) -> bool {
 }
 
 impl Reader {
-    /// Before the list is read.
+    /// Creates a reader that has not read a list yet.
     pub fn new(rate: Decimal, choice: Choice) -> Reader {
         Reader { rate, choice, providers: BTreeSet::new(), notes: Notes::default() }
     }
@@ -123,7 +123,7 @@ impl Reader {
         self.choice.has(provider, name)
     }
 
-    /// The price of a million tokens. `power`: the factor from the list's dollars to it, as a power of ten.
+    /// The price of a million tokens. `power`: the power of ten that converts the list's dollar amount to this price.
     fn amount(&mut self, model: &str, value: &RawValue, power: i64) -> Option<u64> {
         if value.get() == "null" {
             return None;
@@ -155,7 +155,7 @@ impl Reader {
         for other in others {
             self.notes.add(Reason::OtherPrices, listed_as, other);
         }
-        // A list has 0 for writes that cost no more than the rest of the prompt.
+        // In a price list, 0 means that cache writes cost no more than the rest of the prompt.
         let costs = |class: &Class, amount: &mut u64| {
             *amount > 0 || !matches!(class, Class::CacheWrite | Class::CacheWriteHour)
         };

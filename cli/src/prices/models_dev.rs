@@ -13,7 +13,7 @@ const CLASSES: [(&str, Class); 7] = [
     ("output_audio", Class::AudioOutput),
 ];
 
-/// Fields with prices by the length of the prompt. The list has the second one for older programs, and it does not say the length.
+/// Fields with prices by prompt length. The second field exists for older programs and does not state the length.
 const TIERS: &str = "tiers";
 const LONG: &str = "context_over_200k";
 

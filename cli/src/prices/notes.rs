@@ -1,4 +1,4 @@
-//! What a plan does not have of a price list, or has otherwise.
+//! Notes about the parts of a price list that the import omitted or changed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,24 +8,24 @@ use serde_json::{Value, json};
 /// How many names a line of text shows.
 const SHOWN_MAX: usize = 5;
 
-/// Why a plan does not have something, or has it otherwise.
+/// Why the import omitted or changed something.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Reason {
     /// The model is priced by the image, by the second and so on.
     NoTokenPrice,
-    /// An amount is no number, negative or too large.
+    /// An amount is negative, too large, or not a number.
     Unreadable,
-    /// A plan cannot have the model's name.
+    /// The model's name is not valid in a plan.
     WrongName,
-    /// A plan cannot have as many models.
+    /// The list has more models than a plan allows.
     TooMany,
     /// Providers ask different prices for the name.
     SeveralPrices,
-    /// The model also has prices of something else than tokens.
+    /// The model also has prices for things other than tokens.
     OtherPrices,
-    /// A service tier changes the price of each class otherwise.
+    /// A service tier changes the price of each class by a different percentage.
     ServiceTier,
-    /// A plan cannot have a surcharge as high as that of a service tier.
+    /// The surcharge of a service tier is higher than a plan allows.
     Surcharge,
     /// An amount is not a whole millionth.
     RoundedUp,

@@ -195,7 +195,7 @@ fn random_rates(random: &mut ChaCha8Rng) -> Rates {
     classes.map(|class| (class, amount())).into()
 }
 
-/// What is written is read with the same prices.
+/// Writing prices to a plan and parsing the plan gives the same prices.
 #[test]
 fn random_prices_survive_a_plan() {
     let rates_of = |price: &Price| -> Rates {
@@ -239,7 +239,7 @@ fn random_prices_survive_a_plan() {
     }
 }
 
-/// The prices of a plan, in the ways in which people write them. `big` is known to each of them.
+/// Different layouts in which people write the prices of a plan. The last two have no models.
 const LAYOUTS: [&str; 6] = [
     "prices:\n  models:\n    big: { input: 1, output: 2 } # the big one\n    other: { input: 3, output: 4 }\n    # more to come\n  unknown: refuse\n",
     "prices:\n  unknown: { input: 9, output: 9 }\n  models:\n    # from the contract\n    \"big\": # by phone\n      input: 1 # for now\n      output: 2 # too\n",

@@ -1,4 +1,4 @@
-//! Writes prices in the words of a plan.
+//! Writes prices in plan syntax.
 
 use std::fmt;
 
@@ -24,7 +24,7 @@ impl Class {
     }
 }
 
-/// A model in the words of a plan.
+/// A model in plan syntax.
 #[derive(Clone, Debug)]
 pub struct Line {
     /// Its key, in quotes if YAML needs them.
@@ -46,7 +46,7 @@ pub fn block<'a>(lines: impl Iterator<Item = &'a Line>) -> String {
 }
 
 impl Line {
-    /// Writes a model. No service tier costs 100 %.
+    /// Writes a model's prices. The model must not list a service tier that costs exactly 100 % of the usual price.
     pub fn of(model: &Model, currency: &str) -> Line {
         let mut parts = vec![write_rates(&model.rates, currency)];
         let in_braces = |parts: Vec<String>| format!("{{ {} }}", parts.join(", "));

@@ -58,13 +58,13 @@ impl Money {
         digits.parse::<u64>().map_or_else(|_| digits.to_owned(), |sum| self.amount(number, sum))
     }
 
-    /// For past amounts of this limit. If the plan no longer counts money on it, they may be in the currency of an earlier plan.
-    /// Another currency needs a new limit.
+    /// The format for past amounts of this limit. If the limit no longer counts money in the plan, the amounts may be in the
+    /// currency of an earlier plan. A change of currency needs a new limit.
     pub fn of_past(&self, limit: &str) -> &Money {
         if self.unit_of(limit) == MICROS { self } else { &UNKNOWN }
     }
 
-    /// For the amounts of a reservation, by one of the limits on money that it touched.
+    /// The format for the amounts of a reservation. It is taken from one of the reservation's money limits.
     pub fn of_legs(&self, legs: &[v1::Leg]) -> &Money {
         legs.iter().find(|leg| leg.unit == MICROS).map_or(self, |leg| self.of_past(&leg.limit))
     }

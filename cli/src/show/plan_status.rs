@@ -9,7 +9,7 @@ use super::Money;
 use super::words::{instant, name, unit};
 use crate::output::{Rows, grouped, put_u64};
 
-/// Most rows of tenants that a text shows.
+/// The maximum number of rows of tenants that a text shows.
 const REFUSED_SHOWN_MAX: usize = 50;
 
 /// As a JSON document.

@@ -38,14 +38,14 @@ fn lines_text(quota: &v1::GetQuotaResponse, money: &Money) -> String {
             tier(line.tier).to_owned(),
             line.reset_at_ms.map_or_else(String::new, instant),
             line.generation.to_string(),
-            // A freeze is no fault of a limit. Members of earlier releases report it only here.
+            // A freeze is not caused by a limit. Members of earlier releases report a freeze only in this field.
             note(line, line.frozen && quota.freezes.is_empty(), money),
         ]);
     }
     rows.text()
 }
 
-/// With the ids that `holdfast adjust --end-boost` takes.
+/// Lists the boosts, with the ids that `holdfast adjust --end-boost` takes.
 fn boosts_text(lines: &[v1::QuotaLine], money: &Money) -> String {
     let mut rows = Rows::new(["boost", "limit", "more", "until"]);
     for line in lines {

@@ -40,7 +40,7 @@ pub fn top_document(limit: &Limit, currency: Option<&str>, top: &v1::ListTopResp
     object.into()
 }
 
-/// The part of a subject in what all of them have used and hold, in millionths.
+/// A subject's share of the amount that all subjects have used and hold, in millionths.
 fn share_ppm(quota: &v1::QuotaLine, top: &v1::ListTopResponse) -> u64 {
     let sum = |digits: &str| digits.parse::<u128>().unwrap_or_default();
     let all = sum(&top.used).saturating_add(sum(&top.held));

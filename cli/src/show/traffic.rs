@@ -10,12 +10,12 @@ use super::Money;
 use super::words::{instant, name};
 use crate::output::{Rows, grouped, put_u64};
 
-/// Shown for what has no name, or no room of its own in the ledger's counts.
+/// The label for traffic that has no name, or for which the ledger had no room for a separate row.
 const OTHERS: &str = "(others)";
 
 /// The sums of an answer, by model or by who was refused.
 pub struct Traffic {
-    /// Where the first hour began.
+    /// The start of the first hour.
     from_ms: u64,
     hours: u64,
     at_ms: u64,
@@ -29,7 +29,7 @@ pub struct Traffic {
 }
 
 impl Traffic {
-    /// Adds up the traffic of so many hours, the first of which began at `from_ms`.
+    /// Adds up the traffic of `hours` hours, starting at `from_ms`.
     pub fn of(answer: &v1::ListTrafficResponse, from_ms: u64, hours: u64) -> Traffic {
         let mut models: BTreeMap<&str, v1::AnsweredTraffic> = BTreeMap::new();
         let mut refusals: BTreeMap<[&str; 3], u64> = BTreeMap::new();
@@ -103,7 +103,7 @@ impl Traffic {
         self.document("refusals", refusals.collect())
     }
 
-    /// With the names of the gateway's `GET /api/usage`.
+    /// The JSON document. It uses the field names of the gateway's `GET /api/usage`.
     fn document(&self, by: &str, lines: Value) -> Value {
         let mut document = json!({
             "by": by,
@@ -161,7 +161,7 @@ impl Traffic {
         let since = instant(self.from_ms);
         let mut rows = Rows::new(["tenant", "limit", "reason", "requests"]);
         for sum in self.refusals.iter().take(most) {
-            // A freeze is not the fault of a limit.
+            // A freeze is not caused by a limit.
             let is_freeze = sum.limit.is_empty() && sum.reason == "frozen";
             let limit = if is_freeze { String::new() } else { or_others(&sum.limit) };
             rows.add([or_others(&sum.tenant), limit, sum.reason.clone(), grouped(sum.requests)]);
@@ -173,7 +173,7 @@ impl Traffic {
     }
 }
 
-/// Null for what has no name.
+/// Converts a name to JSON. An empty name becomes null.
 fn named(text: &str) -> Value {
     if text.is_empty() { Value::Null } else { text.into() }
 }
@@ -254,7 +254,7 @@ mod tests {
         assert_eq!(traffic.refusals_document(1)["lines"].as_array().map(Vec::len), Some(1));
         let none = Traffic::of(&v1::ListTrafficResponse::default(), 0, 24);
         assert!(none.refusals_text(9).contains("no refused requests"));
-        // Before the rules version that has them, the text says what turns them on.
+        // If the rules version has no traffic counts yet, the text says how to enable them.
         let early = v1::UpgradeStatusResponse { rules_version: 4, ..Default::default() };
         let early = none.with_note(why_no_traffic(&early));
         for text in [early.refusals_text(9), early.models_text(9, &Money::default())] {

@@ -5,9 +5,9 @@ use std::path::Path;
 use holdfast_client::Client;
 use serde_json::Value;
 
+use super::page;
 use crate::common::node::{Node, eventually};
 use crate::common::{Dev, http, program};
-use super::page;
 
 /// The sections of the page that these tests run.
 pub const SECTIONS: &[&str] = &["What status says", "Wrong clock"];

@@ -1,4 +1,4 @@
-//! Pauses between attempts: they double, and half of each is random.
+//! Exponential back-off between attempts. Half of each pause is random.
 
 use crate::limits::{BACKOFF_FIRST_MS, BACKOFF_MAX_MS};
 

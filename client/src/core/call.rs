@@ -25,7 +25,7 @@ pub enum Kind {
 /// The result of one attempt.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reply {
-    /// The member did it. The driver has the payload.
+    /// The member executed the call. The driver has the payload.
     Done,
     /// The member answered with a reason of docs/errors.md.
     Failed(Failure),
@@ -219,8 +219,7 @@ impl Call {
     }
 }
 
-/// Makes sure that the reason of a failure without effect says that nothing was done. Some reasons leave this open, since they are also
-/// for writes.
+/// Gives a failure that had no effect a reason that says so. Some reasons do not promise this, because writes use them too.
 fn certain(failure: Failure) -> Failure {
     match failure.reason.has_no_side_effects() {
         true => failure,
@@ -228,8 +227,8 @@ fn certain(failure: Failure) -> Failure {
     }
 }
 
-/// Whether the refusal of a reserve also rules out every earlier attempt: none can be admitted any more, or the id belongs to
-/// another request.
+/// Whether the refusal of a reserve also rules out every earlier attempt. This is true if no attempt can be admitted any more, or
+/// if the id belongs to another request.
 fn is_final(failure: &Failure) -> bool {
     matches!(
         failure.reason,

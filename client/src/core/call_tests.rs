@@ -1,4 +1,4 @@
-//! Tests of every course that a call can take.
+//! Tests of every sequence of steps that a call can take.
 
 use holdfast_proto::ledger::answer::State;
 use holdfast_proto::{ErrorReason, Failure, LeaderHint};

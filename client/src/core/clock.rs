@@ -5,11 +5,11 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use holdfast_proto::ledger::limits::ID_AHEAD_MS;
 use holdfast_proto::{ErrorReason, Failure};
 
-/// The ledger's clock, as far as answers tell. The ledger refuses new ids whose time is too far from its own, so a client takes
-/// the time of its ids from here.
+/// An estimate of the ledger's clock, based on its answers. The ledger refuses new ids whose time is too far from its own, so a
+/// client takes the time of its ids from here.
 ///
 /// The ledger decides after a request is sent and before the answer arrives. So an answer with the time of its decision bounds
-/// the difference on both sides. A difference within these bounds stays as it is.
+/// the difference on both sides. The estimated difference does not change while it is within these bounds.
 #[derive(Debug, Default)]
 pub struct LedgerClock {
     /// The ledger's time minus this machine's, ms.
@@ -23,12 +23,13 @@ impl LedgerClock {
         own_ms.saturating_add_signed(self.difference_ms.load(Ordering::Relaxed))
     }
 
-    /// The ledger's time minus this machine's, ms. `None` until an answer has told it.
+    /// The ledger's time minus this machine's, ms. `None` until an answer has reported the ledger's time.
     pub fn difference_ms(&self) -> Option<i64> {
         self.is_known.load(Ordering::Relaxed).then(|| self.difference_ms.load(Ordering::Relaxed))
     }
 
-    /// Takes in that the ledger decided at `ledger_ms`, 0 if it did not say. The other times are this machine's.
+    /// Records that the ledger decided at `ledger_ms` (0 if the answer has no time). The other times are from this machine's
+    /// clock.
     pub fn heard(&self, ledger_ms: u64, sent_ms: u64, received_ms: u64) {
         if ledger_ms == 0 {
             return;
@@ -39,7 +40,7 @@ impl LedgerClock {
         self.set(self.difference_ms.load(Ordering::Relaxed).clamp(least, most));
     }
 
-    /// Takes in what a refusal tells of the ledger's time.
+    /// Updates the estimate of the ledger's time from a refusal.
     pub fn refused(&self, failure: &Failure, sent_ms: u64, received_ms: u64) {
         let fact = |name: &str| failure.facts.metadata.get(name)?.parse::<u64>().ok();
         if let Some(at_ms) = failure.facts.unlogged_at_ms {
@@ -48,8 +49,8 @@ impl LedgerClock {
             let latest_ms = fact("latest_ms").unwrap_or(0);
             self.heard(latest_ms.saturating_sub(ID_AHEAD_MS), sent_ms, received_ms);
         } else if let (ErrorReason::IdTooOld, Some(floor_ms)) = (failure.reason, fact("floor_ms")) {
-            // The ledger's time is later than the oldest accepted one, but the refusal does not say how much. This id is
-            // accepted in any case, and the answer to it tells the time.
+            // The ledger's time is later than the oldest accepted one, but the refusal does not say how much. The ledger accepts
+            // an id with the time computed here, and its answer then reports the ledger's time.
             let least = difference(floor_ms.saturating_add(ID_AHEAD_MS), received_ms);
             self.set(self.difference_ms.load(Ordering::Relaxed).max(least));
         }
@@ -86,7 +87,7 @@ mod tests {
         assert_eq!(clock.difference_ms(), Some(204_000));
         clock.heard(1_206_500, 1_002_000, 1_002_010);
         assert_eq!((clock.difference_ms(), clock.at(1_002_010)), (Some(204_490), 1_206_500));
-        // No time, and a clock that was set back while the answer was on its way.
+        // An answer without a time, then an answer during which this machine's clock was set back.
         clock.heard(0, 1_002_000, 1_002_010);
         clock.heard(1_206_600, 1_002_100, 2_000);
         assert_eq!(clock.difference_ms(), Some(204_500));

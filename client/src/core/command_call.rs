@@ -139,7 +139,7 @@ impl CommandCall {
         }
     }
 
-    /// The member did it, but the driver has no payload.
+    /// The member executed the command, but the driver has no payload.
     fn unreadable(&self) -> CallError {
         CallError::Unknown(Box::new(crate::error::Unknown {
             command: Some(self.command().clone()),

@@ -88,7 +88,7 @@ impl Held {
         Command::Renew(Renew { id: self.id(), extend_ms })
     }
 
-    /// Takes in the answer to one of these commands.
+    /// Records the answer to one of these commands.
     pub fn observe(&mut self, decided: Decided) {
         self.revision = decided.revision;
         match decided.done {
@@ -98,7 +98,7 @@ impl Held {
         }
     }
 
-    /// Takes in an answer that need not have the whole receipt. `named`: the operation in the command.
+    /// Records an answer that may lack the whole receipt. `named`: the operation in the command.
     pub(crate) fn observe_brief(&mut self, answer: FastAnswer, named: Option<OperationId>) {
         self.revision = answer.revision;
         match answer.done {

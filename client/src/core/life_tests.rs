@@ -1,4 +1,4 @@
-//! Lives, answer by answer.
+//! Tests of the life cycle of a request, one answer at a time.
 #![allow(clippy::unwrap_used)]
 
 use std::sync::Arc;
@@ -116,7 +116,7 @@ fn an_unknown_reserve_is_repeated_under_its_id_with_attempts_counted_on() {
     assert_eq!(life.stage(), &Stage::Reserving);
     let late = attempt(&life);
     assert!(late > 10);
-    // A refusal is not the end: the attempts before may still be done, so the id is closed first.
+    // A refusal does not end the request. Earlier attempts may still take effect, so the id is closed first.
     while !matches!(life.outgoing().unwrap().as_ref(), Command::Release(_)) {
         if let LifeStep::Pause { ms } = refused(&mut life, ErrorReason::RejectedSpent) {
             now_ms += ms;

@@ -26,7 +26,7 @@ pub enum Asked<T> {
     Busy(Failure),
     /// The ledger did not answer in time. The plan says whether the request may run without it.
     OutOfReach {
-        /// The problem, for people.
+        /// A human-readable description of the problem.
         why: String,
         /// The id of a reservation that may be held and that nobody will use. The caller must release it.
         release: Option<ReservationId>,

@@ -1,4 +1,4 @@
-//! The order of journal, ledger and upstream, and what each lost answer leads to.
+//! Tests the order of the calls to journal, ledger and upstream, and the result of each lost answer.
 #![allow(clippy::unwrap_used)]
 
 use super::*;

@@ -1,4 +1,4 @@
-//! Each way from a record to an end that the ledger knows.
+//! Tests each path from a journal record to an end that the ledger confirms.
 #![allow(clippy::unwrap_used)]
 
 use holdfast_proto::answers::Done;
@@ -26,7 +26,7 @@ fn refused(state: State) -> Result<Decided, CallError> {
     Err(CallError::Rejected(failure))
 }
 
-/// The word of a step.
+/// The name of a step.
 fn word(step: &ReconcileStep) -> String {
     let command = match step {
         ReconcileStep::Submit(command) => command,
@@ -83,7 +83,7 @@ fn a_start_that_comes_late_is_settled_after_all() {
     assert_eq!(unused.on_answer(done()), ReconcileStep::End(Reconciled::Over));
 }
 
-/// Another credential can still end it.
+/// The gateway can still end the operation with another credential.
 #[test]
 fn a_gateway_without_access_keeps_its_operations() {
     for reason in [ErrorReason::Unauthenticated, ErrorReason::Denied] {

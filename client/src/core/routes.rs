@@ -38,14 +38,14 @@ impl Routes {
         &self.members
     }
 
-    /// The asked member did what only a leader does.
+    /// Records that the asked member acted as the leader.
     pub fn keep(&mut self, asked: &str) {
         if self.leader.is_none() {
             self.leader = Some(asked.to_owned());
         }
     }
 
-    /// The asked member says who leads. Ignored if the choice has changed since.
+    /// Records the leader that the asked member named. Does nothing if the client has chosen another member meanwhile.
     pub fn follow(&mut self, asked: &str, leader: &str) {
         if self.pick() == asked || self.leader.is_none() {
             self.remember(leader);

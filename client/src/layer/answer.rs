@@ -1,4 +1,4 @@
-//! Answers for requests that the ledger did not admit. They are those of the gateway.
+//! Answers for requests that the ledger did not admit. They are the same as the gateway's answers.
 
 use holdfast_proto::figures::{main_line, room};
 use holdfast_proto::json::{instant, refusal_members};
@@ -9,7 +9,7 @@ use tonic::codegen::http::{Response, StatusCode};
 
 use crate::error::CallError;
 
-/// From this wait on, clients are told not to retry by themselves. Official SDKs ignore a longer `Retry-After`.
+/// If the wait is at least this long, clients are told not to retry automatically. Official SDKs ignore a longer `Retry-After`.
 const RETRY_WORTHWHILE_MS: u64 = 60_000;
 
 /// How long clients wait before they ask again, if the ledger could not decide, ms.
@@ -78,7 +78,7 @@ fn refusing_line(failure: &Failure) -> Option<&QuotaLine> {
     failure.facts.quota.iter().find(|line| line.limit_id == no.limit.as_str())
 }
 
-/// When to come back. `None`: waiting does not help, or the time is not known.
+/// The headers that tell the client when to retry. `None`: waiting does not help, or the time is not known.
 fn wait(retry_after_ms: Option<u64>) -> Vec<(&'static str, String)> {
     let mut headers = Vec::new();
     if let Some(ms) = retry_after_ms {

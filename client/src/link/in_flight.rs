@@ -62,7 +62,7 @@ impl InFlight {
         }
     }
 
-    /// Ends every command that has timed out, if the member last decided something at `heard`. Returns when the next one may
+    /// Ends every command that has timed out. `heard` is the time of the member's last decision. Returns when the next one may
     /// time out.
     pub(super) fn expire(
         &mut self,

@@ -34,7 +34,7 @@ pub(crate) use wire::Wire;
 /// One attempt at a command.
 #[derive(Debug)]
 pub(crate) struct Submission {
-    /// One that the streams can carry.
+    /// A command that the streams can carry.
     pub(crate) command: Arc<Command>,
     pub(crate) want: Want,
     /// For a reserve: also start the reservation, with this operation.
@@ -53,12 +53,12 @@ pub(crate) struct Time {
     pub(crate) deadline: Instant,
     /// When the command was queued or sent.
     pub(crate) since: Instant,
-    /// How long the member may decide no command at all.
+    /// The longest time that the member may go without deciding any command.
     pub(crate) patience: Duration,
 }
 
 impl Time {
-    /// When the attempt times out, if the member last decided something at `heard`.
+    /// When the attempt times out. `heard` is the time of the member's last decision.
     fn is_up_at(self, heard: Instant) -> Instant {
         self.deadline.min(self.since.max(heard) + self.patience)
     }
@@ -333,7 +333,7 @@ fn too_late() -> Failure {
     Failure::new(ErrorReason::DroppedLate, "the deadline passed before the command could be sent")
 }
 
-/// A status for people, with what began it.
+/// Formats a status and its root cause as readable text.
 pub(crate) fn status_text(status: &Status) -> String {
     let text = format!("{:?}: {}", status.code(), status.message());
     match first_cause(status) {

@@ -2,7 +2,7 @@
 
 use crate::limits::{BATCH_FULL_COMMANDS, MESSAGES_UNANSWERED_MAX};
 
-/// Counts the messages sent since the last answer. An answer lets the next ones go.
+/// Counts the messages sent since the last answer. An answer allows the next messages to be sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Window {
     sent: usize,

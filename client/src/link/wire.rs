@@ -67,7 +67,7 @@ pub(super) enum NextMessage {
 }
 
 impl NextMessage {
-    /// A message for about so many commands.
+    /// Creates a message with capacity for about `commands` commands.
     pub(super) fn new(wire: Wire, commands: usize) -> Self {
         match wire {
             Wire::Fast => NextMessage::Fast(Vec::with_capacity(commands * 96)),

@@ -19,7 +19,7 @@ use crate::limits::RETRY_WORTHWHILE;
 use crate::openai::BodyError;
 use crate::policy::Policy;
 
-/// The message for requests that are frozen. The ledger does not say which of the two reasons it has.
+/// The message for frozen requests. It names both possible reasons, since the ledger does not say which one applies.
 const FROZEN: &str = "such requests are frozen for you, by an operator or after a breach of the plan; an operator has to lift \
                       the freeze, and waiting does not help";
 
@@ -86,7 +86,7 @@ impl ErrorAnswer {
     pub(crate) fn no_path(asked: &str, right: Option<&str>) -> Self {
         let help = match right {
             Some(right) => format!("the right path is {right}"),
-            // The endpoint that a client for Azure has is right then.
+            // In this case the Azure client already has the right endpoint.
             None if asked.starts_with("/openai/") => {
                 "it forwards only the paths that its operator has configured".to_owned()
             }
@@ -149,8 +149,8 @@ impl ErrorAnswer {
         self
     }
 
-    /// The tokens and the money that the caller has left, if a smaller request could be admitted. Without amounts if they are not
-    /// known, because a limit of all tenants has refused.
+    /// The tokens and the money that the caller has left, if a smaller request could be admitted. If a global limit has refused,
+    /// the amounts are unknown and left empty.
     pub(crate) fn room(&self) -> Option<Amounts> {
         let refusal = self.refusal.as_ref()?;
         let no = refusal.rejection.as_ref()?;
@@ -295,7 +295,8 @@ impl ErrorAnswer {
         problem
     }
 
-    /// The reservation, which limit refused, and when it has capacity again. Never an amount, since it may be another tenant's.
+    /// Adds the reservation, the limit that refused, and when that limit has capacity again. Never adds an amount, since it may
+    /// be another tenant's.
     fn facts(&self, members: &mut Map<String, Value>) {
         if let Some(id) = &self.reservation {
             members.insert("reservation".into(), Value::from(&**id));
@@ -312,7 +313,8 @@ impl ErrorAnswer {
     }
 }
 
-/// Whether a freeze refused. The ledger names a limit all the same. After an operator's freeze, that is any limit of the request.
+/// Whether a freeze caused the refusal. The ledger still names a limit. After an operator's freeze, it names an arbitrary limit
+/// of the request.
 fn is_freeze(no: &Rejection) -> bool {
     no.reason == Reason::Frozen
 }

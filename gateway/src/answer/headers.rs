@@ -100,7 +100,7 @@ fn draft(standing: &Standing) -> (String, String) {
     (policy, state)
 }
 
-/// The draft has names for requests and for requests at the same time. Others are the words of the plan.
+/// The draft defines unit names for requests and concurrent requests. Other units keep their names from the plan.
 fn unit_in_draft(unit: Unit) -> &'static str {
     match unit {
         Unit::Tokens => "tokens",

@@ -58,8 +58,8 @@ impl Line {
     }
 }
 
-/// The rate of a bucket as an amount in whole seconds. This is the burst and the time in which it refills, if that time is a number
-/// of whole seconds. So clients learn both the rate and how much they may use at once.
+/// The rate of a bucket, as an amount per whole number of seconds. If the burst refills in whole seconds, returns the burst and
+/// that time. So clients learn both the rate and how much they may use at once.
 fn rate_of(amount: u64, per_ms: u64, burst: u64) -> (u64, u64) {
     let short = |number: u128| u64::try_from(number).unwrap_or(u64::MAX);
     let refill_ms = u128::from(burst) * u128::from(per_ms);
@@ -73,7 +73,7 @@ fn rate_of(amount: u64, per_ms: u64, burst: u64) -> (u64, u64) {
 }
 
 impl Standing {
-    /// After an admission. `lines` are all lines of the tenant and the user.
+    /// The remaining quotas after an admission. `lines` are all lines of the tenant and the user.
     pub(crate) fn of_admission(
         lines: &[QuotaLine],
         tier: Tier,
@@ -86,7 +86,7 @@ impl Standing {
         standing
     }
 
-    /// After a refusal.
+    /// The remaining quotas after a refusal.
     pub(crate) fn of_refusal(
         lines: &[QuotaLine],
         rejection: Option<&Rejection>,
@@ -105,7 +105,7 @@ impl Standing {
         self.granted = Some(completion_tokens);
     }
 
-    /// Takes over newer lines, if there are any.
+    /// Replaces the quota lines with newer ones, if there are any.
     pub(crate) fn renewed(&mut self, lines: &[QuotaLine]) {
         if let (false, Some(by)) = (lines.is_empty(), &self.by) {
             let (request, policy) = &**by;
@@ -114,7 +114,7 @@ impl Standing {
         }
     }
 
-    /// The least tokens and money that are left, over all limits. Without amounts if the limit `refused_by` is not among them.
+    /// The smallest remaining amounts of tokens and money over all limits. Empty if `refused_by` is not one of these limits.
     pub(crate) fn room(&self, refused_by: &str) -> Amounts {
         let mut room = Amounts::NONE;
         if self.lines.iter().any(|line| line.quota.limit_id == refused_by) {
@@ -126,7 +126,7 @@ impl Standing {
         room
     }
 
-    /// The limit that the headers of a unit are about: the one that refused, else the one nearest to its end.
+    /// The limit that the headers of a unit describe: the limit that refused, or else the limit closest to being used up.
     pub(super) fn tightest(&self, unit: Unit) -> Option<&QuotaLine> {
         let quotas = || self.lines.iter().map(|line| &line.quota);
         let of_unit = || quotas().filter(|line| line.unit() == unit && line.limit.is_some());

@@ -28,7 +28,7 @@ pub(super) async fn share(State(app): State<Arc<App>>, request: Request, next: N
         && request.headers().contains_key(header::ACCESS_CONTROL_REQUEST_METHOD);
     let mut response = if is_preflight { preflight(request.headers()) } else { next.run(request).await };
     let headers = response.headers_mut();
-    // The upstream may have sent its own.
+    // The upstream may have sent its own CORS headers.
     headers.remove(header::ACCESS_CONTROL_ALLOW_CREDENTIALS);
     headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);
     headers.insert(header::ACCESS_CONTROL_EXPOSE_HEADERS, HeaderValue::from_static("*"));
@@ -36,7 +36,7 @@ pub(super) async fn share(State(app): State<Arc<App>>, request: Request, next: N
     response
 }
 
-/// The answer to the question whether a page may send a request. Which methods a path has is decided when the request comes.
+/// Answers a CORS preflight. The method is checked later, when the real request arrives.
 fn preflight(asked: &HeaderMap) -> Response {
     let mut response = Response::new(Body::empty());
     *response.status_mut() = StatusCode::NO_CONTENT;

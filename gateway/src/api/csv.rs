@@ -25,8 +25,8 @@ fn cell(value: &Value) -> String {
     }
 }
 
-/// Text in quotes. A spreadsheet would take some texts for a formula, even in quotes, so these get a `'` in front. Where people
-/// write numbers with a comma, spreadsheets also begin a cell after each `;`.
+/// Quotes a text. A spreadsheet would treat some texts as formulas, even in quotes, so these get a leading `'`. In locales with a
+/// decimal comma, spreadsheets also begin a cell after each `;`.
 fn quoted(text: &str) -> String {
     let mut cell = "\"".to_owned();
     let mut is_beginning = true;

@@ -67,7 +67,7 @@ pub(crate) fn router(app: Arc<App>) -> Router {
         problem.respond(Style::Both)
     });
     let usual: Router = router.clone().with_state(Arc::clone(&app));
-    // Configured paths go first, also those that begin as Azure's do.
+    // Configured paths take precedence, even if they have the prefix of Azure's paths.
     router = router.fallback(move |State(app): State<Arc<App>>, mut request: Request| async move {
         let asked = request.uri().path().to_owned();
         let is_usual = proxy::make_usual(&mut request, &rules);
@@ -122,7 +122,7 @@ fn methods(rule: &PathRule) -> MethodFilter {
         Method::Patch => MethodFilter::PATCH,
         Method::Delete => MethodFilter::DELETE,
     };
-    // There is at least one.
+    // A rule allows at least one method.
     rule.allowed().iter().map(filter).reduce(MethodFilter::or).unwrap_or(MethodFilter::GET)
 }
 

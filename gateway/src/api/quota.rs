@@ -25,7 +25,7 @@ pub(super) struct Options {
     user: Option<String>,
 }
 
-/// Tenants see only themselves, users themselves and their tenant, operators everybody.
+/// A tenant sees only its own quota. A user sees their own quota and their tenant's. An operator sees all quotas.
 pub(super) async fn get(
     State(app): State<Arc<App>>,
     tenant: Result<Path<String>, PathRejection>,

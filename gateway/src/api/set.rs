@@ -37,7 +37,7 @@ struct Set {
 }
 
 impl Set {
-    /// Reads a body. Ignores the content type, since `curl -d` always sends that of a form.
+    /// Reads a body. Ignores the content type, since `curl -d` always sends the content type of a form.
     fn read(text: &[u8]) -> Result<Set, ErrorAnswer> {
         const FIELDS: [&str; 5] = ["tenantId", "used", "limit", "limitId", "reason"];
         let body = Body::parse(text)?;
@@ -84,7 +84,7 @@ pub(super) async fn post(
     let quota = app.client.quota(tenant.as_str(), None).await.map_err(of_call)?;
     let line = line_for(&quota.lines, set.limit_id.as_deref())?;
     if set.used.is_some() && line.epoch_start_ms.is_none() {
-        let detail = format!("{} is no total: `used` cannot be set, and `limit` can", line.limit_id);
+        let detail = format!("{} is not a total: you can set `limit`, but not `used`", line.limit_id);
         return Err(ErrorAnswer::invalid(&detail));
     }
     if let (Some(_), Some(key)) = (set.used, other_key(line)) {
@@ -115,7 +115,7 @@ pub(super) async fn post(
     Ok(Json(quota.into()))
 }
 
-/// By what else than the tenant a limit counts, if the ledger keeps such accounts of it.
+/// The key other than the tenant by which a limit counts, if the ledger has such accounts for the limit.
 fn other_key(line: &QuotaLine) -> Option<&'static str> {
     let keys = [("route", &line.route), ("model", &line.model), ("region", &line.region)];
     keys.into_iter().find(|(_, value)| value.is_some()).map(|(key, _)| key)
@@ -134,7 +134,7 @@ fn of_change(error: CallError) -> ErrorAnswer {
     }
 }
 
-/// The answer if the limit was changed, and the usage may not be.
+/// The answer if the limit was changed, but the change of the usage may have failed.
 fn only_limit_set(limit: &LimitId, error: &CallError) -> ErrorAnswer {
     let usage = match error {
         CallError::Unknown(_) => "the usage may be set",

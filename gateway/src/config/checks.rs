@@ -181,7 +181,7 @@ impl GatewayConfig {
 }
 
 impl Upstream {
-    /// `key` is that of the upstream, for example `upstreams[1]`.
+    /// `key` is the configuration key of the upstream, for example `upstreams[1]`.
     fn check(&self, key: &str, findings: &mut Findings) {
         let mut say = |name: &str, problem: String| findings.say(&format!("{key}.{name}"), problem);
         let is_of_name = |char: char| char.is_ascii_alphanumeric() || matches!(char, '-' | '_' | '.');

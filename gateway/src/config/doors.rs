@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Ledger {
-    /// The certificate of the authority that has signed those of the members; empty: the members have no TLS.
+    /// The certificate of the authority that signed the members' certificates; empty: the members have no TLS.
     pub ca: PathBuf,
     /// The certificate that the gateway shows to the members; empty: none.
     pub cert: PathBuf,
@@ -36,7 +36,7 @@ pub struct Ledger {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Access {
-    /// Whether they need a credential too.
+    /// Whether these pages and Envoy's port need a credential too.
     pub mode: AccessMode,
 }
 
@@ -44,10 +44,10 @@ pub struct Access {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum AccessMode {
-    /// `/metrics`, `/openapi.json`, the page `/usage` and Envoy's port need none.
+    /// `/metrics`, `/openapi.json`, the page `/usage` and Envoy's port need no credential.
     #[default]
     Open,
-    /// Only `/livez`, `/readyz` and health checks need none.
+    /// Only `/livez`, `/readyz` and health checks need no credential.
     Closed,
 }
 
@@ -82,7 +82,7 @@ impl Ledger {
 pub struct Requests {
     /// Largest body, bytes.
     pub body_bytes_max: u64,
-    /// Bodies of all requests together that have not gone upstream yet, bytes; others wait before they are read.
+    /// The maximum total size of request bodies that are not forwarded yet, bytes. Further bodies wait before they are read.
     pub bodies_bytes_max: u64,
     /// Largest request line and headers together, bytes.
     pub header_bytes_max: u64,

@@ -22,20 +22,20 @@ pub struct Envoy {
     pub deadline_ms: u64,
     /// The key of the request's id, by which the gateway recognises a repeated report.
     pub request_id: String,
-    /// Lets requests through uncounted that name nobody or are invalid.
+    /// Allows requests that name nobody or are invalid. They are not counted.
     pub allow_invalid: bool,
     /// Answers with an error, not with a refusal, if neither the ledger nor the plan admits a request in time. Envoy's
     /// `failure_mode_deny` then decides.
     pub error_if_unavailable: bool,
-    /// What descriptors count. Those that no rule is about count requests.
+    /// Rules for the units that descriptors count. A descriptor without a matching rule counts requests.
     pub counts: Vec<EnvoyCount>,
 }
 
-/// What some descriptors count.
+/// A rule that sets the unit which matching descriptors count.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct EnvoyCount {
-    /// The key of an entry. The rule is about all descriptors with this entry.
+    /// The key of an entry. The rule applies to all descriptors with this entry.
     pub key: String,
     /// The value of the entry; empty: any.
     #[serde(default)]

@@ -42,7 +42,7 @@ pub struct GatewayConfig {
     pub region: String,
     /// Members of the cluster, `host:port`; any one is enough.
     pub endpoints: Vec<String>,
-    /// Where its journal is; made if absent, and not shared with another gateway.
+    /// The directory of the journal. It is created if absent, and must not be shared with another gateway.
     pub data_dir: PathBuf,
     /// What is logged: a level, or a filter such as `info,holdfast_gateway=debug`.
     pub log_level: String,
@@ -77,9 +77,9 @@ pub struct GatewayConfig {
     pub clock_skew_ms: i64,
     /// The certificates for callers and Envoy. Empty: no TLS.
     pub tls: holdfast_tls::ServerSettings,
-    /// Where requests are forwarded to, if it is one place.
+    /// The upstream that requests are forwarded to, if there is only one.
     pub upstream: Upstream,
-    /// Where requests are forwarded to, if there are several places. The first one that fits is asked first.
+    /// The upstreams that requests are forwarded to, if there are several. The first matching upstream is tried first.
     #[serde(deserialize_with = "upstreams::named")]
     pub upstreams: Vec<Upstream>,
     /// How the gateway reaches the ledger, and how long it waits for it.

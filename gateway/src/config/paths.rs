@@ -5,7 +5,8 @@ use serde::{Deserialize, Serialize};
 use super::{Dialect, GatewayConfig};
 use crate::openai::Form;
 
-/// How many built-in paths the first release had. A list that names one of them is complete, as it was there.
+/// The number of built-in paths in the first release. As in that release, a list that names one of them replaces the built-in
+/// paths.
 const FIRST_PATHS: usize = 6;
 
 /// A path that is forwarded.
@@ -14,7 +15,7 @@ const FIRST_PATHS: usize = 6;
 pub struct PathRule {
     /// The path; `/*` at the end takes everything below.
     pub path: String,
-    /// The route that its requests name to the plan.
+    /// The route of the plan for requests to this path.
     pub route: String,
     /// How its bodies are read.
     #[serde(default)]
@@ -22,8 +23,8 @@ pub struct PathRule {
     /// The methods that are forwarded; empty: `POST` for bodies that are read, `GET` for others.
     #[serde(default)]
     pub methods: Vec<Method>,
-    /// If the quota has less than a request asks for, its completions are limited to what is left, unless that is less than this.
-    /// The header `X-Quota-Min-Tokens` of a request overrides it; 0: such requests are refused.
+    /// If a request asks for more than the remaining quota, its completions are limited to what is left. At least this many
+    /// tokens must be left. 0: such requests are refused. The request header `X-Quota-Min-Tokens` overrides this value.
     #[serde(default)]
     pub min_tokens: u64,
 }
@@ -71,7 +72,7 @@ impl PathRule {
         }
     }
 
-    /// The API that its requests belong to. `None`: a header of each request says it.
+    /// The API of the requests to this path. `None`: a header of each request determines the API.
     pub(crate) fn dialect(&self) -> Option<Dialect> {
         match self.form {
             Form::Messages => Some(Dialect::Anthropic),
@@ -92,8 +93,8 @@ impl PathRule {
 }
 
 impl GatewayConfig {
-    /// The paths that are forwarded: those of `paths`, and the built-in ones if `paths` adds to them. A list that names one of the
-    /// first built-in paths is complete, so that a file can also forward fewer paths. So is an empty one.
+    /// The forwarded paths: `paths`, plus the built-in paths unless `paths` replaces them. The list replaces them if it is empty
+    /// or names a built-in path of the first release. So a configuration can also forward fewer paths.
     pub fn forwarded(&self) -> Vec<PathRule> {
         let (mut paths, built_in) = (self.paths.clone(), built_in_paths());
         let is_named = |known: &PathRule| paths.iter().any(|rule| rule.covers(&known.path));

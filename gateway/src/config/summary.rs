@@ -1,4 +1,4 @@
-//! What the configuration does, as text for operators: `--check` shows it, and the log at the start.
+//! A summary of the configuration for operators. `--check` prints it, and the gateway logs it at startup.
 
 use super::paths::built_in_paths;
 use super::{Dialect, GatewayConfig, PathRule, Upstream};
@@ -35,7 +35,7 @@ impl GatewayConfig {
         self.used_upstreams().into_iter().map(|(_, upstream)| upstream).filter(speaks).collect()
     }
 
-    /// Says that no upstream speaks an API, and what to do.
+    /// The message that no upstream supports an API, with advice.
     pub(crate) fn nobody_speaks(&self, dialect: Option<Dialect>) -> String {
         let (api, word) = match dialect {
             Some(Dialect::Anthropic) => ("Anthropic's", "anthropic"),

@@ -17,12 +17,12 @@ use crate::limits::IDS_SECRET_BYTES_MIN;
 pub struct Upstream {
     /// Its name in metrics, in the log and in the tags of stored responses. Each of several upstreams has its own.
     pub name: String,
-    /// `http://…` or `https://…`; the path of the request is put behind it. If it ends in a version such as `/v1`, that
-    /// replaces the `/v1` of the request.
+    /// `http://…` or `https://…`. The request path is appended to this URL. If the URL ends in a version such as `/v1`, that
+    /// version replaces the `/v1` of the request.
     pub url: String,
-    /// The API that it speaks.
+    /// The API that this upstream supports.
     pub dialect: Dialect,
-    /// Patterns of the models that it takes, written as in a plan; empty: all.
+    /// Patterns of the models that this upstream serves, written as in a plan; empty: all.
     pub models: Vec<String>,
     /// Environment variable with the upstream's API key; empty: none is sent. Callers' own credentials never go upstream.
     pub api_key_env: String,
@@ -32,9 +32,9 @@ pub struct Upstream {
     /// Environment variable with a secret that all gateways of the cluster share. It marks ids of stored responses as their
     /// tenant's. Empty: the upstream's API key serves as the secret.
     pub ids_secret_env: String,
-    /// Whether it takes `stream_options`. `None`: the gateway finds out.
+    /// Whether this upstream accepts `stream_options`. `None`: the gateway detects this.
     pub stream_options: Option<bool>,
-    /// The field by which it takes a limit on the completion of a chat. `None`: the gateway finds out.
+    /// The field that limits a chat completion at this upstream. `None`: the gateway detects the field.
     pub completion_bound: Option<CompletionBound>,
     /// Requests that run at the same time; others wait for their turn.
     pub slots: u32,
@@ -48,7 +48,7 @@ pub struct Upstream {
     pub first_byte_ms: u64,
     /// How long an answer may pause, ms.
     pub pause_ms: u64,
-    /// Largest answer that is no stream, bytes.
+    /// The maximum size of an answer that is not streamed, bytes.
     pub answer_bytes_max: u64,
 }
 
@@ -149,7 +149,7 @@ impl Upstream {
         }
         let end = if self.dialect == Dialect::Anthropic { "/messages" } else { "/chat/completions" };
         let base = url.trim_end_matches('/').strip_suffix(end)?;
-        Some(format!("is {url:?}; must be {base:?}, since the path of the request is put behind it"))
+        Some(format!("is {url:?}; must be {base:?}, since the request path is appended to this URL"))
     }
 
     /// The API key from the environment.
@@ -251,13 +251,13 @@ pub(crate) fn is_azures(url: &hyper::Uri) -> bool {
     url.host().is_some_and(|host| ENDS.iter().any(|end| host.ends_with(end)))
 }
 
-/// The path of a request at the upstream. `url` is that of the upstream, `asked` the path of the request here.
+/// The path of a request at the upstream. `url` is the upstream's URL. `asked` is the path that the gateway received.
 ///
-/// Providers document the base URL of clients, such as `…/v1` or `…/v1beta/openai`. Clients of the gateway have `/v1` in its
-/// place, so it is left out then.
+/// Providers document a base URL for clients, such as `…/v1` or `…/v1beta/openai`. Clients of the gateway send `/v1` instead. So
+/// with such a base URL, the gateway drops the `/v1` of the request.
 pub(crate) fn upstream_path(url: &hyper::Uri, asked: &str) -> String {
     let stem = match url.path().trim_end_matches('/') {
-        // Azure shows its endpoints without a path, but has `/v1` only below this one.
+        // Azure shows its endpoints without a path, but serves `/v1` only below `/openai`.
         "" if is_azures(url) && asked.starts_with("/v1/") => "/openai",
         stem => stem,
     };

@@ -92,7 +92,7 @@ pub(super) fn without_numbers(code: Code, descriptors: usize) -> RateLimitRespon
     }
 }
 
-/// A quota line as it will be when the reservation is settled. A question holds 1 of each unit and uses nothing.
+/// A quota line as it will be when the reservation is settled. A request with 0 hits holds 1 of each unit and uses nothing.
 fn settled(line: &QuotaLine, held: &Amounts, used: &Amounts) -> QuotaLine {
     let mut line = line.clone();
     let unit = Unit::of_number(line.unit);

@@ -85,7 +85,7 @@ struct Charge {
     amount: u64,
     /// A hash of the reports in it.
     reports: u128,
-    /// The id that it was sent with. `None` if the ledger certainly has not booked it.
+    /// The adjustment id that the charge was sent with. `None` if the ledger certainly has not booked the charge.
     id: Option<AdjustmentId>,
     /// Whether the journal has this amount, or gets it soon.
     is_kept: bool,
@@ -159,7 +159,7 @@ impl Charges {
                 Charge { number, lineage, amount: 0, reports: 0, id: None, is_kept: false }
             });
             charge.add(report, amount);
-            // While the book is locked, so that the journal gets the sums in their order.
+            // Write while the book is locked, so that the journal gets the sums in order.
             charge.is_kept = self.journal.put_soon(self.source.space, &charge.key(), charge.record(None));
         }
         drop(book);
@@ -167,7 +167,7 @@ impl Charges {
         lost
     }
 
-    /// Writes charges to the journal for which it had no room when they came. Returns whether it has all of them.
+    /// Writes the charges that the journal had no room for earlier. Returns whether the journal now has all charges.
     fn keep_all(&self) -> bool {
         let mut book = self.book();
         book.open.values_mut().filter(|charge| !charge.is_kept).all(|charge| {
@@ -310,7 +310,7 @@ impl Charge {
     fn can_be_repeated(&self, error: &CallError) -> bool {
         match error {
             CallError::Unavailable(_) => true,
-            // This machine's clock is wrong. The client learns the ledger's time soon, and a new id takes it from there.
+            // This machine's clock is wrong. The client learns the ledger's time soon, and a new id then uses that time.
             CallError::Rejected(failure) => {
                 failure.reason == ErrorReason::IdInFuture
                     || failure.reason == ErrorReason::IdTooOld && self.id.is_none()

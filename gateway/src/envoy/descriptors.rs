@@ -103,14 +103,14 @@ impl Asked {
         let (used, reported) = hits(names, questions, request);
         let mut amounts = Amounts::NONE;
         for (unit, hits) in used.iter() {
-            // A report must be booked even if less is left, so it reserves the least.
+            // A report must be booked even if less quota is left, so it reserves only the minimum.
             let least = if reported.get(unit).is_some() { 1 } else { hits.max(1) };
             amounts.set(unit, Some(least));
         }
         let (minimum, hold_ttl_ms) = (Amounts::NONE, None);
         Ok(Asked {
             request: Request { tenant, user, route, model, region, amounts, minimum, hold_ttl_ms },
-            // The ledger counts a request if nothing is said about requests.
+            // The ledger counts one request if the amount of requests is not given.
             used: used.with(Unit::Requests, used.get(Unit::Requests).unwrap_or(0)),
             reported,
             // An empty id would make different reports look the same.
@@ -121,7 +121,7 @@ impl Asked {
         })
     }
 
-    /// Puts an id in the place of each name that has another syntax. Returns false if there is none.
+    /// Replaces each name that does not have the syntax of an id with an id. Returns false if no name was replaced.
     ///
     /// During an upgrade, the ledger cannot take such names yet. With the ids it counts each tenant and user by itself.
     pub(super) fn use_ids(&mut self) -> bool {
@@ -202,7 +202,7 @@ fn hits(names: &Envoy, questions: &Questions, request: &RateLimitRequest) -> (Am
     (used, reported)
 }
 
-/// The first rule of the configuration that is about a descriptor.
+/// The first rule of the configuration that matches a descriptor.
 fn rule<'a>(names: &'a Envoy, descriptor: &RateLimitDescriptor) -> Option<&'a EnvoyCount> {
     names.counts.iter().find(|rule| {
         let has_value = |value: &[u8]| rule.value.is_empty() || value == rule.value.as_bytes();
@@ -366,7 +366,7 @@ mod tests {
         let report = read(vec![with("tokens", Some(500))]);
         let tokens = |amount| Amounts::NONE.with(Unit::Tokens, amount);
         assert_eq!((report.reported, report.request.amounts), (tokens(500), tokens(1)));
-        assert_eq!(report.used, tokens(500).with(Unit::Requests, 0), "a report is no request");
+        assert_eq!(report.used, tokens(500).with(Unit::Requests, 0), "a report is not a request");
     }
 
     #[test]

@@ -51,8 +51,8 @@ pub(crate) async fn serve(
     acceptor: Acceptor,
     closed: CancellationToken,
 ) {
-    // An answer that is too late for Envoy does not mean that the ledger is out of reach, so this port's breaker never opens.
-    // `Outage` finds out.
+    // An answer that is too late for Envoy does not mean that the ledger is unreachable, so this port's breaker never opens.
+    // `Outage` detects real outages.
     let deadline_ms = app.config.envoy.deadline_ms;
     let bounds = Ledger { deadline_ms, breaker_failures: u32::MAX, ..app.config.ledger.clone() };
     let reach = Reach::new(&bounds, Arc::clone(&app.metrics));
@@ -70,7 +70,7 @@ pub(crate) async fn serve(
     let incoming = Incoming::new(listener, acceptor, HANDSHAKES_MAX);
     let served = grpc::serve(server, incoming, closed.clone().cancelled_owned());
     let watch = async {
-        // Until then, all requests are refused.
+        // All requests are refused until the plan is known.
         let is_known = plan.wait_for(Option::is_some).await.is_ok();
         if is_known {
             set_health(&reporter, ServingStatus::Serving).await;

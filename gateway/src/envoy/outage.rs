@@ -23,7 +23,7 @@ pub(super) struct Outage {
     reach: Arc<Reach>,
     is_on: AtomicBool,
     started: Instant,
-    /// When a request first met the running outage, ms after `started`. 0: there is none.
+    /// When a request first saw the current outage, ms after `started`. 0: there is no outage.
     began_ms: AtomicU64,
     suspected: Notify,
 }
@@ -35,7 +35,7 @@ impl Outage {
         Outage { client, reach, is_on, started: Instant::now(), began_ms, suspected: Notify::new() }
     }
 
-    /// How long requests have met the running outage. `None`: the ledger answers.
+    /// The time since a request first saw the current outage. `None`: the ledger answers.
     pub(super) fn lasts(&self) -> Option<Duration> {
         if !self.is_on.load(Ordering::Relaxed) && !self.reach.is_known_away() {
             // Most requests change nothing. Not writing then keeps the cache line shared.

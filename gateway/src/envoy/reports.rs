@@ -29,7 +29,7 @@ use crate::shards::emergency_of;
 #[derive(Debug)]
 pub(super) struct Lost {
     pub(super) why: String,
-    /// The limits that lack it, each with its amount.
+    /// The limits on which the usage was not booked, each with its amount.
     pub(super) usage: String,
 }
 
@@ -151,7 +151,7 @@ async fn settle(app: &App, reservation: Reservation, asked: &Asked) -> Result<()
     if reservation.is_new() {
         app.traffic.counted(&asked.request, asked.used);
         if let Some(policy) = policy {
-            // Emergency shards are as large as the usage.
+            // The size of emergency shards is based on the actual usage.
             let used = command::Request { amounts: asked.used, ..asked.request.clone() };
             app.shards.admitted(&used, &policy);
         }
@@ -169,7 +169,8 @@ async fn charge(app: &App, asked: &Asked, mark: Option<u128>, is_cut_off: bool) 
     }
     app.traffic.counted(&asked.request, asked.used);
     if policy.lane(&asked.request) == Some(Lane::Shadow) {
-        // It has no adjustments, and it refuses nothing. So the ledger did not answer, and this usage is missing there.
+        // The shadow lane has no adjustments and never refuses. So the ledger did not answer, and the shadow lane misses this
+        // usage.
         return Ok(());
     }
     // A shard reports its usage to the global and tenant limits when it is closed.
@@ -196,7 +197,7 @@ async fn book_on_shard(app: &App, asked: &Asked, policy: &Policy) -> bool {
     is_started
 }
 
-/// The same number for the same report. `None` if Envoy sends no id to recognise it by.
+/// A hash that identifies a report. `None` if Envoy sends no request id.
 fn mark(asked: &Asked) -> Option<u128> {
     let request_id = asked.request_id.as_ref()?;
     let mut hash = Sha256::new();
@@ -213,7 +214,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
 
-    /// `holdfast adjust` needs both.
+    /// `holdfast adjust` needs both the limit and the amount.
     #[test]
     fn lost_usage_is_told_by_limit_and_amount() {
         let lineage = |limit: &str| LineageKey {

@@ -1,7 +1,7 @@
 //! The only call of the service: reserves in the ledger, and settles in the background.
 //!
-//! Envoy takes an error for permission, unless its `failure_mode_deny` is set. So if nobody can decide about a request in time, the
-//! answer is a refusal, unless the plan admits such requests (`on_unavailable`). It says that no limit has refused.
+//! Envoy allows a request after an error, unless its `failure_mode_deny` is set. So the gateway refuses a request that nobody can
+//! decide in time, unless the plan admits such requests (`on_unavailable`). The refusal says that no limit caused it.
 
 use std::sync::Arc;
 
@@ -38,7 +38,7 @@ pub(super) struct Decisions {
     app: Arc<App>,
     admission: Admission,
     outage: Arc<Outage>,
-    /// Places for admitted requests until they are settled.
+    /// Permits for admitted requests. A request holds its permit until it is settled.
     booking: Arc<Semaphore>,
     questions: Questions,
     notices: Arc<Notices>,
@@ -106,7 +106,7 @@ impl Decisions {
         }
     }
 
-    /// Asks the ledger. If the rules in force do not have a name of the request yet, asks again with ids.
+    /// Asks the ledger. If the rules version in force does not support a name in the request yet, asks again with ids.
     async fn ask(&self, asked: &mut Asked, until: Instant) -> Result<Admitted, Refusal> {
         loop {
             let left = until.saturating_duration_since(Instant::now());
@@ -133,7 +133,7 @@ impl Decisions {
             Err(other) => return self.without_decision(asked, format!("{other:?}")),
         };
         let answer = admitted(asked, &admission);
-        // A question uses nothing, so its run is dropped, which gives it back.
+        // A request with 0 hits uses nothing. Dropping its run returns the amounts to the shard.
         if let Some(run) = admission.shard.take().filter(|_| !asked.is_question()) {
             self.spend(run, asked.used, until, place).await?;
         }
@@ -306,7 +306,8 @@ fn note_lost(app: &App, notices: &Notices, Lost { why, usage }: &Lost) {
     }
 }
 
-/// Whether a request passes if nobody decides about it: the plan says so for its route, or only tries the limits on it.
+/// Whether a request is allowed without a decision. It is allowed if the plan says so for its route, or if it is in the shadow
+/// lane.
 fn passes(policy: &Policy, request: &command::Request) -> bool {
     let is_open = policy.route_for(request).is_some_and(|route| route.on_unavailable == OnUnavailable::Open);
     is_open || policy.lane(request) == Some(Lane::Shadow)

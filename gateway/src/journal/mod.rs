@@ -36,7 +36,7 @@ use entries::Change;
 use store::Store;
 use writer::{Queued, Writer};
 
-/// The kind of an entry. Entries of spaces that this gateway does not know are kept for a later one.
+/// The kind of an entry. Entries of unknown spaces are kept for a later release.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Space(pub(crate) u8);
 

@@ -4,8 +4,8 @@ use serde::Deserialize;
 
 use super::size::{Sealed, Size, Written};
 
-/// What the model has written of a block, or of the piece that an event adds to it. What the provider's own tools have found is
-/// not among these fields.
+/// The model's output in a block, or in the delta that an event adds to a block. These fields exclude the results of the
+/// provider's own tools.
 #[derive(Clone, Copy, Debug, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct Block {
@@ -22,7 +22,8 @@ pub(super) struct Block {
 }
 
 impl Block {
-    /// The size of these fields. `shown` is the reasoning that earlier pieces of the block have shown, and grows by this one's.
+    /// The size of these fields. `shown` is the size of the reasoning in earlier pieces of the block. This call adds the
+    /// reasoning of this piece to `shown`.
     pub(super) fn written(self, shown: &mut Size) -> Size {
         let mut size = self.data.unwrap_or_default().0;
         for part in [self.text, self.thinking, self.name, self.input, self.partial_json] {
@@ -118,7 +119,7 @@ mod tests {
             written(&[begin(call), delta(json!({"type": "input_json_delta", "partial_json": "{\"a\":1"}))]),
             3
         );
-        // The text of a source is no text of the model, and neither is what a search has found.
+        // The text of a source and the results of a search are not output of the model.
         assert_eq!(
             written(&[delta(json!({"type": "citations_delta", "citation": {"cited_text": "abcdefghi"}}))]),
             0
@@ -138,7 +139,7 @@ mod tests {
         assert_eq!(written(&[error.to_owned()]), 0);
     }
 
-    /// However a text is cut into events, its length counts, and the last report replaces it.
+    /// The counted length does not depend on how a text is split into events. The last usage report replaces this estimate.
     #[test]
     fn random_pieces_are_as_long_as_the_whole() {
         let mut random = ChaCha8Rng::seed_from_u64(110);

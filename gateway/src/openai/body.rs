@@ -121,7 +121,7 @@ pub(crate) fn whole_of(value: &Value) -> Option<u64> {
     value.as_u64().or_else(|| whole(value.as_f64()?))
 }
 
-/// The whole number that a float is. JSON Schema takes such floats for integers.
+/// Converts a float without a fraction to an integer. JSON Schema treats such floats as integers.
 fn whole(number: f64) -> Option<u64> {
     // As a float, the largest integer is 2^64.
     let is_whole = number.is_sign_positive() && number.fract() == 0.0 && number < u64::MAX as f64;
@@ -146,7 +146,7 @@ mod tests {
         assert!(body.read::<u64>("a").unwrap_err().to_string().starts_with("a invalid type"));
     }
 
-    /// What a body has, and what the same JSON value is. Both must agree.
+    /// Reads a whole number both from a body and from a JSON value. The results must agree.
     fn whole_in(text: &str) -> Option<u64> {
         let body = Body::parse(format!("{{\"n\": {text}}}").as_bytes()).unwrap();
         let read = body.read_whole("n").ok().flatten();

@@ -26,7 +26,7 @@ const CHOICES_MAX: u64 = 1 << 20;
 pub struct Estimate {
     /// Tokens of the prompt.
     pub prompt: u64,
-    /// Most tokens of all completions together.
+    /// The maximum number of tokens of all completions together.
     pub completion: u64,
     /// The number of completions; 0 if the request has none.
     pub choices: u64,

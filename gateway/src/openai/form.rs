@@ -57,7 +57,7 @@ impl Form {
         self == Form::Messages
     }
 
-    /// A field that makes the provider answer at once and work on the request afterwards, in a way that the gateway does not follow.
+    /// A field that makes the provider answer at once and process the request later. The gateway cannot track that work.
     pub fn later_field(self) -> Option<&'static str> {
         (self == Form::Chat).then_some("deferred")
     }

@@ -12,7 +12,7 @@ use super::thinking;
 /// Makes a request cheaper, as the plan says. Returns the new model if it has changed.
 ///
 /// # Errors
-/// The request's own bound is no whole number.
+/// The request's own limit is not a whole number.
 pub fn degrade(form: Form, body: &mut Body, rewrite: &Rewrite) -> Result<Option<String>, BodyError> {
     for field in &rewrite.without {
         match (form, field.as_str()) {
@@ -34,7 +34,7 @@ pub fn degrade(form: Form, body: &mut Body, rewrite: &Rewrite) -> Result<Option<
 /// Limits each completion to `most` tokens, or to the fewest that providers accept. A lower limit in the request stays.
 ///
 /// # Errors
-/// The request's own bound is no whole number.
+/// The request's own limit is not a whole number.
 pub fn bound_completion(form: Form, body: &mut Body, most: u64) -> Result<(), BodyError> {
     let most = most.max(form.bound_min());
     let mut bounded = false;
@@ -95,7 +95,7 @@ mod tests {
         assert_eq!(model.as_deref(), Some("small"));
         let (body, model) = degraded(r#"{"model":"tiny","max_completion_tokens":50}"#);
         assert_eq!((body.as_str(), model), (r#"{"max_completion_tokens":50,"model":"tiny"}"#, None));
-        // What is low enough stays as it was written.
+        // A limit that is already low enough stays as it was written.
         assert_eq!(degraded(r#"{"max_tokens":50.0,"model":"a"}"#).0, r#"{"max_tokens":50.0,"model":"a"}"#);
         assert_eq!(degraded(r#"{"max_tokens":500.0,"model":"a"}"#).0, r#"{"max_tokens":100,"model":"a"}"#);
         // A limit is added if the request has none.

@@ -6,8 +6,8 @@ use std::fmt;
 use serde::Deserialize;
 use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 
-/// Bytes of text that count as one token. Usual tokenizers have more in prose of any script and in code, so most estimates are
-/// higher than the real count.
+/// Bytes of text that count as one token. Common tokenizers have more bytes per token, in prose of any script and in code. So
+/// most estimates are higher than the real count.
 pub(super) const TEXT_BYTES_PER_TOKEN: u64 = 3;
 
 /// Tokens that an image, a sound or a file counts as, whatever its size: about those of a picture of one megapixel.
@@ -73,7 +73,7 @@ impl Size {
         tokens_of_text(self.text_bytes).saturating_add(self.media.saturating_mul(MEDIA_TOKENS))
     }
 
-    /// What is longer than `other`.
+    /// The amount by which this size exceeds `other`.
     pub(super) fn beyond(self, other: Size) -> Size {
         let text_bytes = self.text_bytes.saturating_sub(other.text_bytes);
         Size { text_bytes, media: self.media.saturating_sub(other.media) }

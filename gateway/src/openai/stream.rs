@@ -83,7 +83,7 @@ impl Chunk<'_> {
                 size.add(read_as::<Block>(self.content_block).written(shown));
             }
             "content_block_delta" => size.add(read_as::<Block>(self.delta).written(shown)),
-            // It only says why the answer ends.
+            // This event only says why the answer ends.
             "message_delta" => {}
             // The transcript of a sound comes in events of its own.
             _ if kind.ends_with("audio.delta") => {}
@@ -166,7 +166,7 @@ impl Seen {
         self.unreported.tokens()
     }
 
-    /// The service that the provider has given, by which some prices differ, such as `flex` or `priority`.
+    /// The service tier that the provider used, such as `flex` or `priority`. Some prices depend on it.
     pub fn service_tier(&self) -> Option<&str> {
         self.parts.service_tier().or(self.service_tier.as_deref())
     }
@@ -257,7 +257,7 @@ mod tests {
     fn what_comes_after_a_report_of_the_usage_is_not_in_it() {
         let mut seen = Seen::default();
         let text = r#""choices":[{"delta":{"content":"abcdef"}}]"#;
-        // Zeros are no report while the model writes.
+        // While the model writes, a usage of zeros does not count as a report.
         let zeros = format!("data: {{{text},\"usage\":{{\"prompt_tokens\":0,\"completion_tokens\":0}}}}\n\n");
         assert!(seen.look(zeros.as_bytes()));
         assert_eq!((seen.usage, seen.completion_estimate()), (None, 2));

@@ -1,4 +1,4 @@
-//! Keeps the reasoning that a request of the Messages API asks for within its `max_tokens`, which includes it.
+//! Keeps the reasoning budget of a Messages API request within `max_tokens`. `max_tokens` includes the reasoning.
 
 use serde_json::{Map, Value};
 
@@ -24,7 +24,7 @@ pub(super) fn shorten(body: &mut Body, asked: u64, most: u64) {
     }
 }
 
-/// Removes the wish for reasoning, and what the provider accepts only with it.
+/// Removes the reasoning option, and the settings that the provider accepts only together with reasoning.
 pub(super) fn remove(body: &mut Body) {
     body.remove("thinking");
     let Ok(Some(mut management)) = body.read::<Map<String, Value>>("context_management") else { return };

@@ -23,7 +23,8 @@ const CACHED: [&str; 4] = ["cached_tokens", CACHED_APART, "prompt_cache_hit_toke
 const WRITTEN: [&str; 4] =
     ["cache_write_tokens", WRITTEN_APART, "cache_creation_tokens", "cached_creation_tokens"];
 
-/// Members with the written tokens by how long the provider keeps them, and the names of both times. Only these two have prices.
+/// Fields that split cache write tokens by cache lifetime, and the names of the two lifetimes. Only these two lifetimes have
+/// prices.
 const LIFETIMES: [&str; 3] = ["cache_creation", "cache_creation_token_details", "cache_write_tokens_details"];
 const SHORT: [&str; 3] = ["ephemeral_5m_input_tokens", "ttl_30m_tokens", "claude_cache_creation_5_m_tokens"];
 const LONG: [&str; 3] = ["ephemeral_1h_input_tokens", "ttl_12h_tokens", "claude_cache_creation_1_h_tokens"];
@@ -60,12 +61,13 @@ impl UsageObject {
         Some(apart.filter_map(read).fold(usage, Usage::and))
     }
 
-    /// The tokens that an answer of the Messages API reports. `None` without a prompt: some proxies never know its tokens.
+    /// The tokens that an answer of the Messages API reports. `None` if it reports no prompt tokens, which some proxies never
+    /// know.
     pub(super) fn read_message(&self) -> Option<Usage> {
         self.read().filter(|usage| usage.classes.prompt() > 0)
     }
 
-    /// Takes over what a later event of the same answer reports. Its numbers are those of the whole answer so far.
+    /// Merges the usage from a later event of the same answer. The numbers of that event are cumulative.
     pub(super) fn update(&mut self, later: UsageObject) {
         // Some providers repeat the prompt with zeros.
         let has_prompt = read(&later.0).is_some_and(|usage| usage.classes.prompt() > 0);
@@ -83,7 +85,7 @@ impl UsageObject {
         }
     }
 
-    /// The service that Anthropic's API has given, by which some prices differ: `priority`, or `fast` for its fast mode.
+    /// The service tier that Anthropic's API used: `priority`, or `fast` for its fast mode. Some prices depend on it.
     pub(super) fn service_tier(&self) -> Option<&str> {
         let word = |name: &str| self.0.get(name).and_then(Value::as_str);
         word("speed").filter(|speed| *speed != "standard").or_else(|| word("service_tier"))
@@ -107,7 +109,8 @@ fn read(object: &Value) -> Option<Usage> {
     let is_apart = most(&[object], &[CACHED_APART, WRITTEN_APART]) > 0 && {
         let sum = counted.unwrap_or(0).saturating_add(completion.unwrap_or(0));
         let is_included = prompt_tokens.is_some_and(|tokens| tokens > 0) || total == sum;
-        // Some proxies mix the names of both. But a part fits into the whole, and the total is a sum.
+        // Some proxies mix the field names of both APIs. So check the numbers too: a part cannot exceed the whole, and the total
+        // must match the sum.
         !is_included || in_cache > counted.unwrap_or(0) || total == sum.saturating_add(in_cache)
     };
     let prompt = counted.map(|prompt| prompt.saturating_add(if is_apart { in_cache } else { 0 }));
@@ -118,7 +121,7 @@ fn read(object: &Value) -> Option<Usage> {
     // Some providers count reasoning apart from the completion. The total shows it. So everything that is not known to be
     // prompt counts as completion, which costs more.
     let completion = completion.unwrap_or(0).max(total.saturating_sub(prompt));
-    // Others leave it out of the total too. A part cannot be larger than the whole.
+    // Other providers omit reasoning from the total too. Reasoning that exceeds the completion cannot be a part of it.
     let apart = if reasoning > completion { reasoning } else { 0 };
     let completion = completion.saturating_add(apart);
     let audio_output = most(&of_completion[1..], &AUDIO).min(completion - reasoning);
@@ -181,14 +184,14 @@ fn most(objects: &[&Value], names: &[&str]) -> u64 {
 }
 
 impl Usage {
-    /// This usage and `tokens` more of the completion.
+    /// Returns this usage with `tokens` added to the completion.
     #[must_use]
     pub fn and_output(self, tokens: u64) -> Usage {
         let classes = TokenClasses { output: tokens, ..TokenClasses::default() };
         self.and(Usage { total: tokens, classes })
     }
 
-    /// This report, with the prompt or the completion of an earlier one of the same answer if this one has 0.
+    /// If this report has 0 prompt tokens or 0 completion tokens, takes that count from an earlier report of the same answer.
     pub(super) fn after(self, earlier: Usage) -> Usage {
         let known = |is_reported: bool| if is_reported { self.classes } else { earlier.classes };
         let prompt = known(self.classes.prompt() > 0);
@@ -197,7 +200,7 @@ impl Usage {
         Usage { total: classes.total(), classes }
     }
 
-    /// The same tokens, all of the prompt: embeddings have no completion, and some providers report only their total.
+    /// Counts all tokens as prompt tokens. Embeddings have no completion, and some providers report only the total.
     pub(super) fn of_prompt(self) -> Usage {
         let input = self.classes.input.saturating_add(self.classes.completion());
         let classes = TokenClasses { input, output: 0, reasoning: 0, audio_output: 0, ..self.classes };
@@ -257,9 +260,9 @@ mod tests {
         let details = r#""completion_tokens_details":{"reasoning_tokens":386}"#;
         let apart = format!(r#"{{"prompt_tokens":12,"completion_tokens":1,"total_tokens":399,{details}}}"#);
         assert_eq!(output(&apart), (399, 1, 386));
-        // Only the total has it.
+        // Only the total includes the reasoning.
         assert_eq!(output(r#"{"prompt_tokens":12,"completion_tokens":1,"total_tokens":399}"#), (399, 387, 0));
-        // The total is missing, or does not have it either.
+        // The total is missing, or does not include the reasoning either.
         assert_eq!(
             output(&format!(r#"{{"prompt_tokens":12,"completion_tokens":1,{details}}}"#)),
             (399, 1, 386)
@@ -314,7 +317,7 @@ mod tests {
     fn anthropic_counts_the_cache_beside_the_input() {
         let few = r#"{"input_tokens":1000,"cache_read_input_tokens":10,"output_tokens":5}"#;
         assert_eq!((classes(few).input, classes(few).cached), (1_000, 10));
-        // A total that leaves no room for them.
+        // The total shows that `input_tokens` already includes the cached tokens.
         let part =
             r#"{"input_tokens":1000,"cache_read_input_tokens":10,"output_tokens":5,"total_tokens":1005}"#;
         assert_eq!((classes(part).input, classes(part).cached), (990, 10));
@@ -408,11 +411,11 @@ mod tests {
         let wanted =
             TokenClasses { input: 70, output: 30, cached: 30, reasoning: 20, ..TokenClasses::default() };
         assert_eq!(usage, wanted);
-        // More cached than there were: nothing goes below 0.
+        // More cached tokens than prompt tokens: no count goes below 0.
         let odd = classes(r#"{"prompt_tokens":10,"prompt_tokens_details":{"cached_tokens":30}}"#);
         assert_eq!(odd, TokenClasses { cached: 10, ..TokenClasses::default() });
         assert_eq!(classes(r#"{"total_tokens":9}"#), TokenClasses { output: 9, ..TokenClasses::default() });
-        // What is no number is left out.
+        // Values that are not numbers are ignored.
         let odd = classes(
             r#"{"prompt_tokens":12.0,"completion_tokens":"many","prompt_tokens_details":[1],"cost":{"a":1}}"#,
         );

@@ -24,7 +24,7 @@ impl<'de> Deserialize<'de> for Message {
 
 struct MessageVisitor;
 
-/// A sound. Its bytes are far longer than its tokens, so only the transcript counts.
+/// Audio output. It has far more bytes than tokens, so only the transcript counts.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Sound {
@@ -74,7 +74,7 @@ pub struct Answer {
     /// An estimate of the completion's tokens, if the provider has reported none. `None` also for embeddings, if the answer cannot
     /// be read, and if the provider still works on it.
     pub completion: Option<u64>,
-    /// The service that the provider has given, by which some prices differ, such as `flex` or `priority`.
+    /// The service tier that the provider used, such as `flex` or `priority`. Some prices depend on it.
     pub service_tier: Option<String>,
 }
 
@@ -104,7 +104,7 @@ pub(super) struct Told<'a> {
 }
 
 impl Told<'_> {
-    /// OpenAI's interfaces report it beside the usage, Anthropic's in it.
+    /// OpenAI's APIs report the service tier beside the usage object. Anthropic's API reports it inside that object.
     pub(super) fn service_tier(&self) -> Option<&str> {
         let beside = self.service_tier.and_then(|tier| serde_json::from_str::<&str>(tier.get()).ok());
         beside.or_else(|| self.usage.as_ref()?.service_tier())
@@ -186,7 +186,7 @@ impl ResponseState {
     }
 }
 
-/// Whether a body is a provider's error object, or a list with one. Proxies on the way answer otherwise.
+/// Whether a body is a provider's error object, or a list that contains one. Intermediate proxies use other formats.
 pub fn is_error(body: &[u8]) -> bool {
     let Ok(body) = serde_json::from_slice::<Value>(body) else { return false };
     let object = body.get(0).unwrap_or(&body);

@@ -65,7 +65,7 @@ pub(crate) enum NotBegun {
 
 /// Every operation of this gateway.
 pub(crate) struct Operations {
-    /// For starts. Callers wait for them, so they have their own deadline.
+    /// The client for start calls. Callers wait for these calls, so this client has its own deadline.
     starts: Client,
     /// For all other calls.
     client: Client,
@@ -168,7 +168,8 @@ impl Operations {
         }
     }
 
-    /// Notes in the journal that the provider works on after its answer. `record`: what the next start needs to go on with it.
+    /// Records in the journal that the provider keeps working after its answer. `record`: the data needed to resume the operation
+    /// after a restart.
     pub(crate) async fn goes_on(&self, running: &mut Running, record: Vec<u8>) -> Result<(), JournalError> {
         let kept = &mut running.kept;
         kept.record.background = Some(record);
@@ -182,7 +183,7 @@ impl Operations {
         left.iter().filter_map(background).collect()
     }
 
-    /// Takes an operation of an earlier start that still runs. The reconciler does not end it then.
+    /// Resumes a running operation from before a restart. The reconciler then does not end this operation.
     pub(crate) fn resume(&self, id: ReservationId, usage_deadline_ms: u64) -> Option<Running> {
         let mut left = self.left.lock();
         let place = left.iter().position(|(other, _)| *other == id)?;
@@ -230,7 +231,7 @@ impl Operations {
         }
     }
 
-    /// Removes an operation from the journal whose end the ledger knows.
+    /// Removes an operation from the journal, once the ledger knows its end.
     async fn over(&self, mut kept: Journaled) {
         kept.is_over = true;
         self.forget(kept.id).await;

@@ -11,8 +11,8 @@ use crate::unix_ms;
 /// The version of the stored form. A changed form needs another version: the gateway leaves records of unknown versions alone.
 const VERSION: u8 = 1;
 
-/// The version of operations on which the provider works in the background. Releases that cannot ask for them leave such records
-/// alone.
+/// The record version for operations that the provider runs in the background. Releases that cannot poll them ignore such
+/// records.
 const BACKGROUND_VERSION: u8 = 2;
 
 /// Far larger than any record. Without this limit, a damaged length could cause a huge allocation, which aborts the process.
@@ -27,7 +27,7 @@ pub(super) struct Record {
     pub(super) began_ms: u64,
     /// How the operation ended. `None`: it was running when this was written.
     pub(super) ended: Option<StoredEnd>,
-    /// What the next start needs to ask the provider for the operation, if it runs in the background. Only for running ones.
+    /// The data needed to poll a background operation after a restart. Set only while the operation runs.
     pub(super) background: Option<Vec<u8>>,
 }
 
@@ -78,7 +78,7 @@ fn config() -> Configuration<LittleEndian, Fixint, Limit<BYTES_MAX>> {
 }
 
 impl Record {
-    /// The version, then bincode, then what the next start needs of an operation in the background.
+    /// Encodes the version, then the fields as bincode, then the data needed to resume a background operation.
     pub(super) fn encode(&self) -> Result<Vec<u8>, String> {
         let background = self.background.as_ref().filter(|_| self.ended.is_none());
         let mut bytes = vec![if background.is_some() { BACKGROUND_VERSION } else { VERSION }];
@@ -121,7 +121,7 @@ mod tests {
         assert_eq!(bytes, wanted);
         assert_eq!(Record::decode(&bytes).unwrap(), record);
 
-        // In the background. When it has ended, earlier releases can read it again.
+        // A background operation. After it has ended, earlier releases can read its record again.
         let running = Record { ended: None, background: Some(b"xyz".to_vec()), ..record.clone() };
         let bytes = running.encode().unwrap();
         assert_eq!(

@@ -74,12 +74,13 @@ impl Changes {
     }
 }
 
-/// Finds out that the gateway lacks a change, since no event has told it. Every change of the plan or of a record makes a generation.
+/// Detects changes that the gateway missed because no event reported them. Every change of the plan or of a record makes a
+/// generation.
 #[derive(Debug, Default)]
 struct Generations {
-    /// Every change up to this generation has been read, or an event has told it.
+    /// Every change up to this generation was read, or was reported by an event.
     known: u64,
-    /// The ledger's generation at the last check. Since then, events should have told every change up to it.
+    /// The ledger's generation at the last check. By now, events should have reported every change up to this generation.
     expected: u64,
 }
 
@@ -145,7 +146,8 @@ async fn renew(
                 }
                 Err(error) => {
                     tracing::warn!(%error, "the gateway could not read the plan and the tenants' records and tries again");
-                    // A new plan ends the pause, and so do events that come again. Changed tenants do not, since there may be many.
+                    // The pause ends on a new plan, or when the event stream resumes. Changed tenants do not end it, since there
+                    // may be many.
                     let _ = timeout(pause, news.wait_for(|changes| changes.plan || changes.everything)).await;
                     pause = (pause * 2).min(POLICY_RETRY_MAX);
                     continue;
@@ -156,7 +158,8 @@ async fn renew(
             _ = news.changed() => {}
             () = sleep_until(check_at) => {
                 check_at = Instant::now() + POLICY_CHECK;
-                // The member that sends the events may be cut off from the others, or there are too many gateways to get any.
+                // Events may be missing: the member that sends them may be cut off from the others, or too many gateways may have
+                // subscribed.
                 let (plans, _) = tokio::join!(client.plans(), client.status(true));
                 if let Ok(plans) = plans {
                     due.everything = generations.check(plans.generation);
@@ -216,7 +219,7 @@ async fn all_records(client: &Client) -> Result<(Records, u64), String> {
     }
 }
 
-/// The record that a command has set for a tenant. The entry has none if there is none, or if it was removed.
+/// The record that a command has set for a tenant. The entry has no record if none was set, or if it was removed.
 async fn record_in_force(client: &Client, tenant: &str) -> Result<v1::TenantEntry, String> {
     // With a generation, the answer never has the plan's own record.
     let entry = match client.tenant(tenant, Some(0)).await {

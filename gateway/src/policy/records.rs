@@ -28,7 +28,7 @@ impl Records {
         self.0[part_of(tenant)].get(tenant).map(Arc::as_ref)
     }
 
-    /// Takes over an entry of the ledger. An entry without a record removes it.
+    /// Applies an entry from the ledger. An entry without a record removes the tenant's record.
     pub(super) fn set(&mut self, entry: &v1::TenantEntry) {
         let Ok(tenant) = entry.tenant.parse::<TenantId>() else {
             tracing::warn!(tenant = ?entry.tenant, "the ledger has a record of a tenant whose name this gateway cannot read");

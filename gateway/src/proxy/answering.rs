@@ -62,7 +62,7 @@ pub(super) struct Passed {
     pub(super) rest: Bytes,
     /// Whether the upstream ended the stream without a fault.
     pub(super) is_whole: bool,
-    /// When the model had written something.
+    /// When the model's first token arrived.
     pub(super) first_token: Option<Instant>,
 }
 
@@ -92,7 +92,7 @@ impl Last {
         }
     }
 
-    /// The outcome if it is an error, or the provider's status if that is one.
+    /// The error label: the provider's status if it is not a success, or else any outcome other than `done`.
     pub(super) fn error(&self) -> Option<Cow<'static, str>> {
         match self {
             Last::Whole { status, .. } if !status.is_success() => Some(status.as_str().to_owned().into()),
@@ -105,7 +105,7 @@ impl Last {
         matches!(self, Last::Nobody | Last::Problem(..))
     }
 
-    /// Sends it to the caller, who may have gone.
+    /// Sends the rest of the answer to the caller, who may have disconnected.
     pub(super) async fn deliver(self, answering: &Answering, replays: &Replays) {
         match self {
             Last::Nobody => {}
@@ -127,7 +127,7 @@ impl Last {
                     drop(parts.send(Ok(rest)).await);
                 }
                 if !is_whole {
-                    // Breaks the connection off too, so that the caller does not take the part for the whole.
+                    // Aborts the connection too, so that the caller does not mistake a partial answer for a complete one.
                     drop(parts.send(Err(std::io::Error::other("the answer broke off"))).await);
                 }
             }
@@ -150,7 +150,7 @@ impl Answering {
         Answering { standing, reservation, shard, key, ids }
     }
 
-    /// Notes which upstream answers, by its place in the configuration.
+    /// Records which upstream answers, by its index in the configuration.
     pub(super) fn answered_by(&mut self, place: usize) {
         if let Some(ids) = &mut self.ids {
             ids.answered_by(place);
@@ -165,7 +165,7 @@ impl Answering {
         }
     }
 
-    /// Takes over newer quota lines.
+    /// Replaces the quota lines with newer ones.
     pub(super) fn renew(&mut self, lines: &[QuotaLine]) {
         self.standing.renewed(lines);
     }

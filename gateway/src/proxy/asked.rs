@@ -77,7 +77,7 @@ impl ParsedRequest {
         let bound = bound_of(form, &body)?;
         check_answerable(form, &body, bound)?;
         let estimate = estimate(form, &body, completion_default)?;
-        // Less could not be sent to the provider, so the ledger refuses it.
+        // The provider would not accept a smaller limit, so the ledger must not grant less.
         let least = least.filter(|_| estimate.choices > 0).map(|least| least.max(form.bound_min()));
         Ok(ParsedRequest {
             form,
@@ -100,9 +100,9 @@ impl ParsedRequest {
         }
     }
 
-    /// Whether it does no harm if two upstreams run the request, since one that has not answered may still work on it. Models only
-    /// write, but providers also call remote tools (MCP) for them, which may do anything. Of requests that are not read, only those
-    /// that read are known to be harmless.
+    /// Whether two upstreams can safely run the request. An upstream that has not answered may still be running it. Models only
+    /// generate output, but providers also call remote tools (MCP), which may have any side effect. An unparsed request is known
+    /// to be safe only if its method is read-only.
     pub(super) fn may_run_twice(&self, method: &Method) -> bool {
         let Some(body) = &self.body else { return method == Method::GET };
         let names_remote = |tools: &str| tools.contains("\"mcp");
@@ -176,7 +176,7 @@ impl ParsedRequest {
     }
 }
 
-/// Refuses what the provider would refuse, and what it would answer later in a way that the gateway does not follow.
+/// Refuses requests that the provider would refuse. Also refuses deferred requests that the gateway cannot track.
 fn check_answerable(form: Form, body: &Body, bound: Option<u64>) -> Result<(), ErrorAnswer> {
     let (least, fields) = (form.bound_min(), form.bound_fields());
     if let (Some(bound), Some(field)) = (bound.filter(|bound| *bound < least), fields.first()) {
@@ -302,7 +302,7 @@ mod tests {
         let mut headers = HeaderMap::new();
         assert!(format!("{:?}", read(&headers, 15).unwrap_err()).contains("max_output_tokens is 15"));
         assert!(read(&headers, 16).is_ok());
-        // Whoever accepts a shorter answer is not granted less than the provider accepts.
+        // A caller that accepts a shorter answer is still granted at least the provider's minimum.
         headers.insert(LEAST, "1".parse().unwrap());
         let asked = read(&headers, 100).unwrap();
         assert_eq!(asked.minimum(None).get(Unit::Tokens), Some(asked.estimate.prompt + 16));
@@ -379,7 +379,7 @@ mod tests {
             text.ends_with(&format!("since it names no max_tokens; send max_tokens of at most {most}")),
             "{text}"
         );
-        // Unknown room, or none.
+        // The remaining quota is unknown or zero.
         assert!(
             asked.size_help(Amounts::NONE, None).ends_with("send max_tokens with the length that you need")
         );

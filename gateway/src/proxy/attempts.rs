@@ -27,15 +27,15 @@ pub(super) struct Attempt {
 /// What an attempt says about its upstream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
-    /// It has answered the caller, if only with a refusal.
+    /// The upstream answered the caller. A refusal counts as an answer.
     Answered,
-    /// Nothing: the caller has hung up, the gateway is stopping, or the request cannot be sent.
+    /// The attempt says nothing about the upstream: the caller hung up, the gateway is stopping, or the request cannot be sent.
     GivenUp,
-    /// It has failed. The word names the failure in metrics.
+    /// The upstream failed. The string is the label of the failure in metrics.
     Failed(&'static str),
 }
 
-/// Failures that may be those of an API key or its account, and not of the upstream itself.
+/// Failures that an API key or its account may cause, even if the upstream itself works.
 const OF_ACCOUNT: [&str; 2] = ["overloaded", "refused"];
 
 impl Outcome {
@@ -105,7 +105,7 @@ impl Job {
         loop {
             let body = self.body.for_upstream(takes);
             if self.places.is_empty() && added == Added::default() {
-                // It is not sent again, so its memory is free as soon as it is sent.
+                // The body is not sent again, so its memory is freed right after sending.
                 self.body = Outgoing::default();
             }
             let attempt = self.ask(upstream, body, corrected, caller).await;

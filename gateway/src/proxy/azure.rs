@@ -20,7 +20,8 @@ use super::path::{is_plain, maker_of};
 use crate::config::PathRule;
 use crate::openai::Body;
 
-/// Most segments of a deployment's name. At Azure it has one, but models of other providers have names such as `org/model`.
+/// The maximum number of segments of a deployment's name. At Azure it has one, but models of other providers have names such as
+/// `org/model`.
 const NAME_SEGMENTS_MAX: usize = 8;
 
 /// The deployment that the path of a request has named. As at Azure, it decides which model answers, whatever the body says.
@@ -44,7 +45,7 @@ pub(super) fn is_forwarded(path: &str, rules: &[PathRule]) -> bool {
     usual_path(path, rules).is_some()
 }
 
-/// The body of a request with its deployment as the model. A body that is no JSON object, such as an upload, stays as it is.
+/// The body of a request with its deployment as the model. A body that is not a JSON object, such as an upload, stays as it is.
 pub(super) fn with_model(head: &Parts, bytes: Bytes) -> Bytes {
     let Some(Deployment(name)) = head.extensions.get() else { return bytes };
     let Ok(mut body) = Body::parse(&bytes) else { return bytes };

@@ -144,7 +144,7 @@ impl Exchange {
         Ok(())
     }
 
-    /// The upstreams with what decides about the request's turn there.
+    /// The upstreams for the request, with the data that their schedulers need.
     fn places(&mut self, route: Option<&Route>) -> Places {
         let turn = Turn {
             tenant: self.request.tenant.clone(),

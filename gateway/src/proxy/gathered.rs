@@ -12,7 +12,7 @@ pub(super) struct Gathered<B: Body> {
     body: B,
     bytes: BytesMut,
     has_ended: bool,
-    /// It is reported after the bytes before it.
+    /// A read error. It is reported after the bytes that arrived before it.
     error: Option<B::Error>,
 }
 

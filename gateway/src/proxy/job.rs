@@ -1,4 +1,5 @@
-//! Runs a request upstream and settles its usage. Has one attempt at one upstream; `attempts` decides whether there is another.
+//! Runs a request upstream and settles its usage. This module makes one attempt at one upstream. `attempts` decides whether to
+//! make another.
 //!
 //! Steps that only some requests take are boxed. Otherwise the task of each request would have room for all of them.
 
@@ -77,7 +78,7 @@ impl Job {
         app.metrics.count(last.outcome());
         if let Some(runs_at) = self.background.take() {
             app.replays.has_answer(self.question);
-            // Before the caller knows the id, so that the journal has it.
+            // Write the response to the journal before the caller learns its id.
             Box::pin(background::follow(&app, counted, self.tally, runs_at)).await;
             return last.deliver(&self.answering, &app.replays).await;
         }
@@ -86,7 +87,7 @@ impl Job {
         } else if ending.estimated
             && app.replays.left_unanswered(self.question, began, is_retry(&self.head.headers))
         {
-            // What an earlier attempt held was charged for this question.
+            // This request was already charged with the amounts that an earlier attempt held.
             ending = OperationEnd::guessed(self.tally.zero_tokens());
         }
         self.tally.end(&app, &ending, last.error());
@@ -108,8 +109,8 @@ impl Job {
         self.asked.model.as_ref().map_or("", |model| model.as_str())
     }
 
-    /// Sends the request to an upstream once, and passes the answer on. `corrected`: what the upstream takes if it accepts this
-    /// body, after it has refused another one.
+    /// Sends the request to an upstream once, and passes the answer on. `corrected` is set if the upstream refused an earlier
+    /// body. It describes the fields that the upstream supports if it accepts this body.
     pub(super) async fn ask(
         &mut self,
         upstream: &Upstream,
@@ -250,7 +251,7 @@ impl Job {
         };
         let last = Last::Whole { caller, status: head.status, headers: head.headers, body };
         if is_forbidden {
-            // Another upstream may give this platform what this one forbids.
+            // Another upstream may allow the request that this upstream forbids.
             return Outcome::Failed("refused").with((ending, last));
         }
         upstream.answered();
@@ -279,7 +280,7 @@ impl Job {
         let passed = passing.await;
         self.tally.first_token = passed.first_token;
         let mut ending = match self.asked.form {
-            // It reserved no tokens, so the ledger would refuse them.
+            // The request reserved no tokens, so the ledger would refuse token usage.
             Form::Plain => {
                 Box::pin(background::told_by_stream(&app, upstream.place, &self.head.uri, &passed.seen))
                     .await;
@@ -294,7 +295,7 @@ impl Job {
             let id = passed.seen.response.as_deref();
             self.background = id.and_then(|id| RunsAt::of(upstream, &self.head.uri, id));
             if self.background.is_none() && !passed.is_whole {
-                // The provider may work on it, and the gateway cannot ask for it.
+                // The provider may still work on the response, and the gateway cannot poll it.
                 ending = self.tally.unknown();
             }
         }
@@ -309,8 +310,8 @@ fn is_retry(headers: &HeaderMap) -> bool {
     count.is_some_and(|count| count > 0)
 }
 
-/// The end of a request that may still run upstream: what was held is charged. A repetition would run, and cost, once more, so
-/// the answer tells SDKs not to repeat the request by themselves.
+/// Ends a request that may still run upstream. The held amounts are charged. A retry would run and cost a second time, so the
+/// answer tells SDKs not to retry automatically.
 fn may_run(caller: Caller, problem: ErrorAnswer) -> (OperationEnd, Last) {
     (OperationEnd::guessed(Amounts::NONE), Last::Problem(caller, problem.with_should_retry(false)))
 }
@@ -326,7 +327,7 @@ fn is_lost(status: StatusCode) -> bool {
     matches!(status.as_u16(), 499 | 504 | 520 | 524 | 598 | 599)
 }
 
-/// Whether the upstream does not accept this gateway: its credential, or its account without money.
+/// Whether the upstream rejects the gateway itself, because its credential is invalid or its account has no money.
 fn is_ours(status: StatusCode) -> bool {
     matches!(
         status,
@@ -339,7 +340,7 @@ fn is_problem(status: StatusCode) -> bool {
     is_ours(status) || status == StatusCode::REQUEST_TIMEOUT || status.is_server_error() || is_lost(status)
 }
 
-/// The word for a failure in metrics.
+/// The label of a failure in metrics.
 fn failure(status: StatusCode) -> &'static str {
     match status {
         StatusCode::TOO_MANY_REQUESTS => "overloaded",

@@ -269,7 +269,7 @@ async fn admit(app: &App, request: &command::Request, key: Option<Key>) -> Resul
         match (admitted, key) {
             (Admitted { reservation: Some(earlier), is_new: false, .. }, Some(key)) => {
                 let known = earlier_outcome(&earlier, key);
-                // Another task or gateway has to end it.
+                // Another task or gateway has to end the earlier reservation.
                 earlier.detach();
                 known?;
             }

@@ -41,7 +41,7 @@ impl Job {
         upstreams.push(upstream);
         upstreams.sort_by_key(|upstream| upstream.place);
         if self.dialect == Dialect::Anthropic {
-            // Otherwise the list has 20 models and goes on elsewhere.
+            // Without this limit, the list is split into pages of 20 models.
             self.head.uri = Uri::from_static("/v1/models?limit=1000");
         }
         let lists = tokio::select! {
@@ -62,7 +62,7 @@ impl Job {
         (OperationEnd::used(Amounts::NONE), Last::Whole { caller, status: StatusCode::OK, headers, body })
     }
 
-    /// The models that an upstream lists and takes. `None` if it gives no list.
+    /// The models that an upstream lists and is configured to serve. `None` if the upstream returns no list.
     async fn models_of(&self, upstream: &Upstream) -> Option<Vec<Value>> {
         let asked = async {
             let answer = upstream.send(&self.head, Bytes::new(), &self.tenant, self.dialect).await.ok()?;

@@ -1,8 +1,8 @@
 //! The body that goes upstream, with the fields that the gateway adds to it.
 //!
-//! Not every provider takes these fields: some refuse `stream_options`, some know only one of the two names for the limit on a
-//! completion. If one refuses a field that only the gateway has added, the request is sent again without it or under the other
-//! name, and the upstream remembers this for the model. What the caller has written stays.
+//! Not every provider accepts these fields. Some refuse `stream_options`, and some know only one of the two names for the
+//! completion limit. If a provider refuses a field that only the gateway has added, the gateway retries without the field or with
+//! the other name. It remembers the result for this upstream and model. The caller's own fields stay unchanged.
 
 use axum::http::StatusCode;
 use bytes::Bytes;
@@ -15,7 +15,7 @@ use crate::openai::{Body, BodyError, Form, ask_for_usage};
 /// The field of [`Takes::stream_options`].
 const STREAM_OPTIONS: &str = "stream_options";
 
-/// What an upstream takes for a model.
+/// The fields that an upstream accepts for a model.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Takes {
     pub(super) stream_options: bool,
@@ -46,7 +46,7 @@ pub(super) struct Outgoing {
 }
 
 impl Outgoing {
-    /// Takes the body out of a request, so that the memory of the parsed one is free while the answer arrives, which can take
+    /// Takes the body out of a request. This frees the memory of the parsed body while the answer arrives, which can take
     /// minutes.
     ///
     /// # Errors
@@ -70,7 +70,7 @@ impl Outgoing {
         self.added
     }
 
-    /// The body for an upstream that takes this.
+    /// The body for an upstream that accepts the fields in `takes`.
     pub(super) fn for_upstream(&self, takes: Takes) -> Bytes {
         let usual = Takes::default();
         let without_options = self.added.stream_options && !takes.stream_options;
@@ -78,7 +78,7 @@ impl Outgoing {
         if !without_options && !renames_bound {
             return self.bytes.clone();
         }
-        // The gateway has written it, so it can be read.
+        // The gateway wrote this body itself, so parsing succeeds.
         let Ok(mut body) = Body::parse(&self.bytes) else { return self.bytes.clone() };
         if without_options {
             body.remove(STREAM_OPTIONS);
@@ -145,7 +145,7 @@ mod tests {
             r#"{"max_completion_tokens":50,"model":"m","stream":true,"stream_options":{"include_usage":true}}"#
         );
         assert_eq!(sent(bare, NOTHING), r#"{"max_tokens":50,"model":"m","stream":true}"#);
-        // The caller's limit is lowered where it stands.
+        // The caller's limit is lowered in the field that the caller used.
         let own = r#"{"max_completion_tokens":70,"model":"m","stream":true,"stream_options":{"include_usage":true}}"#;
         assert_eq!(sent(own, NOTHING), own.replace("70", "50"));
     }

@@ -10,17 +10,17 @@ use super::stored::{OPERATIONS, is_about_stored};
 use crate::config::PathRule;
 use crate::openai::Form;
 
-/// Most segments of a wrong path for which the right one is searched.
+/// The maximum number of segments of a wrong path for which the right one is searched.
 const SEGMENTS_MAX: usize = 16;
 
-/// Most times that a path may be encoded. Each time costs as much as reading the path.
+/// How many layers of encoding a path may have. Decoding each layer costs as much as reading the path.
 const ENCODED_MAX: usize = 8;
 
-/// Most characters of a path that a message shows.
+/// The maximum number of characters of a path that a message shows.
 const SHOWN_CHARS_MAX: usize = 200;
 
-/// The forwarded path that a caller meant: the longest end of `asked` that is one, also if only `/v1` is missing. So it finds
-/// the right path for doubled slashes, a slash at the end, and a wrong prefix.
+/// The forwarded path that a caller probably meant: the longest suffix of `asked` that is a forwarded path, with `/v1` added if
+/// needed. This corrects doubled slashes, a trailing slash, and a wrong prefix.
 pub(crate) fn right_path(asked: &str, rules: &[PathRule]) -> Option<String> {
     let segments: Vec<&str> =
         asked.split('/').filter(|segment| !segment.is_empty()).take(SEGMENTS_MAX + 1).collect();
@@ -49,7 +49,7 @@ pub(crate) fn stored_rule(method: &Method, path: &str, rules: &[PathRule]) -> Op
     })
 }
 
-/// The rule that makes the response which a path names, with the method that the path has.
+/// For the path of a stored response, returns the rule that creates such responses and the HTTP method of the path.
 pub(super) fn maker_of<'a>(path: &str, rules: &'a [PathRule]) -> Option<(&'a PathRule, Method)> {
     let mut makers = rules.iter().filter(|rule| rule.form == Form::Responses && is_about_stored(path));
     makers.find_map(|rule| {

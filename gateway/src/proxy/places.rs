@@ -32,15 +32,15 @@ impl Places {
         self.left.is_empty()
     }
 
-    /// Takes all that are left.
+    /// Takes all remaining upstreams.
     pub(super) fn take_all(&mut self) -> Vec<Arc<Upstream>> {
         std::mem::take(&mut self.left).into()
     }
 
-    /// Waits for a slot at the next upstream. If it has none in time, the one after it is next.
+    /// Waits for a slot at the next upstream. If no slot is free in time, tries the following upstream.
     ///
     /// # Errors
-    /// None has a slot, or none is left.
+    /// No upstream has a free slot, or no upstream is left.
     pub(super) async fn next(&mut self) -> Result<UpstreamSlot, ErrorAnswer> {
         let mut why = "no other one is left";
         while let Some(upstream) = self.pick() {

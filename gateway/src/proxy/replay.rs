@@ -41,7 +41,7 @@ pub(crate) struct Replays {
     /// The content digest of each running request, by name of its key.
     running: Arc<Mutex<HashMap<[u8; 16], [u8; 16]>>>,
     answered: Cache<[u8; 16], StoredAnswer, Bytewise>,
-    /// When the last attempt ended at a question that was charged without an answer, by its digest.
+    /// Requests that were charged without an answer. Maps the digest of a request to the end of its last attempt.
     unanswered: Cache<u128, Instant>,
 }
 
@@ -54,9 +54,9 @@ pub(super) struct InProgress {
 
 /// How a request with a key continues.
 pub(super) enum Begun {
-    /// It runs.
+    /// The request runs.
     Now(InProgress),
-    /// It gets the answer that was kept.
+    /// The request gets the stored answer.
     Answered(Response),
 }
 
@@ -73,8 +73,8 @@ impl Replays {
     /// Records that an attempt got no answer and may still run upstream. `question` is the digest of the request, and `began` is
     /// the start of the attempt. Returns whether the attempt repeats an earlier one that was already charged.
     ///
-    /// Only an attempt that began after the earlier one had ended repeats it, or one that its SDK marks as a retry. Other equal
-    /// requests at the same time are several questions.
+    /// An attempt is a repetition only if it began after the earlier attempt ended, or if its SDK marks it as a retry. Other
+    /// concurrent requests with equal content count separately.
     pub(super) fn left_unanswered(&self, question: u128, began: Instant, is_retry: bool) -> bool {
         let earlier = self.unanswered.get(&question);
         self.unanswered.insert(question, Instant::now());
@@ -83,7 +83,7 @@ impl Replays {
         earlier.is_some_and(is_repeated)
     }
 
-    /// Notes that a question has an answer. The next equal request is a new question.
+    /// Records that a request was answered. The next equal request counts as a new request.
     pub(super) fn has_answer(&self, question: u128) {
         self.unanswered.remove(&question);
     }

@@ -43,7 +43,7 @@ const WHOLE_ITEMS: [&str; 8] = [
 /// Items that contain everything they need if they have `encrypted_content`. The provider reads that and looks up nothing.
 const SEALED_ITEMS: [&str; 2] = ["reasoning", "compaction"];
 
-/// Names below `/responses/` that are operations and no ids.
+/// Names below `/responses/` that are operations, not ids.
 pub(super) const OPERATIONS: [&str; 2] = ["input_tokens", "compact"];
 
 /// Knows what each tenant has stored.
@@ -57,12 +57,13 @@ pub(super) struct TenantIds {
     pub(super) home: Home,
 }
 
-/// The upstreams that a request belongs to, by their places in the configuration.
+/// The upstreams that a request is bound to, by their indexes in the configuration.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Home {
-    /// The one that stores the objects which the request names. No other one can answer.
+    /// The upstream that stores the objects which the request names. No other upstream can answer.
     pub(super) stored_at: Option<usize>,
-    /// The one that has encrypted a part of the request, such as reasoning. Others refuse what they cannot decrypt.
+    /// The upstream that encrypted a part of the request, such as reasoning. Other upstreams cannot decrypt this part and refuse
+    /// it.
     pub(super) sealed_at: Option<usize>,
 }
 
@@ -83,7 +84,7 @@ impl StoredIds {
 }
 
 impl TenantIds {
-    /// Notes which upstream answers, by its place in the configuration.
+    /// Records which upstream answers, by its index in the configuration.
     pub(super) fn answered_by(&mut self, place: usize) {
         self.tags.answering = place;
     }
@@ -103,7 +104,7 @@ impl TenantIds {
     /// The address with the provider's ids.
     ///
     /// # Errors
-    /// It names an object that the tenant did not make.
+    /// The address names an object that the tenant did not create.
     pub(super) fn address(&mut self, asked: &Uri) -> Result<Uri, ErrorAnswer> {
         let (mut path, mut collection) = (Vec::new(), String::new());
         for segment in asked.path().split('/') {
@@ -131,7 +132,7 @@ impl TenantIds {
         address.parse().map_err(|error| ErrorAnswer::invalid(&format!("the address is invalid: {error}")))
     }
 
-    /// A pair of the query. Lists of items continue after or before the id of one.
+    /// Rewrites one query parameter. Lists of items use an item's id as their `after` or `before` cursor.
     fn cursor<'a>(&self, pair: &'a str) -> Cow<'a, str> {
         let named = pair.split_once('=').filter(|(name, _)| matches!(*name, "after" | "before"));
         match named.and_then(|(name, id)| Some((name, self.tags.find(id)?.0))) {
@@ -177,11 +178,11 @@ impl TenantIds {
             let mut sealed = items.iter().rev().filter(|item| item.is_sealed());
             let place = sealed.find_map(|item| Some(self.tags.find(item.id.as_deref()?)?.1));
             self.home.sealed_at = self.home.sealed_at.or(place);
-            // These keep their tag, so the provider finds nothing under them.
+            // Unknown ids keep their tag, so the provider finds nothing under them.
             let mut unknown = HashSet::new();
             for item in items.iter().filter(|item| !item.is_whole()) {
                 let Some(id) = item.id.as_deref() else { continue };
-                // Nobody looks up reasoning that has its text, so it may go to any upstream.
+                // Providers do not look up reasoning that includes its text, so such an item may go to any upstream.
                 let is_open = item.is_open_reasoning();
                 let is_known =
                     if is_open { self.tags.find(id).is_some() } else { self.provider_id(id).is_some() };
@@ -192,7 +193,8 @@ impl TenantIds {
                     unknown.insert(id);
                 }
             }
-            // The provider looks up no other id, so a tag of an earlier secret is only removed. Providers refuse ids that long.
+            // The provider does not look up the remaining ids, so a tag from an earlier secret is simply removed. With the tag,
+            // providers would refuse the id as too long.
             let own = with_ids(text.as_bytes(), |id| {
                 let earlier = || split(id).filter(|_| !unknown.contains(id)).map(|(own, _)| own);
                 self.tags.find(id).map(|(own, _)| own).or_else(earlier).map(str::to_owned)
@@ -308,7 +310,7 @@ mod tests {
         ids_with(Some("a secret"), tenant)
     }
 
-    /// The id that a tenant has got of an object.
+    /// The tagged id that a tenant receives for an object.
     fn tagged(ids: &TenantIds, id: &str) -> String {
         ids.tags.add_to(id).unwrap()
     }

@@ -4,7 +4,7 @@ use hmac::{Hmac, Mac};
 use holdfast_proto::ledger::ids::TenantId;
 use sha2::Sha256;
 
-/// The beginning of a tag. By this, the gateway also knows tags that another secret made.
+/// The prefix of a tag. It lets the gateway also recognise tags that were made with another secret.
 const MARK: &str = "_hf_";
 
 /// Characters of a tag: the mark, then 112 bits in hexadecimal digits.
@@ -12,10 +12,10 @@ const TAG_CHARS: usize = 32;
 
 /// An upstream that stores objects.
 pub(super) struct Keeper {
-    /// Its place in the configuration.
+    /// The index of the upstream in the configuration.
     pub(super) place: usize,
     pub(super) name: String,
-    /// `None`: a random one is made, which no other gateway knows.
+    /// `None`: the gateway generates a random secret, which no other gateway knows.
     pub(super) secret: Option<Vec<u8>>,
 }
 
@@ -23,7 +23,7 @@ pub(super) struct Keeper {
 #[derive(Clone)]
 pub(super) struct Tags {
     taggers: Vec<Tagger>,
-    /// The place of the upstream whose objects get tags.
+    /// The index of the upstream whose objects get tags.
     pub(super) answering: usize,
 }
 
@@ -81,7 +81,7 @@ impl Tags {
         Some(tagged)
     }
 
-    /// The provider's id, and the place of the upstream that stores the object. `None` if the tenant did not get this id from a
+    /// The provider's id, and the index of the upstream that stores the object. `None` if the tenant did not get this id from a
     /// gateway.
     pub(super) fn find<'a>(&self, id: &'a str) -> Option<(&'a str, usize)> {
         let (own, digits) = split(id)?;

@@ -1,4 +1,5 @@
-//! What a request has used, by the provider's reports or by what the model has written. Adds it to the traffic and to the metrics.
+//! Computes the usage of a request from the provider's reports or the model's output. Adds the usage to the traffic and the
+//! metrics.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -135,7 +136,7 @@ impl UsageTally {
     pub(super) fn end(&self, app: &App, end: &OperationEnd, error: Option<Cow<'static, str>>) {
         self.measure(app, error);
         if end.actual.get(Unit::Requests) == Some(0) {
-            // It did not run.
+            // The request did not run.
             return;
         }
         let (tokens, micros) = match self.used {

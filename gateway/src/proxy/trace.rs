@@ -6,7 +6,7 @@ use tracing::Span;
 /// A span that adds the trace id to all log lines about a request. Without a trace id, it adds nothing.
 pub(super) fn span(headers: &HeaderMap) -> Span {
     match trace_id(headers) {
-        // With the highest level, it is there whatever is logged.
+        // The span has the error level, so it is active at every log level.
         Some(trace_id) => tracing::error_span!("request", %trace_id),
         None => Span::none(),
     }

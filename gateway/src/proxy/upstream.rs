@@ -32,21 +32,21 @@ const ANTHROPIC_VERSION: &str = "2023-06-01";
 
 /// An upstream that requests can be sent to.
 pub(crate) struct Upstream {
-    /// Its place in the configuration, from 0.
+    /// The index of this upstream in the configuration, from 0.
     pub(super) place: usize,
     pub(super) config: config::Upstream,
     /// Decides whose turn it is if all slots are taken.
     pub(super) scheduler: Scheduler,
     /// The provider's name in metrics, if its host is known.
     pub(super) provider: Option<&'static str>,
-    /// Places for questions about background responses.
+    /// Permits for polls of background responses.
     pub(super) questions: Semaphore,
     client: HttpsClient,
     url: Uri,
     takes: Match,
     key: Option<ApiKey>,
     tenant_keys: BTreeMap<TenantId, ApiKey>,
-    /// What the upstream takes for each model, if that is not the usual.
+    /// The fields that the upstream accepts for each model, if they differ from the default.
     learned: Cache<String, Takes>,
     /// `None` for the only upstream, which is always asked.
     breaker: Option<Mutex<Breaker>>,
@@ -94,7 +94,7 @@ impl Upstream {
         })
     }
 
-    /// Lets requests that can go elsewhere do so while this upstream fails again and again.
+    /// Adds a circuit breaker. While this upstream keeps failing, requests go to other upstreams if they can.
     pub(super) fn beside_others(mut self) -> Self {
         let breaker = Breaker::new(UPSTREAM_FAILURES_MAX, UPSTREAM_PAUSE.as_millis() as u64);
         self.breaker = Some(Mutex::new(breaker));
@@ -106,7 +106,7 @@ impl Upstream {
         Some(self.config.name.as_str()).filter(|name| !name.is_empty())
     }
 
-    /// Whether it takes requests for this model.
+    /// Whether this upstream serves this model.
     pub(super) fn takes_model(&self, model: &str) -> bool {
         self.takes.takes_model(model)
     }
@@ -133,7 +133,7 @@ impl Upstream {
         self.client.request(request).await.map_err(failed)
     }
 
-    /// Adds the headers by which the upstream knows this platform.
+    /// Adds the headers that authenticate this platform to the upstream.
     fn identify(&self, headers: &mut HeaderMap, tenant: &TenantId, asked: Dialect) {
         let speaks_both = self.config.dialect == Dialect::Both;
         let dialect = if speaks_both { asked } else { self.config.dialect };
@@ -192,7 +192,7 @@ impl Upstream {
         keys.into_iter().filter(|key| !key.is_empty()).fold(text.to_owned(), hide)
     }
 
-    /// What the upstream takes for a model, as configured, or as far as the gateway has learned it.
+    /// The fields that the upstream accepts for a model, as configured or as learned so far.
     pub(super) fn takes_for(&self, model: &str) -> Takes {
         let learned = self.learned.get(model).unwrap_or_default();
         Takes {
@@ -201,7 +201,7 @@ impl Upstream {
         }
     }
 
-    /// Remembers what the upstream takes for a model, after it has refused something else.
+    /// Remembers the fields that the upstream accepted for a model, after it refused other fields.
     pub(super) fn learn(&self, model: &str, takes: Takes) {
         let Takes { stream_options, bound } = takes;
         let bound = bound.field();
@@ -215,19 +215,19 @@ impl Upstream {
         self.learned.insert(model.to_owned(), takes);
     }
 
-    /// Whether it should get requests that other upstreams also take. False while it fails again and again.
+    /// Whether this upstream should get requests that others can also serve. False while it keeps failing.
     pub(super) fn is_well(&self) -> bool {
         self.breaker().is_none_or(|mut breaker| breaker.lets_through(self.now_ms()))
     }
 
-    /// Notes that it has answered.
+    /// Records that this upstream has answered.
     pub(super) fn answered(&self) {
         if self.breaker().is_some_and(|mut breaker| breaker.answered()) {
             tracing::info!(upstream = self.label(), "the upstream answers again");
         }
     }
 
-    /// Notes that it has failed.
+    /// Records that this upstream has failed.
     pub(super) fn failed(&self) {
         if self.breaker().is_some_and(|mut breaker| breaker.failed(self.now_ms())) {
             let seconds = UPSTREAM_PAUSE.as_secs();
@@ -297,7 +297,7 @@ mod tests {
             ),
             ("https://a.openai.azure.com/openai", "https://a.openai.azure.com/openai/v1/chat/completions"),
             ("https://a.openai.azure.com", "https://a.openai.azure.com/openai/v1/chat/completions"),
-            // Without a version, the path of the request has it.
+            // If the URL has no version, the version comes from the request path.
             ("https://a/openai", "https://a/openai/v1/chat/completions"),
             ("https://a/vision", "https://a/vision/v1/chat/completions"),
         ] {
@@ -330,9 +330,9 @@ mod tests {
         let bearer = |key: &str| (Some(format!("Bearer {key}")), None, None);
         assert_eq!(with(Dialect::OpenAi, "beta", Dialect::OpenAi), bearer(&shared));
         assert_eq!(with(Dialect::Both, "acme", Dialect::OpenAi), bearer(&own));
-        // With the only upstream, any request may go to it.
+        // If there is only one upstream, any request may go to it.
         assert_eq!(with(Dialect::OpenAi, "beta", Dialect::Anthropic), bearer(&shared));
-        // vLLM reads only the first one, on all paths.
+        // vLLM reads only the `Authorization` header, on all paths.
         let both = (Some(format!("Bearer {own}")), Some(own.clone()), version.clone());
         assert_eq!(with(Dialect::Both, "acme", Dialect::Anthropic), both);
         let alone = |key: &str| (None, Some(key.to_owned()), version.clone());

@@ -16,7 +16,7 @@ use crate::answer::ErrorAnswer;
 use crate::config::{ConfigProblem, Dialect, GatewayConfig, PathRule};
 use crate::openai::Form;
 
-/// The path that lists the models. Below it is each single one.
+/// The path that lists the models. Each model has its own path below it.
 pub(super) const MODELS_PATH: &str = "/v1/models";
 
 /// The upstreams, in the order of the configuration.
@@ -24,7 +24,7 @@ pub(crate) struct Upstreams {
     all: Vec<Arc<Upstream>>,
     /// True for `[upstream]`, false for `[[upstreams]]`.
     pub(super) is_only_one: bool,
-    /// Which tenant made what the upstreams store.
+    /// Identifies the tenant that created each object which the upstreams store.
     pub(super) stored_ids: StoredIds,
 }
 
@@ -48,12 +48,13 @@ impl Upstreams {
         Ok(Upstreams { all, is_only_one, stored_ids: StoredIds::new(keepers) })
     }
 
-    /// An upstream by its place in the configuration.
+    /// An upstream by its index in the configuration.
     pub(super) fn at(&self, place: usize) -> Option<Arc<Upstream>> {
         self.all.get(place).cloned()
     }
 
-    /// An upstream by its name. No name: the first one with OpenAI's API, since it may have got a name later.
+    /// Finds an upstream by name. An empty name selects the first upstream with OpenAI's API, since that upstream may have been
+    /// named later.
     pub(super) fn named(&self, name: &str) -> Option<Arc<Upstream>> {
         let is_meant = |upstream: &&Arc<Upstream>| match name {
             "" => upstream.config.speaks(Dialect::OpenAi),
@@ -94,7 +95,7 @@ impl Upstreams {
             let id = percent_decode_str(id).decode_utf8_lossy();
             return self.for_model(dialect, &id, home);
         }
-        // Bodies that are not read may have anything in this field, so it only decides if an upstream takes it.
+        // An unparsed body may have anything in its `model` field. So the field is used only if an upstream serves that model.
         let named = serde_json::from_slice::<Named>(&asked.bytes).ok();
         if let Some(Ok(taking)) = named.map(|named| self.for_model(dialect, &named.model, home)) {
             return Ok(taking);
@@ -102,10 +103,10 @@ impl Upstreams {
         Ok(self.speaking(dialect, home).take(1).cloned().collect())
     }
 
-    /// The upstreams that take a model.
+    /// The upstreams that serve a model.
     ///
     /// # Errors
-    /// None takes it.
+    /// No upstream serves the model.
     pub(super) fn for_model(
         &self,
         dialect: Dialect,
@@ -145,7 +146,7 @@ impl Upstreams {
         Err(ErrorAnswer::new(StatusCode::NOT_FOUND, "model_not_found", detail))
     }
 
-    /// The upstreams that speak the API of a request, or the one that stores what the request names.
+    /// The upstreams that support the API of a request. If the request names stored objects, only the upstream that stores them.
     fn speaking(&self, dialect: Dialect, home: Home) -> impl Iterator<Item = &Arc<Upstream>> {
         self.all.iter().filter(move |upstream| match home.stored_at {
             Some(place) => upstream.place == place,
@@ -160,7 +161,7 @@ struct Named {
     model: String,
 }
 
-/// The API of a request, never `Both`.
+/// The API of a request. The result is never `Both`.
 pub(super) fn dialect_of(rule: &PathRule, headers: &HeaderMap) -> Dialect {
     let by_header =
         || if headers.contains_key("anthropic-version") { Dialect::Anthropic } else { Dialect::OpenAi };

@@ -5,8 +5,8 @@ use std::time::Instant;
 
 use crate::unix_ms;
 
-/// How long this process has run, by the monotonic clock or the wall clock, whichever shows more: the first stands still while
-/// the machine is suspended, the second may be set back. Never goes back.
+/// How long this process has run. Uses the monotonic clock or the wall clock, whichever shows more. The monotonic clock stops
+/// while the machine is suspended, and the wall clock may be set back. The result never decreases.
 pub(super) struct Clock {
     started: Instant,
     started_unix_ms: u64,

@@ -30,7 +30,8 @@ impl Shards {
         let runs: BTreeMap<ShardId, (usize, u64)> =
             shards.map(|shard| (shard.terms.id, (shard.held + shard.running, shard.admitted))).collect();
         closing.retain(|id| {
-            // A shard that the wallet does not know may have been issued, if the answer was lost. Then all of it is given back.
+            // If an answer was lost, the ledger may have issued a shard that the wallet does not know. The whole shard is then
+            // returned.
             let (open, last_run) = runs.get(id).copied().unwrap_or((0, 0));
             if open == 0 {
                 let request = request(*id, secret, wallet.close(*id, now_ms));

@@ -17,7 +17,7 @@ use crate::journal::{Journal, JournalError, Space};
 #[derive(Clone, PartialEq, Message)]
 #[prost(skip_debug)]
 pub(super) struct Issued {
-    /// The secret of the start that the shard was issued to.
+    /// The secret of the gateway process that the shard was issued to.
     #[prost(string, tag = "1")]
     pub(super) secret: String,
     /// The newest certificate.

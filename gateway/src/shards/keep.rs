@@ -15,11 +15,11 @@ use super::Shards;
 use crate::limits::SHARD_TICK_MAX;
 use crate::policy::Policy;
 
-/// The identity of this start of the gateway.
+/// The identity of this gateway process.
 struct Start {
     /// A random secret that only the ledger gets.
     secret: String,
-    /// Whether a later start is registered under the same name.
+    /// Whether a newer gateway process is registered under the same name.
     is_fenced: bool,
 }
 
@@ -56,16 +56,16 @@ impl Shards {
         self.give_back(&start.secret).await;
     }
 
-    /// Checks whether the ledger answers, so that no caller has to wait to find out. Runs before each round: as long as an
-    /// outage is not noticed, the gateway must not close shards that callers are about to need, and the breaker opens only
-    /// after some failures.
+    /// Checks whether the ledger answers, so that no caller has to wait to find out. Runs before each round, because the breaker
+    /// opens only after several failures. Otherwise, during an unnoticed outage, the gateway could close shards that callers are
+    /// about to need.
     pub(super) async fn ledger_answers(&self) -> bool {
         let has_nothing_to_ask_for = {
             let book = self.book();
             book.wallet.is_none() && book.untold.is_empty()
         };
         if has_nothing_to_ask_for && !self.reach.is_watched() {
-            // The callers' own requests show it.
+            // The callers' own requests show whether the ledger answers.
             return self.reach.is_reachable();
         }
         let asked = match self.client.members().await {
@@ -107,7 +107,7 @@ impl Shards {
             }
             book.wallet.is_some()
         };
-        // A fenced start still closes its shards. Its keeper asks for no others.
+        // A fenced process still closes its shards. Its keeper requests no new shards.
         if !(start.is_fenced || is_registered || self.register(start).await) {
             return;
         }
@@ -130,7 +130,8 @@ impl Shards {
         self.metrics.shards.set(usable.unwrap_or(0) as i64);
     }
 
-    /// Registers this start. The first try is refused if there was an earlier start; the refusal names that one's boot epoch.
+    /// Registers this process. The ledger refuses the first attempt if an earlier process was registered. The refusal names the
+    /// boot epoch of the earlier process.
     async fn register(&self, start: &mut Start) -> bool {
         let mut before = 0;
         for _ in 0..2 {
@@ -228,7 +229,7 @@ impl Shards {
 
     fn refused_ask(&self, start: &mut Start, failure: &Failure) -> AskAnswer {
         match failure.reason {
-            // All asks of a call are refused; one line in the log is enough.
+            // All shard requests of one call are refused together, so one log line is enough.
             ErrorReason::WrongIdentity if start.is_fenced => AskAnswer::Refused,
             ErrorReason::WrongIdentity => {
                 tracing::error!(

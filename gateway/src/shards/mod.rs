@@ -1,5 +1,5 @@
-//! The emergency shards of this gateway. It takes them and gives them back while the ledger answers, and uses them while it
-//! does not.
+//! The emergency shards of this gateway. While the ledger answers, the gateway takes and returns shards. While the ledger does
+//! not answer, the gateway admits requests from them.
 //!
 //! The decisions are made in the client crate, without I/O: [`Wallet`] admits requests, [`Keeper`] decides what to ask for.
 
@@ -52,12 +52,12 @@ pub(crate) struct Shards {
 
 /// The state of the shards.
 struct ShardsState {
-    /// `None` until this start is registered.
+    /// `None` until this process is registered.
     wallet: Option<Wallet>,
     keeper: Keeper,
     /// Further routes, which requests of Envoy or of the JSON API name.
     named_routes: BTreeSet<RouteName>,
-    /// Those that were named before `named_routes` was full the last time.
+    /// The routes that `named_routes` had when it was last full.
     earlier_routes: BTreeSet<RouteName>,
     /// Shards to close when they have no open runs.
     closing: BTreeSet<ShardId>,
@@ -191,7 +191,7 @@ impl Shards {
 }
 
 impl ShardsState {
-    /// Notes a route that a request names by itself. Busy routes stay known, however many others callers make up.
+    /// Records a route that a request names explicitly. Busy routes stay known, even if callers invent many other routes.
     fn note_route(&mut self, route: &RouteName) {
         if self.named_routes.contains(route) {
             return;

@@ -61,7 +61,7 @@ impl ShardRun {
     /// Writes to the journal that the request is about to go upstream. It may go only if this succeeds.
     ///
     /// # Errors
-    /// Why it must not go.
+    /// The reason why the request must not go upstream.
     pub(crate) async fn start(&mut self, named: Option<NamedRun>) -> Result<(), NotStarted> {
         let id = self.run.id;
         self.record.named = named.as_ref().map(named_run);
@@ -86,7 +86,7 @@ impl ShardRun {
         let booked = self.shards.with_wallet(|wallet, _| {
             let used = wallet.settle(id, &end.actual, end.estimated)?;
             (self.record.amounts, self.record.has_ended) = (Some(used.into()), true);
-            // While the wallet is still locked: after that, the shard may be closed and forgotten.
+            // Write while the wallet is still locked. After the unlock, the shard may be closed and forgotten.
             self.shards.journal.ended(id, &self.record);
             Ok::<_, RunRefusal>(())
         });

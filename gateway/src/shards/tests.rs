@@ -172,7 +172,7 @@ async fn a_busy_route_stays_known_in_a_flood_of_others() {
     assert!(book.routes().count() <= 2 * SHARD_ROUTES_MAX);
 }
 
-/// Callers do not try by themselves any more. So if this start did not ask either, it would refuse them for ever.
+/// Callers no longer probe the ledger. If this process did not probe it either, it would refuse callers for ever.
 #[tokio::test]
 async fn a_start_that_was_registered_asks_the_ledger_also_without_shards() {
     let dir = tempfile::tempdir().unwrap();

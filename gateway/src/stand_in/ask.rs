@@ -62,7 +62,7 @@ impl Ask {
         }
         let orders = habits.clone().with(fields.get("metadata"))?;
         let max_tokens = match LENGTHS.iter().find(|name| fields.get(**name).is_some_and(|v| !v.is_null())) {
-            // Anthropic only fills its cache then.
+            // Anthropic accepts a limit of 0, and then only fills its cache.
             Some(name) => Some(at_least(if is_anthropic { 0 } else { 1 }, &fields, name)?),
             None if endpoint.needs_length => {
                 return Err(ProviderError::invalid("max_tokens", "max_tokens is missing"));

@@ -22,7 +22,7 @@ struct Running {
     id: String,
     ask: Ask,
     began: Instant,
-    /// How many tokens of text it had when it was cancelled.
+    /// How many text tokens the response had when it was cancelled.
     cancelled: Option<u64>,
     is_deleted: bool,
 }
@@ -34,7 +34,7 @@ pub enum Found {
     Response(Value),
     /// It was deleted.
     Deleted,
-    /// It is no background response.
+    /// The id does not belong to a background response.
     Other,
 }
 
@@ -88,7 +88,7 @@ impl Background {
 }
 
 impl Running {
-    /// How many tokens of text it has.
+    /// How many text tokens the response has.
     fn written(&self) -> u64 {
         let pause_ns = self.ask.orders.pause.as_nanos();
         let all = self.ask.text_tokens();

@@ -21,7 +21,7 @@ pub struct ProviderError {
     pub status: StatusCode,
     /// The message for people.
     pub message: String,
-    /// The field that is wrong, if it is one.
+    /// The invalid field, if the error is about a field.
     pub param: Option<String>,
 }
 

@@ -8,13 +8,13 @@ pub const BODY_BYTES_MAX: usize = 64 << 20;
 pub const TOKENS_DEFAULT: u64 = 20;
 /// Tokens of the longest answer. At 8 bytes per token, a whole answer stays under 10 MB.
 pub const TOKENS_MAX: u64 = 1_000_000;
-/// Most answers to one request (`n`), as at the provider.
+/// The maximum number of answers to one request (`n`), as at the provider.
 pub const CHOICES_MAX: u64 = 128;
 /// Numbers in an embedding, by default. Providers give thousands, which are hard to read.
 pub const DIMENSIONS_DEFAULT: u64 = 8;
 /// Numbers in the longest embedding.
 pub const DIMENSIONS_MAX: u64 = 3_072;
-/// Most inputs of one request for embeddings, as at the provider.
+/// The maximum number of inputs of one request for embeddings, as at the provider.
 pub const INPUTS_MAX: usize = 2_048;
 /// How many of the last requests are remembered.
 pub const REQUESTS_KEPT: usize = 256;

@@ -111,7 +111,7 @@ fn events(ask: Ask) -> Events {
     let mut ended = json!({"type": "message_delta", "delta": stop});
     let mut usage = usage(&ask, ask.completion_tokens());
     if let Some(fields) = usage.as_object_mut() {
-        // Only the first event has them.
+        // Only the first event has these details.
         fields.remove("cache_creation");
         fields.remove("service_tier");
     }

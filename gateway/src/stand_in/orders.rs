@@ -51,7 +51,7 @@ pub struct Orders {
     pub cached_tokens: u64,
     /// Tokens of the prompt that were written to the cache.
     pub cache_write_tokens: u64,
-    /// How many of those for the longer time.
+    /// How many of the cache write tokens have the longer cache lifetime.
     pub cache_write_hour_tokens: u64,
     /// Tokens of the prompt that are sound.
     pub audio_input_tokens: u64,
@@ -157,7 +157,7 @@ mod tests {
         let orders = Orders::default().with(Some(&metadata)).unwrap();
         assert_eq!((orders.delay, orders.pause), (Duration::from_millis(20), Duration::from_millis(20)));
         assert_eq!((orders.status, orders.usage), (Some(StatusCode::SERVICE_UNAVAILABLE), UsageOrder::None));
-        // The provider's own habits stay, unless the request has another order.
+        // The server's default orders apply unless the request overrides them.
         let metadata = json!({"stand_in_delay_ms": 0, "stand_in_refuses": "stream_options,n"});
         let both = orders.with(Some(&metadata)).unwrap();
         assert_eq!((both.delay, both.status), (Duration::ZERO, Some(StatusCode::SERVICE_UNAVAILABLE)));

@@ -78,7 +78,7 @@ pub fn unfinished(ask: &Ask, status: &str) -> Value {
     response(ask, status, &Value::Null, &[])
 }
 
-/// The response that was cancelled when it had so many tokens of text.
+/// A response that was cancelled after `written` tokens of text.
 pub fn cancelled(ask: &Ask, written: u64) -> Value {
     let mut short = ask.clone();
     short.orders.tokens = Some(written + ask.reasoning_tokens());

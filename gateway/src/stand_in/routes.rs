@@ -57,7 +57,7 @@ const ENDPOINTS: [Endpoint; 6] = [
 #[derive(Clone)]
 struct StandInState {
     seen: Seen,
-    /// Orders for requests that have no others.
+    /// The default orders. A request can override them.
     habits: Arc<Orders>,
     background: Background,
 }
@@ -189,7 +189,8 @@ async fn models() -> Response {
     }))
 }
 
-/// A stored response. The stand-in stores only those in the background, so it answers for every other id that it could have given.
+/// Returns a stored response. The stand-in stores only background responses. So it also answers for any other id that it could
+/// have issued.
 async fn stored(
     State(shared): State<StandInState>,
     method: Method,

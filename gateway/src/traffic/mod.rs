@@ -23,7 +23,7 @@ pub(crate) use reports::report;
 /// What this gateway has counted and not reported yet.
 #[derive(Debug, Default)]
 pub(crate) struct Traffic {
-    /// The hash of a tenant names its part. While another thread uses that part, the next free one counts the request.
+    /// The hash of a tenant selects its part. If another thread has locked that part, the next free part counts the request.
     parts: [Mutex<Rows>; TRAFFIC_PARTS],
     hasher: RandomState,
 }
@@ -73,12 +73,12 @@ impl Traffic {
         self.add(tenant, RowKind::Answered(model), sum);
     }
 
-    /// Counts what Envoy says that a request has used. Some requests only ask and use nothing.
+    /// Counts the usage that Envoy states for a request. Some requests only check the quota and use nothing.
     pub(crate) fn counted(&self, request: &Request, used: Amounts) {
         self.used(&request.tenant, request.model.as_ref(), used);
     }
 
-    /// Counts a request of which somebody else says what it has used.
+    /// Counts a request whose usage was reported from outside the gateway.
     pub(crate) fn used(&self, tenant: &TenantId, model: Option<&ModelName>, used: Amounts) {
         if used.iter().all(|(_, amount)| amount == 0) {
             return;
@@ -106,7 +106,7 @@ impl Traffic {
         if let Some(known) = rows.get_mut(&row) {
             return known.add(sum);
         }
-        // As the ledger does: the model and the limit go first, then the tenant.
+        // When the rows are full, drop the model and the limit from the key first, then the tenant. The ledger does the same.
         if rows.len() >= TRAFFIC_PART_ROWS {
             row.kind = match row.kind {
                 RowKind::Answered(_) => RowKind::Answered(None),

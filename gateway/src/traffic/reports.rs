@@ -38,10 +38,10 @@ pub(crate) async fn report(
     }
 }
 
-/// The reports of this start.
+/// The reports of this gateway process.
 struct Reports {
-    /// The name of this start. The ledger takes a report for a repeated one if its number is not greater than the last one of the
-    /// same name. So the numbers of an earlier start, or of another gateway with the same name, must not count here.
+    /// A unique name for this gateway process. The ledger treats a report as a duplicate unless its number is greater than the
+    /// last number under the same name. So this process must not share a name with an earlier process or another gateway.
     reporter: String,
     /// The sequence number of the last report.
     last: u64,
@@ -95,7 +95,7 @@ impl Reports {
         self.pending.clone()
     }
 
-    /// Takes in the answer to the pending report. False if the same report has to go again.
+    /// Handles the answer to the pending report. Returns false if the same report must be sent again.
     fn is_over(&mut self, answer: Result<(), CallError>, now: Instant) -> bool {
         match answer.map_err(CallError::without_access) {
             Ok(()) => self.unsupported_until = None,

@@ -39,7 +39,7 @@ async fn operators_set_what_was_used_and_what_there_is() {
         (json!({"tenantId": "demo", "used": -1}), "used"),
         (json!({"tenantId": "demo", "usde": 1}), "usde"),
         (json!({"tenantId": "demo", "used": 1, "limitId": "mine"}), "no limit \"mine\""),
-        (json!({"tenantId": "demo", "used": 1, "limit": 7, "limitId": "rate"}), "rate is no total"),
+        (json!({"tenantId": "demo", "used": 1, "limit": 7, "limitId": "rate"}), "rate is not a total"),
         (json!({"tenantId": "demo", "used": 1, "limit": 7, "reason": ""}), "reason"),
         (
             json!({"tenantId": "demo", "used": 1, "limit": 7, "limitId": "by-model"}),

@@ -139,7 +139,7 @@ impl Book {
     }
 }
 
-/// Checks who may close a shard: the start of the gateway that holds it, a later start that has its whole journal, or an
+/// Checks who may close a shard: the gateway process that holds it, a later process with the holder's whole journal, or an
 /// operator. An operator cannot stop the gateway from spending, so operators have to wait until the shard has expired.
 fn check_closer(row: &Shard, by: &ShardCloser) -> Result<(), Refusal> {
     let ShardCloser::Gateway { boot, journal } = by else {
@@ -163,8 +163,8 @@ fn check_closer(row: &Shard, by: &ShardCloser) -> Result<(), Refusal> {
     }
 }
 
-/// The reported usage, which must be of the shard's own units. Slots are held and never used up; a limiter's budget is used as
-/// a whole.
+/// Checks the reported usage, which may name only the shard's own units. Slots are held and never used up; a limiter's budget is
+/// used as a whole.
 fn check_usage(row: &Shard, close: &CloseShard) -> Result<ShardUsage, Refusal> {
     for (field, amounts) in [("spent", &close.spent), ("unknown", &close.unknown)] {
         let foreign = amounts.iter().find(|(unit, amount)| *amount > 0 && row.amounts.get(*unit).is_none());

@@ -28,7 +28,7 @@ struct ShardTerms {
     close_grace_ms: u64,
 }
 
-/// The start of a gateway that a shard is issued to; zeros: a limiter.
+/// The gateway process that a shard is issued to. All zeros for a limiter.
 #[derive(Clone, Copy, Default)]
 struct Start {
     boot_epoch: u64,
@@ -76,7 +76,7 @@ impl Book {
         answer
     }
 
-    /// Only the latest start of a gateway gets shards, and only with a signing key of the book.
+    /// Only the latest process of a gateway gets shards, and only with a signing key of the book.
     fn check_holder(&self, issue: &IssueShard) -> Result<Start, Refusal> {
         let ShardHolder::Gateway { name, boot } = &issue.holder else { return Ok(Start::default()) };
         let known = self.gateways.get(name).ok_or(Refusal::NotRegistered)?;
@@ -214,7 +214,8 @@ impl Book {
         Ok(())
     }
 
-    /// What the plan's caps on shards leave of a unit. `None`: there is no cap. Negative: the caps were lowered.
+    /// The amount of a unit that is still free under the plan's caps on shards. `None`: there is no cap. Negative: the caps were
+    /// lowered.
     fn left_of_caps(&self, terms: &ShardTerms, gateway: &GatewayName, unit: Unit) -> Option<i128> {
         let emergency = terms.emergency.as_ref()?;
         let (all, one) = self.derived.shards.out(&terms.route, gateway, unit);
@@ -224,7 +225,7 @@ impl Book {
         lefts.into_iter().flatten().min()
     }
 
-    /// What a shard gets in addition to what it has: per unit, the least that any limit or cap gives.
+    /// The amounts to add to a shard. For each unit, this is the smallest amount that any limit or cap allows.
     fn shard_amounts(
         &self,
         path: &Path,

@@ -36,7 +36,7 @@ mod unfreeze;
 
 /// What a command did. Its receipt is built only if somebody reads the answer.
 pub(crate) enum Applied {
-    /// It changed or found the reservation in this slot.
+    /// The command changed or found the reservation in this slot.
     Reservation(u32),
     /// Anything else.
     Answer(Answer),

@@ -1,4 +1,4 @@
-//! Register gateway: from now on this start of the gateway may take shards, and earlier starts may not.
+//! Register gateway: from now on this process of the gateway may take shards, and earlier processes may not.
 
 use crate::answer::{Answer, Refusal};
 use crate::book::Book;
@@ -11,7 +11,7 @@ impl Book {
         let RegisterGateway { name, boot, before } = register;
         match self.gateways.get(name) {
             Some(known) if known.boot == *boot => return Ok(Answer::Gateway(known.clone())),
-            // A late message: a later start has registered since.
+            // The message is late: a newer process has registered meanwhile.
             Some(known) if known.boot_epoch != *before => {
                 return Err(Refusal::Fenced { boot_epoch: known.boot_epoch });
             }

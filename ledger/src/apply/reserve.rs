@@ -19,7 +19,8 @@ use crate::rules::BOUNDED_WORK;
 use crate::shadow::ShadowDecision;
 use crate::unit::{Amounts, Unit};
 
-/// Lineages of a path that the book does not have yet, as they would be opened now, each with its place in the path.
+/// The lineages of a path that the book does not have yet. Each is in the state of a newly opened lineage, and comes with its
+/// index in the path.
 pub(super) type Unopened = SmallVec<[(usize, Box<Lineage>); 2]>;
 
 /// The decision on a request, ready to be booked.
@@ -171,7 +172,7 @@ impl Book {
         Ok(unopened)
     }
 
-    /// The lineage of a path's leg as a new one.
+    /// Creates a new lineage for a leg of a path.
     fn open_leg(&self, path: &Path, leg: &PathLeg) -> Result<Option<Lineage>, Uncovered> {
         let Some(plan) = self.generations.plan() else { return Ok(None) };
         let key = Arc::new(path.names(&plan.published.plan.limits[leg.limit]).to_key());
@@ -232,8 +233,8 @@ impl Book {
         Ok((granted, self.judge_path(path, &granted, unopened)?))
     }
 
-    /// Per unit with a minimum: the least that any of its limits has available, at most what is asked. The caller has checked
-    /// that the minimum fits.
+    /// For each unit with a minimum, the smallest amount available on any of its limits, up to the requested amount. The caller
+    /// has checked that the minimum fits.
     fn most_that_fits(
         &self,
         path: &Path,
@@ -392,12 +393,12 @@ fn check_minimum(minimum: &Amounts, asked: &Amounts) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Whether a path has more limits than a reservation has legs.
+/// Refuses a path with more limits than a reservation can have legs.
 pub(crate) fn check_legs(path: &Path) -> Result<(), Refusal> {
     if path.legs.len() > LEGS_MAX { Err(Refusal::Overloaded { ceiling: "LEGS_MAX" }) } else { Ok(()) }
 }
 
-/// `None`, and then the value if there is one.
+/// Yields `None`, and then the value if there is one.
 fn choices<T: Clone>(value: &Option<T>) -> impl Iterator<Item = Option<T>> {
     std::iter::once(None).chain(value.clone().map(Some))
 }

@@ -18,7 +18,7 @@ impl Book {
         check_named(&row, &resolve.actual)?;
         let actual = actual_amounts(&row, &resolve.actual, false)?;
         if let Some(ended) = &row.ended {
-            // The executor may have settled it first. The same usage is then no conflict.
+            // The executor may have settled the reservation first. Equal usage is then not a conflict.
             return match ended.actual == actual {
                 true => Ok(Applied::Reservation(slot)),
                 false => Err(Refusal::Conflict { state }),

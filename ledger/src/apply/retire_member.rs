@@ -1,4 +1,4 @@
-//! Retire member: remember the id and the disk of a member that an operator removes. The membership itself is Raft's.
+//! Retire member: remember the id and the disk of a member that an operator removes. Raft manages the membership itself.
 
 use super::invalid;
 use crate::answer::{Answer, Refusal};

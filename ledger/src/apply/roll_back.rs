@@ -1,4 +1,4 @@
-//! Roll back: the plan of an earlier generation becomes that of a new one.
+//! Roll back: publish the plan of an earlier generation as a new generation.
 
 use std::sync::Arc;
 
@@ -11,8 +11,8 @@ use crate::command::RollBack;
 use crate::query::RolledBack;
 
 impl Book {
-    /// Reservations that the generations in between admitted settle on the accounts that hold them. So nothing has to be
-    /// forced, also where the restored plan lacks a limit that something is held on.
+    /// Reservations from the rolled-back generations settle on the accounts that hold them. So a roll-back never has to be
+    /// forced, even if the restored plan lacks a limit that has holds.
     pub(super) fn apply_roll_back(&mut self, roll_back: &RollBack) -> Result<Answer, Refusal> {
         let generation = self.header.generation;
         let in_force = self.plan().ok_or_else(no_plan)?;

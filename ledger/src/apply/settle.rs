@@ -95,11 +95,11 @@ impl Book {
     fn freeze(&mut self, row: &BookReservation, breach: &Breach) {
         let (id, subject) = (row.id, Arc::clone(&row.hold.subject));
         let lane = row.lane();
-        // Nothing is frozen for what the shadow lane books.
+        // A booking in the shadow lane never causes a freeze.
         let legs = row.legs();
         let narrowest = legs.iter().filter(|_| lane == Lane::Enforced).max_by_key(|leg| {
             let key = &self.lineages.get(leg.lineage).key;
-            // Of equally narrow ones the first by limit id.
+            // Among equally narrow lineages, the smallest limit id wins.
             (key.level(), key.narrowings(), std::cmp::Reverse(&key.limit))
         });
         let narrowest = narrowest.map(|leg| Arc::clone(&self.lineages.get(leg.lineage).key));
@@ -135,8 +135,8 @@ impl Book {
         });
     }
 
-    /// The leg that a rejection by a freeze names: the narrowest of the unit, else the narrowest of all. Of equally narrow ones
-    /// the first by limit id.
+    /// The leg to name when a freeze rejects a request. This is the narrowest leg of the unit, or else the narrowest of all legs.
+    /// Among equally narrow legs, the smallest limit id wins.
     fn narrowest_leg(&self, row: &BookReservation, unit: Unit) -> Option<Leg> {
         let of_unit = |leg: &&Leg| self.lineages.get(leg.lineage).unit == unit;
         let narrow = |legs: &mut dyn Iterator<Item = &Leg>| {

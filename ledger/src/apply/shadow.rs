@@ -12,8 +12,8 @@ use crate::shadow::{ShadowDecision, Undecided};
 use crate::unit::Amounts;
 
 impl Book {
-    /// Admits every well-formed request. What the shadow lane decides to admit is held there. What it decides to refuse is held
-    /// nowhere, because a refused request uses up nothing in the enforced lane either.
+    /// Admits every well-formed request. If the shadow lane would admit the request, the amounts are held in that lane. If it
+    /// would refuse, nothing is held, because a refused request uses nothing in the enforced lane either.
     pub(super) fn reserve_in_shadow(
         &mut self,
         path: &mut Path,

@@ -4,7 +4,7 @@ use crate::answer::Answer;
 use crate::book::Book;
 
 impl Book {
-    /// The timer work was done when the entry began, as in every entry. The answer says how much it was.
+    /// The timer work was done when the entry began, as in every entry. The answer reports how much work was done.
     pub(super) fn apply_tick(&mut self) -> Answer {
         let work = self.derived.work;
         let more = self.next_timer_ms().is_some_and(|due| due <= self.header.clock_ms);

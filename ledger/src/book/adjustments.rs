@@ -25,8 +25,8 @@ impl Book {
         self.adjustments.insert(id, row).is_none()
     }
 
-    /// Forgets adjustments that are due; one whose id is not below the id floor yet is kept longer, because the id would count
-    /// as new.
+    /// Forgets adjustments that are due. Keeps an adjustment longer if its id is not below the id floor yet, because the id would
+    /// count as new.
     pub(crate) fn forget_adjustments(&mut self, now_ms: u64) {
         for _ in 0..TIMERS_PER_ENTRY_MAX {
             let due = self.derived.adjustments_due.first().copied();

@@ -9,17 +9,17 @@ use crate::limits::{ID_AHEAD_MS, NUMBERS_PER_MS_MAX};
 use crate::shard::{GatewayRow, ShardHolder, ShardState};
 use crate::webhook::WebhookRow;
 
-/// The hash of no secret.
+/// A hash that matches no secret.
 const NOBODY: SecretHash = SecretHash([0; 32]);
 
-/// Least time for which numbers are left out, ms.
+/// A restore skips the revisions and event numbers of at least this much time, ms.
 const LEFT_OUT_MS_MIN: u64 = 1_000;
 
 impl Book {
     /// Makes the book of a backup the first one of a new cluster. `now_ms` is the time of the restore.
     ///
-    /// The old cluster went on after the backup, and this book does not know what it did. So that nothing of it is repeated or
-    /// continued here:
+    /// The old cluster kept running after the backup, and this book does not know what that cluster did. These changes keep the
+    /// new cluster from repeating or continuing that work:
     ///
     /// - The id floor is later than every id that the old cluster can have admitted.
     /// - Revisions and event numbers continue after all that the old cluster can have used. Whoever follows events from an old
@@ -48,7 +48,7 @@ impl Book {
         self.end_entry();
     }
 
-    /// Leaves out this many revisions and event numbers. The events that are kept get later numbers, since numbers have no gaps.
+    /// Skips this many revisions and event numbers. The events that are kept get later numbers, since numbers have no gaps.
     fn leave_out_numbers(&mut self, count: u64) {
         self.header.revision = self.header.revision.saturating_add(count);
         self.header.event_sequence = self.header.event_sequence.saturating_add(count);
@@ -69,7 +69,7 @@ impl Book {
         self.small_sum = sum;
     }
 
-    /// Takes the registration and the open shards from every start of a gateway.
+    /// Revokes the registration and the open shards of every gateway process.
     fn fence_gateways(&mut self) {
         let registered: Vec<GatewayRow> = self.gateways.values().cloned().collect();
         for row in registered {
@@ -79,7 +79,7 @@ impl Book {
         let open: Vec<u32> = open.map(|(slot, _)| slot).collect();
         for slot in open {
             self.derived.shards.leave(slot, self.shards.get(slot));
-            // A row never changes its holder, so this is another row.
+            // The holder of a row never changes, so the row is replaced by a new one.
             let mut row = self.shards.remove(slot);
             if let ShardHolder::Gateway { boot, .. } = &mut row.holder {
                 *boot = NOBODY;

@@ -140,7 +140,7 @@ impl Book {
 }
 
 impl Book {
-    /// A row in this slot with a due time that has no timer.
+    /// Reports a violation if the row in this slot has a due time but no timer.
     fn untimed(&self, slot: u32) -> Option<Violation> {
         let timers = &self.derived;
         let missing = |place: String| Violation {

@@ -1,4 +1,4 @@
-//! Tests that the work of an entry is bounded by its commands, whatever the book holds. They count what is touched, not time.
+//! Tests that the work of an entry depends on its commands and not on the size of the book. The tests count accesses, not time.
 #![allow(clippy::unwrap_used)]
 
 use crate::book::counted::{Counts, take_counts};
@@ -16,7 +16,7 @@ fn touched(crowd: &mut Crowd, commands: &[Command]) -> Counts {
     take_counts()
 }
 
-/// What each kind of command touches in a book with so many users.
+/// What each kind of command touches in a book with `users` users.
 fn of_commands(users: u64) -> Vec<(&'static str, Counts)> {
     let mut crowd = Crowd::new(users);
     crowd.now_ms += 1_000;
@@ -65,7 +65,7 @@ fn a_command_touches_as_much_in_a_hundred_times_larger_book() {
     }
 }
 
-/// Everything is due at once: first to be forgotten, then to be dropped. Each entry does a part of it.
+/// All rows become due at once, first for forgetting and then for dropping. Each entry does a part of this work.
 #[test]
 fn an_entry_touches_no_more_than_its_part_of_what_is_due() {
     let mut most = Counts::new();
@@ -88,8 +88,8 @@ fn an_entry_touches_no_more_than_its_part_of_what_is_due() {
     );
 }
 
-/// One tenant's record changes thousands of times, and its users have to pass all versions: first to catch up, later to be compared
-/// with new ones.
+/// One tenant's record changes thousands of times. The lineages of its users must replay all versions: first to catch up, later
+/// for the comparison with new lineages.
 #[test]
 fn an_entry_passes_a_bounded_number_of_records() {
     let mut crowd = Crowd::new(500);

@@ -87,7 +87,7 @@ impl RowBytes {
     }
 }
 
-/// Two numbers as one.
+/// Packs two 32-bit numbers into one 64-bit number.
 pub(crate) fn pair(a: u32, b: u32) -> u64 {
     u64::from(a) << 32 | u64::from(b)
 }

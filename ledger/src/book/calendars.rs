@@ -23,8 +23,8 @@ impl Book {
         self.keep_bounds(&used, needed_ms);
     }
 
-    /// Does the same without a look at the lineages. Every lineage must have seen a kept plan, so that its calendar is that of a
-    /// kept plan, and its running epoch ends after the oldest one was published.
+    /// Prunes bounds like `prune_calendars`, but does not read the lineages. Every lineage must have seen a kept plan. Then its
+    /// calendar belongs to a kept plan, and its running epoch ends after the oldest kept plan was published.
     pub(crate) fn prune_calendars_of_plans(&mut self) {
         let (used, needed_ms) = self.calendars_of_plans();
         self.keep_bounds(&used, needed_ms);
@@ -127,7 +127,8 @@ impl Calendars {
         self.epoch_at(calendar, at_ms).map(|(_, end)| end)
     }
 
-    /// How many epochs end after `from_ms`, which is a bound, and no later than `until_ms`; and the last of those ends.
+    /// Counts the epochs that end after `from_ms` and no later than `until_ms`. Also returns the last of those ends. `from_ms` is
+    /// an epoch bound.
     pub(crate) fn ends_between(
         &self,
         calendar: &Arc<Calendar>,

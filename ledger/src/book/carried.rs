@@ -1,4 +1,5 @@
-//! C9 in full: what an account of a lineage carried forward is what arrived in later accounts.
+//! The full check of C9: the amount that an account carried forward equals the amount that later accounts of its lineage
+//! received.
 
 use crate::query::{ViolatedRule, Violation};
 use crate::record::{Account, Lineage};

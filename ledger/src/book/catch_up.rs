@@ -14,7 +14,7 @@ use crate::limits::{
 use crate::rules::BOUNDED_WORK;
 
 impl Book {
-    /// Does an entry's part of the work.
+    /// Does one log entry's share of this work.
     pub(crate) fn forget_generations(&mut self) {
         if !self.has_old_generations() {
             return;
@@ -34,13 +34,13 @@ impl Book {
                 || self.old_plans().next().is_some())
     }
 
-    /// Places of plans that are neither in use nor among the newest.
+    /// Indexes of plans that are neither in use nor among the newest.
     fn old_plans(&self) -> impl Iterator<Item = usize> {
         let older = self.generations.plans.len().saturating_sub(PLANS_KEPT_MAX);
         (0..older).filter(|place| !self.is_plan_in_use(*place))
     }
 
-    /// Drops old plans that are not needed by lineages that have seen this generation.
+    /// Drops the old plans that a lineage no longer needs once it has seen generation `seen`.
     fn forget_plans(&mut self, seen: u64) {
         let plans = &self.generations.plans;
         let is_passed = |place: &usize| plans[place + 1].published.generation <= seen;
@@ -50,7 +50,7 @@ impl Book {
             let plan = self.generations.plans.remove(*place);
             self.small_sum = self.small_sum.wrapping_sub(hash_plan(&plan.published));
         }
-        // Plans older than these may be missing, also the one that a lineage is under that is further behind.
+        // Plans before the newest ones may be missing. This may include the plan of a lineage that is further behind.
         let newest = self.generations.plans.len().saturating_sub(PLANS_KEPT_MAX);
         let is_kept =
             self.generations.plans.get(newest).is_some_and(|plan| plan.published.generation <= seen);
@@ -59,7 +59,7 @@ impl Book {
         }
     }
 
-    /// The same for versions of tenant records, while there are too many.
+    /// Like `forget_plans`, for versions of tenant records. Drops them only while there are too many.
     fn forget_tenant_versions(&mut self, seen: u64) {
         let mut work = 0;
         while self.generations.superseded.len() > TENANT_VERSIONS_KEPT_MAX
@@ -108,7 +108,7 @@ impl Book {
         }
     }
 
-    /// The same for a tenant's record.
+    /// Like `check_old_plans`, for a tenant's record.
     pub(crate) fn check_old_versions(&self) -> Result<(), Refusal> {
         let waiting = self.generations.superseded.len();
         match self.header.rules_version >= BOUNDED_WORK && waiting >= TENANT_VERSIONS_WAITING_MAX {
@@ -178,7 +178,8 @@ mod tests {
         crowd.check();
     }
 
-    /// Without epoch bounds no lineage could catch up; here the lineages are just too many for one entry with all the plans.
+    /// Missing epoch bounds would also keep lineages from catching up. In this test, one entry publishes all the plans, and there
+    /// are too many lineages for that entry.
     #[test]
     fn plans_are_refused_while_too_many_wait() {
         let mut crowd = Crowd::new(300);

@@ -8,16 +8,16 @@ use crate::book::slots::FreeSlots;
 /// [`Cells::slots`] is a multiple of this, so that it rarely changes while somebody reads the slots in parts.
 const SLOTS_STEP: usize = 128;
 
-/// Work that an entry does to bring values back that a snapshot had, in units of one leaf that only moves.
+/// The work that one entry may do to merge back values that a snapshot shared. Moving one leaf costs 1.
 const REJOIN_MAX: usize = 4_096;
 
 /// The work for a leaf whose values or memory are dropped.
 const REJOIN_DROP: usize = 8;
 
-/// If there are this many layers, a further snapshot first joins those that no snapshot has any more.
+/// With this many layers, a new snapshot first merges the layers that no snapshot uses any more.
 const LAYERS_MAX: usize = 8;
 
-/// `N` adjacent slots: what a write copies while a snapshot has them.
+/// `N` adjacent slots. A write copies the whole leaf if a snapshot shares it.
 type Leaf<T, const N: usize> = Box<[Option<T>; N]>;
 
 /// Some or all values.
@@ -160,14 +160,14 @@ impl<T: Clone, const N: usize> Cells<T, N> {
         self.insert_with(|_| value)
     }
 
-    /// The same for a value that depends on its slot.
+    /// Like `insert`, for a value that depends on its slot.
     pub(crate) fn insert_with(&mut self, make: impl FnOnce(u32) -> T) -> u32 {
         let slot = self.free.take() as u32;
         self.put(slot, make(slot));
         slot
     }
 
-    /// Puts a value into a given slot, when a book is restored. False: it is taken.
+    /// Puts a value into a given slot, when a book is restored. False: the slot is taken.
     pub(crate) fn insert_at(&mut self, slot: u32, value: T) -> bool {
         if self.find(slot).is_some() {
             return false;
@@ -214,7 +214,7 @@ impl<T: Clone, const N: usize> Cells<T, N> {
         }
     }
 
-    /// Does an entry's part of the work that a snapshot has left.
+    /// Does one log entry's share of the clean-up after a snapshot.
     pub(crate) fn rejoin(&mut self) {
         if self.top.below.is_some() || !self.hiding.is_empty() {
             self.rejoin_some(REJOIN_MAX);

@@ -181,8 +181,8 @@ fn are_plainly_right(before: &Columns, after: &Columns) -> bool {
 }
 
 impl Book {
-    /// Updates the generation that a lineage's debt belongs to: none after repayment, the one in force for debt that no
-    /// settlement made.
+    /// Updates the generation that a lineage's debt belongs to. Repaid debt has no generation. Debt that no settlement caused
+    /// gets the generation in force.
     fn date_debt(&mut self, slot: u32) {
         let generation = self.header.generation;
         let row = self.lineages.get_mut(slot);

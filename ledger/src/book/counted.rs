@@ -1,5 +1,5 @@
-//! Counts the rows, timers and places of indexes that commands touch. Tests hold with it that the work of a command does not grow
-//! with the book. Other builds count nothing.
+//! Counts the rows, timers and places of indexes that commands touch. Tests use the counts to check that the work of a command
+//! does not grow with the book. Other builds count nothing.
 
 #[cfg(test)]
 use std::{cell::RefCell, collections::BTreeMap};
@@ -13,7 +13,7 @@ thread_local! {
     static COUNTS: RefCell<Counts> = const { RefCell::new(Counts::new()) };
 }
 
-/// Counts one that was touched.
+/// Counts one access to `what`.
 #[cfg(test)]
 pub(crate) fn count(what: &'static str) {
     COUNTS.with_borrow_mut(|counts| *counts.entry(what).or_default() += 1);

@@ -1,5 +1,5 @@
-//! Running sums over the lineages in debt, by limit and by generation. Publishes and queries read them in place of the lineages
-//! if there are many.
+//! Running sums over the lineages in debt, by limit and by generation. If many lineages are in debt, publishes and queries read
+//! these sums instead of the lineages.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -108,7 +108,8 @@ mod tests {
     use crate::command::{Command, RollBack};
     use crate::record::Lane;
 
-    /// Some users overspend, first few and then more than are read one by one. Both ways give the same figures.
+    /// First a few users overspend. Then so many overspend that the book uses the sums instead of reading each lineage. Both
+    /// methods give the same figures.
     #[test]
     fn sums_say_the_same_as_the_lineages() {
         let mut crowd = Crowd::new(0);

@@ -94,7 +94,7 @@ pub(crate) struct Derived {
     split: BTreeSet<(u64, u32)>,
     /// Closed accounts by the slot of their lineage and their number.
     closed: BTreeMap<(u32, u32), u32>,
-    /// Among those of the same instant, reservations and tombstones are ordered by id, lineages by slot.
+    /// Timers with the same due time are ordered by id for reservations and tombstones, and by slot for lineages.
     pub(crate) reservation_timers: Timers<[u64; 2]>,
     pub(crate) tombstone_timers: Timers<[u64; 2]>,
     pub(crate) lineage_timers: Timers<u32>,

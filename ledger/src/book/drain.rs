@@ -12,7 +12,7 @@ impl Drain {
         (self.rolled_back.first..self.generation).contains(&generation)
     }
 
-    /// Counts a reservation as its due timer will leave it.
+    /// Counts a reservation in the state that it will have after its due timer has run.
     fn pass(&mut self, row: &BookReservation) {
         match row.state {
             State::Reserved => {
@@ -29,9 +29,9 @@ impl Drain {
 }
 
 impl Book {
-    /// Every roll-back that is kept, oldest first, with what is still open of the generations it rolled back, at max(book time,
-    /// `at_ms`). Of the timers that are due by then, only those of the next entry count. If there are many lineages in debt, what
-    /// they have repaid since their last touch does not count.
+    /// Every kept roll-back, oldest first, with the open reservations and debts of its rolled-back generations, at max(book time,
+    /// `at_ms`). Due timers count only if the next entry would run them. If many lineages are in debt, repayments since their
+    /// last touch do not count.
     pub fn drains(&self, at_ms: u64) -> Vec<Drain> {
         let now_ms = at_ms.max(self.header.clock_ms);
         let mut drains: Vec<Drain> = self.plans().filter_map(drain_of).collect();

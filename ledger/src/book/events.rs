@@ -69,7 +69,7 @@ impl Book {
         self.header.event_sequence
     }
 
-    /// The events that are kept from a number on, in order. Their numbers are dense.
+    /// The events that are kept from a number on, in order. Their numbers have no gaps.
     pub fn events_from(&self, sequence: u64) -> impl Iterator<Item = &Arc<Event>> {
         let passed = usize::try_from(sequence.saturating_sub(self.first_event())).unwrap_or(usize::MAX);
         self.events.range(passed.min(self.events.len())..)

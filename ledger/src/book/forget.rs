@@ -33,8 +33,8 @@ impl Book {
         true
     }
 
-    /// When a row may be forgotten whose id is not below the id floor when it is due. This happens if the id window has grown
-    /// since the row ended.
+    /// The new time to forget a row that is due but whose id is not below the id floor yet. This happens if the id window has
+    /// grown since the row ended.
     pub(crate) fn remember_longer_ms(&self, id_time_ms: u64) -> u64 {
         let due_ms = id_time_ms.saturating_add(self.id_window_ms()).saturating_add(ID_AHEAD_MS);
         due_ms.max(self.header.clock_ms.saturating_add(1))
@@ -128,7 +128,7 @@ impl Book {
             && let Some(slot) = due.next()
         {
             if is_bounded {
-                // The new lineage, which this one is compared with, passes all generations.
+                // This lineage is compared with a new one, which has to replay all generations.
                 passed += self.generations.count_after(&self.lineages.get(slot).key, 0);
             }
             if self.touch(slot).is_ok() && self.is_as_new(slot).unwrap_or(false) {
@@ -193,7 +193,7 @@ impl Book {
         })
     }
 
-    /// Touches every lineage, so that no generation but the one in force is needed to bring one up to date.
+    /// Touches every lineage. Afterwards the lineages need only the generation in force.
     pub(crate) fn touch_all(&mut self) {
         let slots: Vec<u32> = self.lineages.iter().map(|(slot, _)| slot).collect();
         for slot in slots {

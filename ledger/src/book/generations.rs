@@ -43,8 +43,8 @@ pub(crate) struct Generations {
     pub(crate) tenants: SharedMap<TenantId, Vec<TenantVersion>>,
     /// The number of records in `tenants`. Derived from it.
     pub(crate) versions: usize,
-    /// The generations from which on a tenant's first version is not needed any more, with the tenant: one for each version that
-    /// replaced another or removed the record. Derived from `tenants`.
+    /// Maps a generation to the tenant whose oldest version is no longer needed from that generation on. There is one entry for
+    /// each version that replaced another version or removed the record. Derived from `tenants`.
     pub(crate) superseded: BTreeMap<u64, TenantId>,
 }
 
@@ -77,7 +77,8 @@ impl Generations {
         self.plans.push(Arc::new(plan));
     }
 
-    /// Called for a restored book. Only the newest plans are kept without gaps, so only they have the plan before it as neighbour.
+    /// Called for a restored book. Only the newest plans are kept without gaps. So the older plans forget their comparison with
+    /// the previous plan.
     pub(crate) fn forget_neighbours(&mut self) {
         let first = self.plans.len().saturating_sub(PLANS_KEPT_MIN - 1);
         for plan in &mut self.plans[..first] {
@@ -96,14 +97,14 @@ impl Generations {
         }
     }
 
-    /// Takes out versions of the tenant whose oldest version was replaced first. Lineages that have seen a generation do not need
-    /// those before the one that was in force then. Stops once the versions have a weight of `most`.
+    /// Removes old versions of one tenant: the tenant whose oldest version was replaced first. A lineage that has seen generation
+    /// `seen` needs no version older than the one in force at `seen`. Stops when the removed versions reach a weight of `most`.
     pub(crate) fn drop_superseded(&mut self, seen: u64, most: usize) -> Vec<TenantVersion> {
         let oldest = self.superseded.first_key_value().filter(|(generation, _)| **generation <= seen);
         let Some(tenant) = oldest.map(|(_, tenant)| tenant.clone()) else { return Vec::new() };
         let Some(versions) = self.tenants.get_mut(&tenant) else { return Vec::new() };
         let passed = versions.partition_point(|version| version.generation <= seen);
-        // The last of them is still in force, but a removal that nothing precedes says nothing.
+        // The last passed version is still in force and stays. But a removal is not needed once the versions before it are gone.
         let needless = passed - usize::from(versions[passed - 1].record.is_some());
         let mut work = 0;
         let light = versions[..needless].iter().take_while(|version| {

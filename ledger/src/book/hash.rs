@@ -20,7 +20,7 @@ pub(crate) fn hash_pair(a: u32, b: u32) -> u64 {
     product as u64 ^ (product >> 64) as u64
 }
 
-/// The hash of a list of names. A missing name changes it in another way than an empty one.
+/// The hash of a list of names. A missing name and an empty name give different hashes.
 pub(crate) fn hash_names(names: &[Option<&str>]) -> u64 {
     names.iter().fold(LOW, |seed, name| match name {
         Some(name) => xxh3_64_with_seed(name.as_bytes(), seed),

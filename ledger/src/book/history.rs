@@ -11,7 +11,7 @@ use crate::plan::{Limit, Override, Plan, TenantRecord};
 use crate::query::TenantVersion;
 use crate::record::LineageKey;
 
-/// What a plan left as it was in the plan before it.
+/// The parts of a plan that are unchanged from the previous plan.
 #[derive(Clone, Debug)]
 pub(crate) struct Unchanged {
     /// The generation of the plan before it.
@@ -47,9 +47,9 @@ impl Unchanged {
 }
 
 impl PlanVersion {
-    /// Whether a lineage keeps its terms under this plan. False: not certainly. `known`: the last generation whose plan it was
-    /// under. `has_record`: a command set a record of its tenant, which replaces the plan's. `place`: where the limit was in the
-    /// plan before.
+    /// Whether a lineage keeps its terms under this plan. False: the terms may have changed. `known`: the last generation whose
+    /// plan it was under. `has_record`: a command set a record of its tenant, which replaces the plan's. `place`: where the limit
+    /// was in the plan before.
     fn keeps_terms(&self, key: &LineageKey, known: u64, has_record: bool, place: &mut usize) -> bool {
         let Some(unchanged) = self.unchanged.as_ref().filter(|unchanged| unchanged.before <= known) else {
             return false;
@@ -65,7 +65,7 @@ impl PlanVersion {
     }
 }
 
-/// Everything in a tenant's record that decides about a limit.
+/// The parts of a tenant's record that affect a limit.
 fn says<'a>(
     record: Option<&'a TenantRecord>,
     limit: &LimitId,
@@ -90,8 +90,8 @@ impl Generations {
         // Plans may be missing between those that are kept. `known`: the last generation whose plan the lineage was under.
         let (mut known, mut place) = (after, 0);
         let mut is_under_kept = !self.is_gap(plan);
-        // Before rules version 6, a plan or a record may be dropped that a lineage is still under, if epoch bounds were missing then.
-        // So the terms of the next plan are computed unless the lineage is certainly under a record that is kept.
+        // Before rules version 6, missing epoch bounds could make the book drop a plan or a record that a lineage still used. So
+        // the terms of the next plan are computed unless the lineage is certainly under a record that is kept.
         let mut is_certain = key.tenant.is_none() || version > 0;
         loop {
             let next = (self.plans.get(plan), versions.get(version));
@@ -112,7 +112,7 @@ impl Generations {
                 (_, Some(next)) => {
                     version += 1;
                     is_certain = is_under_kept;
-                    // What was set before the first version that is kept is not known.
+                    // The record before the first kept version is unknown.
                     let before = version.checked_sub(2).map(|before| &versions[before]);
                     let before = before.filter(|_| is_under_kept);
                     let same = before.is_some_and(|before| self.is_same_for(key, plan, before, next));
@@ -129,7 +129,7 @@ impl Generations {
         }
     }
 
-    /// How many plans and records a lineage has to pass that has seen a generation.
+    /// How many plans and records a lineage has to replay if it has seen generation `seen`.
     pub(crate) fn count_after(&self, key: &LineageKey, seen: u64) -> usize {
         let versions = self.versions_of(key.tenant.as_ref());
         let seen_versions = versions.partition_point(|version| version.generation <= seen);
@@ -148,7 +148,7 @@ impl Generations {
         tenant.and_then(|tenant| self.tenants.get(tenant)).map_or(&[], Vec::as_slice)
     }
 
-    /// Whether two records say the same of a lineage. `plans`: the number of plans up to then.
+    /// Whether two records give a lineage the same terms. `plans`: the number of plans up to that change.
     fn is_same_for(
         &self,
         key: &LineageKey,

@@ -20,7 +20,7 @@ struct IndexEntry {
 }
 
 impl IndexEntry {
-    /// The hash by which a part places it.
+    /// The hash that a part uses to position this entry.
     fn hash(&self) -> u64 {
         hash_pair(0, self.tag)
     }
@@ -34,7 +34,7 @@ pub(crate) struct Index {
     parts: Vec<HashTable<IndexEntry>>,
 }
 
-/// The part of a hash, and what the part stores of it.
+/// Splits a hash into the index of its part and the bits that the part stores.
 fn split(hash: u64) -> (usize, u32) {
     ((hash >> 32) as usize % PARTS, hash as u32)
 }

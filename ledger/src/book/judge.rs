@@ -88,8 +88,8 @@ fn gives_less_later(lineage: &Lineage) -> bool {
         || lineage.next_boost_end_ms().is_some()
 }
 
-/// The first instant from `at_ms` on at which all of them fit. Before `at_ms` some limit refuses. A limit that fits now may
-/// refuse by then, which makes the wait longer or endless. `None`: never, or past the known epoch bounds.
+/// The first instant from `at_ms` on at which all asks fit. Before `at_ms` some limit refuses. A limit that fits now may refuse
+/// by then, which makes the wait longer or endless. `None`: never, or past the known epoch bounds.
 fn all_fit_at<'a>(
     asks: impl Iterator<Item = Ask<'a>> + Clone,
     mut at_ms: u64,
@@ -211,7 +211,7 @@ pub(crate) fn accrued_at(lineage: &Lineage, wanted: u128, now_ms: u64) -> Option
     }
 }
 
-/// A lineage as it will be at an instant if nothing happens before. `None`: past the known epoch bounds.
+/// Projects a lineage to `at_ms`, assuming that no command changes it before then. `None`: past the known epoch bounds.
 fn passed(lineage: &Lineage, at_ms: u64, calendars: &Calendars) -> Option<Lineage> {
     let mut passed = lineage.clone();
     passed.advance(at_ms, calendars, &mut Sink::default()).ok()?;
@@ -292,7 +292,7 @@ pub(crate) fn tier_of(ladder: &Ladder, (used, allowance): (u128, u128)) -> Tier 
     }
 }
 
-/// The tier of a lineage once an amount more is used.
+/// The tier of a lineage after `extra` more is used.
 pub(crate) fn tier_with(lineage: &Lineage, extra: u64) -> Tier {
     match (&lineage.ladder, ratio(lineage, extra)) {
         (Some(ladder), Some(ratio)) => tier_of(ladder, ratio),

@@ -18,7 +18,7 @@ type Losses = BTreeMap<LimitId, LimitLoss>;
 
 impl Book {
     /// What publishing a plan now would destroy, by limit id. Only the enforced lane counts, because the shadow lane limits
-    /// nobody. If there are many lineages in debt, what they have repaid since their last touch does not count.
+    /// nobody. If many lineages are in debt, repayments since their last touch do not count.
     pub fn losses(&self, plan: &Plan) -> Vec<LimitLoss> {
         self.losses_with(plan, self.derived.debts.are_many())
     }
@@ -43,7 +43,7 @@ impl Book {
         losses.into_values().filter(counts).collect()
     }
 
-    /// Limits in force that the plan removes or changes so that balances are cut off.
+    /// The limits in force that would lose their balances, because the plan removes or changes them.
     fn lossy_changes<'a>(&'a self, plan: &'a Plan) -> impl Iterator<Item = (&'a Limit, LossyChange)> {
         let in_force = self.generations.plan().map(|known| known.published.plan.limits.as_slice());
         in_force.unwrap_or_default().iter().filter_map(|limit| {

@@ -31,7 +31,7 @@ impl<'a> From<&'a LineageKey> for LineageNames<'a> {
 }
 
 impl LineageNames<'_> {
-    /// The same for both lanes.
+    /// The hash is the same for both lanes.
     pub(crate) fn hash(&self) -> u64 {
         hash_names(&[
             Some(self.limit.as_str()),

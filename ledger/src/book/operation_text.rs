@@ -2,7 +2,7 @@
 
 use crate::ids::{OperationId, ReservationId};
 
-/// What follows the beginning of an operation id.
+/// The suffix of an operation id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Ending {
     Nothing,
@@ -15,7 +15,7 @@ pub(crate) enum Ending {
 const ULID_BYTES: usize = 26;
 const UUID_BYTES: usize = 36;
 
-/// Splits an operation id into its beginning and its ending.
+/// Splits an operation id into its prefix and its suffix.
 pub(crate) fn split(operation: &OperationId, own: ReservationId) -> (&str, Ending) {
     let text = operation.as_str();
     let last = |bytes: usize| text.split_at_checked(text.len().checked_sub(bytes)?);
@@ -33,7 +33,7 @@ pub(crate) fn split(operation: &OperationId, own: ReservationId) -> (&str, Endin
     (text, Ending::Nothing)
 }
 
-/// The operation id that was split.
+/// Rebuilds an operation id from its prefix and its suffix.
 pub(crate) fn join(beginning: &str, ending: Ending, own: ReservationId) -> OperationId {
     let ulid = |id: u128| [beginning, show_ulid(id, &mut [0; ULID_BYTES])].concat();
     match ending {
@@ -60,7 +60,7 @@ fn show_uuid(id: u128) -> String {
     )
 }
 
-/// Reads a UUID in its usual form, with small letters.
+/// Reads a UUID in its usual form, in lower case.
 fn read_uuid(text: &str) -> Option<u128> {
     text.bytes().enumerate().try_fold(0, |id, (place, byte)| match (place, byte) {
         (8 | 13 | 18 | 23, b'-') => Some(id),

@@ -14,7 +14,7 @@ use crate::unit::{Amounts, Unit};
 /// Bytes that a packed reservation has room for. With them, 15 reservations need 2 KiB.
 const BYTES_INSIDE: usize = 102;
 
-/// By their numbers.
+/// All states, indexed by their encoded number.
 const STATES: [State; 8] = [
     State::Reserved,
     State::Started,
@@ -46,7 +46,7 @@ enum Bytes {
     Outside(Box<[u8]>),
 }
 
-/// What few reservations have.
+/// Fields that few reservations have.
 #[derive(Debug)]
 struct Rare {
     shadow: Option<Arc<ShadowDecision>>,
@@ -64,7 +64,7 @@ pub(crate) struct Packed {
 
 const _: () = assert!(15 * size_of::<Option<Packed>>() <= 2_048);
 
-/// Whether extras are packed. Others are kept as they are.
+/// Whether these extras can be packed. Other extras are stored unpacked.
 fn is_packed(extras: &Extras) -> bool {
     let Extras { asked, key: _, estimate, resolved_by } = extras;
     asked.is_empty() && resolved_by.is_none() && estimate.is_none_or(|estimate| estimate.correction.is_none())
@@ -94,7 +94,7 @@ fn put_text(out: &mut Vec<u8>, text: &str) {
     out.extend_from_slice(text.as_bytes());
 }
 
-/// Reads what was written. It ends where the writer ended.
+/// Reads packed bytes. It reads exactly as far as the writer wrote.
 struct Reader<'a>(&'a [u8]);
 
 impl<'a> Reader<'a> {
@@ -236,7 +236,7 @@ impl Packed {
         u32::from(u16::from_le_bytes(Reader(self.bytes()).raw()))
     }
 
-    /// The hash of its row. `None`: it has ended.
+    /// The hash of the reservation's row. `None`: the reservation has ended.
     pub(crate) fn hash(&self) -> Option<u128> {
         (self.flags() & ENDED == 0).then(|| u128::from_le_bytes(Reader(&self.bytes()[2..]).raw()))
     }
@@ -340,7 +340,7 @@ mod tests {
         packed
     }
 
-    /// The life of a usual reservation needs no memory besides the row.
+    /// A typical reservation never needs memory outside its row.
     #[test]
     fn usual_reservations_fit_into_a_row() {
         let is_inside = |packed: Packed| matches!(packed.bytes, Bytes::Inside { .. });

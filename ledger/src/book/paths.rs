@@ -96,24 +96,25 @@ impl Path {
     }
 }
 
-/// A place for a path. What a search and a growing cache need stands here, so that they read no other memory.
+/// A cache slot for a path. It has the fields needed to search and to grow the cache, so that these operations read no other
+/// memory.
 #[derive(Debug, Default)]
 struct CacheSlot {
     hash: u64,
     used_ms: u64,
-    /// `None`: there is no path, or a reserve works with it.
+    /// `None`: the slot is empty, or a reserve has borrowed the path.
     path: Option<Box<Path>>,
 }
 
-/// Places that a path can be in, by its hash.
+/// The number of slots in which a path with a given hash can be stored.
 const WAYS: usize = 4;
 
-/// A cache of paths. A new path replaces the one of its places that was not used for longest, so the cache is never cleared as a
-/// whole.
+/// A cache of paths. A new path replaces the least recently used path among its possible slots. So the cache is never cleared as
+/// a whole.
 #[derive(Debug, Default)]
 pub(crate) struct Paths {
     now_ms: u64,
-    /// Their number is a power of two.
+    /// The length is a power of two.
     places: Vec<CacheSlot>,
     /// Where the search for old paths continues, and until when it has searched, ms.
     swept: usize,
@@ -177,7 +178,7 @@ impl Paths {
         first..first + WAYS.min(self.places.len())
     }
 
-    /// A place for a new path. The cache doubles while all places of some path are taken.
+    /// Finds a slot for a new path. If all its possible slots are taken, the cache doubles, up to `PATHS_MAX`.
     fn make_room(&mut self, hash: u64) -> usize {
         loop {
             let vacant = self.ways(hash).find(|at| self.places[*at].path.is_none());
@@ -197,7 +198,7 @@ impl Paths {
         let before = std::mem::take(&mut self.places);
         self.places.resize_with(places, CacheSlot::default);
         for place in before.into_iter().filter(|place| place.path.is_some()) {
-            // All that share the new places shared the old ones, so there is room.
+            // Paths that share a set of new slots also shared a set of old slots, so there is room.
             if let Some(at) = self.ways(place.hash).find(|at| self.places[*at].path.is_none()) {
                 self.places[at] = place;
             }

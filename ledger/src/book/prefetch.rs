@@ -14,7 +14,7 @@ use crate::book::paths::{Path, PathLeg, hash_request};
 use crate::command::Command;
 use crate::record::Subject;
 
-/// Commands whose rows are read together. The rows must fit into the processor's second cache: some KiB a command.
+/// Commands whose rows are read together. The rows must fit into the processor's L2 cache: a few KiB per command.
 pub(crate) const PREFETCH_COMMANDS: usize = 32;
 
 /// The results of one step.

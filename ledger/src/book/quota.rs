@@ -37,7 +37,8 @@ impl Book {
         self.freezes_on(tenant, None).chain(of_user.into_iter().flatten())
     }
 
-    /// The freezes of exactly this subject. Looks at no others: a book may have thousands, and every answer with quotas asks.
+    /// The freezes of exactly this subject. Reads no other freezes, because a book may have thousands and every answer with
+    /// quotas calls this function.
     fn freezes_on(&self, tenant: &TenantId, user: Option<&UserId>) -> impl Iterator<Item = &Freeze> {
         let first = FreezeScope::of_route(tenant.clone(), user.cloned(), RouteName::before_all());
         let later = self.freezes.from(first).map(|(_, freeze)| freeze);
@@ -127,7 +128,7 @@ impl Book {
         }
     }
 
-    /// Whether a freeze covers some of the requests that the lineage counts, be it on one route or for one model only.
+    /// Whether a freeze covers some of the requests that the lineage counts, even if only on one route or for one model.
     fn is_frozen(&self, key: &LineageKey) -> bool {
         let Some(tenant) = key.tenant.as_ref().filter(|_| !self.freezes.is_empty()) else { return false };
         self.freezes_of(tenant, key.user.as_ref()).any(|Freeze { scope, .. }| {

@@ -22,8 +22,8 @@ pub(crate) type Legs = SmallVec<[Leg; 8]>;
 pub(crate) struct BookReservation {
     pub(crate) id: ReservationId,
     pub(crate) request_digest: [u8; 32],
-    /// Subject, accounts, and what receipts say of them. Reservations with other amounts on the same accounts share it, so the
-    /// amounts in it may be those of another one.
+    /// The subject, the accounts and their data for receipts. Reservations on the same accounts share this hold even if their
+    /// amounts differ. So the amounts in the hold may belong to another reservation.
     pub(crate) hold: Arc<Hold>,
     pub(crate) generation: u64,
     pub(crate) tier: Tier,
@@ -86,8 +86,8 @@ impl BookReservation {
         legs.map(|(leg, place)| Leg { amount: self.amount_on(leg), ..*place })
     }
 
-    /// What it holds on an account: all that it reserved of the unit, but less in the shadow lane if a limit would have granted
-    /// less. There the hold is not shared with other amounts.
+    /// The amount that the reservation holds on an account. This is the whole reserved amount of the unit. In the shadow lane it
+    /// is less if a limit would have granted less. In that lane, only reservations with equal amounts share a hold.
     fn amount_on(&self, leg: &LegReceipt) -> u64 {
         match self.shadow {
             Some(_) => leg.amount,
@@ -178,7 +178,8 @@ impl BookReservation {
         }
     }
 
-    /// Whether the terms that it was admitted under are still needed: it is open, or it is an estimate without a correction.
+    /// Whether the reservation still needs the terms that it was admitted under. True if it is open, or has an uncorrected
+    /// estimate.
     pub(crate) fn needs_terms(&self) -> bool {
         let corrected = |estimate: &Estimate| estimate.correction.is_some();
         self.ended.is_none() || self.estimate().is_some_and(|estimate| !corrected(estimate))

@@ -36,7 +36,7 @@ impl Packer {
 
     /// Called for a reservation that is removed or replaced.
     fn leave(&mut self, slot: u32, packed: &Packed) {
-        // Few that have ended are replaced, and then their hash is computed once more.
+        // An ended reservation does not store its hash, so the hash is recomputed. Such reservations are rarely replaced.
         let hash = packed.hash().unwrap_or_else(|| hash(slot, &packed.unpack(), &mut self.row_bytes));
         self.sum = self.sum.wrapping_sub(hash);
     }
@@ -57,7 +57,7 @@ impl Reservations {
         self.packer.sum
     }
 
-    /// Panics if the slot is free, as all functions do that are called for a taken one.
+    /// Panics if the slot is free, like all functions that expect a taken slot.
     #[inline]
     fn packed(&self, slot: u32) -> &Packed {
         count("reservation");
@@ -91,12 +91,12 @@ impl Reservations {
         self.cells.insert_with(|slot| self.packer.enter(slot, row))
     }
 
-    /// Puts a reservation into a given slot, when a book is restored. False: it is taken.
+    /// Puts a reservation into a given slot, when a book is restored. False: the slot is taken.
     pub(crate) fn insert_at(&mut self, slot: u32, row: &BookReservation) -> bool {
         self.cells.find(slot).is_none() && self.cells.insert_at(slot, self.packer.enter(slot, row))
     }
 
-    /// Replaces the reservation in a slot by what became of it.
+    /// Replaces the reservation in a slot with its updated row.
     pub(crate) fn put(&mut self, slot: u32, row: &BookReservation) {
         count("reservation");
         let packed = self.cells.get_mut(slot);
@@ -112,7 +112,7 @@ impl Reservations {
         self.packer.sum = self.packer.sum.wrapping_sub(hash);
     }
 
-    /// Does an entry's part of the work that a snapshot has left.
+    /// Does one log entry's share of the clean-up after a snapshot.
     pub(crate) fn rejoin(&mut self) {
         self.cells.rejoin();
     }

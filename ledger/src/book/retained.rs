@@ -1,5 +1,5 @@
-//! What a snapshot still has of the past, and from which revision on that is complete. A history index that lost its data is
-//! rebuilt from it. The book itself never reads this.
+//! The history that a snapshot still contains, and the revision from which that history is complete. A history index that lost
+//! its data is rebuilt from it. The book itself never reads this.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -72,7 +72,8 @@ impl BookSnapshot {
     /// Every reservation that ended from this revision on is remembered.
     fn ended_from_revision(&self) -> u64 {
         let Some(forgotten_ms) = self.forgotten_until_ms() else { return 1 };
-        // The first revision after that instant, from all rows with a time and a revision: both only grow.
+        // Finds the first revision after that instant. Uses all rows that have a time and a revision, since both values only
+        // grow.
         let rows = self.reservations.all().iter().flat_map(|(_, kept)| {
             let ended = kept.ended.as_ref().map(|ended| (ended.at_ms, ended.revision + 1));
             [Some((kept.reserved_at_ms, kept.reserved_revision)), ended]
@@ -83,8 +84,8 @@ impl BookSnapshot {
         since.map(|(_, revision)| revision).min().unwrap_or(self.header().revision + 1)
     }
 
-    /// Every reservation that ended after this instant is still remembered, ms. `None`: none was ever forgotten. One is
-    /// remembered for the id window of the plan in force at its end, and [`ID_AHEAD_MS`].
+    /// Every reservation that ended after this instant is still remembered, ms. `None`: none was ever forgotten. A reservation is
+    /// remembered for the id window of the plan in force at its end, plus [`ID_AHEAD_MS`].
     fn forgotten_until_ms(&self) -> Option<u64> {
         let before =
             |window_ms: u64| self.header().clock_ms.checked_sub(window_ms.saturating_add(ID_AHEAD_MS));

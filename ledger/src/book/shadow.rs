@@ -61,8 +61,8 @@ impl Book {
         self.small_sum = self.small_sum.wrapping_add(change);
     }
 
-    /// Called for a new plan. Forgets the counts of routes without a shadow lane and, if there are many or no room for others, those
-    /// of removed limits.
+    /// Called for a new plan. Forgets the counts of routes without a shadow lane. Also forgets the counts of removed limits, if
+    /// there are many or if other limits have no room.
     pub(crate) fn trim_shadows(&mut self, plan: &Plan) {
         if self.shadows.is_empty() {
             return;
@@ -86,7 +86,7 @@ impl Book {
     }
 }
 
-/// How many rows of a tenant and a limit all routes have.
+/// The number of (tenant, limit) rows over all routes.
 fn count_rows(shadows: &Shadows) -> usize {
     shadows.values().map(|counts| counts.tenants.len()).sum()
 }

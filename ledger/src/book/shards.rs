@@ -44,7 +44,7 @@ impl ShardIndex {
         self.ids.get(&id).copied()
     }
 
-    /// What all gateways together, and one of them, hold of a route.
+    /// The amounts of a route that all gateways together hold, and that `gateway` holds.
     pub(crate) fn out(&self, route: &RouteName, gateway: &GatewayName, unit: Unit) -> (u128, u128) {
         let Some(out) = self.out.get(route) else { return (0, 0) };
         let one = out.by_gateway.get(gateway).map_or(0, |sums| sums[unit as usize]);
@@ -98,7 +98,7 @@ impl Shard {
         self.holder.is_lent() || unit == Unit::Slots
     }
 
-    /// Whether it counts against the plan's caps on shards.
+    /// Whether the shard counts against the plan's caps on shards.
     fn is_out(&self) -> bool {
         self.holder.is_lent() && self.state == ShardState::Issued
     }
@@ -112,7 +112,7 @@ impl Shard {
         }
     }
 
-    /// An event about it.
+    /// An event about the shard.
     pub(crate) fn event(&self, step: ShardStep, usage: &ShardUsage) -> ShardEvent {
         ShardEvent {
             step,

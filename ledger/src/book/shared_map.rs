@@ -68,7 +68,7 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
         self.part_mut(key)?.1.get_mut(key)
     }
 
-    /// Inserts a value and returns the one before it.
+    /// Inserts a value and returns the key's previous value.
     pub(crate) fn insert(&mut self, key: K, value: V) -> Option<V> {
         if self.part(&key).is_none() {
             let first = self.parts.pop_first().map(|(_, part)| part);

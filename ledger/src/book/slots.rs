@@ -7,8 +7,8 @@ const BITS: usize = 64;
 /// Levels of the bitmap: enough for 2^30 slots.
 const LEVELS: usize = 5;
 
-/// A bitmap of free slots below the high-water mark, with a bitmap of its words that are not 0, one of the words of that, and so
-/// on. So the smallest free slot is found with one look at each level.
+/// A hierarchical bitmap of the free slots below the high-water mark. Each higher level marks the non-zero words of the level
+/// below. So finding the smallest free slot takes one read per level.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct FreeSlots {
     levels: [Vec<u64>; LEVELS],
@@ -86,7 +86,7 @@ mod tests {
     fn the_smallest_free_slot_is_taken_first() {
         let (mut slots, mut free, mut high) = (FreeSlots::default(), BTreeSet::new(), 0);
         for step in 0..400_000_usize {
-            // Gives back most slots in one half of the time, few in the other.
+            // Alternates between phases that free most slots and phases that free few.
             if high > 0 && step % 5 < if step / 50_000 % 2 == 0 { 1 } else { 4 } {
                 let slot = step.wrapping_mul(7_368_787) % high;
                 if free.insert(slot) {

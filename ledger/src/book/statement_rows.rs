@@ -1,5 +1,5 @@
-//! The statements that the book keeps, in the order in which they were made. A part of them are sums: of users of one tenant whose
-//! own statements the book has no room for.
+//! The statements that the book keeps, in the order in which they were made. Some statements are sums. A sum combines the users
+//! of one tenant when the book has no room for their own statements.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;

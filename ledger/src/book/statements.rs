@@ -93,8 +93,8 @@ impl Book {
     }
 
     /// Ended accounting epochs of the tenant-level limits of a tenant, and of the user-level ones of a user, at max(book time,
-    /// `at_ms`), by limit and start. Withdrawn limits are included. A statement of a user-level limit without a user is the sum of
-    /// users whose own statements were too many.
+    /// `at_ms`), by limit and start. Withdrawn limits are included. A user-level statement without a user is a sum over the users
+    /// whose own statements did not fit in the book.
     pub fn statements(&self, tenant: &TenantId, user: Option<&UserId>, at_ms: u64) -> Vec<EpochStatement> {
         let now_ms = at_ms.max(self.header.clock_ms);
         let of_subject = |key: &LineageKey| {

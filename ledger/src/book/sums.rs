@@ -13,7 +13,7 @@ use crate::unit::Unit;
 /// Reservations that one generation admitted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct OfGeneration {
-    /// Those whose plan is still needed, ended ones included.
+    /// The number of reservations that still need their plan, including ended ones.
     need_terms: u64,
     pub(crate) reserved: u64,
     pub(crate) started: u64,
@@ -53,7 +53,7 @@ impl OfGeneration {
 /// Lineages of one limit that are keyed by the same kinds of names, in one lane.
 #[derive(Clone, Debug)]
 pub(crate) struct OfLimit {
-    /// The key of one of them.
+    /// The key of one of these lineages.
     pub(crate) like: Arc<LineageKey>,
     pub(crate) unit: Unit,
     lineages: u64,
@@ -66,9 +66,9 @@ pub(crate) struct OfLimit {
 pub(crate) struct Sums {
     /// Generations without any such reservation are left out.
     generations: BTreeMap<u64, OfGeneration>,
-    /// Each lineage's row has its place here as a tag. `None`: free.
+    /// The tag of a lineage's row is an index into this list. `None`: the entry is free.
     limits: Vec<Option<OfLimit>>,
-    /// Places by limit, with the kinds of names.
+    /// For each limit, its key shapes with their indexes into `limits`.
     places: BTreeMap<LimitId, Vec<(u8, u32)>>,
 }
 

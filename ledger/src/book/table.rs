@@ -29,7 +29,7 @@ struct Slot<R> {
     fixed: u128,
     /// A number that the table's owner sets. It is neither stored nor hashed.
     tag: u32,
-    /// Tells the row from earlier ones in the same slot. Neither stored nor hashed.
+    /// Distinguishes the row from earlier rows in the same slot. Neither stored nor hashed.
     number: u32,
     dirty: bool,
 }
@@ -124,7 +124,7 @@ impl<R: Row, const N: usize> Table<R, N> {
         slot
     }
 
-    /// Puts a row into a given slot, when a book is restored. False: it is taken.
+    /// Puts a row into a given slot, when a book is restored. False: the slot is taken.
     pub(crate) fn insert_at(&mut self, slot: u32, row: R) -> bool {
         let entry = self.make(row);
         let is_free = self.cells.insert_at(slot, entry);
@@ -141,7 +141,8 @@ impl<R: Row, const N: usize> Table<R, N> {
         entry.row
     }
 
-    /// Ends an entry: updates the sum for every row written since the last call, and does a part of what a snapshot has left.
+    /// Ends an entry: updates the sum for every row written since the last call, and does a part of the clean-up after a
+    /// snapshot.
     pub(crate) fn hash_dirty(&mut self, bytes: &mut RowBytes) {
         for slot in self.dirty.drain(..) {
             let Some(entry) = self.cells.find_written(slot).filter(|entry| entry.dirty) else { continue };

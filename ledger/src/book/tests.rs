@@ -250,7 +250,7 @@ fn c7_a_debt_of_earlier_accounts_that_nobody_made() {
     let mut book = two_generations();
     let slot = slot(&book, "total");
     let row = book.lineages.get_mut(slot);
-    // Usage that is equally wrong, so that C7 holds on the lineage itself.
+    // The usage is wrong by the same amount, so C7 still holds on the lineage itself.
     row.past_debt += 1;
     row.past_used += 1;
     row.archived_used += 1;

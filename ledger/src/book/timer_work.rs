@@ -179,7 +179,7 @@ impl Book {
             self.oldest_event_due_ms(),
             self.oldest_statement_due_ms(),
             self.oldest_traffic_due_ms(),
-            // At once.
+            // This work is due at once.
             self.has_old_generations().then_some(0),
         ];
         next.into_iter().flatten().min()

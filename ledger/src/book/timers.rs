@@ -5,12 +5,13 @@ use std::collections::BTreeMap;
 
 use crate::book::counted::count;
 
-/// Most slots of a chunk. Its part of an entry's work is sorted anew each time, and a cancelled timer is searched in it.
+/// The maximum number of slots in a chunk. Each entry sorts the chunk that it works on, and cancelling a timer searches its
+/// chunk.
 const CHUNK_MAX: usize = 256;
 
 /// The place of a row among those that are due at the same instant.
 pub(crate) trait Place: Copy + Ord {
-    /// No row comes before it.
+    /// The smallest possible place.
     const FIRST: Self;
 }
 
@@ -22,8 +23,9 @@ impl Place for [u64; 2] {
     const FIRST: [u64; 2] = [0; 2];
 }
 
-/// Slots by (due time, place). They are in chunks, each with the slots from its own key up to the next one's, in any order. So the
-/// memory is that of the slots, and the work for a timer does not grow with the number that is due at the same instant.
+/// Slots by (due time, place). The slots are stored in unsorted chunks. A chunk covers the range from its own key to the next
+/// chunk's key. So only the slots take memory, and the work per timer does not grow with the number of timers due at the same
+/// instant.
 #[derive(Clone, Debug)]
 pub(crate) struct Timers<P> {
     chunks: BTreeMap<(u64, P), Vec<u32>>,

@@ -22,7 +22,7 @@ pub struct Top {
     pub at_ms: u64,
     lines_max: usize,
     lines: BTreeMap<Rank, QuotaLine>,
-    /// When the first epoch ends of which something was counted, ms.
+    /// The earliest end of any epoch that was counted, ms.
     epoch_end_ms: Option<u64>,
     /// The number of subjects that have used or hold something.
     pub subjects: u64,
@@ -34,7 +34,7 @@ pub struct Top {
 
 impl Top {
     /// Looks for the `lines_max` subjects of a limit with the most used and held in the epoch that runs at max(book time,
-    /// `at_ms`). `tenant`: only subjects of this one.
+    /// `at_ms`). `tenant`: only subjects of this tenant.
     pub fn new(limit: LimitId, tenant: Option<TenantId>, lines_max: usize, at_ms: u64) -> Top {
         let lines = BTreeMap::new();
         Top { limit, tenant, at_ms, lines_max, lines, epoch_end_ms: None, subjects: 0, used: 0, held: 0 }

@@ -108,14 +108,14 @@ impl Book {
         }
     }
 
-    /// When the oldest hour was kept long enough, ms.
+    /// When the retention of the oldest hour ends, ms.
     pub(crate) fn oldest_traffic_due_ms(&self) -> Option<u64> {
         self.traffic.hours.keys().next().map(|start_ms| start_ms.saturating_add(TRAFFIC_KEPT_MS))
     }
 }
 
-/// Adds to a row of an hour and returns the change of the digest. `keys`: the row itself, the one of its whole tenant, and the one
-/// of all tenants. The first one that exists or has room is taken; the last one always has.
+/// Adds to a row of an hour and returns the change of the digest. `keys`: the row itself, the one of its whole tenant, and the
+/// one of all tenants. Uses the first key whose row exists or has room. There is always room for the last key.
 fn add<K: Ord, V: Copy + Default>(
     rows: &mut BTreeMap<K, V>,
     [whole, of_tenant, of_all]: [K; 3],

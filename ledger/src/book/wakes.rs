@@ -87,7 +87,7 @@ impl Wakes {
 }
 
 impl Lineage {
-    /// Whether time alone may cause an event of it.
+    /// Whether the passing of time alone may cause an event for this lineage.
     pub(crate) fn may_wake(&self) -> bool {
         self.debt > 0 || self.operated.is_some()
     }

@@ -133,7 +133,7 @@ fn record_facts(record: &TenantRecord) -> Facts {
     facts
 }
 
-/// A pattern among others. Like the `Debug` form of names, it has quotes if its end would not be clear.
+/// Formats a pattern for a list. Like the `Debug` form of names, adds quotes if the end of the pattern would be unclear.
 fn show_pattern(pattern: &str) -> String {
     match is_within_id(pattern.strip_suffix('*').unwrap_or(pattern)) {
         true => pattern.to_owned(),

@@ -72,10 +72,10 @@ impl Plan {
 
     /// The rule of one limit for one subject.
     ///
-    /// The first that exists decides. For a tenant: its record, its tier, the limit's own rule. For a user: the user's entry in
-    /// the tenant's record, the record, the tier, the plan's default for users, the limit's own rule. At the global level
-    /// always the limit's own rule. If a record has no tier, or one that the plan does not have, the plan's default tier
-    /// applies.
+    /// The first rule that exists in the following order applies. For a tenant: its record, its tier, the limit's own rule. For a
+    /// user: the user's entry in the tenant's record, the record, the tier, the plan's default for users, the limit's own rule.
+    /// At the global level always the limit's own rule. If a record has no tier, or one that the plan does not have, the plan's
+    /// default tier applies.
     pub fn effective_rule(
         &self,
         limit: &Limit,

@@ -102,7 +102,7 @@ pub enum Shape {
     Concurrency,
 }
 
-/// How much, and how it comes back.
+/// The capacity of a limit, and how it is replenished.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Rule {
     /// A token bucket: refills `amount` every `per_ms`, holds at most `burst`.

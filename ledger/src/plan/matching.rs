@@ -7,7 +7,7 @@ use crate::ids::RouteName;
 
 /// Which requests a route or a limit applies to. An absent part matches everything.
 ///
-/// A pattern is a name, or the beginning of one and `*`, which matches any rest. `\*` and `\\` stand for a `*` and a `\` of the
+/// A pattern is a name, or a prefix followed by `*`, which matches any suffix. `\*` and `\\` stand for a `*` and a `\` of the
 /// name itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Match {
@@ -67,7 +67,7 @@ pub fn pattern_matches(pattern: &str, value: &str) -> bool {
     let mut characters = pattern.chars();
     while let Some(next) = characters.next() {
         let wanted = match next {
-            // Only at the end of a pattern.
+            // An unescaped `*` occurs only at the end of a pattern.
             '*' => return true,
             '\\' => characters.next().unwrap_or(next),
             _ => next,

@@ -12,21 +12,21 @@ pub const TOKENS_PER_PRICE: u64 = 1_000_000;
 /// What a million tokens of each class cost, in millionths of the plan's currency.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Price {
-    /// Of the prompt.
+    /// The price of prompt tokens.
     pub input: u64,
-    /// Of the completion.
+    /// The price of completion tokens.
     pub output: u64,
-    /// Of the part of the prompt that the provider had cached.
+    /// The price of prompt tokens that the provider had cached.
     pub cached: u64,
-    /// Of the part of the completion that was reasoning.
+    /// The price of reasoning tokens in the completion.
     pub reasoning: u64,
-    /// Of the part of the prompt that the provider wrote to its cache.
+    /// The price of prompt tokens that the provider wrote to its cache.
     pub cache_write: u64,
-    /// Of the part of the prompt that the provider wrote to its cache for an hour.
+    /// The price of prompt tokens that the provider wrote to its cache for an hour.
     pub cache_write_hour: u64,
-    /// Of the part of the prompt that was audio.
+    /// The price of audio tokens in the prompt.
     pub audio_input: u64,
-    /// Of the part of the completion that was audio.
+    /// The price of audio tokens in the completion.
     pub audio_output: u64,
     /// Prices of requests whose prompt has more tokens than the key. They have no `above` and no `service_tiers` of their own.
     pub above: BTreeMap<u64, Price>,
@@ -37,21 +37,21 @@ pub struct Price {
 /// How many tokens of each class an operation used, each token in one class.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TokenClasses {
-    /// Of the prompt, and in no other class.
+    /// Prompt tokens that are in no other class.
     pub input: u64,
-    /// Of the completion, and in no other class.
+    /// Completion tokens that are in no other class.
     pub output: u64,
-    /// Of the prompt, and cached.
+    /// Cached prompt tokens.
     pub cached: u64,
-    /// Of the completion, and reasoning.
+    /// Reasoning tokens in the completion.
     pub reasoning: u64,
-    /// Of the prompt, and written to the provider's cache.
+    /// Prompt tokens written to the provider's cache.
     pub cache_write: u64,
-    /// Of the prompt, and written to the provider's cache for an hour.
+    /// Prompt tokens written to the provider's cache for an hour.
     pub cache_write_hour: u64,
-    /// Of the prompt, and audio.
+    /// Audio tokens in the prompt.
     pub audio_input: u64,
-    /// Of the completion, and audio.
+    /// Audio tokens in the completion.
     pub audio_output: u64,
 }
 
@@ -178,7 +178,7 @@ mod tests {
             reasoning,
             ..TokenClasses::default()
         };
-        // 2 a token, per million.
+        // A price of 2 000 000 per million tokens is 2 per token.
         assert_eq!(price(2_000_000).cost(tokens(3, 5, 2, 1), None), 3 * 2 + 5 * 8 + 2 + 16);
         assert_eq!(price(2).cost(tokens(1, 0, 0, 0), None), 1);
         assert_eq!(price(2).cost(TokenClasses::default(), None), 0);

@@ -14,7 +14,7 @@ pub enum Rollout {
     Percent {
         /// The share, 0 to 100.
         percent: u8,
-        /// What a subject is here.
+        /// Whether a subject is a tenant or a user.
         by: RolloutBy,
     },
     /// Everybody in the enforced lane.
@@ -33,8 +33,8 @@ pub enum RolloutBy {
 }
 
 impl Rollout {
-    /// The lane of a subject on a route. A subject always has the same of 100 places, so a larger share only adds subjects to
-    /// the enforced lane.
+    /// The lane of a subject on a route. A subject always maps to the same place from 0 to 99, so a larger share only adds
+    /// subjects to the enforced lane.
     pub fn lane(self, route: &RouteName, tenant: &TenantId, user: Option<&UserId>) -> Lane {
         let enforced = match self {
             Rollout::Shadow => false,

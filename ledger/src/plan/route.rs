@@ -52,6 +52,6 @@ pub struct Emergency {
     pub per_user_max: Amounts,
     /// How long a shard lives, ms.
     pub ttl_ms: u64,
-    /// The share of what a total or a cap has left that may be in shards, percent.
+    /// The share of the remaining capacity of a total or a cap that shards may hold, percent.
     pub share_percent: u8,
 }

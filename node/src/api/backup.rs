@@ -66,7 +66,7 @@ impl BackupsService {
             runtime: Handle::current(),
             _place: place,
         };
-        // It ends by itself when the caller has gone, and when the node stops.
+        // The task ends by itself when the caller has gone, and when the node stops.
         drop(tokio::task::spawn_blocking(move || sending.run(book)));
         Ok(ReceiverStream::new(stream))
     }

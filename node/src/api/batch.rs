@@ -33,7 +33,7 @@ use crate::replica::AppliedCommands;
 /// Most bytes of quota lines in one message, unless a single answer has more. The rest of the message is for the receipts.
 const QUOTA_BYTES_PER_MESSAGE: usize = MESSAGE_BYTES_MAX / 4;
 
-/// A group whose commands have their places among the commands under way.
+/// A group whose commands are counted against the limits on commands under way.
 struct AdmittedGroup {
     group: CommandGroup,
     permit: CommandPermit,
@@ -187,7 +187,7 @@ impl<W: Wire> Batch<W> {
                     let is_first = groups.is_empty();
                     let group = group_for(&mut groups, now, at);
                     if is_first {
-                        // It usually gets all commands.
+                        // One group usually gets all commands.
                         group.commands.reserve_exact(count);
                         group.slots.reserve_exact(count);
                     }

@@ -65,7 +65,7 @@ impl PlansService {
             let found = book.find_credential(&hash, now_ms);
             (book.revision(), found.map(v1::CredentialEntry::from))
         });
-        // A gateway of an earlier release would take every holder without a tenant for an operator.
+        // A gateway of an earlier release would treat every holder without a tenant as an operator.
         let found = found.filter(|found| found.role == 0 || supports_roles);
         let credential = found.ok_or_else(|| failures::not_found("credential with that secret"))?;
         Ok(v1::FindCredentialResponse { revision, credential: Some(credential) })

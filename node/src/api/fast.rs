@@ -1,5 +1,5 @@
-//! The two streams with many commands: `FastLedger.Commands` and `Ledger.Batch`. They are served by hand, since the generated code
-//! would decode a whole message before anybody could count its commands.
+//! The two batched streams: `FastLedger.Commands` and `Ledger.Batch`. They do not use the generated server code, because it would
+//! decode a whole message before the node could count the commands.
 
 use std::convert::Infallible;
 use std::future::{Ready, ready};

@@ -61,7 +61,7 @@ where
     }
 
     fn call(&mut self, request: Request<Body>) -> Answer {
-        // The clone is only ready for a later call.
+        // The polled service is ready for this call. Its clone is kept for the next call.
         let next = self.inner.clone();
         let mut inner = std::mem::replace(&mut self.inner, next);
         answer(Arc::clone(&self.cx), request, Box::new(move |request| inner.call(request).boxed()))
@@ -107,8 +107,8 @@ fn answer(
     .boxed()
 }
 
-/// Whether a program made the call. A browser also shows its user's certificate for requests of other sites, but they cannot have this
-/// type of content.
+/// Whether a program made the call. A browser also presents its user's certificate with cross-site requests, but such requests
+/// cannot have this content type.
 fn is_grpc(headers: &HeaderMap) -> bool {
     headers.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
 }

@@ -88,7 +88,7 @@ pub(crate) struct Context {
     pub(crate) page_entries_max: usize,
     /// The history index, if this node keeps one.
     pub(crate) history: Option<HistoryReader>,
-    /// Gives receivers of the last event's number.
+    /// Creates receivers that watch the number of the last event.
     pub(crate) events: EventEar,
     /// Limits the number of event streams.
     pub(crate) event_streams: Arc<Semaphore>,
@@ -147,7 +147,7 @@ impl Context {
         grpc::connect(endpoint, self.members.clone()).await
     }
 
-    /// What is open to everybody who reaches this member's ports, one sentence each.
+    /// Describes what anyone who reaches this member's ports can access, one sentence per item.
     fn open(&self) -> Vec<String> {
         let ports = crate::serve::open(self.certificates.as_ref());
         let access = "Access is open: callers need no credential (docs/access.md)";
@@ -197,8 +197,8 @@ impl Context {
         outcome
     }
 
-    /// Proposes commands in one log entry. Returns their answers and the revision of the first. Only for commands that
-    /// nothing but the rules version can refuse without a log entry.
+    /// Proposes commands in one log entry. Returns their answers and the revision of the first. Use it only for commands whose
+    /// only possible refusal without a log entry is the rules version.
     async fn propose_all(&self, commands: &[Command], at: Instant) -> Result<(Vec<Answer>, u64), Failure> {
         let answered = self.node.propose(commands, deadline::on_raft(at)).await;
         match answered {

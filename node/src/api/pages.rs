@@ -1,5 +1,5 @@
-//! Lists that can be larger than a message. Callers ask for one page after the other. Programs of the first release know no pages:
-//! they get the whole list, or an error if it does not fit in a message.
+//! Lists that can be larger than a message. Callers ask for one page after the other. Programs of the first release do not
+//! support pagination: they get the whole list, or an error if it does not fit in a message.
 
 use std::str::FromStr;
 
@@ -42,7 +42,7 @@ pub(super) fn first<T: Message>(
 }
 
 impl Context {
-    /// Most entries on a page if the caller asks for `wanted`; 0: it does not say.
+    /// Most entries on a page if the caller asks for `wanted`; 0: the caller sets no size.
     pub(super) fn entries_max(&self, wanted: u32) -> usize {
         match usize::try_from(wanted) {
             Ok(0) | Err(_) => self.page_entries_max,

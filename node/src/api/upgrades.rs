@@ -82,7 +82,7 @@ impl UpgradesService {
         let others = members.iter().filter(|member| member.node_id != self.cx.node_id);
         let answers =
             join_all(others.map(|other| ask(&self.cx, other.node_id, &other.member, deadline))).await;
-        // Two members may know a gateway that changed members. It is connected if it follows events at either.
+        // A gateway that switched members may be known to both. It counts as connected if it follows events at either member.
         let mut gateways = BTreeMap::new();
         let told = answers.iter().flat_map(|answer| answer.gateways.iter().cloned());
         for gateway in status.gateways.drain(..).chain(told) {

@@ -36,7 +36,7 @@ impl PlansService {
         let after = pages::after::<TenantId>(page.as_ref())?;
         self.cx.point(stale, at).await?;
         let wanted = |row: &WebhookRow| tenant.as_ref().is_none_or(|tenant| *tenant == row.tenant);
-        // One more than a page has, to know whether there are more.
+        // Reads one row more than a page holds, to find out whether there are more.
         let rows_max = page.as_ref().map_or(usize::MAX, |page| self.cx.entries_max(page.entries_max) + 1);
         let (revision, mut webhooks) = self.cx.replica().read(|book| {
             let rows = book.webhooks_after(after.as_ref()).filter(|row| wanted(row)).take(rows_max);

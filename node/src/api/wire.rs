@@ -9,9 +9,9 @@ use prost::Message;
 
 /// How a stream reads and writes its messages.
 pub(super) trait Wire: 'static {
-    /// The commands of a message. An error, also one between them, means that the whole message cannot be read. Each command is
-    /// decoded when the iterator gets to it, and a message with far too many is refused before that. So a small message cannot take
-    /// much memory.
+    /// The commands of a message. Any error, including one from the iterator, means that the whole message cannot be read. Each
+    /// command is decoded when the iterator gets to it, and a message with far too many is refused before that. So a small
+    /// message cannot take much memory.
     fn read(request: &Bytes) -> Result<impl ExactSizeIterator<Item = Result<Asked, FieldError>>, FieldError>;
 
     /// The message with these answers.

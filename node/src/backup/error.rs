@@ -10,7 +10,7 @@ pub enum BackupError {
     /// The disk failed, or the file does not exist.
     #[error("{0}")]
     Io(#[from] io::Error),
-    /// The file is something else.
+    /// The file is not a backup.
     #[error("{file} is not a backup: {what}")]
     NotABackup {
         /// Its path.

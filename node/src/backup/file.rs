@@ -19,7 +19,7 @@ use crate::storage::{DiskFile, open_to_read};
 /// What is in a backup.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Contents {
-    /// The cluster that it is of, when it was taken, and the members then.
+    /// The backup's cluster, its time, and the members at that time.
     pub head: v1::BackupHead,
     /// Length of the file, bytes.
     pub bytes: u64,

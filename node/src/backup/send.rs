@@ -1,6 +1,6 @@
 //! Writes a frozen book to the member's disk, and sends it to a caller from there.
 //!
-//! The caller may read as slowly as it wants. It holds no row of the book, only space on the disk and one thread.
+//! The caller may read as slowly as it wants. A slow caller holds only disk space and one thread, and no row of the book.
 
 use std::io;
 use std::sync::Arc;
@@ -38,7 +38,7 @@ impl Backups {
         Backups { disk, room_left, places: Arc::new(Semaphore::new(BACKUPS_AT_ONCE_MAX)) }
     }
 
-    /// A place for one more. `None`: as many as allowed are under way.
+    /// A permit for one more backup. `None`: the maximum number of backups is already running.
     pub(crate) fn place(&self) -> Option<OwnedSemaphorePermit> {
         Arc::clone(&self.places).try_acquire_owned().ok()
     }
@@ -107,12 +107,12 @@ impl Sending {
         let header = book.header();
         let mut progress = v1::BackupProgress {
             revision: header.revision,
-            // With the header itself.
+            // The count includes the header.
             records: header.records + 1,
             ..Default::default()
         };
         let (file, snapshot_bytes) = self.write(&book, &mut progress)?;
-        // From here on only the file is needed. Its rows go back to the running book.
+        // From here on only the file is needed. Dropping the snapshot returns its rows to the running book.
         drop(book);
         let head = encode_head(&self.head);
         progress.bytes = head.len() as u64 + snapshot_bytes;
@@ -175,7 +175,8 @@ impl Sending {
         }
     }
 
-    /// Tells the caller how far the member is, unless the caller still has to read what came before: the book must not wait.
+    /// Reports the progress to the caller. Skips the report if the caller still has earlier messages to read, because the book
+    /// must not wait.
     fn tell(&self, progress: &v1::BackupProgress) -> Result<(), Unsent> {
         if *self.stop.borrow() {
             return Err(Unsent::Ended("the node stops"));
@@ -233,7 +234,7 @@ mod tests {
         let backups = Backups::new(Arc::new(disk.clone()), 1 << 20);
         let (sending, mut received, _stopping) = sending(&backups);
         let sent = tokio::task::spawn_blocking(move || sending.run(Book::new().snapshot()));
-        // There are more parts than may wait.
+        // The backup has more parts than the queue can hold.
         assert!(backups.place().is_none());
         let (mut announced, mut bytes) = (0, 0);
         while let Some(part) = received.recv().await {

@@ -1,4 +1,4 @@
-//! What can be wrong with a clock, in words.
+//! Clock faults and their messages.
 
 use std::fmt;
 

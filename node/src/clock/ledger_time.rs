@@ -31,7 +31,7 @@ impl LedgerTime {
         LedgerTime { time: Duration::from_millis(book_ms), missed }
     }
 
-    /// Whether it comes from the book only, so that another member may know better.
+    /// Whether this time comes only from the book. Another member may then know a more accurate time.
     pub(super) fn is_guess(self) -> bool {
         self.missed >= CLOCK_UNKNOWN_MAX
     }

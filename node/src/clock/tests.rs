@@ -204,7 +204,7 @@ fn after_a_restart_the_ledgers_time_comes_from_who_knows_it_best() {
         let (_, told) = guard(now_ms);
         told.learn((begin_ms, 0));
         assert_eq!(told.stamp(1, &[1], begin_ms, false), Ok(begin_ms));
-        // The note of this node's clock, and the clock is still wrong.
+        // This node has a stored note about its clock, and the clock is still wrong.
         let (_, noted) = guard(now_ms);
         noted.resume(8 * HOUR_MS);
         assert_eq!(noted.stamp(1, &[1], begin_ms, false), Ok(begin_ms));

@@ -19,10 +19,10 @@ pub struct AccessPolicy {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum AccessMode {
-    /// No: everybody who reaches the ports may do everything.
+    /// Calls need no role. Everybody who reaches the ports may do everything.
     #[default]
     Open,
-    /// Yes.
+    /// Calls need a role.
     Closed,
 }
 

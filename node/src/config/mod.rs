@@ -47,9 +47,9 @@ pub struct NodeConfig {
     pub storage: StorageSizes,
     /// When a snapshot is taken.
     pub snapshot: SnapshotPolicy,
-    /// How much may wait or be under way.
+    /// Limits on queued and running work.
     pub queue: QueueBounds,
-    /// The index of what has ended.
+    /// The history index.
     pub history: HistoryPolicy,
     /// Sending events to tenants' webhooks.
     pub webhooks: WebhookPolicy,
@@ -110,7 +110,7 @@ pub struct RaftTiming {
     pub heartbeat_ms: u64,
     /// Shortest silence after which a follower stands for election, ms.
     pub election_ms_min: u64,
-    /// Longest such silence, ms; each node draws between the two.
+    /// Longest such silence, ms; each node picks a random time between the two values.
     pub election_ms_max: u64,
     /// How far a leader's stamps may lie from the median of the members' clocks before it hands over, ms.
     pub clock_bound_ms: u64,
@@ -124,11 +124,12 @@ pub struct StorageSizes {
     pub segment_bytes: u64,
     /// Newest part of the log that is also kept in memory for replication and apply, bytes.
     pub log_cache_bytes: u64,
-    /// With less room on the disk, bytes, a node does not start, and stops if the other members can go on without it.
+    /// The minimum free disk space, bytes. With less, a node does not start. A running node stops if the other members can
+    /// continue without it.
     pub free_bytes_min: u64,
 }
 
-/// When a snapshot is taken: at whichever comes first since the last one.
+/// When a snapshot is taken: as soon as either threshold is reached, counted from the last snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SnapshotPolicy {
@@ -142,7 +143,7 @@ pub struct SnapshotPolicy {
     pub log_bytes_max: u64,
 }
 
-/// How much may wait or be under way.
+/// Limits on queued and running work.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct QueueBounds {
@@ -163,11 +164,11 @@ pub struct QueueBounds {
     pub deadline_ms: u64,
 }
 
-/// The index of what has ended, for `holdfast history`.
+/// The settings of the history index, which `holdfast history` reads.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct HistoryPolicy {
-    /// Whether it is written at all.
+    /// Whether the node writes the index.
     pub enabled: bool,
     /// How long ended reservations and events are kept there, ms.
     pub retention_ms: u64,
@@ -179,7 +180,7 @@ pub struct HistoryPolicy {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct WebhookPolicy {
-    /// Whether this node sends any while it leads.
+    /// Whether this node sends events while it leads.
     pub enabled: bool,
     /// How long one delivery may take, ms.
     pub deadline_ms: u64,

@@ -1,4 +1,4 @@
-//! What must hold of a node's values.
+//! Validates the values of a node's configuration.
 
 use std::collections::BTreeMap;
 
@@ -123,7 +123,7 @@ impl Check<'_> {
         for (i, member) in config.members.iter().enumerate() {
             let key = format!("members[{i}].id");
             if !self.findings.is_usable(&key) {
-                // A stand-in, which equals no other id.
+                // The unusable id was replaced by a placeholder, so it is not compared with the other ids.
             } else if member.id == 0 {
                 self.say(&key, "is 0; must be at least 1");
             } else if let Some(other) = ids.insert(member.id, i) {

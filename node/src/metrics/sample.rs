@@ -71,13 +71,13 @@ pub struct Sample {
     pub disk_is_low: bool,
     /// Whether every connection needs TLS.
     pub requires_tls: bool,
-    /// How long the node's certificates are still valid, in seconds, by name. Negative: one has ended.
+    /// How long the node's certificates are still valid, in seconds, by name. Negative: the certificate has expired.
     pub certificates_left_s: Vec<(&'static str, i64)>,
     /// Certificates on the revocation list.
     pub certificates_revoked: u64,
-    /// Whether the revocation list cannot be used or has ended, so that it may lack some.
+    /// Whether the revocation list is unusable or has expired. It may then lack some revoked certificates.
     pub misses_revocations: bool,
-    /// Connections that were refused before they had said who they are.
+    /// Connections that were refused before the caller was identified.
     pub handshakes_refused: u64,
     /// Records that the history index skipped.
     pub history_left_out: u64,

@@ -27,7 +27,7 @@ pub enum Action {
     Fail,
     /// A simulated machine loses power. A real process aborts.
     Crash,
-    /// The thread stands still for this long. In the simulator the whole node does.
+    /// The thread pauses for this long. In the simulator the whole node pauses.
     Wait(Duration),
 }
 

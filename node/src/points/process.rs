@@ -9,8 +9,8 @@ use super::{Action, Point, failure};
 
 /// The environment variable with the orders, for example `log_synced=crash@3,apply=wait:200`.
 ///
-/// An order is the name of a [`Point`], `=`, and `crash`, `fail` or `wait:` with a number of milliseconds. With `@N` only the
-/// `N`-th time counts.
+/// An order is the name of a [`Point`], `=`, and `crash`, `fail` or `wait:` with a number of milliseconds. With `@N`, the order
+/// applies only to the `N`-th hit.
 pub const VARIABLE: &str = "HOLDFAST_TEST_POINTS";
 
 static ORDERS: OnceLock<Vec<Order>> = OnceLock::new();
@@ -19,7 +19,7 @@ static ORDERS: OnceLock<Vec<Order>> = OnceLock::new();
 struct Order {
     point: Point,
     action: Action,
-    /// The only time that counts. `None`: every time.
+    /// The number of the only hit that the order applies to. `None`: every hit.
     nth: Option<u64>,
     times: AtomicU64,
 }

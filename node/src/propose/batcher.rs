@@ -143,7 +143,8 @@ impl<R: AsyncRuntime> Batcher<R> {
     /// Refuses the proposals whose new ids may be in use. Returns the others, and the only term in which these ids are certainly
     /// new; `None` if there are none.
     ///
-    /// An earlier reserve with such an id is in the book or under way here, as soon as the book has an entry of this leader's term.
+    /// Once the book has an entry of this leader's term, any earlier reserve with such an id is in the book or under way on this
+    /// node.
     fn refuse_known(&self, waiting: Vec<QueuedProposal<R>>) -> (Vec<QueuedProposal<R>>, Option<u64>) {
         if waiting.iter().all(|one| one.new_ids.is_empty()) {
             return (waiting, None);

@@ -97,8 +97,8 @@ impl BoundsKeeper {
 }
 
 fn computed(calendar: &Arc<Calendar>, stamp_ms: u64, known: Option<u64>) -> Option<EpochBounds> {
-    // The node that took the plan in knew the zone, but this machine may not. Without bounds the book refuses
-    // requests that need them, and never counts in a wrong epoch.
+    // The node that accepted the plan knew the zone, but this machine may not. Without bounds the book refuses requests that need
+    // them, and never counts in a wrong epoch.
     bounds_wanted(calendar, stamp_ms, known)
         .inspect_err(|error| {
             tracing::error!(

@@ -1,14 +1,15 @@
 //! Tells two processes apart that run with copies of one disk, for example after somebody has copied a virtual machine.
 //!
-//! Each process draws a random number at its start, its *run*. All its messages to other members contain it. An answer shows that a
-//! process lives. So a run is refused if another run of the same member answers a question that was asked after the first one had
-//! been seen:
+//! Each process picks a random number at its start, called its *run*. All its messages to other members contain the run. An
+//! answer proves that a process is alive. Suppose that this node sees one run of a member and then sends a request. If another
+//! run of that member answers, the run that did not answer is refused:
 //!
 //! - If the one that answers was seen first, the other one is a *copy*. It may never take part, all members hear of it, and it stops
 //!   when it hears of it itself.
 //! - Otherwise the earlier one has usually ended, and its last messages were late. Only its calls are refused.
 //!
-//! A process that runs alone is never refused: if the refused one still runs, both of them ran when the question was asked.
+//! A process that runs alone is never refused. If the refused process still runs, both processes were running when the request
+//! was sent.
 //!
 //! *Not promised*: two copies can both vote and acknowledge until a member has seen both. A copy that includes the memory of a
 //! running process has the same run, so nobody notices it.
@@ -43,7 +44,7 @@ struct Run<I> {
     /// When this node asked the last question that the run has answered.
     asked: Option<I>,
     is_copy: bool,
-    /// Set when a copy has shown itself: how long this node reports it.
+    /// Set when this run was detected as a copy: the time until which this node reports it.
     reported_until: Option<I>,
 }
 
@@ -62,7 +63,7 @@ impl<R: AsyncRuntime> Runs<R> {
         self.own
     }
 
-    /// Notes a call of a member. 0: it does not say its run, since it has an earlier release.
+    /// Notes a call of a member. `run` is 0 if the member has an earlier release, which sends no run.
     ///
     /// # Errors
     /// Another process runs with the member's disk, or the caller has ended. The text says what to do.
@@ -162,7 +163,7 @@ impl<R: AsyncRuntime> Runs<R> {
 }
 
 impl<I: Instant> SeenRuns<I> {
-    /// Notes that a run has shown itself.
+    /// Records that a run was seen.
     fn see(&mut self, id: u64, now: I) -> &mut Run<I> {
         let runs = &mut self.0;
         let known = runs.iter().position(|run| run.id == id);
@@ -192,7 +193,7 @@ impl<I: Instant> SeenRuns<I> {
         self.0.iter().any(|run| run.id == id && !run.is_copy && !self.is_replaced(run))
     }
 
-    /// Whether another run has answered a question that was asked after this one had been seen.
+    /// Whether another run answered a request that was sent after `run` had been seen.
     fn is_replaced(&self, run: &Run<I>) -> bool {
         let mut others = self.0.iter().filter(|other| other.id != run.id && !other.is_copy);
         others.any(|other| other.asked > Some(run.first_seen))
@@ -212,7 +213,7 @@ impl<I: Instant> SeenRuns<I> {
         true
     }
 
-    /// Reports a run until then, if it is a copy. Returns whether the member had no reported copy before.
+    /// Reports a run until `until`, if it is a copy. Returns whether the member had no reported copy before.
     fn report(&mut self, id: u64, now: I, until: I) -> bool {
         let is_first = self.reported(now).next().is_none();
         let Some(copy) = self.0.iter_mut().find(|run| run.id == id && run.is_copy) else { return false };
@@ -241,7 +242,7 @@ impl<R: AsyncRuntime> NodeHandle<R> {
     }
 }
 
-/// What the other processes say of a copy.
+/// The message that other processes report about a copy.
 fn problem(member: NodeId) -> String {
     format!(
         "a second process runs with a copy of the disk of node {member}, and the members refuse it. Stop that process \
@@ -249,7 +250,7 @@ fn problem(member: NodeId) -> String {
     )
 }
 
-/// What a refused process is told.
+/// The error message for a refused process.
 fn refusal(member: NodeId) -> String {
     format!(
         "another process runs with the disk of node {member}, and the cluster goes on with that one. Somebody has \
@@ -264,13 +265,13 @@ mod tests {
 
     use super::*;
 
-    /// Later than everything so far.
+    /// Returns an instant later than all earlier ones.
     async fn later() -> SimInstant {
         SimRuntime::sleep(Duration::from_millis(1)).await;
         SimInstant::now()
     }
 
-    /// Node 3 answers from run `run` to a question of now.
+    /// Node 3, with the run `run`, answers a request that is sent now.
     async fn answers(runs: &Runs<SimRuntime>, run: u64) -> Result<(), String> {
         let asked = later().await;
         later().await;
@@ -287,7 +288,7 @@ mod tests {
                 assert_eq!(runs.called(3, run), Ok(()));
             }
             assert_eq!(runs.in_doubt(), [3]);
-            // The answer of the process that has ended was under way for long.
+            // The answer of the ended process arrives after a long delay.
             assert_eq!(runs.answered(3, 10, Some(asked)), Ok(()));
             assert_eq!(answers(&runs, 20).await, Ok(()));
             assert!(runs.called(3, 10).is_err());

@@ -189,7 +189,7 @@ pub(super) async fn identify<R: AsyncRuntime>(
     Ok(answer)
 }
 
-/// The question for another node's identity.
+/// The request for another node's identity.
 pub(super) fn question<R: AsyncRuntime>(shared: &Shared<R>) -> v1::IdentifyRequest {
     v1::IdentifyRequest {
         cluster_id: shared.identity.cluster_id.clone(),

@@ -82,8 +82,8 @@ impl<R: AsyncRuntime> NodeHandle<R> {
     /// As [`NodeHandle::propose`], but only if the reserves of `new_ids` are certainly the first ones with these ids.
     ///
     /// # Errors
-    /// As [`NodeHandle::propose`], and [`ProposeError::NotNew`] if one of the ids may be in use. So may be every id shortly after a
-    /// change of leader.
+    /// As [`NodeHandle::propose`], and [`ProposeError::NotNew`] if one of the ids may be in use. Shortly after a change of
+    /// leader, this applies to every id.
     pub async fn propose_new(
         &self,
         commands: &[Command],
@@ -153,7 +153,7 @@ impl<R: AsyncRuntime> NodeHandle<R> {
         self.read_barrier(deadline).await?;
         let (revision, at_ms) = (self.replica().revision(), self.now_ms());
         if revision == 0 {
-            // A new leader may not have heard of every member yet. The first entry waits for the reports as long.
+            // A new leader may not have heard of every member yet. The first entry waits equally long for the members' reports.
             let give_up = R::Instant::now() + RULES_WAIT;
             let common = self.inner.leadership.common_rules_by(give_up.min(deadline)).await;
             if common.is_none() && deadline < give_up {
@@ -295,7 +295,7 @@ impl<R: AsyncRuntime> NodeHandle<R> {
         self.inner.shared.room.is_full()
     }
 
-    /// Whether Raft's core and its thread work: waits until the core has looked at a question.
+    /// Whether Raft's core and its thread respond. Waits until the core has handled a request.
     pub async fn responds(&self) -> bool {
         self.inner.raft.with_raft_state(|_| ()).await.is_ok()
     }

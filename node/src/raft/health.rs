@@ -22,7 +22,7 @@ enum Due {
     Nothing,
     /// Log that the trouble has begun or still lasts.
     Line,
-    /// It was logged and has ended.
+    /// Log that the trouble has ended. Applies only to a trouble that was logged before.
     End,
 }
 
@@ -54,7 +54,7 @@ impl<I: Instant> Trouble<I> {
     }
 }
 
-/// Continues with the ledger's time by the note that this node made before a restart.
+/// Restores the ledger's time from the note that this node stored before a restart.
 pub(super) fn resume_clock<R: AsyncRuntime>(clock: &StampClock<R>, disk: &dyn Disk) {
     match clock_note::load(disk) {
         Ok(Some(ahead_ms)) => clock.resume(ahead_ms),
@@ -80,7 +80,7 @@ pub(super) async fn watch_health<R: AsyncRuntime>(
             continue;
         }
         let leader = known_leader(&shared, &raft);
-        // Longer than an election, and than the silence after which a member counts as one that does not answer.
+        // This wait is longer than an election, and longer than the timeout after which a member counts as silent.
         match quorum.check(leader.is_err(), shared.patience.leader_silence * 2) {
             Due::Nothing => {}
             Due::Line => tracing::warn!(
@@ -110,8 +110,9 @@ fn has_common_step<R: AsyncRuntime>(shared: &Shared<R>, voters: &[u64]) -> Optio
     Some(clock.unconfirmed_ms(node, voters).is_some())
 }
 
-/// What to note about this node's clock, which is ahead by `ahead_ms`. A clock that is wrong alone gets no note: somebody may correct it
-/// while all members are stopped, and then the note would hold back the ledger of members whose clocks are right.
+/// What to note about this node's clock, which is ahead by `ahead_ms`. If only this node's clock is wrong, no note is stored.
+/// Somebody may correct the clock while all members are stopped. The note would then hold back the ledger's time although the
+/// clocks are right.
 fn to_note(noted: Option<u64>, ahead_ms: Option<u64>, has_common_step: Option<bool>) -> Option<u64> {
     // While a cluster stops, its members see fewer and fewer clocks. They keep their notes.
     ahead_ms.filter(|_| has_common_step.unwrap_or(noted.is_some()))

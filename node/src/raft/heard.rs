@@ -125,8 +125,8 @@ pub(super) fn attendance<R: AsyncRuntime>(shared: &Shared<R>) -> Attendance {
     Attendance { voters: voters.len(), silent: silent.map(with_address).collect() }
 }
 
-/// The leader, if it showed itself within [`super::shared::Patience::leader_silence`]: a follower has heard from it, or
-/// a quorum has answered this node.
+/// The leader, if it was active within [`super::shared::Patience::leader_silence`]: a follower has heard from it, or a quorum has
+/// answered this node.
 pub(super) fn known_leader<R: AsyncRuntime>(
     shared: &Shared<R>,
     raft: &RaftNode<R>,

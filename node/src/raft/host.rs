@@ -28,7 +28,7 @@ pub struct RaftThread {
 }
 
 impl RaftThread {
-    /// Starts a node and serves its peers on `listener`, as far as `acceptor` lets them in. Returns when the node runs.
+    /// Starts a node and serves its peers on `listener`, if `acceptor` accepts them. Returns when the node runs.
     ///
     /// # Errors
     /// As [`start`]. The thread has then ended.

@@ -74,8 +74,8 @@ impl<R: AsyncRuntime> Leadership<R> {
         &self.shared.replica
     }
 
-    /// Whether this node probably leads. Raft refuses the proposal after a wrong yes, and the caller repeats it after a
-    /// wrong no.
+    /// Whether this node probably leads. After a false positive, Raft refuses the proposal. After a false negative, the caller
+    /// repeats the proposal.
     pub(crate) fn may_lead(&self) -> bool {
         self.raft.server_metrics().borrow_watched().state == ServerState::Leader
     }
@@ -265,8 +265,8 @@ impl<R: AsyncRuntime> Leadership<R> {
         self.shared.patience.heartbeat * CLOCK_SAMPLE_HEARTBEATS
     }
 
-    /// The voter to hand leadership to. `None` if no other one can lead. This leader serves nobody and sends no heartbeats from then
-    /// on, until another one leads.
+    /// The voter to hand leadership to. `None` if no other one can lead. After a hand-over begins, this leader serves no calls
+    /// and sends no heartbeats until another member leads.
     pub(crate) fn successor(&self) -> Option<NodeId> {
         self.best_voter().filter(|id| self.can_lead(*id))
     }

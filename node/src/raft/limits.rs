@@ -76,11 +76,12 @@ pub const SNAPSHOT_RECORDS_PER_STEP: usize = 1024;
 /// Parts of [`SNAPSHOT_RECORDS_PER_STEP`] records that are decoded before the book takes them: some MiB.
 pub const SNAPSHOT_PARTS_AHEAD: usize = 16;
 
-/// Entries that Raft's own thread applies in a row, while heartbeats wait: at most 1 ms each, and usually one to four, since the
-/// leader has no more under way. A member that has to catch up applies the others on another thread.
+/// Most consecutive entries that Raft's own thread applies while heartbeats wait. Each takes at most 1 ms. Usually there are one
+/// to four, because the leader has no more under way. A member that has to catch up applies the remaining entries on another
+/// thread.
 pub const APPLY_ENTRIES_INLINE_MAX: usize = 8;
 
-/// Most entries that another thread applies before Raft hears of it.
+/// Most entries that another thread applies before it reports to Raft.
 pub const APPLY_ENTRIES_PER_PART: usize = 256;
 
 /// Commands from Raft's core that may wait for the state machine. If there were more, the core would stop, and with it
@@ -128,7 +129,7 @@ pub const WITNESS_POLL: Duration = Duration::from_millis(100);
 /// Shortest time between two such writes under the same leader. Each one syncs a file and a directory.
 pub const WITNESS_SAVE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long a copy of a member's disk is reported after it has shown itself: longer than a service manager waits before it starts a
+/// How long a copy of a member's disk is reported after it was seen: longer than a service manager waits before it starts a
 /// process again.
 pub const COPY_REPORTED: Duration = Duration::from_secs(60);
 
@@ -138,10 +139,10 @@ pub const RUN_RECENT: Duration = Duration::from_secs(2);
 /// Most processes of one member that a node remembers: those that it has seen last.
 pub const RUNS_REMEMBERED: usize = 8;
 
-/// How often the leader looks for something to do about the members.
+/// How often the leader checks for pending membership changes.
 pub const CARE_POLL: Duration = Duration::from_millis(200);
 
-/// How often a node checks whether the others must hear of it.
+/// How often a node checks whether it must announce itself to the other members.
 pub const PRESENCE_POLL: Duration = Duration::from_millis(500);
 
 /// Most log entries that a learner may lack to get its vote: a small part of a second under load.
@@ -159,17 +160,18 @@ pub const SNAPSHOT_POLL: Duration = Duration::from_millis(500);
 /// How long the leader keeps the log after a snapshot that a member has got: the member asks for the next entries at once.
 pub const TRANSFER_REMEMBERED: Duration = Duration::from_secs(10);
 
-/// While few commands come, a node takes a snapshot after this many already, so that its next start replays little of the log:
-/// about a quarter of a second.
+/// Under low load, a node takes a snapshot after only this many commands. Its next start then replays the log in about a quarter
+/// of a second.
 pub const QUIET_SNAPSHOT_COMMANDS: u64 = 250_000;
 
-/// ... but only after one command for so many bytes of the last snapshot, since a large one costs seconds of a core.
+/// A snapshot under low load also requires one command per this many bytes of the last snapshot. A large snapshot costs seconds
+/// of CPU time.
 pub const QUIET_SNAPSHOT_BYTES_PER_COMMAND: u64 = 400;
 
 /// A snapshot above this size takes seconds of a core. The next one waits for a log of half its size.
 pub const LARGE_SNAPSHOT_BYTES: u64 = 256 << 20;
 
-/// Few commands come if there were fewer than this since the last check, [`SNAPSHOT_POLL`] ago.
+/// The load counts as low if fewer commands than this arrived since the last check, [`SNAPSHOT_POLL`] ago.
 pub const QUIET_COMMANDS_PER_POLL: u64 = 1_000;
 
 /// How often a node checks the room on its disk. At full speed the log grows by some 20 MB in that time.
@@ -196,7 +198,8 @@ pub const HAND_OVER_POLL: Duration = Duration::from_millis(10);
 /// Longest time to connect to a peer.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Handshakes on the peer port at the same time. Raft's thread signs for each of them: at this number some ms between two heartbeats.
+/// Handshakes on the peer port at the same time. Raft's thread computes a signature for each. This many signatures take a few ms
+/// between two heartbeats.
 pub const PEER_HANDSHAKES_MAX: usize = 32;
 
 /// Silence after which a node sends a keepalive ping to a peer.

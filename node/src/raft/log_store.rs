@@ -151,8 +151,9 @@ impl<R: AsyncRuntime> RaftLogStorage<TypeConfig<R>> for LogStore<R> {
             committed: vote.committed,
         };
         points::hit(Point::VoteSave)?;
-        // This node has already voted for the same leader, durably. That it has won needs no sync of its own: after a power loss
-        // the vote still binds this node, and a restarted leader is elected anew. Each sync here would delay the first commit.
+        // This node has already voted for the same leader, durably. Recording that the leader has won needs no extra sync. After
+        // a power loss the vote still binds this node, and a restarted leader must be elected again. Each sync here would delay
+        // the first commit.
         if self.log.vote()?.is_some_and(|known| (known.term, known.node) == (vote.term, vote.node)) {
             return self.log.save_vote(vote, None);
         }

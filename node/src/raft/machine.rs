@@ -141,8 +141,8 @@ impl<R: AsyncRuntime> Machine<R> {
         self.wake();
     }
 
-    /// The machine is busy for `time`, after all that it is busy with already: none of its tasks runs. Never longer than
-    /// 2 s from now on.
+    /// Keeps the machine busy for `time` after its current work. None of its tasks runs meanwhile. The busy period ends at most 2
+    /// s from now.
     pub fn work(self: &Arc<Self>, time: Duration) {
         let now = R::Instant::now();
         let until = {

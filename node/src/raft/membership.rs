@@ -1,7 +1,7 @@
 //! Operators' changes of the membership: adding, promoting, removing and replacing members.
 //!
-//! Each call checks the wish, stores it, and answers. The leader then completes it ([`super::steward`]). Repeating a call
-//! does nothing twice, and tells how far the change is.
+//! Each call checks the requested change, stores it, and answers. The leader then completes the change ([`super::steward`]). A
+//! repeated call does nothing twice and reports the progress.
 
 use holdfast_ledger::limits::RETIRED_MEMBERS_MAX;
 use holdfast_ledger::member::RetiredMember;
@@ -43,7 +43,7 @@ pub enum MembershipError {
     Propose(#[from] ProposeError),
 }
 
-/// How far a change of the members is.
+/// The progress of a membership change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberChange {
     /// The member that was added, promoted or removed, and whether it votes. `None`: it was removed before.
@@ -56,7 +56,7 @@ pub struct MemberChange {
     pub lag: Option<u64>,
 }
 
-/// What the change needs a later rules version for, in messages.
+/// The name, in messages, of the feature that needs a later rules version.
 const REMOVAL: &str = "the removal of a member";
 const REPLACEMENT: &str = "the replacement of a member";
 const LEARNER: &str = "a member that stays a learner";
@@ -86,7 +86,7 @@ impl<R: AsyncRuntime> NodeHandle<R> {
         }
     }
 
-    /// Adds a member, or tells how far it is.
+    /// Adds a member, or reports the progress if it was already added.
     ///
     /// # Errors
     /// Another node answers at its address, or its id or disk was used before. Nothing has changed then.
@@ -111,7 +111,7 @@ impl<R: AsyncRuntime> NodeHandle<R> {
     /// Gives a learner a vote.
     ///
     /// # Errors
-    /// It lacks log entries, or does not answer.
+    /// The learner lacks log entries, or does not answer.
     pub async fn grant_vote(
         &self,
         node_id: NodeId,
@@ -130,12 +130,12 @@ impl<R: AsyncRuntime> NodeHandle<R> {
         Ok(self.progress(node_id, changed))
     }
 
-    /// Removes a member for good. With `force` also if the rules version in force cannot remember that; its id must then never
-    /// be used again.
+    /// Removes a member permanently. `force` removes it even if the rules version in force cannot record the removal. The
+    /// member's id must then never be used again.
     ///
     /// # Errors
-    /// Without it, the other voters would be no quorum. If this node is the member, it hands leadership over and names the new
-    /// leader, which removes it.
+    /// The other voters would not form a quorum without the member. If this node is the member, it hands leadership over and
+    /// names the new leader, which removes it.
     pub async fn remove_member(
         &self,
         node_id: NodeId,
@@ -234,7 +234,7 @@ impl<R: AsyncRuntime> NodeHandle<R> {
         })
     }
 
-    /// How far a new member is.
+    /// The progress of adding a new member.
     fn progress(&self, node_id: NodeId, changed: bool) -> MemberChange {
         let seats = self.seats();
         let seat = seats.get(node_id);
@@ -253,7 +253,7 @@ impl<R: AsyncRuntime> NodeHandle<R> {
     /// Refuses what members of an earlier release could not read.
     async fn check_rules(&self, what: &'static str, deadline: R::Instant) -> Result<(), MembershipError> {
         if self.replica().revision() == 0 {
-            // The first command puts the newest version in force that all members support.
+            // The first command activates the newest version that all members support.
             let give_up = deadline.min(R::Instant::now() + RULES_WAIT);
             let common = self.inner.leadership.common_rules_by(give_up).await;
             if common.is_some_and(|common| common >= MEMBER_CHANGES) {
@@ -331,7 +331,7 @@ impl<R: AsyncRuntime> NodeHandle<R> {
         loop {
             if let Some(_alone) = self.begin_change() {
                 let seats = self.seats();
-                // The leader first completes a change that an earlier one began.
+                // The leader first completes a change that an earlier leader began.
                 if !seats.is_joint {
                     let Some(change) = change(&seats) else { return Ok(false) };
                     if self.change_from(&seats, change, deadline).await? {
@@ -346,7 +346,7 @@ impl<R: AsyncRuntime> NodeHandle<R> {
         }
     }
 
-    /// Changes the membership, if it is still that of `seats`. False: it is another one, or another change is under way.
+    /// Changes the membership if it still matches `seats`. False: the membership has changed, or another change is under way.
     pub(super) async fn change_from(
         &self,
         seats: &Seats,

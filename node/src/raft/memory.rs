@@ -167,7 +167,7 @@ struct Plug<R> {
 
 impl<R: AsyncRuntime> Transport for Plug<R> {
     fn peer(&self, node: NodeId, address: &str, lane: Lane) -> Arc<dyn Peer> {
-        // The address decides, if it is one of [`address_of`]: a copy of a node may answer at another one.
+        // An address from [`address_of`] selects the target node, because a copy of a node may answer at another address.
         let to = match node_at(address) {
             0 => node,
             at => at,
@@ -267,7 +267,7 @@ impl<R: AsyncRuntime> Way<R> {
         })
     }
 
-    /// The same stream. The caller's machine makes its messages, whoever polls it.
+    /// Wraps a stream so that it runs on the caller's machine, whichever task polls it.
     fn made_by_caller<T: Send + 'static>(&self, items: BoxStream<'static, T>) -> BoxStream<'static, T> {
         Hosted::on(self.network.host(self.from), items).boxed()
     }

@@ -144,7 +144,8 @@ impl<R: AsyncRuntime> Link<R> {
         let append = response.append.ok_or_else(|| PeerError::Malformed("append is missing".into()))?;
         self.shared.check_answer(&append.envelope, &self.to, Some(sent))?;
         self.shared.heard.note(self.to.node_id);
-        // Before the clock: with the clocks of a quorum, this node may stamp.
+        // Learn the ledger's time before recording the peer's clock. This node may stamp as soon as it knows the clocks of a
+        // quorum.
         self.shared.clock.learn((response.ledger_ms, response.missed_ms));
         self.shared.clock.observe(self.to.node_id, response.clock_ms, sent);
         self.shared.note_peer(self.to.node_id, response.rules_version, &response.digests);
@@ -327,7 +328,7 @@ impl<R: AsyncRuntime> Link<R> {
         }
     }
 
-    /// Writes a new snapshot in place of one that this node cannot read any more. Its book is whole.
+    /// Writes a new snapshot in place of one that this node cannot read any more. The book in memory is intact.
     async fn renew_snapshot(&self, name: &str) {
         let node = self.shared.me();
         tracing::error!(
@@ -383,7 +384,8 @@ impl<R: AsyncRuntime> Answers<'_, R> {
                     if let Ok(Ok(matched)) = &outcome
                         && self.link.shared.log_needs.is_too_old(matched.map(|id| id.index))
                     {
-                        // Raft keeps the log that it sends. It purges it and sends a snapshot when the stream has ended.
+                        // Raft keeps the log entries while it sends them. When the stream has ended, Raft purges them and sends a
+                        // snapshot.
                         let why = "the member is so far behind that it gets a snapshot";
                         return Some(Err(PeerError::Unreachable(why.into())));
                     }

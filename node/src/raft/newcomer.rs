@@ -1,4 +1,4 @@
-//! Asks a node that is to become a member who it is, before anything changes.
+//! Asks a new node for its identity before the membership changes.
 
 use holdfast_ledger::rules::MEMBER_CHANGES;
 use holdfast_proto::v1;
@@ -24,7 +24,7 @@ pub struct NewMember<'a> {
 }
 
 impl<R: AsyncRuntime> NodeHandle<R> {
-    /// Checks that a node that is a member already is the one that the caller wants to add.
+    /// Checks that an existing member is the node that the caller wants to add.
     pub(super) async fn check_known(
         &self,
         transport: &dyn Transport,
@@ -49,7 +49,7 @@ impl<R: AsyncRuntime> NodeHandle<R> {
             }
             // The membership has the addresses of the member's configuration. The caller may know others.
             Some(_) => Ok(()),
-            // It may be on its way back.
+            // The member may be about to come back.
             None if is_same_address => Ok(()),
             None => Err(MembershipError::WrongIdentity(format!(
                 "node {node_id} is a member already, at {at}. Give the new member another id"
@@ -103,7 +103,7 @@ impl<R: AsyncRuntime> NodeHandle<R> {
         if let Some(why) = self.inner.shared.removal_of(&found) {
             return wrong(why);
         }
-        // Two clusters may have the same name. A node that was nearly added before knows members of this one.
+        // Two clusters may have the same name. A node from an unfinished earlier attempt to add it knows members of this cluster.
         let knows_us = |theirs: &v1::MembershipNode| {
             let ours = self.inner.shared.member(theirs.id);
             ours.is_some_and(|ours| ours.disk_id.to_bytes()[..] == theirs.disk_id[..])

@@ -1,8 +1,8 @@
 //! What a member tells the others about itself: its new addresses, and that it is still there.
 //!
-//! A member whose configuration has other addresses than the membership calls the others until they have changed it. They
-//! believe it when the same disk answers at the new address. From then on they use that address, since there may be no
-//! leader before they can reach it. The leader also writes it into the membership.
+//! If a member's configured addresses differ from the membership, the member calls the others until they have updated the
+//! membership. They accept the new address when a node with the same disk answers there. They use the address at once, because
+//! there may be no leader until they can reach the member. The leader also writes the address into the membership.
 //!
 //! A member that hears of no leader calls the others too. If it was removed meanwhile, they say so, and it stops.
 
@@ -54,14 +54,14 @@ impl Addresses {
 }
 
 struct MovedMember {
-    /// The addresses in the membership when the member told its own.
+    /// The addresses in the membership when the member reported its new addresses.
     from: Addresses,
     to: Addresses,
     /// Whether the member has answered at its new address.
     is_checked: bool,
 }
 
-/// Members that have told other addresses than the membership has.
+/// Members that have reported addresses that differ from the membership.
 #[derive(Default)]
 pub(super) struct MovedMembers(Mutex<BTreeMap<NodeId, MovedMember>>);
 
@@ -113,8 +113,8 @@ impl<R: AsyncRuntime> Shared<R> {
         Some(self.moved(id, &known).unwrap_or(known).peer_address)
     }
 
-    /// Takes in what a calling node says about itself and the members. Returns why it may not take part; empty if nothing is known
-    /// against it.
+    /// Records what a calling node reports about itself and the members. Returns why the node may not take part; empty if no
+    /// reason is known.
     pub(super) fn hear_presence(&self, request: &v1::IdentifyRequest) -> String {
         let Ok(from) = wire::decode_identity(request.from.clone()) else { return String::new() };
         if let Some(known) = self.member(from.node_id).filter(|known| known.disk_id == from.disk_id) {
@@ -223,7 +223,7 @@ impl<R: AsyncRuntime> Presence<R> {
         }
     }
 
-    /// Looks for each member that says that it has moved at its new address.
+    /// Calls each member that reported a move, at its new address.
     async fn check_moved(&self) {
         for (id, address) in self.shared.moved.unchecked() {
             let Some(known) = self.shared.member(id) else { continue };

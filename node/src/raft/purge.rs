@@ -16,11 +16,11 @@ use super::settings::RaftSettings;
 use super::shared::{RaftNode, Shared};
 use crate::storage::log::Log;
 
-/// The snapshots that this leader sends, and the end of its patience with slow members.
+/// The snapshot transfers of this leader, and the index up to which it no longer keeps the log for slow members.
 pub(super) struct LogNeeds<R: AsyncRuntime> {
-    /// By number. A new transfer to a member may begin before the one that it replaces has ended.
+    /// Transfers by number. A new transfer to a member may begin before the one that it replaces has ended.
     transfers: Mutex<BTreeMap<u64, Transfer<R::Instant>>>,
-    /// The log is too long for members that lack entries up to this index.
+    /// A member that lacks entries up to this index needs too much log, and gets a snapshot instead.
     too_old: AtomicU64,
 }
 
@@ -61,7 +61,7 @@ impl<R: AsyncRuntime> LogNeeds<R> {
     }
 
     /// Whether a member whose last entry is at `index` must get a snapshot instead of more entries, because the log that it needs
-    /// has become too long. A member that has no entry yet gets one anyway.
+    /// has become too long. A member that has no entry yet always gets a snapshot.
     pub(super) fn is_too_old(&self, index: Option<u64>) -> bool {
         index.is_some_and(|index| index < self.too_old.load(Ordering::Relaxed))
     }

@@ -15,8 +15,8 @@ use super::wire;
 use crate::storage::disk::is_full;
 use crate::storage::{Disk, witness};
 
-/// Asks all other voters at once, and those without an answer again, until each has told what it knows. Their own questions and
-/// requests tell it, too, so an election rarely waits for a second round. `at_start` is the membership in this node's log.
+/// Asks all other voters in parallel for the acknowledgements that they know. Retries until each voter has answered. Their own
+/// requests carry the same data, so an election rarely waits for a second round. `at_start` is the membership in this node's log.
 pub(super) async fn ask_voters<R: AsyncRuntime>(
     shared: Arc<Shared<R>>,
     transport: Arc<dyn Transport>,
@@ -48,7 +48,7 @@ async fn ask<R: AsyncRuntime>(
     id: NodeId,
     member: Member,
 ) {
-    // It may have moved.
+    // The voter may have moved.
     let address = shared.peer_address(id).unwrap_or(member.peer_address);
     match identify(&shared, transport.as_ref(), id, &address).await {
         Ok(answer) => match wire::decode_identity(answer.identity) {
@@ -57,7 +57,7 @@ async fn ask<R: AsyncRuntime>(
             }
             _ => tracing::debug!("another node than {id} answers at {address}"),
         },
-        Err(error) => tracing::debug!("waiting for the knowledge of node {id}: {error}"),
+        Err(error) => tracing::debug!("waiting for node {id} to report known acknowledgements: {error}"),
     }
 }
 

@@ -12,8 +12,8 @@ use crate::storage::log::{Log, LogConfig, LogPosition, LogVote};
 use crate::storage::snapshot::SnapshotStore;
 use crate::storage::{Disk, Identity};
 
-/// Writes the data of a cluster's only member to an empty directory. It is that of a member that has just installed a snapshot of
-/// this book: the snapshot, and a log that begins after it.
+/// Writes the data of a cluster's only member to an empty directory. The data looks as if the member had just installed a
+/// snapshot of this book: the snapshot, and a log that begins after it.
 ///
 /// The identity comes last. Until it is there, no node starts from the directory.
 ///

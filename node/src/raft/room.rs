@@ -1,5 +1,5 @@
-//! Watches the room on the disk. A node stops before its disk is full, if the others can go on without it: it then stops in order,
-//! with room for its next start. Otherwise it goes on until a write fails. The log stays whole in both cases.
+//! Watches the free disk space. If the other members can continue without this node, it stops cleanly before its disk is full.
+//! This leaves space for its next start. Otherwise the node runs until a write fails. The log stays intact in both cases.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -31,7 +31,7 @@ impl DiskRoom {
     }
 }
 
-/// The room that the node last found, and whether it stops for want of room.
+/// The free space that the node last measured, and whether the node is stopping for lack of space.
 #[derive(Default)]
 pub(super) struct RoomSeen {
     last: Mutex<Option<DiskRoom>>,
@@ -67,7 +67,7 @@ pub(super) async fn watch_room<R: AsyncRuntime>(
     let mut was_low = false;
     let mut too_low_since: Option<R::Instant> = None;
     loop {
-        // An error says nothing about the room, and the log will meet it, too.
+        // Errors are ignored: they say nothing about the free space, and the log will get the same error.
         if let Ok(Some(space)) = disk.space() {
             let next_snapshot = files.newest().map_or(0, |(_, file)| file.bytes + file.bytes / 4);
             let until_then =

@@ -187,7 +187,7 @@ impl<R: AsyncRuntime> Shared<R> {
 
     /// What this node tells the others about the members' acknowledgements.
     pub(super) fn acknowledged(&self) -> Vec<v1::Acknowledged> {
-        // On the leader, its own entry there is the last one that it has synced.
+        // On the leader, the replication metrics show the last entry that the leader itself has synced.
         let synced = self.raft.get().and_then(|raft| {
             let metrics = raft.metrics();
             let seen = metrics.borrow_watched();
@@ -238,7 +238,7 @@ impl<R: AsyncRuntime> Shared<R> {
     /// Notes copies of members' disks that another member reports. Stops this node if it runs with one.
     pub(super) fn hear_copies(&self, copies: &[v1::DiskCopy]) {
         match self.runs.told(copies) {
-            // The member's new address may be that of the copy. The member repeats its own one.
+            // The new address may belong to the copy. The real member will report its address again.
             Ok(copied) => copied.into_iter().for_each(|member| self.moved.forget(member)),
             Err(why) => {
                 self.fail(why);
@@ -247,7 +247,8 @@ impl<R: AsyncRuntime> Shared<R> {
     }
 
     /// Checks that a message is for this node, and that its sender has the disk that the membership names and no copy of it. This
-    /// node may be behind and not know the sender yet: such a sender only has to be in the same cluster, and no removed member.
+    /// node may be behind and not know the sender yet. Such a sender only has to be in the same cluster and must not be a removed
+    /// member.
     pub(super) fn check_request(&self, envelope: &Option<v1::Envelope>) -> Result<Identity, PeerError> {
         let envelope = envelope.as_ref().ok_or_else(|| PeerError::Malformed("envelope is missing".into()))?;
         if envelope.group != GROUP {
@@ -323,7 +324,7 @@ impl<R: AsyncRuntime> Shared<R> {
         self.note_odd(&self.odd_ones());
     }
 
-    /// Notes the rules version of a node that has sent no report yet. 0: it did not say.
+    /// Notes the rules version of a node that has sent no report yet. 0: the node sent no version.
     pub(super) fn note_rules(&self, id: NodeId, rules_version: u32) {
         if rules_version > 0 {
             self.reports().entry(id).or_insert(PeerReport { rules_version, digests: Vec::new() });

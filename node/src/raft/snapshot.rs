@@ -286,7 +286,7 @@ pub(super) async fn receive_snapshot<R: AsyncRuntime>(
         PeerError::Unreachable(format!("cannot receive the snapshot: {error}"))
     };
     points::hit(Point::SnapshotReceive).map_err(|e| failed(&e))?;
-    // If the disk has no room for it, an old snapshot goes first.
+    // If the disk has no room for the new snapshot, an old snapshot is deleted first.
     let (at, bytes) = (files.clone(), head.bytes);
     offload.run::<R, _>(move || Ok(at.store.make_room(bytes)?)).await.map_err(|e| failed(&e))?;
     let mut receiver = files.store.receive(head.bytes, head.crc32c).map_err(|e| failed(&e))?;

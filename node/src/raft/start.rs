@@ -198,7 +198,8 @@ pub async fn start<R: AsyncRuntime>(parts: NodeParts) -> Result<NodeHandle<R>, S
     let membership = state.membership_state.effective().clone();
     check_own_disk(&identity, membership.get_node(&node_id))?;
     let is_new = membership.log_id().is_none();
-    // A leader may have removed the end of the log just before a crash. This disk had it, too.
+    // A leader may have removed the end of the log just before a crash. The removed entries count too, because they were once on
+    // this disk.
     let had = log.bounds()?.last.max(log.dropped());
     let acknowledged = witness::load(disk.as_ref())?;
     shared.witness.begin(node_id, membership.get_joint_config(), had, acknowledged);

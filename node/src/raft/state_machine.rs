@@ -185,7 +185,7 @@ impl<R: AsyncRuntime> RaftStateMachine<TypeConfig<R>> for StateMachine<R> {
         Ok(())
     }
 
-    /// Puts off a snapshot for which the disk has no room, and leaves the room to the log.
+    /// Postpones a snapshot for which the disk has no room, and leaves the room to the log.
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Self::SnapshotBuilder> {
         let files = self.files.clone();
         match self.offload.run::<R, _>(move || files.has_room()).await {

@@ -131,7 +131,7 @@ pub struct NodeStatus {
     pub generation: u64,
     /// The book's clock, ms.
     pub book_clock_ms: u64,
-    /// The ledger's time as far as this node knows it, ms. The book's clock has it only with each log entry.
+    /// The ledger's time as far as this node knows it, ms. The book's clock advances to this time only with a log entry.
     pub ledger_ms: u64,
     /// The node's wall clock, ms.
     pub wall_clock_ms: u64,
@@ -147,7 +147,7 @@ pub struct NodeStatus {
     pub digest: Option<EntryDigest>,
     /// Set if this node's disk was put back to an older copy: the last index that it lacks.
     pub lacks_until: Option<u64>,
-    /// What that means and what to do.
+    /// Explains the missing entries and tells the operator what to do.
     pub lacks_why: Option<String>,
     /// Members by id.
     pub members: Vec<MemberStatus>,
@@ -205,7 +205,7 @@ pub(super) fn status<R: AsyncRuntime>(
     };
     let leader = known_leader(shared, raft).ok();
     let role = match role(seen.state) {
-        // A leader that is cut off does not notice in Raft. It must be elected again.
+        // Raft does not notice when a leader is cut off. Such a leader must be elected again.
         Role::Leader if leader != Some(shared.me()) => Role::Candidate,
         role => role,
     };

@@ -1,7 +1,7 @@
 //! The leader's work on the membership, one change at a time.
 //!
-//! An operator's wish is stored: in a new member's entry of the membership, or as a removed member in the book. The leader
-//! looks for what is left to do. So a wish survives any number of changes of leader.
+//! A change that an operator requests is stored, either in the new member's membership entry or as a removed member in the book.
+//! The leader looks for unfinished changes. So a request survives any number of leader changes.
 
 use std::collections::BTreeSet;
 use std::sync::Weak;
@@ -78,7 +78,7 @@ pub(super) enum Duty {
     Readdress(NodeId, Member),
     /// Give a learner a vote.
     Promote(NodeId),
-    /// Remember a member as removed, because the one that replaces it votes.
+    /// Record a member as removed, because its replacement is now a voter.
     Retire(NodeId),
     /// Remove a member.
     Remove(NodeId),
@@ -94,7 +94,7 @@ impl Seats {
     /// Whether the other voters would be a quorum without a member.
     ///
     /// # Errors
-    /// They would not. The text says what to do.
+    /// The other voters would not form a quorum. The text says what to do.
     pub(super) fn check_removal(&self, id: NodeId) -> Result<(), String> {
         if !self.get(id).is_some_and(|seat| seat.is_voter) {
             return Ok(());
@@ -192,7 +192,7 @@ impl<R: AsyncRuntime> NodeHandle<R> {
         }
     }
 
-    /// Does one thing, if this node leads and there is something to do.
+    /// Performs one pending duty if this node leads.
     pub(super) async fn care(&self) {
         if !self.seems_to_lead() {
             return;
@@ -207,7 +207,7 @@ impl<R: AsyncRuntime> NodeHandle<R> {
         }
     }
 
-    /// False: the membership was another one meanwhile.
+    /// Returns false if the membership has changed meanwhile.
     async fn fulfil(&self, seats: &Seats, duty: &Duty) -> Result<bool, MembershipError> {
         let deadline = R::Instant::now() + CHANGE_DEADLINE;
         let change: Change = match duty {
@@ -228,7 +228,7 @@ impl<R: AsyncRuntime> NodeHandle<R> {
     }
 }
 
-/// Cares for the members while the node runs.
+/// Completes pending membership changes while the node runs.
 pub(super) async fn care_for_members<R: AsyncRuntime>(node: Weak<Inner<R>>) {
     loop {
         R::sleep(CARE_POLL).await;
@@ -323,7 +323,7 @@ mod tests {
         let why = seats([voter(1), voter(2), old_copy]).check_removal(2).unwrap_err();
         assert!(why.contains("only 1 of 2") && why.contains("Wait until node 3 has caught up"), "{why}");
         assert!(seats([voter(1)]).check_removal(1).unwrap_err().contains("the only member that votes"));
-        // It stays until the others are a quorum without it.
+        // The retired member stays until the others are a quorum without it.
         assert_eq!(seats([voter(1), retired(voter(2)), dead(voter(3))]).next_duty(), None);
         assert_eq!(seats([voter(1), learner(2)]).check_removal(2), Ok(()));
     }

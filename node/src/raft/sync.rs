@@ -83,8 +83,8 @@ impl<R: AsyncRuntime> Syncing<R> {
     }
 }
 
-/// Writes what is queued. A clean stop also closes the log, as the thread does. A node that did not start must not: the next
-/// one may already use the disk.
+/// Writes what is queued. A clean stop also closes the log, as the thread does. A node that failed to start must not close the
+/// log, because the next node may already use the disk.
 fn finish(mut worker: SyncWorker, is_clean: bool) -> io::Result<()> {
     if is_clean { worker.close() } else { worker.run_once().map(drop) }
 }

@@ -85,7 +85,8 @@ impl<R: AsyncRuntime> VacancyWatch<R> {
         let raft = self.leadership.raft();
         // A hand-over to another node ends the lease here and does nothing else.
         let _ = raft.handle_transfer_leader(TransferLeaderRequest::new(gone.vote, gone.leader, None)).await;
-        // The voters take turns, so that they do not split their votes. The first one waits until the others have noticed it too.
+        // The voters take turns, so that they do not split their votes. The first voter waits until the others have also noticed
+        // that the leader is gone.
         let heartbeat = self.shared.patience.heartbeat;
         let turn = heartbeat * (self.leadership.place() + 1) / (self.shared.voters().len() as u32 + 1);
         R::sleep(turn).await;

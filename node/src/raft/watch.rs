@@ -69,7 +69,7 @@ pub(super) async fn watch_core<R: AsyncRuntime>(
     shared.fail(why);
 }
 
-/// Takes a snapshot each time enough bytes or commands were applied since the last one. Fewer are enough while few commands come.
+/// Takes a snapshot each time enough bytes or commands were applied since the last one. The threshold is lower under low load.
 pub(super) async fn watch_snapshots<R: AsyncRuntime>(
     raft: RaftNode<R>,
     shared: Arc<Shared<R>>,
@@ -105,7 +105,7 @@ pub(super) async fn watch_snapshots<R: AsyncRuntime>(
 struct LogGrowth {
     bytes: u64,
     commands: u64,
-    /// Whether few commands come at the moment.
+    /// Whether the load is low at the moment.
     is_quiet: bool,
 }
 
@@ -119,8 +119,8 @@ impl LogGrowth {
     }
 }
 
-/// The least log between two snapshots of this size on a busy node. Without this bound, a node with a large book would write
-/// snapshots all the time.
+/// The minimum log size between two snapshots of this size on a busy node. Without this bound, a node with a large book would
+/// write snapshots all the time.
 pub(super) fn log_bytes_min(snapshot_bytes: u64) -> u64 {
     if snapshot_bytes > LARGE_SNAPSHOT_BYTES { snapshot_bytes / 2 } else { 0 }
 }

@@ -35,7 +35,7 @@ pub(super) fn encode_identity(identity: &Identity) -> v1::Identity {
     }
 }
 
-/// The run of a sender. 0: it does not say.
+/// The run of a sender. 0: the sender did not send one.
 pub(super) fn run_of(sender: &Option<v1::Identity>) -> u64 {
     sender.as_ref().map_or(0, |sender| sender.run)
 }

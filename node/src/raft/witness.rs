@@ -16,13 +16,14 @@
 //!    vote back when it has, from its leader, an entry at or after the named one and of the leader's own term. The leader was
 //!    elected without this member's new vote, so its log has all committed entries, and now this member has them too.
 //!
-//! *Promised*: as soon as one of those who tell it knows of an acknowledgement that the copy lacks, the older copy does no more
-//! harm than a member that is down.
+//! *Promised*: the older copy does no more harm than a member that is down. This holds as soon as one reporting voter knows of an
+//! acknowledgement that the copy lacks.
 //!
-//! *Not promised*: this for what those members do not know. That is what was acknowledged after their last heartbeat, or in the
-//! second before their own crash, and a vote that no entry has followed. Nor does it help if so many disks are older copies that
-//! nobody remembers the newer entries, or if the copy is from a time when this member was the only voter: it then leads alone until
-//! the others reach it. `copies.rs` is about a copy that runs beside the member itself.
+//! *Not promised*: protection of anything that those voters do not know. They do not know acknowledgements after their last
+//! heartbeat, or from the second before their own crash. They do not know a vote that no entry has followed. There is also no
+//! protection if so many disks are older copies that no member remembers the newer entries. The same is true if the copy is from
+//! a time when this member was the only voter. The member then leads alone until the others reach it. `copies.rs` handles a copy
+//! that runs at the same time as the member itself.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -42,7 +43,7 @@ struct WitnessState {
     me: NodeId,
     /// The voters that this member waited for, or still waits for: one set, or two during a change.
     voters: Vec<BTreeSet<NodeId>>,
-    /// The nodes that have told what they know since the start.
+    /// The nodes that have reported their known acknowledgements since the start.
     told: BTreeSet<NodeId>,
     /// The last entry that each member, this one included, is known to have acknowledged.
     acknowledged: Acknowledged,
@@ -52,13 +53,13 @@ struct WitnessState {
     received: Option<LogPosition>,
     /// Set while this disk is an older copy: the last index that it is known to lack.
     lacks_until: Option<u64>,
-    /// Other members that report the same of themselves. Only the leader gets these reports.
+    /// Other members that report that their own disk is an older copy. Only the leader gets these reports.
     others_lack: BTreeMap<NodeId, u64>,
     /// The newest term whose leader this member has followed since the start.
     leader_term: u64,
     /// Whether `acknowledged` has changed since it was last taken for the disk.
     is_unsaved: bool,
-    /// The same for `leader_term`.
+    /// Whether `leader_term` has changed since the state was last taken for the disk.
     has_new_leader: bool,
 }
 
@@ -81,7 +82,8 @@ impl Witness {
         state.check_own_disk();
     }
 
-    /// Sets the present voters, unless this member may vote already. Those that it knew at its start may be gone for good.
+    /// Sets the present voters, unless this member may vote already. The voters that it knew at its start may have left
+    /// permanently.
     pub(super) fn set_voters(&self, voters: &[BTreeSet<NodeId>]) {
         let mut state = self.lock();
         if !state.was_told_by_a_quorum() {
@@ -122,8 +124,8 @@ impl Witness {
         if state.lacks_until.is_none() {
             return;
         }
-        // What others know of this member may be a heartbeat old. With an entry of the leader's own term it has the rest, too.
-        // Index 0 is before all entries of that term.
+        // What others know of this member may be a heartbeat old. Once this member has an entry of the leader's own term, it also
+        // has the remaining entries. Index 0 is before all entries of that term.
         let me = state.me;
         state.note(me, LogPosition { term, leader_node: 0, index: 0 });
         if state.received >= state.acknowledged.get(&me).copied() {
@@ -138,7 +140,7 @@ impl Witness {
         state.had = state.had.max(synced);
         let known = state.acknowledged.get(&state.me).copied();
         if synced.is_some() && state.had >= known {
-            // Its log is the valid one, and nobody will send it anything.
+            // The leader's log is the valid one, and no member will send entries to the leader.
             state.lacks_until = None;
         }
         let own = state.had.max(known);
@@ -152,7 +154,7 @@ impl Witness {
         told.into_iter().map(encode).collect()
     }
 
-    /// Whether `member` has told since the start what it knows. True for this member.
+    /// Whether `member` has reported its known acknowledgements since the start. True for this member.
     pub(super) fn has_told(&self, member: NodeId) -> bool {
         let state = self.lock();
         member == state.me || state.told.contains(&member)
@@ -164,7 +166,7 @@ impl Witness {
         state.lacks_until.is_none() && state.was_told_by_a_quorum()
     }
 
-    /// Whether this member may follow a leader of `term`. After an entry that it acknowledged in a later term, it must not.
+    /// Whether this member may follow a leader of `term`. False if this member has acknowledged an entry of a later term.
     pub(super) fn may_follow(&self, term: u64) -> bool {
         let state = self.lock();
         let own = state.acknowledged.get(&state.me);
@@ -221,7 +223,7 @@ impl Witness {
         Some(state.acknowledged.clone())
     }
 
-    /// Forgets nodes that are no members any more.
+    /// Forgets nodes that are no longer members.
     pub(super) fn forget_unless(&self, is_member: impl Fn(NodeId) -> bool) {
         let mut state = self.lock();
         let me = state.me;
@@ -310,7 +312,7 @@ mod tests {
         let of_five = started(&[1, 2, 3, 4, 5], at(1, 5));
         of_five.hear(2, &[]);
         of_five.hear(9, &[]);
-        assert!(!of_five.may_vote(), "node 9 is no voter");
+        assert!(!of_five.may_vote(), "node 9 is not a voter");
         of_five.hear(3, &[]);
         assert!(of_five.may_vote());
     }
@@ -362,7 +364,7 @@ mod tests {
         witness.received(at(3, 79));
         witness.followed(3);
         assert_eq!(witness.lacks(), Some(80));
-        // Acknowledgements since the start do not move the mark away.
+        // Acknowledgements since the start do not raise the index that this member has to reach.
         witness.received(at(3, 85));
         witness.hear(2, &says(1, at(3, 84)));
         witness.followed(3);
@@ -389,7 +391,7 @@ mod tests {
         witness.acknowledged(2, at(2, 3));
         let told = witness.tell(Some(at(2, 6)));
         assert_eq!(told, [says(1, at(2, 6)), says(2, at(2, 4))].concat());
-        // The others tell the same back.
+        // The other members report the same data back.
         witness.hear(2, &told);
         assert_eq!(witness.lacks(), None);
     }

@@ -119,7 +119,7 @@ fn settings(config: &NodeConfig) -> RaftSettings {
         snapshot_log_bytes: config.snapshot.log_bytes,
         snapshot_commands: config.snapshot.commands,
         snapshot_entries_kept: config.snapshot.entries_kept,
-        // With less, the log would be too long before each snapshot.
+        // With a lower limit, the log would exceed the limit before each snapshot.
         log_bytes_max: config.snapshot.log_bytes_max.max(config.snapshot.log_bytes.saturating_mul(2)),
         free_bytes_min: config.storage.free_bytes_min,
         queue_commands_max: size(config.queue.commands_max),

@@ -20,7 +20,7 @@ pub(super) fn certificates(config: &NodeConfig) -> Result<Option<Certificates>, 
     Ok(certificates)
 }
 
-/// What is open to everybody who reaches the ports. `None`: every connection needs TLS.
+/// Describes what anyone who reaches the ports can access. `None`: every connection needs TLS.
 pub(crate) fn open(certificates: Option<&Certificates>) -> Option<&'static str> {
     match certificates.map(Certificates::mode) {
         None => Some(

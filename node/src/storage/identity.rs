@@ -204,7 +204,8 @@ impl Identity {
         self.write(disk)
     }
 
-    /// Writes the identity, durably. The caller has checked that the directory has none, and that its data belongs to it.
+    /// Writes the identity, durably. The caller has checked that the directory has no identity, and that its data belongs to this
+    /// identity.
     pub(crate) fn write(&self, disk: &dyn Disk) -> Result<(), IdentityError> {
         if disk.list("")?.iter().any(|name| name == TEMPORARY) {
             disk.remove(TEMPORARY)?;

@@ -75,7 +75,7 @@ pub const HISTORY_RECORDS_PER_SECOND_MAX: u32 = 1_000;
 /// the book remembers more, the index reads the newest.
 pub const HISTORY_RETAINED_RECORDS_MAX: usize = 65_536;
 
-/// Records in one part of those. Readers of the index wait for at most one part.
+/// Records in one part of such a read of the book. Readers of the index wait for at most one part.
 pub const HISTORY_RETAINED_PART_RECORDS: usize = 512;
 
 /// Shortest time between two such reads of the book. Under a high load the index keeps losing records, and one read costs

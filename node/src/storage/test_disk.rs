@@ -63,7 +63,7 @@ fn order(orders: &Path) -> Order {
     }
 }
 
-/// The order, unless it is an error.
+/// Reads the current order. Returns an error if the order makes the call fail.
 fn obeyed(orders: &Path) -> io::Result<Order> {
     match order(orders) {
         Order::Full => {

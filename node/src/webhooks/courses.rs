@@ -106,7 +106,7 @@ impl Courses {
     pub(super) fn take_due(&mut self, now_ms: u64) -> Vec<DueEvent> {
         let mut idle: Vec<(&TenantId, &mut Course)> = self.courses.iter_mut().collect();
         idle.retain(|(_, course)| course.is_idle() && course.due_ms <= now_ms);
-        // First webhooks without a failure, which have 0 here, then the most overdue ones.
+        // Webhooks without a failure come first, because their `due_ms` is 0. The most overdue webhooks follow.
         idle.sort_by_key(|(_, course)| course.due_ms);
         idle.truncate(WEBHOOKS_UNDER_WAY_MAX.saturating_sub(self.under_way));
         let mut due = Vec::new();
@@ -265,7 +265,7 @@ mod tests {
         }
         assert_eq!(pauses[..4], [1_000, 2_000, 4_000, 8_000]);
         assert_eq!(pauses.last(), Some(&WEBHOOK_PAUSE_MS_MAX));
-        // The pause may be up to half as long, and there is none after the address was changed.
+        // The pause may be shortened by up to half. There is no pause after the address was changed.
         courses.take_due(now_ms);
         courses.on_failed(&acme, "status 500".into(), now_ms, u32::MAX);
         let pause_ms = courses.next_due_ms().unwrap() - now_ms;

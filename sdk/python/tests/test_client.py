@@ -302,7 +302,7 @@ def test_large_amounts_are_exact(gateway: Gateway, client: holdfast.Client) -> N
 @pytest.mark.parametrize("id", ["", "order-7", "../../admin/quota/set", "81ARZ3NDEKTSV4RRFFQ69G5FAV"])
 def test_what_is_no_id_is_not_sent(gateway: Gateway, client: holdfast.Client, id: str) -> None:
     for ask in (client.get, client.cancel, lambda id: client.reserve("acme", "chat", id=id)):
-        with pytest.raises(holdfast.Invalid, match="is no ULID"):
+        with pytest.raises(holdfast.Invalid, match="is not a ULID"):
             ask(id)
     assert not gateway.got
 

@@ -22,7 +22,7 @@ export async function attempt(http, request, timeoutMs) {
     const answer = { status, document: objectOf(text), headers };
     if (status >= 200 && status < 300) {
         const isReceipt = typeof answer.document["id"] === "string";
-        return isReceipt ? { kind: "done", answer } : { kind: "lost", answer, why: `the answer of ${http.url} is no receipt` };
+        return isReceipt ? { kind: "done", answer } : { kind: "lost", answer, why: `the answer of ${http.url} is not a receipt` };
     }
     const detail = answer.document["detail"];
     const why = typeof detail === "string" ? detail : `${http.url} answered with HTTP ${status}`;

@@ -13,7 +13,7 @@ const AMOUNT_MAX = 2n ** 64n - 1n;
 /** The amounts as the API reads them: large ones are text. */
 export function amountsDocument(field: string, amounts: Amounts): Record<string, number | string> {
   if (typeof amounts !== "object" || amounts === null || Array.isArray(amounts)) {
-    throw new Invalid(`${field} is no object such as { tokens: 600 }`, { reason: "INVALID" });
+    throw new Invalid(`${field} is not an object such as { tokens: 600 }`, { reason: "INVALID" });
   }
   const document: Record<string, number | string> = {};
   for (const [unit, amount] of Object.entries(amounts) as [string, unknown][]) {

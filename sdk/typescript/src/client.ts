@@ -231,10 +231,10 @@ export class Client {
   }
 }
 
-/** Refuses what is no ULID, since it becomes a part of a path. Returns it as receipts have it. */
+/** Refuses what is not a ULID, since it becomes a part of a path. Returns it as receipts have it. */
 function checked(id: string): string {
   if (isUlid(id)) return id.toUpperCase();
-  throw new Invalid(`the id ${JSON.stringify(id)} is no ULID`, { reason: "INVALID" });
+  throw new Invalid(`the id ${JSON.stringify(id)} is not a ULID`, { reason: "INVALID" });
 }
 
 /** An environment variable, where the runtime has them. */

@@ -302,7 +302,7 @@ test("amounts are exact or refused", async (t) => {
     const error = await client.reserve("acme", "chat.generate", { tokens: wrong }).catch((error) => error);
     assert.ok(error instanceof Invalid && error.message.startsWith("amounts.tokens is "), `${wrong}: ${error}`);
   }
-  await assert.rejects(client.reserve("acme", "chat.generate", 600), /amounts is no object/);
+  await assert.rejects(client.reserve("acme", "chat.generate", 600), /amounts is not an object/);
   await assert.rejects(reservation.settle({ tokens: 0.1 }), /used.tokens is 0.1/);
   assert.equal(requests.length, 1);
 });

@@ -46,7 +46,7 @@ pub(super) fn key_pair(path: &Path) -> Result<(KeyPair, bool), TlsError> {
 
 pub(super) fn read_key(path: &Path) -> Result<Option<KeyPair>, TlsError> {
     let Some(text) = read(path)? else { return Ok(None) };
-    let wrong = |why: String| TlsError::new(path, format!("is no usable key: {why}"));
+    let wrong = |why: String| TlsError::new(path, format!("is not a usable key: {why}"));
     let key = PrivateKeyDer::from_pem_slice(&text).map_err(|error| wrong(error.to_string()))?;
     KeyPair::try_from(&key).map(Some).map_err(|error| wrong(error.to_string()))
 }

@@ -1,7 +1,7 @@
-//! Revokes certificates before their end. `ca.crl` has their serial numbers, for everybody who checks certificates.
+//! Revokes certificates before they expire. `ca.crl` has their serial numbers, for everybody who checks certificates.
 //!
-//! Who has stolen a key may have an earlier certificate of it than the authority's directory. So `issued.pem` keeps all that have not
-//! ended, and the certificates of a key are revoked together.
+//! Somebody who stole a key may have an older certificate for it than the one in the authority's directory. So `issued.pem` keeps
+//! all unexpired certificates, and all certificates of a key are revoked together.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -33,7 +33,7 @@ const SERIAL_DIGITS_MIN: usize = 24;
 pub struct Revoked {
     /// Its serial number, hexadecimal.
     pub serial: String,
-    /// Whom it names. `None`: the authority does not know it.
+    /// The holder of the certificate. `None`: the authority does not know the holder.
     pub holder: Option<Peer>,
     /// Whether it was on the list before.
     pub was_revoked: bool,
@@ -141,7 +141,7 @@ impl Authority {
         self.directory.join("issued.pem")
     }
 
-    /// The certificates that were signed and have not ended.
+    /// The certificates that were signed and have not expired.
     fn issued(&self) -> Result<Vec<CertificateDer<'static>>, TlsError> {
         let path = self.issued_path();
         let text = read(&path)?.unwrap_or_default();
@@ -158,7 +158,7 @@ impl Authority {
         for entry in fs::read_dir(&self.directory).map_err(wrong)? {
             let path = entry.map_err(wrong)?.path();
             if path.extension().is_some_and(|extension| extension == "pem") {
-                // Other files may lie here too.
+                // The directory may also contain other files.
                 present.extend(read_certificate(&path).ok().flatten());
             }
         }
@@ -228,7 +228,7 @@ impl Authority {
     }
 }
 
-/// A serial number without the byte that only says that it is positive.
+/// Formats a serial number as hexadecimal, without the leading sign byte.
 fn hexadecimal(serial: &[u8]) -> String {
     serial.iter().skip_while(|byte| **byte == 0).map(|byte| format!("{byte:02x}")).collect()
 }

@@ -32,7 +32,7 @@ const REQUESTS_PER_NAME: u64 = 150;
 /// Names to try for the tenant that goes through all tiers.
 const LADDER_TENANTS_MAX: u32 = 1_000;
 
-/// Sends demo traffic to the gateway, with TLS if there is a connector, if `traffic` is set. Returns only if it fails.
+/// Sends demo traffic to the gateway if `traffic` is set. Uses TLS if there is a connector. Returns only on failure.
 pub async fn demo(client: Client, gateway: String, tls: Option<Connector>, traffic: bool) -> Failure {
     if !traffic {
         return std::future::pending().await;

@@ -13,13 +13,13 @@ pub(super) struct Wanted {
     pub(super) cost: u64,
 }
 
-/// Higher priority goes first, then the older request. But of [`PRIORITY_LEAD_MAX`] starts in a row, at least one is of the
-/// oldest request. So a request with k older ones starts with the (k + 1) · `PRIORITY_LEAD_MAX`th start at the latest.
+/// Higher priority goes first, then the older request. But the oldest request gets at least one of every [`PRIORITY_LEAD_MAX`]
+/// consecutive starts. So a request with k older ones starts with the (k + 1) · `PRIORITY_LEAD_MAX`th start at the latest.
 #[derive(Debug, Default)]
 pub(super) struct Line {
     by_age: BTreeMap<Ticket, Wanted>,
     by_priority: BTreeSet<(Reverse<u32>, Ticket)>,
-    /// How many requests have started since the oldest one last did.
+    /// The number of starts since the oldest request was last chosen.
     overtaken: u32,
 }
 

@@ -119,12 +119,12 @@ impl Keeper {
         }
     }
 
-    /// Takes over a plan. Subjects that the plan does not have any more lose their shards in the next round.
+    /// Sets the plan. Subjects that the plan does not have any more lose their shards in the next round.
     pub fn set_plan(&mut self, plan: ShardPlan) {
         let before = std::mem::replace(&mut self.plan, plan);
         self.plan.routes.values_mut().for_each(|caps| caps.ttl_ms = caps.ttl_ms.max(1));
-        // If subjects include the model from now on, those without a model stood for all models. If they no longer include it,
-        // no request belongs to a subject with a model. The same holds for regions.
+        // If the new plan adds the model to subjects, the old subjects without a model covered all models. If the new plan
+        // removes the model, no request matches a subject with a model. The same applies to regions.
         let models = before.by_model != self.plan.by_model;
         let regions = before.by_region != self.plan.by_region;
         for (subject, watched) in &mut self.subjects {
@@ -179,7 +179,7 @@ impl Keeper {
         Round { closes, asks: self.ask(&wanted, now_ms, new_id) }
     }
 
-    /// Takes in the answer to an ask.
+    /// Records the answer to an ask.
     pub fn answered(&mut self, ask: &Ask, answer: AskAnswer, now_ms: u64) {
         if let Some(watched) = self.subjects.get_mut(&ask.subject) {
             watched.answered(ask, answer, now_ms);
@@ -193,7 +193,7 @@ impl Keeper {
         std::mem::take(&mut self.subjects).into_values().filter_map(|watched| watched.shard_id()).collect()
     }
 
-    /// Closes shards for all reasons but their size, and forgets subjects without traffic.
+    /// Closes the shards that must end for any reason other than size. Forgets subjects without traffic.
     fn close_ended(&mut self, now_ms: u64) -> Vec<ShardId> {
         let mut closes = Vec::new();
         let (plan, short) = (&self.plan, &self.short);
@@ -230,7 +230,7 @@ impl Keeper {
         wanted.into_iter().flatten().collect()
     }
 
-    /// The subjects with the most requests in the last `ttl`, as many as there may be shards.
+    /// The subjects with the most requests in the last `ttl`, up to the maximum number of shards.
     fn busiest(&self, now_ms: u64) -> Vec<(&ShardSubject, &Watched)> {
         let mut busy = Vec::new();
         for (subject, watched) in &self.subjects {

@@ -18,8 +18,8 @@ pub(super) struct Size {
 }
 
 impl Size {
-    /// Enough for one `ttl` of traffic like the busiest minute. Slots are not used up over time: as many as requests took in
-    /// that minute.
+    /// A size that lasts for one `ttl` at the rate of the busiest minute. Slots are not used up over time, so the shard gets as
+    /// many slots as the requests of that minute took.
     pub(super) fn of(traffic: &Traffic, now_ms: u64, ttl_ms: u64) -> Size {
         let (peak, least) = (traffic.peak(now_ms), traffic.average());
         let whole = amounts(|unit| {

@@ -29,7 +29,7 @@ pub(super) struct Traffic {
 
 impl Traffic {
     pub(super) fn add(&mut self, amounts: &Amounts, at_ms: u64, ttl_ms: u64) {
-        // Callers may arrive in another order than they read the clock.
+        // Calls may arrive out of time order.
         let at_ms = at_ms.max(self.last_at_ms);
         let number = at_ms / MINUTE_MS;
         let minute = &mut self.minutes[(number % MINUTES as u64) as usize];
@@ -72,7 +72,7 @@ impl Traffic {
         amounts(|unit| u128::div_ceil(sum(unit), requests.max(1).into()))
     }
 
-    /// For each unit, what the requests of the busiest minute used: of the running minute and the five before it.
+    /// The usage of the busiest minute, for each unit. Considers the current minute and the five minutes before it.
     pub(super) fn peak(&self, now_ms: u64) -> Amounts {
         let oldest = (now_ms / MINUTE_MS).saturating_sub(MINUTES as u64 - 1);
         let recent = || self.minutes.iter().filter(|minute| minute.number >= oldest);
@@ -84,7 +84,7 @@ impl Traffic {
         match (at_ms / ttl_ms).checked_sub(self.window) {
             Some(0) => (self.requests, self.requests_before),
             Some(1) => (0, self.requests),
-            // Long ago, or the plan has changed the `ttl`.
+            // The last request was long ago, or the plan has changed the `ttl`.
             _ => (0, 0),
         }
     }

@@ -26,7 +26,7 @@ struct AskedShard {
     /// The life of the shard counts from this time: when the last granted ask was sent.
     extended_at_ms: u64,
     lives_ms: u64,
-    /// When the ask was sent that has no answer yet, if there is one.
+    /// When the unanswered ask was sent, if there is one.
     asked_at_ms: Option<u64>,
     /// The last ask brought only a part of its amounts.
     is_filling: bool,
@@ -36,7 +36,7 @@ struct AskedShard {
     is_given_up: bool,
 }
 
-/// Why to ask for a shard, the most urgent reason first.
+/// The reasons to ask for a shard, the most urgent first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum AskReason {
     /// Half of its life is over, or it is not known whether it was issued.
@@ -99,13 +99,14 @@ impl Watched {
         })
     }
 
-    /// Closes the shard if `is_over` says so. Not while an ask has no answer: a shard must not be extended after it was closed.
+    /// Closes the shard if `is_over` says so. Does nothing while an ask is unanswered, because a shard must not be extended after
+    /// it was closed.
     fn close_if(&mut self, is_over: impl FnOnce(&AskedShard) -> bool) -> Option<ShardId> {
         let shard = self.shard.take_if(|shard| shard.asked_at_ms.is_none() && is_over(shard));
         shard.map(|shard| shard.id)
     }
 
-    /// Whether and why to ask, so that the subject has these amounts.
+    /// The reason to ask the ledger for these amounts. `None` if no ask is due.
     pub(super) fn due(&self, amounts: &Amounts, now_ms: u64) -> Option<AskReason> {
         let Some(shard) = &self.shard else {
             return (now_ms >= self.ask_again_at_ms).then_some(AskReason::New);

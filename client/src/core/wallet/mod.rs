@@ -246,7 +246,7 @@ impl Wallet {
         debug_assert_eq!(self.check_shard(id), None);
     }
 
-    /// Changes a run, and remembers it if it has ended by that.
+    /// Changes a run. If the change ends the run, remembers the run as ended.
     fn change<T>(
         &mut self,
         run: RunId,

@@ -9,7 +9,7 @@ use holdfast_proto::ledger::{Amounts, Unit};
 use super::ShardId;
 
 /// The id of a run, written as `SHARD-N`. It differs from the id of any reservation, since the ledger may still hold something
-/// under that.
+/// under the reservation's id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RunId {
     /// The shard that admitted the run.
@@ -36,7 +36,7 @@ pub struct Run {
 /// A run with the idempotency key of its request. By this key, the ledger finds out whether the same request also ran without a shard.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NamedRun {
-    /// The name.
+    /// The idempotency key.
     pub key: IdempotencyKey,
     /// The digest of its canonical request.
     pub request_digest: [u8; 32],
@@ -113,8 +113,8 @@ impl RunEnd {
     }
 }
 
-/// What a settlement books, by the rules of the ledger. A unit that `said` lacks: `requests` as held; tokens and micros as 0,
-/// or as held if `estimated` is set. Slots are always 0, since they come back.
+/// What a settlement books, by the rules of the ledger. If `said` lacks a unit, `requests` are booked as held. Missing tokens and
+/// micros are booked as 0, or as held if `estimated` is set. Slots are always 0, since they come back.
 pub fn used_amounts(held: &Amounts, said: &Amounts, estimated: bool) -> Result<Amounts, RunRefusal> {
     if let Some((unit, _)) = said.iter().find(|(unit, amount)| *amount > 0 && held.get(*unit).is_none()) {
         return Err(RunRefusal::NotHeld(unit));

@@ -12,8 +12,8 @@ pub struct Terms {
     pub id: ShardId,
     /// The subject whose requests may use the shard.
     pub subject: ShardSubject,
-    /// What the shard was allocated in total, since it was issued. Nothing can be held of a unit that is absent, so this has
-    /// every unit that was asked for, also those that no limit counts.
+    /// The total allocation of the shard since it was issued. A run cannot hold a unit that is absent here. So this has every
+    /// requested unit, including units that no limit counts.
     pub allocated: Amounts,
     /// The service tier of the requests that it admits.
     pub tier: Tier,

@@ -296,7 +296,7 @@ const open = (tenant) => {
     button.setAttribute("aria-expanded", button.value === chosen.tenant);
   }
   $("ul", detail).replaceChildren();
-  // It is below the table, which may be long.
+  // The detail view is below the table, which may be long.
   showDetail().then(() => detail.scrollIntoView({ block: "nearest" }));
 };
 $("#close").addEventListener("click", () => {

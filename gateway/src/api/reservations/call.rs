@@ -53,7 +53,7 @@ impl FromRequest<Arc<App>> for Call {
 
     async fn from_request(request: Request, app: &Arc<App>) -> Result<Call, ErrorAnswer> {
         let (head, body) = request.into_parts();
-        // `access::check` has put it there.
+        // `access::check` has stored the caller in the extensions.
         let caller = head.extensions.get::<Arc<Caller>>().cloned();
         let caller =
             caller.ok_or_else(|| problem::of_identity(ErrorAnswer::unauthenticated("no credential")))?;
@@ -88,7 +88,8 @@ async fn arrive(patience: Duration, headers: &HeaderMap, mut body: Body) -> Resu
             }
         }
     }
-    // Many clients read the answer only after they have sent everything. Those that wait for a permission get the answer instead.
+    // Many clients read the answer only after they have sent the whole body. A client that waits for `100 Continue` gets the
+    // answer instead.
     if !headers.contains_key(EXPECT) {
         let rest = async { while let Some(Ok(_)) = body.frame().await {} };
         let _ = timeout(patience, rest).await;

@@ -13,7 +13,7 @@ use super::problem::invalid;
 use crate::answer::ErrorAnswer;
 use crate::limits::RESERVATION_FIELDS_MAX;
 
-/// From this number on, JavaScript rounds. So it may also come as text.
+/// JavaScript rounds numbers from this value on. So such numbers may also be sent as strings.
 const TEXT_MIN: u64 = 1 << 53;
 
 /// The fields of an object. Their values are still text.
@@ -187,7 +187,7 @@ mod tests {
         assert!(refused(read(r#"{"tokens":"600"}"#)).contains("used.tokens is text"));
     }
 
-    /// Whatever comes is refused, or is what serde_json reads too.
+    /// Every body is either refused or parsed to the same values as with serde_json.
     #[test]
     fn random_bodies_are_read_exactly_or_refused() {
         const NAMES: [&str; 5] = ["\"a\"", "\"b\"", "\"c\"", "a", ""];

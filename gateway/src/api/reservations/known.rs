@@ -1,4 +1,5 @@
-//! Whose a reservation is. The gateway remembers this for those that went through it lately, and asks the ledger about others.
+//! The owners of reservations. The gateway caches the owners of reservations that it handled recently, and asks the ledger about
+//! others.
 
 use std::sync::Arc;
 
@@ -21,7 +22,8 @@ pub(crate) struct Known(Cache<ReservationId, Whose>);
 #[derive(Clone, Debug)]
 pub(super) struct Whose {
     pub(super) subject: Arc<Subject>,
-    /// The operation that it was started with. It never changes. `None` if it may have been started elsewhere since.
+    /// The operation that the reservation was started with. It never changes. `None` if the reservation may have been started
+    /// elsewhere in the meantime.
     pub(super) operation: Option<OperationId>,
     /// The model that its request named. `None` also if another gateway made the reservation.
     pub(super) model: Option<ModelName>,
@@ -47,7 +49,7 @@ impl Known {
 }
 
 impl Call {
-    /// Whose a reservation is, if the caller may see it.
+    /// The owner of a reservation, if the caller may see the reservation.
     ///
     /// # Errors
     /// The answer is the same if there is no such reservation and if it is somebody else's.
@@ -56,7 +58,7 @@ impl Call {
         found.filter(|whose| self.may_see(&whose.subject)).ok_or_else(problem::absent)
     }
 
-    /// Whose a reservation is. `None` if the ledger does not have it.
+    /// The owner of a reservation. `None` if the ledger does not have the reservation.
     pub(super) async fn find(&self, id: ReservationId) -> Result<Option<Whose>, ErrorAnswer> {
         if let Some(known) = self.app.known.0.get(&id) {
             return Ok(Some(known));

@@ -48,7 +48,7 @@ pub(super) fn routes() -> Router<Arc<App>> {
         .route("/v1/usage", post(reports::report))
 }
 
-/// Whether the configuration forwards a path of this API. Such a gateway does so, as earlier releases did.
+/// Whether this rule forwards a path of this API. The gateway then forwards that path, as earlier releases did.
 pub(super) fn is_taken_by(rule: &PathRule) -> bool {
     rule.path.starts_with("/v1/reservations/")
         || rule.covers("/v1/reservations/id")
@@ -57,7 +57,7 @@ pub(super) fn is_taken_by(rule: &PathRule) -> bool {
 
 /// How a reservation is started.
 struct Begin {
-    /// By default that of the id.
+    /// The operation id. By default it is derived from the reservation id.
     operation: Option<OperationId>,
     /// How long the operation may run before it is renewed or settled. By default the route decides.
     usage_deadline_ms: Option<u64>,
@@ -181,7 +181,7 @@ async fn release(Id(id): Id, call: Call) -> Result<Response, ErrorAnswer> {
     let found = call.find(id).await?;
     let client = call.client();
     if found.is_some_and(|whose| !call.may_see(&whose.subject)) {
-        // As for an unknown id: nothing can be reserved under it by this caller. The ledger changes nothing.
+        // Answer as for an unknown id, since this caller cannot reserve under this id. The ledger changes nothing.
         let revision = call.ask(client.get(id)).await.map_err(of_call)?.revision;
         return Ok(call.answer(&Decided {
             revision,
@@ -255,14 +255,14 @@ impl Call {
         Ok(self.ask(self.client().quota(tenant.as_str(), user)).await?.lines)
     }
 
-    /// Remembers whose the reservation of an answer is.
+    /// Caches the owner of the reservation in an answer.
     fn note(&self, decided: &Decided, model: Option<ModelName>) {
         if let Done::Receipt(receipt) = &decided.done {
             self.app.known.note(receipt, model);
         }
     }
 
-    /// Counts for operators what a settlement says. A repeated one is not counted again.
+    /// Adds a settlement to the traffic counts for operators. A repeated settlement is not counted again.
     fn count(&self, decided: &Decided, model: Option<&ModelName>) {
         let Done::Receipt(receipt) = &decided.done else { return };
         if let Some(used) = receipt.actual.filter(|_| receipt.ended_revision == Some(decided.revision)) {

@@ -24,19 +24,20 @@ pub(super) fn absent() -> ErrorAnswer {
     refused(StatusCode::NOT_FOUND, "not_found", ErrorReason::NotFound, detail)
 }
 
-/// The id or the key of a new request is in use. It may be another tenant's, so the answer does not say what became of it.
+/// The id or the key of a new request is in use. The existing reservation may be another tenant's, so the answer does not show
+/// its state.
 pub(super) fn taken() -> ErrorAnswer {
     let detail = "the id or the key was used before with another request; take a new one";
     refused(StatusCode::CONFLICT, "conflict", ErrorReason::Conflict, detail)
 }
 
-/// The credential does not allow to name this tenant or user.
+/// The credential does not allow the caller to name this tenant or user.
 pub(super) fn denied(what: &str) -> ErrorAnswer {
     let detail = format!("the credential is of another {what}; leave {what} out");
     refused(StatusCode::FORBIDDEN, "other_subject", ErrorReason::Denied, detail)
 }
 
-/// A decision or a mistake. Nothing was changed.
+/// The request was refused or is invalid. Nothing was changed.
 pub(super) fn refused(
     status: StatusCode,
     code: &'static str,
@@ -57,7 +58,7 @@ pub(super) fn unavailable(reason: ErrorReason, why: &str) -> ErrorAnswer {
     ErrorAnswer::ledger_unavailable(why).with_members(members)
 }
 
-/// The call may have been done, or may still be.
+/// The call may have taken effect, or may take effect later.
 pub(super) fn unknown(why: &str) -> ErrorAnswer {
     tracing::debug!(why, "the outcome of a caller's request is unknown");
     let mut members = named(ErrorReason::OutcomeUnknown);

@@ -1,11 +1,11 @@
 //! `POST /v1/usage`: books what was used already, whatever the limits say.
 //!
-//! A reservation of the least amounts is settled with all that was used; the ledger books what is over the hold as debt. If a limit
-//! refuses this reservation, the gateway closes the id, so that nobody can reserve under it, and charges each limit in the background.
-//! Then it closes two [marks](Marks). By them every gateway knows what was charged under the id, when the report is repeated. Only if
-//! the gateway ends between these two steps may another gateway charge the repeated report once more.
+//! The gateway reserves the minimum amounts and settles with the full usage. The ledger books usage above the hold as debt. If a
+//! limit refuses this reservation, the gateway closes the id, so that nobody can reserve under it, and charges each limit in the
+//! background. Then it closes two [marks](Marks). When the report is repeated, the marks tell every gateway what was charged
+//! under the id. Another gateway can charge the report a second time only if this gateway stops between these two steps.
 //!
-//! A report is booked to its end, also if its caller hangs up: nobody else would settle its reservation.
+//! The gateway finishes booking a report even if the caller hangs up, because nobody else would settle the reservation.
 
 use std::sync::Arc;
 
@@ -28,13 +28,13 @@ use crate::answer::ErrorAnswer;
 use crate::envoy::half;
 use crate::limits::END_DEADLINE;
 
-/// Usage that somebody has let happen.
+/// A report of usage that has already happened.
 struct Report {
     id: ReservationId,
-    /// Asks for the least amounts.
+    /// The request that reserves the minimum amounts.
     request: Request,
     used: Amounts,
-    /// The same number for the same report.
+    /// A hash of the report. Equal reports have the same hash.
     mark: u128,
     /// The operation that its reservation is started with.
     operation: OperationId,
@@ -103,7 +103,7 @@ fn mark(id: ReservationId, request: &Request, used: Amounts) -> u128 {
     hash.update(id.0.to_be_bytes());
     hash.update(request.digest());
     for unit in Unit::ALL {
-        // The ledger counts a request if nothing is said about requests.
+        // The ledger counts one request if the amount of requests is not given.
         hash.update(used.get(unit).unwrap_or(u64::from(unit == Unit::Requests)).to_be_bytes());
     }
     half(hash)
@@ -163,12 +163,12 @@ async fn close(call: &Call, id: ReservationId) -> Result<bool, ErrorAnswer> {
 async fn was_charged(call: &Call, report: &Report) -> Result<bool, ErrorAnswer> {
     let Marks { same, any } = report.marks();
     let (is_same, is_any) = tokio::try_join!(is_closed(call, report, same), is_closed(call, report, any))?;
-    // Another gateway may have closed both between the two answers.
+    // Another gateway may have closed both marks between the two answers.
     let is_same = is_same || (is_any && is_closed(call, report, same).await?);
     if is_any && !is_same { Err(problem::taken()) } else { Ok(is_same) }
 }
 
-/// Whether a mark is closed. A start tells this and has no effect, since nothing is reserved under a mark.
+/// Whether a mark is closed. Checks this with a start command, which has no effect because nothing is reserved under a mark.
 async fn is_closed(call: &Call, report: &Report, mark: ReservationId) -> Result<bool, ErrorAnswer> {
     let start = Command::Start(Start { id: mark, operation: report.operation.clone() });
     match call.ask(call.client().submit(start)).await {
@@ -190,7 +190,7 @@ async fn charge(call: &Call, report: &Report) -> Result<(), ErrorAnswer> {
     let counted = used.with(Unit::Requests, used.get(Unit::Requests).unwrap_or(1));
     call.app.traffic.used(&request.tenant, request.model.as_ref(), counted);
     if lane == Lane::Shadow {
-        // It has no adjustments.
+        // The shadow lane has no adjustments.
         return Ok(());
     }
     let amount = |unit: Unit| counted.get(unit).filter(|amount| *amount > 0 && unit != Unit::Slots);

@@ -32,9 +32,9 @@ pub(super) struct Options {
     limit: Option<String>,
     /// Only this tenant.
     tenant: Option<String>,
-    /// Models and refusals: the running hour and the ones before it, so many in all.
+    /// For models and refusals: the number of hours to count, including the current hour.
     hours: Option<u64>,
-    /// The most lines.
+    /// The maximum number of lines.
     most: Option<u32>,
     /// By default as the header `Accept` says.
     format: Option<Format>,

@@ -148,7 +148,7 @@ fn hour(hour: &TrafficHour) -> Value {
     document.into()
 }
 
-/// The ledger's empty names stand for no name, or for all names without room of their own.
+/// An empty name from the ledger means either no name, or all names for which the ledger had no separate row.
 fn named(name: &str) -> Value {
     if name.is_empty() { Value::Null } else { name.into() }
 }

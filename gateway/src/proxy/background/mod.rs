@@ -37,16 +37,16 @@ pub(crate) struct Background {
     stop: CancellationToken,
 }
 
-/// The place of the upstream in the configuration, the provider's id, and a number, since a provider may use an id twice.
+/// The index of the upstream in the configuration, the provider's id, and a number, since a provider may use an id twice.
 type Key = (usize, String, u64);
 
 /// Where a response runs.
 pub(super) struct RunsAt {
-    /// The place of the upstream in the configuration.
+    /// The index of the upstream in the configuration.
     upstream: usize,
     /// The provider's id.
     id: String,
-    /// The address under which the provider answers about it.
+    /// The address at which the gateway polls the response.
     address: Uri,
 }
 
@@ -54,7 +54,7 @@ pub(super) struct RunsAt {
 struct Response {
     counted: Counted,
     tally: UsageTally,
-    /// Ends the task that asks for it.
+    /// Dropping this guard ends the task that polls the response.
     watched: DropGuard,
 }
 
@@ -65,7 +65,7 @@ enum Ended<'a> {
     Whole(&'a [u8]),
     /// A stream of its events, up to its end.
     Stream(&'a Seen),
-    /// The provider does not have it any more, or has not ended it in time.
+    /// The provider no longer has the response, or did not end it in time.
     Gone,
 }
 
@@ -95,12 +95,12 @@ impl Background {
         }
     }
 
-    /// Stops asking. The next start goes on with the responses that still run.
+    /// Stops polling. After a restart, the gateway resumes the responses that still run.
     pub(crate) async fn stop(&self) {
         self.stop.cancel();
         self.tasks.close();
         self.tasks.wait().await;
-        // Only operations of the ledger can go on. The others end here, so that their shards can be closed.
+        // Only operations that the ledger counts can be resumed. The others end here, so that their shards can be closed.
         self.running().retain(|_, response| matches!(response.counted, Counted::ByLedger(_)));
     }
 
@@ -118,7 +118,7 @@ impl Background {
     }
 }
 
-/// Follows a response on which the provider works from now on. Returns when the journal has it.
+/// Starts to track a background response. Returns when the response is in the journal.
 pub(super) async fn follow(app: &Arc<App>, mut counted: Counted, tally: UsageTally, runs_at: RunsAt) {
     if let (Counted::ByLedger(running), Some(upstream)) = (&mut counted, app.upstreams.at(runs_at.upstream)) {
         let record = Record::of(&tally, &upstream.config.name, &runs_at, running.usage_deadline_ms());
@@ -130,7 +130,7 @@ pub(super) async fn follow(app: &Arc<App>, mut counted: Counted, tally: UsageTal
     watch(app, counted, tally, runs_at);
 }
 
-/// Goes on with the responses of an earlier start. Call it before the reconciler starts, which would settle them by an estimate.
+/// Resumes the responses from before a restart. Call this before the reconciler starts, or it would settle them by an estimate.
 pub(crate) fn resume(app: &Arc<App>) {
     for (id, bytes) in app.operations.going_on() {
         let resumed = Record::read(&bytes).and_then(|record| {
@@ -174,15 +174,15 @@ pub(super) async fn told_by_stream(app: &Arc<App>, upstream: usize, asked: &Uri,
     }
 }
 
-/// The id of a response whose end and usage a stream has reported. Without the usage, what came is no measure: a caller may have read
-/// only the last events. The gateway then asks for the whole response.
+/// The id of a response, if a stream has reported its end and its usage. The events alone do not show the usage, because a caller
+/// may have read only the last ones. So without a reported usage, the gateway fetches the whole response.
 fn ended_in<'a>(asked: &Uri, seen: &'a Seen) -> Option<&'a str> {
     let id = seen.response.as_deref().filter(|id| names(asked, id));
     id.filter(|_| seen.is_over && seen.usage.is_some())
 }
 
-/// Whether a request reads or cancels the response with this id. Answers to other requests, such as the content of a file, may have any
-/// text of a tenant, also one that looks like a response without usage.
+/// Whether a request reads or cancels the response with this id. Other answers, such as the content of a file, may contain any
+/// text of a tenant. That text could look like a response without usage.
 fn names(asked: &Uri, id: &str) -> bool {
     let path = asked.path();
     let named = path.strip_suffix("/cancel").unwrap_or(path).strip_suffix(id);
@@ -195,7 +195,7 @@ async fn settle_all(app: &Arc<App>, upstream: usize, id: &str, ended: Ended<'_>)
     }
 }
 
-/// Asks for a response in a task of its own until it has ended, and keeps its reservation open.
+/// Spawns a task that polls a response until it ends, and that keeps its reservation open.
 fn watch(app: &Arc<App>, counted: Counted, tally: UsageTally, runs_at: RunsAt) {
     let Some(upstream) = app.upstreams.at(runs_at.upstream) else { return };
     let RunsAt { upstream: place, id, address } = runs_at;

@@ -1,4 +1,4 @@
-//! Asks a provider for a background response until the response has ended.
+//! Polls a provider for a background response until the response has ended.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use crate::openai::ResponseState;
 use crate::proxy::answering::collect;
 use crate::proxy::upstream::Upstream;
 
-/// What the gateway asks, and whom.
+/// The response to poll, and the upstream that has it.
 pub(super) struct Question {
     pub(super) upstream: Arc<Upstream>,
     /// Some tenants have an API key of their own at the provider.
@@ -22,9 +22,9 @@ pub(super) struct Question {
     pub(super) address: Uri,
     /// The provider's id of the response.
     pub(super) id: String,
-    /// The pause before the first question.
+    /// The pause before the first poll.
     pub(super) pause: Duration,
-    /// How long to ask.
+    /// How long to keep polling.
     pub(super) patience: Duration,
 }
 
@@ -32,9 +32,9 @@ pub(super) struct Question {
 enum Told {
     Ended(Bytes),
     Running,
-    /// The provider does not have it.
+    /// The provider does not have the response.
     Gone,
-    /// Nothing, for this reason.
+    /// The state of the response is unknown. The string gives the reason.
     Nothing(String),
 }
 

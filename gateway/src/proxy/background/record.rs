@@ -1,4 +1,4 @@
-//! What the journal keeps of a background response, so that the next start can go on with it. It is JSON, and is a part of the
+//! The journal data that lets the gateway resume a background response after a restart. The data is JSON, and is a part of the
 //! operation's record.
 
 use std::collections::BTreeMap;
@@ -16,14 +16,14 @@ use crate::proxy::tally::UsageTally;
 use crate::proxy::upstream::Upstream;
 use crate::unix_ms;
 
-/// See the module. A later release may add fields.
+/// The journal record of a background response. A later release may add fields.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Record {
     /// The name of the upstream. Empty if there was only one without a name.
     pub(super) upstream: String,
     /// The provider's id of the response.
     id: String,
-    /// The path and the query under which the provider answers about it.
+    /// The path and the query at which the gateway polls the response.
     address: String,
     /// The usage deadline of the reservation.
     pub(super) usage_deadline_ms: u64,
@@ -34,7 +34,7 @@ pub(super) struct Record {
     /// The estimated tokens of the prompt, and those held for the answer.
     prompt: u64,
     completion: u64,
-    /// Whether the request limits its answer to that.
+    /// Whether the request limits its answer to the held tokens.
     is_bounded: bool,
     /// The price when the request was admitted.
     price: Option<StoredPrice>,
@@ -78,7 +78,7 @@ impl Record {
         serde_json::from_slice(bytes).map_err(|error| format!("its record cannot be read: {error}"))
     }
 
-    /// What [`Record::of`] was made of.
+    /// Restores the values from which [`Record::of`] built this record.
     pub(super) fn resumed(&self, upstream: &Upstream) -> Result<(UsageTally, RunsAt), String> {
         let wrong = |what: &str| format!("its record has an invalid {what}");
         let age = Duration::from_millis(unix_ms().saturating_sub(self.began_ms));

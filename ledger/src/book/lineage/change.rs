@@ -17,7 +17,7 @@ pub(crate) struct Change {
     pub(crate) news: News,
 }
 
-/// What a generation brought for a lineage.
+/// How a generation changed the terms of a lineage.
 #[derive(Clone, Debug)]
 pub(crate) enum News {
     /// The terms are those of the generation before.

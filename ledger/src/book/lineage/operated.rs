@@ -57,7 +57,7 @@ impl Lineage {
         self.operated.as_ref()?.boosts.iter().map(|boost| boost.until_ms).min()
     }
 
-    /// Changes the operators' part, and drops it if nothing is left of it.
+    /// Changes the operators' grants and boosts. Drops their record if it becomes empty.
     pub(crate) fn operate(&mut self, change: impl FnOnce(&mut Operated)) {
         let mut operated = self.operated.take().unwrap_or_default();
         change(&mut operated);
@@ -71,8 +71,8 @@ impl Lineage {
         self.shed();
     }
 
-    /// Removes the boosts that are due by `at_ms` and leaves the account as it is. Enough at a roll, which closes the account
-    /// that they were granted on.
+    /// Removes the boosts that are due by `at_ms` and leaves the account as it is. This is enough at a roll, because the roll
+    /// closes the account that received the boosts.
     pub(crate) fn forget_boosts(&mut self, at_ms: u64, sink: &mut Sink) {
         let Some(operated) = &self.operated else { return };
         let ended = operated.boosts.iter().filter(|boost| boost.until_ms <= at_ms).map(|boost| boost.id);

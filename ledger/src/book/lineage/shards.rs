@@ -23,7 +23,7 @@ impl Lineage {
         if self.kind == LimitKind::Bucket { 0 } else { self.in_shards }
     }
 
-    /// The most that it gives to a gateway's shard now, and why it gives no more.
+    /// The largest amount that the lineage can give to a gateway's shard now, and the reason for this bound.
     ///
     /// A total or a cap gives all shards together `share_percent` of what is left; a bucket gives half of what is available. A
     /// limit past its degrade threshold gives nothing: current requests go first.

@@ -71,7 +71,7 @@ pub(super) fn check_pattern(text: &str, problems: &mut Problems) -> Result<(), S
     }
     let checked = if is_beginning { check_beginning(&fixed) } else { check_text(&fixed) };
     checked.map_err(|error| error.to_string())?;
-    // Earlier releases also read patterns that begin as no name did.
+    // Earlier releases also accepted patterns whose first character was not valid at the start of a name.
     if !is_within_id(text.strip_suffix('*').unwrap_or(text)) || text.len() > NAME_BYTES_MAX {
         problems.needs.add(Need::of_name("pattern", text));
     }

@@ -100,8 +100,8 @@ fn read_classes(
     named
 }
 
-/// The price with these classes. A class that is not named follows the one that it is a part of: it keeps the proportion that it
-/// has in `base`. With the default price as `base`, it gets the same price.
+/// Builds a price from the named classes. A class that is not named is derived from its parent class, with the same ratio as in
+/// `base`. If `base` is the default price, the class gets the price of its parent.
 fn price_of(named: [Option<u64>; CLASSES], base: &Price) -> Price {
     let [input, output, cached, reasoning, cache_write, cache_write_hour, audio_input, audio_output] = named;
     let (input, output) = (input.unwrap_or(base.input), output.unwrap_or(base.output));
@@ -122,7 +122,7 @@ fn price_of(named: [Option<u64>; CLASSES], base: &Price) -> Price {
     }
 }
 
-/// The price of a part, if the whole no longer costs `before` but `after`. Rounded up.
+/// Scales the price `part` by the ratio of `after` to `before`. Rounds up.
 fn in_proportion(part: u64, before: u64, after: u64) -> u64 {
     if part == before {
         return after;

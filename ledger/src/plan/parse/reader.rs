@@ -23,7 +23,7 @@ impl Problems {
         }
     }
 
-    /// Removes the problems with this ending, which only follow from another one.
+    /// Removes the problems whose text has this ending. They are only consequences of another problem.
     pub fn forget(&mut self, ending: &str) {
         self.found.retain(|error| !error.problem.ends_with(ending));
     }

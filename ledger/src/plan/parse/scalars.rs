@@ -158,7 +158,7 @@ fn parse_money(text: &str, currency: Option<&str>) -> Option<Result<u64, String>
     })
 }
 
-/// Notes a currency in small letters, which members of earlier releases cannot read.
+/// Notes a currency in lower case, which members of earlier releases cannot read.
 pub(super) fn note_currency(problems: &mut Problems, code: &str) {
     if code.contains(|c: char| c.is_ascii_lowercase()) {
         let what = format!("the currency {code:?} in small letters").into();

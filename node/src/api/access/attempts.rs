@@ -1,4 +1,5 @@
-//! Refused calls by the address that they came from. Whoever tries out credentials has to wait for each refusal, and nobody else does.
+//! Counts refused calls by source address. A caller that guesses credentials must wait for each refusal. Other callers do not
+//! wait.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv6Addr};
@@ -27,7 +28,7 @@ struct Source {
     logged: Option<Instant>,
 }
 
-/// What follows from a refused call.
+/// The actions to take after a refused call.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Noted {
     /// How long the answer waits.
@@ -78,7 +79,7 @@ impl Attempts {
     }
 }
 
-/// Doubles with each refusal.
+/// The pause doubles with each refusal.
 fn pause_after(refused: u32) -> Duration {
     match refused.checked_sub(REFUSED_FREE + 1) {
         None => Duration::ZERO,

@@ -97,7 +97,7 @@ impl Caller {
                 Err(Failure::new(ErrorReason::Denied, "the credential is of another tenant"))
             }
             Some(_) if !self.may_see(tenant, user) => {
-                let message = "the credential is of a single user; the request must name this user";
+                let message = "the credential belongs to a single user; the request must name this user";
                 Err(Failure::new(ErrorReason::Denied, message))
             }
             _ => Ok(()),
@@ -116,13 +116,13 @@ impl Caller {
         }
     }
 
-    /// Refuses a caller that belongs to a tenant, for what all tenants share.
+    /// Refuses a tenant's caller access to data that all tenants share.
     pub(in crate::api) fn check_global(&self) -> Result<(), Failure> {
         match self.subject {
             None => Ok(()),
             Some(_) => Err(Failure::new(
                 ErrorReason::Denied,
-                "the credential is of a tenant; this is about all of them",
+                "the credential belongs to one tenant, but this request concerns all tenants",
             )),
         }
     }
@@ -155,7 +155,7 @@ mod tests {
         let admin = Caller::of_certificate(&peer(holdfast_tls::Role::Admin, "kim"), "prod").unwrap();
         assert_eq!((admin.role, admin.name.as_str(), &admin.subject), (Role::Admin, "kim", &None));
         assert!(Caller::of_certificate(&peer(holdfast_tls::Role::Admin, "kim"), "test").is_err());
-        // Events could not say who it was.
+        // Events could not name this caller.
         assert!(Caller::of_certificate(&peer(holdfast_tls::Role::Operator, "auth0|5f"), "prod").is_err());
         let tenant = Caller::of_certificate(&peer(holdfast_tls::Role::Caller, "auth0|5f"), "prod").unwrap();
         let (own, other) = ("auth0|5f".parse().unwrap(), "acme".parse().unwrap());

@@ -2,8 +2,8 @@
 //!
 //! The name in events and receipts is that of the credential or certificate. The name that the call gives itself is only logged.
 //!
-//! For a caller with one tenant, the reservations of others do not exist. Its command gets an id that nobody has, and goes the usual
-//! way. So code, text and time of the answer are those for an unknown id.
+//! A caller that belongs to one tenant cannot see other tenants' reservations. A command for such a reservation gets an unused id
+//! and is processed normally. So the answer has the same code, text and timing as for an unknown id.
 
 use std::sync::Arc;
 
@@ -22,11 +22,11 @@ use crate::api::Context;
 /// No reservation has this id: its time is 1970.
 const NOBODYS: ReservationId = ReservationId(0);
 
-/// The actors of charges for usage that gateways were told of. Two gateways may get the same report. The ledger books it once only if
-/// both commands are equal, so they keep these names.
+/// The actor names for charges that come from usage reports to gateways. Two gateways may get the same report. The ledger books
+/// it once only if both commands are equal, so they keep these names.
 const REPORTS: [&str; 2] = ["envoy", "usage-report"];
 
-/// The id of a release that goes to another id instead.
+/// The original id of a release that was redirected to another id.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::api) struct Hidden(ReservationId);
 
@@ -53,7 +53,7 @@ impl Caller {
         self.hide_others(command, cx)
     }
 
-    /// The role for commands of which a call takes several kinds.
+    /// The role that a command requires, for calls that accept several kinds of commands.
     fn needed(&self, command: &Command, cx: &Context) -> Role {
         let is_admins = |id: &CredentialId| {
             let is =
@@ -85,7 +85,7 @@ impl Caller {
             (book.revision(), found.map(|receipt| Arc::clone(&receipt.hold.subject)))
         });
         let Some(subject) = subject else {
-            // A new leader may lack reservations that the one before has made.
+            // A new leader may lack reservations that the previous leader has made.
             let view = *cx.node.watch_leader().borrow_watched();
             return match view.is_some_and(|view| view.is_me && cx.replica().term() < view.term) {
                 true => Err(Failure::not_leader(None)),

@@ -1,4 +1,5 @@
-//! The answer to a call that may last long, such as a stream of events. It ends soon after the caller's credential.
+//! The answer to a call that may last long, such as a stream of events. The answer ends soon after the caller's credential
+//! becomes invalid.
 
 use std::pin::Pin;
 use std::sync::Arc;

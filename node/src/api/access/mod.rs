@@ -1,11 +1,11 @@
 //! Who may call what on the ports for clients and for HTTP. `holdfast_proto::access` has the table of calls, routes and roles.
 //!
 //! [`Guarded`](super::guard::Guarded) asks [`Context::admit`] before it calls a service, and the HTTP port asks
-//! [`Context::admit_http`]. So no service can forget it. What a caller may do with its own tenant only is checked for each command
-//! ([`commands`]) and each read ([`Caller`]).
+//! [`Context::admit_http`]. So no service can forget the check. The restriction of a caller to its own tenant is checked for each
+//! command ([`commands`]) and each read ([`Caller`]).
 //!
-//! A member answers from what it has applied. So the end, the rotation and the removal of a credential hold as soon as the member
-//! has applied them, also for streams that are open ([`lasting`]).
+//! A member checks credentials against its applied state. So the expiry, rotation or removal of a credential takes effect as soon
+//! as the member has applied it. This includes open streams ([`lasting`]).
 
 mod attempts;
 mod caller;
@@ -70,7 +70,7 @@ pub(crate) struct Claim {
 pub(super) struct Admitted {
     /// `None`: access is open, or the call is for everybody.
     pub(super) caller: Option<Arc<Caller>>,
-    /// Whether a closed member would refuse the call.
+    /// Whether the member would refuse the call if access were closed.
     pub(super) lacks_role: bool,
 }
 
@@ -97,8 +97,8 @@ impl Access {
 }
 
 impl Claim {
-    /// `takes_basic`: also reads the secret as the password of `Basic`, as browsers send it. Only for requests that change nothing,
-    /// since a browser also sends it for the pages of others.
+    /// `takes_basic`: also reads the secret as the password of `Basic`, as browsers send it. Use it only for requests that change
+    /// nothing, because a browser also sends the password with cross-site requests.
     pub(crate) fn new(
         headers: &HeaderMap,
         peer: Option<&Peer>,
@@ -169,7 +169,7 @@ impl Context {
         Err(failure)
     }
 
-    /// Checks a request on the HTTP port. It never waits, since probes need the places that it would take.
+    /// Checks a request on the HTTP port. Never waits, because a waiting request would occupy a connection that probes need.
     pub(crate) fn admit_http(&self, path: &str, claim: &Claim) -> Result<(), Failure> {
         let may = of_node_route(path);
         if may == Some(May::Everybody) || !self.access.is_closed {
@@ -232,7 +232,7 @@ impl Context {
         Ok(Err(Unproven::Unknown))
     }
 
-    /// Why the credential of a caller is no longer valid. `None`: it is.
+    /// Why the credential of a caller is no longer valid. `None`: the credential is still valid.
     pub(super) fn lapsed(&self, caller: &Caller) -> Option<Failure> {
         let secret = caller.secret?;
         if self.access.first_admin.as_ref().is_some_and(|(hash, _)| *hash == secret) {

@@ -94,7 +94,7 @@ pub(super) enum Message {
         records: usize,
         make: MakeBatch,
     },
-    /// A reader found a fault in the index. `life` says in which one, because the index may have been replaced since.
+    /// A reader found a fault in the index. `life` identifies that index, because it may have been replaced since.
     Failed {
         life: u64,
         error: HistoryError,

@@ -2,7 +2,7 @@
 
 use std::io;
 
-/// Why a log cannot be opened. Only with [`LogOpenError::Io`] something may have changed on the disk.
+/// Why a log cannot be opened. The disk may have changed only if the error is [`LogOpenError::Io`].
 #[derive(Debug, thiserror::Error)]
 pub enum LogOpenError {
     /// The disk failed.

@@ -180,7 +180,8 @@ impl Log {
         }
     }
 
-    /// The last index before the newest segments that together have at least `bytes`. `None` if the log is not longer.
+    /// Finds the newest segments that together have at least `bytes`, and returns the last index before them. `None` if the log
+    /// has nothing older.
     pub fn before_newest(&self, bytes: u64) -> Option<u64> {
         self.shared.lock().before_newest(bytes)
     }

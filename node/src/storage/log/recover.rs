@@ -115,7 +115,7 @@ impl<'a> Scan<'a> {
         Ok(Arc::new(Segment { number, file }))
     }
 
-    /// Replays the intact frames of the segment in the buffer. Returns the position of the first other bytes.
+    /// Replays the intact frames of the segment in the buffer. Returns the first position that has no intact frame.
     fn frames(&mut self, segment: &Arc<Segment>) -> Result<Option<Stop>, LogOpenError> {
         let buffer = std::mem::take(&mut self.buffer);
         let mut offset = 0;

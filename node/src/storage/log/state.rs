@@ -295,7 +295,7 @@ impl LogState {
             .collect()
     }
 
-    /// The last index before the newest segments that together have at least `bytes`.
+    /// Finds the newest segments that together have at least `bytes`, and returns the last index before them.
     pub(super) fn before_newest(&self, bytes: u64) -> Option<u64> {
         let mut newer = 0;
         self.segments.iter().rev().find_map(|(highest, size)| {

@@ -1,4 +1,4 @@
-//! Copies of a simulated disk, as a snapshot of a virtual machine keeps one.
+//! Copies of a simulated disk, like those in a snapshot of a virtual machine.
 
 use std::io;
 

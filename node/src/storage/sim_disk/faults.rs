@@ -7,10 +7,10 @@ use std::io;
 pub enum Loss {
     /// All of it is lost.
     All,
-    /// Each file keeps the first of its unsynced writes, the last one only up to a sector. Each directory keeps the first
-    /// of its changes.
+    /// Each file keeps a prefix of its unsynced writes. The last kept write is cut at a sector. Each directory keeps a prefix of
+    /// its changes.
     Suffix,
-    /// Each unsynced sector is kept with a random probability. Each directory keeps the first of its changes.
+    /// Each unsynced sector is kept with a random probability. Each directory keeps a prefix of its changes.
     Random,
     /// Nothing is lost: only the process ended, not the machine.
     Nothing,

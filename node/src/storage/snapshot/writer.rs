@@ -9,7 +9,7 @@ use crate::points::{self, Point};
 use crate::storage::disk::{Disk, DiskFile};
 use crate::storage::limits::{SNAPSHOT_BLOCK_BYTES, SNAPSHOT_RECORD_BYTES_MAX, SNAPSHOT_SYNC_BYTES};
 
-/// The name that a file without a name has for a moment, in the data directory.
+/// The temporary name in the data directory for a file that is unlinked right after it is created.
 const UNNAMED: &str = "backup.tmp";
 
 /// An incomplete snapshot in a file with a temporary name. Dropping this removes the file.

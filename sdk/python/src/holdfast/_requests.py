@@ -26,10 +26,10 @@ def ulid(at: float) -> str:
 
 
 def checked(id: object) -> str:
-    """Refuses what is no ULID, since it becomes a part of a path."""
+    """Refuses what is not a ULID, since it becomes a part of a path."""
     if isinstance(id, str) and ULID.fullmatch(id):
         return id.upper()
-    raise Invalid(f"the id {id!r} is no ULID", reason="INVALID")
+    raise Invalid(f"the id {id!r} is not a ULID", reason="INVALID")
 
 
 def amounts_of(field: str, amounts: Mapping[str, object]) -> dict[str, int]:

@@ -1,7 +1,7 @@
 //! Reservations that an emergency shard has admitted, since the ledger did not answer.
 //!
-//! The gateway finds them by the id that the caller has made. When the ledger answers again, [`hand_over`] moves those there that are
-//! still open. From then on, every gateway knows them.
+//! The gateway finds these reservations by the id that the caller has made. When the ledger answers again, [`hand_over`] moves
+//! the open reservations to the ledger. From then on, every gateway knows them.
 
 mod moving;
 mod reservation;
@@ -25,17 +25,17 @@ use super::problem::{of_call, taken};
 use crate::answer::ErrorAnswer;
 use crate::limits::ON_SHARDS_MAX;
 
-/// One of them. It is locked while a call changes it.
+/// One reservation on a shard. It is locked while a call changes it.
 type Entry = Arc<tokio::sync::Mutex<OnShard>>;
 
-/// All of them.
+/// All reservations that emergency shards have admitted.
 #[derive(Default)]
 pub(crate) struct OnShards(Mutex<ShardReservations>);
 
 #[derive(Default)]
 struct ShardReservations {
     by_id: HashMap<ReservationId, Entry>,
-    /// The ids of those with an idempotency key.
+    /// The ids of the reservations that have an idempotency key.
     by_key: HashMap<(TenantId, IdempotencyKey), ReservationId>,
 }
 
@@ -68,13 +68,14 @@ impl OnShards {
         book.by_id.get(&id).or_else(of_key).cloned()
     }
 
-    /// Ends those whose time is over, and forgets those that nobody asks about any more. Returns those that the ledger has to hear of.
+    /// Ends expired reservations, and removes those that no caller asks about any more. Returns the reservations that must be
+    /// reported to the ledger.
     fn sweep(&self, now_ms: u64) -> Vec<Entry> {
         let mut book = self.book();
         let ShardReservations { by_id, by_key } = &mut *book;
         let mut news = Vec::new();
         by_id.retain(|_, entry| {
-            // If it is locked, a call needs it.
+            // A locked entry is in use by a call, so keep it.
             let Ok(mut found) = entry.try_lock() else { return true };
             found.expire(now_ms);
             if found.has_news() {
@@ -126,7 +127,7 @@ impl Call {
         let route = policy.route_for(request).filter(|route| may_use_shards(request, route))?;
         let is_fresh =
             id.time_ms() <= now_ms + ID_AHEAD_MS && id.time_ms() + policy.plan().id_window_ms >= now_ms;
-        // The ledger has admitted a known one, and gives its receipt when it answers again.
+        // A known reservation was admitted by the ledger. The ledger returns its receipt when it answers again.
         if !is_fresh || app.known.has(*id) {
             return None;
         }

@@ -29,7 +29,8 @@ pub(crate) async fn hand_over(app: Arc<App>, stop: CancellationToken) {
             () = tokio::time::sleep(HAND_OVER_PAUSE) => {}
         }
         let entries = app.on_shards.sweep(app.client.ledger_ms());
-        // The first one goes alone: callers have to wait for their reservation meanwhile, and the ledger may not answer yet.
+        // Send the first reservation alone. The ledger may not answer yet, and a caller has to wait while its reservation is
+        // sent.
         let (mut rest, mut at_once) = (entries.as_slice(), 1);
         while !rest.is_empty() && app.reach.is_reachable() && !stop.is_cancelled() {
             let (now, later) = rest.split_at(at_once.min(rest.len()));
@@ -79,7 +80,7 @@ async fn move_there(app: &App, client: &Client, found: &mut OnShard) -> Result<(
     }
     let left_ms = found.expires_at_ms().saturating_sub(client.ledger_ms());
     if receipt.expires_at_ms < found.expires_at_ms() && left_ms > 0 {
-        // The caller has asked for more time than usual. Without it, the caller's own renewals count.
+        // The caller has asked for more time than usual. If this renewal fails, only the caller's own renewals extend the time.
         if let Err(error) = client.submit(Command::Renew(Renew { id, extend_ms: left_ms })).await {
             tracing::debug!(%id, %error, "a reservation that has moved to the ledger was not renewed");
         }
@@ -89,7 +90,8 @@ async fn move_there(app: &App, client: &Client, found: &mut OnShard) -> Result<(
     Ok(())
 }
 
-/// Ends what the ledger holds under the id of a reservation that its caller has ended here, and closes the id.
+/// Handles a reservation that its caller has ended at this gateway. Ends any hold with the same id in the ledger, and closes the
+/// id.
 async fn close_there(client: &Client, found: &OnShard) -> Result<(), CallError> {
     let id = found.id();
     let known = match client.get(id).await {

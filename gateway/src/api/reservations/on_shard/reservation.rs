@@ -1,4 +1,4 @@
-//! A reservation that an emergency shard has admitted. Its life has the rules of the ledger, as far as a shard allows.
+//! A reservation that an emergency shard has admitted. Its lifecycle follows the ledger's rules, as far as a shard allows.
 
 use axum::Json;
 use axum::http::HeaderValue;
@@ -21,7 +21,7 @@ use super::Asked;
 use crate::limits::REPLAY_TTL;
 use crate::shards::{NotStarted, ShardRun};
 
-/// See the module.
+/// A reservation that an emergency shard has admitted.
 pub(crate) struct OnShard {
     id: ReservationId,
     request: Request,
@@ -31,9 +31,10 @@ pub(crate) struct OnShard {
     tier: Tier,
     /// How long the operation may run before it is renewed or settled, ms.
     usage_ms: u64,
-    /// How long it may run at most, ms. So its shard is closed before the ledger gives it up.
+    /// The longest time that the operation may run, ms. With this bound, the shard is closed before the ledger stops waiting for
+    /// it.
     usage_ms_max: u64,
-    /// What it holds of the shard. `None` when it has ended.
+    /// The part of the shard that the reservation holds. `None` after the reservation has ended.
     run: Option<ShardRun>,
     state: State,
     /// The number of state changes. Callers get it instead of the ledger's revision, to see which answer is newer.
@@ -45,7 +46,7 @@ pub(crate) struct OnShard {
     started_at_ms: Option<u64>,
     ended_at_ms: Option<u64>,
     expires_at_ms: u64,
-    /// Whether the ledger has heard of its present state.
+    /// Whether the current state was reported to the ledger.
     is_told: bool,
     /// Whether the ledger has the reservation.
     has_moved: bool,
@@ -108,14 +109,14 @@ impl OnShard {
         self.expires_at_ms
     }
 
-    /// Whether the ledger has to hear of its present state. An open one with a key stays with its shard: the ledger compares the keys
-    /// when the shard is closed, and reports a request that ran twice.
+    /// Whether the current state must be reported to the ledger. An open reservation with an idempotency key stays on its shard.
+    /// The ledger compares the keys when the shard is closed, and reports a request that ran twice.
     pub(super) fn has_news(&self) -> bool {
         let stays = self.key.is_some() && self.run.is_some();
         !(self.is_told || self.has_moved || stays)
     }
 
-    /// Notes that the ledger has heard of its present state.
+    /// Records that the current state was reported to the ledger.
     pub(super) fn told(&mut self) {
         self.is_told = true;
     }
@@ -124,7 +125,7 @@ impl OnShard {
         self.has_moved
     }
 
-    /// Whether nobody asks about it here any more.
+    /// Whether this gateway can forget the reservation, because no caller will ask for it here any more.
     pub(super) fn is_over(&self, now_ms: u64) -> bool {
         let is_old = |at_ms: u64| u128::from(now_ms.saturating_sub(at_ms)) >= REPLAY_TTL.as_millis();
         self.has_moved || self.is_told && self.ended_at_ms.is_some_and(is_old)
