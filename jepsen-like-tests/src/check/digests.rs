@@ -7,7 +7,7 @@ use crate::applied::NodeApplied;
 use crate::evidence::NodeAudit;
 
 /// Compares the digests by revision and log index. An entry without commands keeps the revision, but its timers may change the
-/// state. An audit is compared with the last entry of its revision.
+/// state. An audit is compared with the entries and the other audits of its revision.
 pub fn check(nodes: &[NodeApplied], audits: &[NodeAudit]) -> Vec<Finding> {
     let mut findings = Findings::of("digests");
     let mut seen: BTreeMap<(u64, u64), (u64, u128)> = BTreeMap::new();
@@ -25,6 +25,15 @@ pub fn check(nodes: &[NodeApplied], audits: &[NodeAudit]) -> Vec<Finding> {
     }
     let mut audited: BTreeMap<u64, (u64, &str)> = BTreeMap::new();
     for audit in audits {
+        let mut entries = seen.range((audit.revision, 0)..=(audit.revision, u64::MAX)).peekable();
+        if entries.peek().is_some()
+            && !entries.any(|(_, (_, digest))| format!("{digest:032x}") == audit.digest)
+        {
+            findings.violation(format!(
+                "audit at revision {}: node {} has digest {}, but no entry of this revision gave it",
+                audit.revision, audit.node, audit.digest
+            ));
+        }
         let (first, digest) = *audited.entry(audit.revision).or_insert((audit.node, audit.digest.as_str()));
         if digest != audit.digest {
             findings.violation(format!(
@@ -56,6 +65,18 @@ mod tests {
         let mut odd = entry.clone();
         odd.digest += 1;
         assert_eq!(check(&[fixture::node(1, vec![entry]), fixture::node(2, vec![odd])], &[]).len(), 1);
+    }
+
+    #[test]
+    fn a_single_audit_is_compared_with_the_entry_of_its_revision() {
+        let entry = fixture::entry(5, 1, 0, &[7]);
+        let audit = |digest: u128| NodeAudit {
+            digest: format!("{digest:032x}"),
+            ..fixture::audit(2, entry.revision_after())
+        };
+        let nodes = [fixture::node(1, vec![entry.clone()])];
+        assert_eq!(check(&nodes, &[audit(entry.digest)]), vec![]);
+        assert_eq!(check(&nodes, &[audit(entry.digest + 1)]).len(), 1);
     }
 
     #[test]

@@ -3,6 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use holdfast_ledger::limits::ID_WINDOW_MS;
+
 use super::{Finding, Findings};
 use crate::history::{Answered, Operation, Outcome};
 
@@ -19,7 +21,11 @@ pub fn check(operations: &[Operation]) -> Vec<Finding> {
         if !matches!(read.outcome, Outcome::Ok | Outcome::Rejected) {
             continue;
         }
-        for earlier in known.get(read.id.as_str()).into_iter().flatten() {
+        let answers = known.get(read.id.as_str()).map_or(&[][..], Vec::as_slice);
+        if read.receipt().is_none() && answers.iter().any(|end| may_be_forgotten(end, read)) {
+            continue;
+        }
+        for earlier in answers {
             if earlier.precedes(read)
                 && !earlier.is_ahead_of_the_book()
                 && let Some(problem) = knows_less(read, earlier)
@@ -29,6 +35,13 @@ pub fn check(operations: &[Operation]) -> Vec<Finding> {
         }
     }
     findings.done()
+}
+
+/// Whether `end` shows that the reservation ended so long before the read that the ledger may have forgotten it. Half of the id window
+/// is enough, since clocks may jump. `replay` checks the exact time.
+fn may_be_forgotten(end: &Operation, read: &Operation) -> bool {
+    end.receipt().is_some_and(|receipt| receipt.rank() >= 3)
+        && end.invoked_us + ID_WINDOW_MS / 2 * 1_000 <= read.invoked_us
 }
 
 fn knows_less(read: &Operation, earlier: &Operation) -> Option<String> {
@@ -62,6 +75,16 @@ mod tests {
     fn a_read_afterwards_may_not() {
         let read = fixture::absent(2, 11, 15, 7);
         assert_eq!(check(&[fixture::reserve(1, 0, 10, 7), read]).len(), 1);
+    }
+
+    #[test]
+    fn a_reservation_may_be_forgotten_only_long_after_its_end() {
+        let (reserved, mut settled) = (fixture::reserve(1, 0, 10, 7), fixture::get(1, 11, 20, 7));
+        fixture::receipt_mut(&mut settled).state = "SETTLED".to_owned();
+        let read = |at_ms: u64| fixture::absent(2, at_ms * 1_000, at_ms * 1_000 + 5, 7);
+        assert_eq!(check(&[reserved.clone(), settled.clone(), read(ID_WINDOW_MS)]), vec![]);
+        assert_eq!(check(&[reserved.clone(), settled, read(1_000)]).len(), 1);
+        assert_eq!(check(&[reserved, read(ID_WINDOW_MS)]).len(), 1);
     }
 
     #[test]

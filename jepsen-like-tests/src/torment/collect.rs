@@ -6,7 +6,7 @@ use holdfast_client::Client;
 use holdfast_ledger::Unit;
 
 use super::cluster::{Cluster, tail_of};
-use super::options::PATIENCE_SECONDS;
+use super::nemesis::PATIENCE;
 use super::seat::Seat;
 use crate::applied::{NodeApplied, read_applied_log};
 use crate::evidence::{Evidence, FinalUsage, NodeAudit};
@@ -24,7 +24,7 @@ pub(super) async fn collect(
     operations: Vec<Operation>,
     mut mishaps: Vec<String>,
 ) -> Evidence {
-    let audits = match equal_audits(cluster, client).await {
+    let audits = match final_audits(cluster).await {
         Ok(audits) => audits,
         Err(problem) => {
             mishaps.push(problem);
@@ -92,9 +92,14 @@ fn telling(log: &str) -> String {
     bad.join("\n")
 }
 
-/// The audits of all nodes at the same revision.
-async fn equal_audits(cluster: &Cluster, client: &Client) -> Result<Vec<NodeAudit>, String> {
+/// The audits of all nodes, after each has reached the highest revision of the first round. Their revisions may differ: after a long
+/// run, the leader proposes ticks for a whole id window, to forget the reservations.
+async fn final_audits(cluster: &Cluster) -> Result<Vec<NodeAudit>, String> {
     let began = Instant::now();
+    // The audit of a large book takes longer than a usual attempt may.
+    let patient = Client::builder(cluster.endpoints()).deadline(PATIENCE).attempt_timeout(PATIENCE);
+    let client = patient.connect_lazy().map_err(|error| error.to_string())?;
+    let mut revision_min = None;
     loop {
         let mut audits = Vec::new();
         let mut problem = None;
@@ -113,14 +118,16 @@ async fn equal_audits(cluster: &Cluster, client: &Client) -> Result<Vec<NodeAudi
                 Err(error) => problem = Some(format!("node {node} cannot be audited: {error}")),
             }
         }
-        let is_equal = audits.iter().all(|audit| audit.revision == audits[0].revision);
-        if problem.is_none() && is_equal {
-            return Ok(audits);
+        if problem.is_none() {
+            let revisions = audits.iter().map(|audit| audit.revision);
+            if revisions.clone().min() >= *revision_min.get_or_insert(revisions.max()) {
+                return Ok(audits);
+            }
         }
-        if began.elapsed() > Duration::from_secs(PATIENCE_SECONDS) {
+        if began.elapsed() > PATIENCE {
             let revisions: Vec<_> = audits.iter().map(|audit| (audit.node, audit.revision)).collect();
             return Err(problem
-                .unwrap_or_else(|| format!("the nodes did not reach the same revision: {revisions:?}")));
+                .unwrap_or_else(|| format!("a node did not catch up; the revisions are {revisions:?}")));
         }
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
