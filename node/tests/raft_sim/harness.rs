@@ -50,6 +50,11 @@ impl Wires {
         self.cut.lock().unwrap().extend([(a, b), (b, a)]);
     }
 
+    /// Cuts only the direction from `from` to `to`.
+    pub fn cut_one_way(&self, from: u64, to: u64) {
+        self.cut.lock().unwrap().insert((from, to));
+    }
+
     pub fn isolate(&self, node: u64, others: &[u64]) {
         for other in others {
             if *other != node {

@@ -1,11 +1,11 @@
-//! Early elections after the leader's process has ended. Times are virtual.
+//! A leader is replaced if its process has ended, or if it hears nobody. Times are virtual.
 
 use holdfast_node::raft::{RaftSettings, RaftStartMode};
 use holdfast_node::storage::sim_disk::Loss;
 use openraft_rt::{AsyncRuntime, Instant};
 use openraft_rt_sim::SimRuntime;
 
-use crate::harness::{Now, converged, founded, of, put_acked, run, settled};
+use crate::harness::{Now, SOON, converged, founded, mark, of, put_acked, run, settled, soon};
 
 #[test]
 fn a_killed_leader_is_replaced_before_its_lease_ends() {
@@ -39,5 +39,25 @@ fn a_leader_that_is_only_silent_keeps_its_lease() {
         wires.heal();
         SimRuntime::sleep(RaftSettings::for_tests().election_max * 8).await;
         assert_eq!(put_acked(&sim, 2).await.term, term);
+    });
+}
+
+/// Its heartbeats still arrive, so no follower starts an election.
+#[test]
+fn a_busy_leader_that_hears_nobody_hands_over() {
+    run(2, async {
+        let (sim, wires, leader) = founded(2).await;
+        put_acked(&sim, 1).await;
+        (1..=3).for_each(|other| wires.cut_one_way(other, leader));
+        // More entries than may be under way, before the leader notices the silence.
+        for n in 2..10 {
+            let node = sim.node(leader).unwrap().clone();
+            drop(SimRuntime::spawn(async move { node.propose(&[mark(n)], soon(SOON)).await }));
+            SimRuntime::sleep(RaftSettings::for_tests().heartbeat / 10).await;
+        }
+        sim.wait_for("another leader", SOON, |sim| sim.leader().is_some_and(|id| id != leader))
+            .await
+            .unwrap();
+        put_acked(&sim, 10).await;
     });
 }
