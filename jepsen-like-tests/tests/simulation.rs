@@ -37,6 +37,16 @@ fn clusters_keep_their_word_under_faults() {
 }
 
 #[test]
+fn clients_go_on_after_all_founding_members_were_replaced() {
+    let run = simulate(&short(467));
+    assert!(
+        run.evidence.audits.iter().all(|audit| audit.node > 3),
+        "this seed no longer replaces all of them"
+    );
+    assert_passes(&run);
+}
+
+#[test]
 fn a_cluster_of_five_outlives_a_fault_of_each_kind() {
     let findings = one_fault_of_each_kind(1, 5);
     assert!(findings.is_empty(), "{findings:#?}");

@@ -143,7 +143,24 @@ impl SimDoor {
         }
     }
 
+    /// Gives the client the present members if all that it knows were replaced. A real client asks for the members regularly.
+    fn follow_replacements(&mut self) {
+        let present = self.world.nodes();
+        if !self
+            .routes
+            .members()
+            .iter()
+            .filter_map(|address| node_at(address))
+            .any(|node| present.contains(&node))
+        {
+            self.routes.learn(present.into_iter().map(client_address_of));
+        }
+    }
+
     fn learn(&mut self, asked: &str, reply: &Reply) {
+        if matches!(reply, Reply::NotSent(_)) {
+            self.follow_replacements();
+        }
         match core::advice(reply) {
             Advice::Keep => self.routes.keep(asked),
             Advice::Leader(leader) => self.routes.follow(asked, &leader.address),

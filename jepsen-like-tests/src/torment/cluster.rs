@@ -230,6 +230,11 @@ impl Cluster {
     pub async fn stop(&mut self, node: u64, patience: Duration) -> Result<ExitStatus, ClusterError> {
         // The process id is still valid, since nobody has waited for the process yet.
         let Some(id) = self.process_id(node) else { return Err(ClusterError::NotRunning(node)) };
+        // In its first milliseconds, no program can handle a signal.
+        let began = Instant::now();
+        while handles_sigterm(id) == Some(false) && began.elapsed() < patience {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
         let sent = Command::new("kill").arg("-TERM").arg(id.to_string()).status();
         sent.map_err(io_error(format!("SIGTERM to node {node}")))?;
         match self.wait_for_end(node, patience).await? {
@@ -339,6 +344,14 @@ impl Cluster {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     }
+}
+
+/// Whether a process has installed its handler for SIGTERM. `None` if the system does not tell.
+fn handles_sigterm(process: u32) -> Option<bool> {
+    const SIGTERM: u32 = 15;
+    let status = std::fs::read_to_string(format!("/proc/{process}/status")).ok()?;
+    let caught = status.lines().find_map(|line| line.strip_prefix("SigCgt:"))?;
+    Some(u64::from_str_radix(caught.trim(), 16).ok()? & (1 << (SIGTERM - 1)) != 0)
 }
 
 impl Drop for Cluster {
