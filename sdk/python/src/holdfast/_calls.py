@@ -188,7 +188,9 @@ def _judge(id: str, reply: Reply) -> Receipt | HoldfastError:
     if reply.status in range(200, 300):
         # A proxy may answer with a page of its own.
         return (
-            document if "id" in document else Unknown("the answer is not a receipt", id=id, status=reply.status)
+            document
+            if "id" in document
+            else Unknown("the answer is not a receipt", id=id, status=reply.status)
         )
     reason, effect = document.get("reason"), document.get("effect")
     reason = reason if isinstance(reason, str) else None
