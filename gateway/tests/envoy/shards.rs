@@ -5,7 +5,7 @@ use std::cell::Cell;
 use holdfast_client::v1;
 use holdfast_gateway::GatewayConfig;
 
-use crate::cluster::eventually;
+use crate::cluster::{PATIENCE, eventually};
 use crate::envoy::asking::{Asked, Code, Said, header, is_undecided, request};
 use crate::envoy::reports::count_tokens;
 use crate::world::{World, plan};
@@ -50,14 +50,21 @@ async fn case_52_envoy_gets_answers_from_a_shard() {
         }
         decided
     };
+    // Reports come first, so the first shard has tokens only. The gateway has to replace it when requests come.
+    eventually("the gateway has a shard for the reports", async || {
+        tokio::time::sleep(PATIENCE / 300).await;
+        envoy.count(&[TOKENS], 2).await;
+        reported.set(reported.get() + 2);
+        (envoy.metric("holdfast_gateway_shards").await > 0).then_some(())
+    })
+    .await;
     eventually("the gateway can use a shard of the tenant", async || {
-        if reported.get() < 600 {
-            ask().await;
-            envoy.count(&[TOKENS], 2).await;
-            reported.set(reported.get() + 2);
-        }
+        // Slow enough that the traffic goes on for the whole wait, and stays far below the limits.
+        tokio::time::sleep(PATIENCE / 300).await;
+        ask().await;
+        envoy.count(&[TOKENS], 2).await;
+        reported.set(reported.get() + 2);
         let shards = world.ledger.shards(v1::ListShardsRequest::default()).await.unwrap().shards;
-        // The first shard may have tokens only, if the reports were counted before the first request.
         let is_ours = |shard: &v1::ShardEntry| {
             let subject = shard.subject.as_ref();
             let amounts = shard.amounts.iter().flat_map(|amounts| &amounts.amounts);

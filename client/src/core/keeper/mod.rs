@@ -174,7 +174,7 @@ impl Keeper {
         let wanted = self.wanted(now_ms);
         for wanted in &wanted {
             let watched = self.subjects.get_mut(&wanted.subject);
-            closes.extend(watched.and_then(|watched| watched.close_oversized(&wanted.amounts, now_ms)));
+            closes.extend(watched.and_then(|watched| watched.close_unfit(&wanted.amounts, now_ms)));
         }
         Round { closes, asks: self.ask(&wanted, now_ms, new_id) }
     }
@@ -266,7 +266,7 @@ impl Keeper {
             let Some(watched) = self.subjects.get_mut(&wanted.subject) else { continue };
             let Some(caps) = self.plan.routes.get(&wanted.subject.route) else { continue };
             room -= usize::from(due == AskReason::New);
-            let id = watched.ask(now_ms, caps.ttl_ms, &mut new_id);
+            let id = watched.ask(&wanted.amounts, now_ms, caps.ttl_ms, &mut new_id);
             let minimum = if watched.is_granted() { Amounts::NONE } else { wanted.least };
             let amounts = watched.at_least_granted(wanted.amounts);
             asks.push(Ask { id, subject: wanted.subject.clone(), amounts, minimum });

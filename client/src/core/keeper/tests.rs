@@ -481,3 +481,21 @@ fn places_that_are_short_are_remembered_up_to_a_limit() {
     assert!((PLACES_SHORT_MAX / 4..=PLACES_SHORT_MAX).contains(&remembered), "{remembered}");
     assert!(short.has(&subject(&format!("t{last}")), 1, last));
 }
+
+/// The ledger refuses to change the units of a shard, and after a refusal the subject would have no shard for a minute.
+#[test]
+fn a_subject_that_needs_other_units_gets_a_new_shard_at_once() {
+    let tokens = Amounts::NONE.with(Unit::Tokens, 5);
+    let answers: [fn(&Ask) -> AskAnswer; 2] = [everything, |_| AskAnswer::Lost];
+    for answer in answers {
+        let mut world = World::new(1, Amounts::NONE);
+        world.keeper.admitted(&subject("acme"), &tokens, world.now_ms);
+        let first = world.ask();
+        world.answer(&first, answer);
+        world.admit("acme", 1);
+        let second = world.round();
+        assert_eq!((asked(&second), &second.closes[..]), (vec![("acme", 2, 5)], &[ShardId(1)][..]));
+        assert_eq!(second.asks[0].amounts.get(Unit::Tokens), Some(25));
+        assert_eq!(world.round(), Round::default());
+    }
+}

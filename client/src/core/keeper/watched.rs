@@ -1,6 +1,6 @@
 //! One subject: its traffic, and the shard that the gateway has asked for.
 
-use holdfast_proto::ledger::Amounts;
+use holdfast_proto::ledger::{Amounts, Unit};
 
 use super::traffic::Traffic;
 use super::{Ask, AskAnswer};
@@ -19,6 +19,8 @@ pub(super) struct Watched {
 #[derive(Clone, Debug)]
 struct AskedShard {
     id: ShardId,
+    /// Which units it was asked for. They never change.
+    units: Units,
     /// `None` if it is not known yet whether the shard was issued.
     allocated: Option<Amounts>,
     /// The amounts that the last answered ask was for.
@@ -34,6 +36,12 @@ struct AskedShard {
     may_exist: bool,
     /// The next round closes the shard, whatever its subject does.
     is_given_up: bool,
+}
+
+type Units = [bool; Unit::ALL.len()];
+
+fn units_of(amounts: &Amounts) -> Units {
+    Unit::ALL.map(|unit| amounts.get(unit).is_some())
 }
 
 /// The reasons to ask for a shard, the most urgent first.
@@ -87,8 +95,13 @@ impl Watched {
         })
     }
 
-    /// Closes the shard if it is far larger than it should be.
-    pub(super) fn close_oversized(&mut self, amounts: &Amounts, now_ms: u64) -> Option<ShardId> {
+    /// Closes the shard if it is far larger than it should be, or if the next ask would have other units. The ledger refuses such
+    /// an ask.
+    pub(super) fn close_unfit(&mut self, amounts: &Amounts, now_ms: u64) -> Option<ShardId> {
+        let units = units_of(&self.at_least_granted(*amounts));
+        if let Some(id) = self.close_if(|shard| shard.units != units) {
+            return Some(id);
+        }
         if self.traffic.peak(now_ms).is_empty() {
             // Without traffic in the last minutes the right size is not known. If the subject stays idle, its shard is closed.
             return None;
@@ -129,9 +142,16 @@ impl Watched {
     }
 
     /// Notes that the gateway asks for the shard. Returns its id, a new one if there is no shard.
-    pub(super) fn ask(&mut self, now_ms: u64, ttl_ms: u64, new_id: impl FnOnce() -> ShardId) -> ShardId {
+    pub(super) fn ask(
+        &mut self,
+        amounts: &Amounts,
+        now_ms: u64,
+        ttl_ms: u64,
+        new_id: impl FnOnce() -> ShardId,
+    ) -> ShardId {
         let shard = self.shard.get_or_insert_with(|| AskedShard {
             id: new_id(),
+            units: units_of(amounts),
             allocated: None,
             wanted: Amounts::NONE,
             extended_at_ms: now_ms,
