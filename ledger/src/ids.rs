@@ -5,7 +5,8 @@
 
 use std::fmt;
 use std::str::FromStr;
-use std::sync::Arc;
+
+use smol_str::SmolStr;
 
 use crate::limits::{NAME_BYTES_MAX, TEXT_NAME_BYTES_MAX};
 
@@ -124,21 +125,29 @@ impl fmt::Display for Quoted<'_> {
     }
 }
 
+/// As `SmolStr::new`, which is never inlined.
+#[inline]
+fn keep(text: &str) -> SmolStr {
+    const INLINE_BYTES_MAX: usize = 23;
+    if text.len() <= INLINE_BYTES_MAX { SmolStr::new_inline(text) } else { SmolStr::new(text) }
+}
+
 macro_rules! name {
     ($(#[$doc:meta])* $type:ident, $check:ident) => {
         $(#[$doc])*
         #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-        pub struct $type(Arc<str>);
+        pub struct $type(SmolStr);
 
         impl $type {
             /// Checks the syntax and keeps the text.
             pub fn new(text: impl AsRef<str>) -> Result<Self, IdError> {
                 let text = text.as_ref();
                 $check(text)?;
-                Ok(Self(text.into()))
+                Ok(Self(keep(text)))
             }
 
             /// The text as it was given.
+            #[inline]
             pub fn as_str(&self) -> &str {
                 &self.0
             }
@@ -146,6 +155,7 @@ macro_rules! name {
 
         impl FromStr for $type {
             type Err = IdError;
+            #[inline]
             fn from_str(text: &str) -> Result<Self, IdError> {
                 Self::new(text)
             }
@@ -264,7 +274,7 @@ macro_rules! ulid {
 
         impl fmt::Display for $type {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                fmt::Display::fmt(&ulid::Ulid(self.0), f)
+                f.write_str(ulid::Ulid(self.0).array_to_str(&mut [0; ulid::ULID_LEN]))
             }
         }
 
@@ -311,7 +321,7 @@ impl ReservationId {
 impl OperationId {
     /// An id that was checked before.
     pub(crate) fn known(text: &str) -> Self {
-        OperationId(text.into())
+        OperationId(keep(text))
     }
 }
 
@@ -325,7 +335,7 @@ impl IdempotencyKey {
 impl From<&RouteName> for LimitId {
     /// For rejections, which name the route if no limit refuses. See [`LimitId::of_rejection`].
     fn from(route: &RouteName) -> Self {
-        LimitId(Arc::clone(&route.0))
+        LimitId(route.0.clone())
     }
 }
 

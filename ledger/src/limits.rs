@@ -22,13 +22,44 @@ pub const EXPIRING_GRACE_MS: u64 = 1_000;
 /// Most commands of one log entry.
 pub const COMMANDS_PER_ENTRY_MAX: usize = 1_024;
 
-/// Most timers of reservations and of tombstones that one entry's work serves, so that an entry's cost is bounded. A
-/// reservation needs two timers: expiry or usage deadline, then forgetting. So one entry can serve more timers than an entry
-/// full of reservations makes.
+/// Most timers of each kind that one entry serves before rules version 7. See [`EntryWork`] for later versions.
 pub const TIMERS_PER_ENTRY_MAX: usize = 4 * COMMANDS_PER_ENTRY_MAX;
 
-/// Most lineages that one entry checks for dropping: 8 per command.
+/// Most lineages that one entry checks for dropping before rules version 7.
 pub const DROPS_PER_ENTRY_MAX: usize = 8 * COMMANDS_PER_ENTRY_MAX;
+
+/// Bounds of the timer work at the beginning of one entry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct EntryWork {
+    /// Timers of reservations, and as many of shards.
+    pub timers: usize,
+    /// Rows of each kind that are forgotten without a look at an account: tombstones, adjustments, events, statements.
+    pub plain_rows: usize,
+    /// Lineages that are checked for dropping.
+    pub drops: usize,
+    /// See [`GENERATIONS_PASSED_PER_ENTRY_MAX`].
+    pub generations: usize,
+}
+
+impl EntryWork {
+    /// The bounds under a rules version. Since version 7, each of them stands for a few milliseconds.
+    pub const fn under(rules_version: u32) -> EntryWork {
+        if rules_version >= crate::rules::SHORT_ENTRIES {
+            return EntryWork {
+                timers: 512,
+                plain_rows: 2 * COMMANDS_PER_ENTRY_MAX,
+                drops: 256,
+                generations: 16_384,
+            };
+        }
+        EntryWork {
+            timers: TIMERS_PER_ENTRY_MAX,
+            plain_rows: TIMERS_PER_ENTRY_MAX,
+            drops: DROPS_PER_ENTRY_MAX,
+            generations: GENERATIONS_PASSED_PER_ENTRY_MAX,
+        }
+    }
+}
 
 /// Most lineages that one entry touches because time repays their debt or ends a boost: 1 per command.
 pub const WAKES_PER_ENTRY_MAX: usize = COMMANDS_PER_ENTRY_MAX;
@@ -113,7 +144,7 @@ pub const CATCH_UPS_PER_ENTRY_MAX: usize = COMMANDS_PER_ENTRY_MAX / 2;
 
 /// Once an entry has replayed this many plans and records to bring lineages to the plan in force, the remaining lineages wait for
 /// the next entry. The same bound applies to lineages that the entry checks for dropping. A tenant's record may have thousands of
-/// versions, and each lineage of its users replays them.
+/// versions, and each lineage of its users replays them. Since rules version 7, [`EntryWork`] has a lower bound.
 pub const GENERATIONS_PASSED_PER_ENTRY_MAX: usize = 131_072;
 
 /// The earlier name of [`TENANT_VERSIONS_KEPT_MAX`].

@@ -16,6 +16,7 @@
 //! | 5 | traffic reports; plan keys of prices: more classes, `above`, `discount`, `surcharge`; currencies in small letters |
 //! | 6 | members that are removed or replaced; credentials of gateways, observers and admins; the shadow lane's refusals by tenant;
 //! |   | old plans and tenant records are dropped bit by bit; more reservations are remembered; statements of users are added up |
+//! | 7 | an entry does less timer work, and more only for the rows that its commands add |
 
 use std::borrow::Cow;
 use std::fmt;
@@ -30,7 +31,7 @@ use crate::shard::ShardSubject;
 pub const RULES_VERSION_FIRST: u32 = 1;
 
 /// The newest version that this ledger knows.
-pub const RULES_VERSION_MAX: u32 = MEMBER_CHANGES;
+pub const RULES_VERSION_MAX: u32 = SHORT_ENTRIES;
 
 /// The version that brought the plan key `statements_kept`.
 pub const STATEMENTS_KEPT: u32 = 2;
@@ -58,6 +59,9 @@ pub const ACCESS_ROLES: u32 = 6;
 
 /// The version since which the work of an entry does not grow with the ledger.
 pub const BOUNDED_WORK: u32 = 6;
+
+/// The version since which the timer work of an entry takes a few milliseconds at most.
+pub const SHORT_ENTRIES: u32 = 7;
 
 /// The version that the commands of emergency shards need.
 static SHARDS_NEED: Need =

@@ -91,6 +91,14 @@ impl Book {
         answer.map(Applied::from)
     }
 
+    /// The result of a command that has just stored `row` in `slot`. Saves unpacking the row again for its receipt.
+    fn stored(&self, slot: u32, row: &BookReservation) -> Applied {
+        match self.derived.is_quiet {
+            true => Applied::Reservation(slot),
+            false => Answer::Reservation(row.receipt(self.header.clock_ms).into()).into(),
+        }
+    }
+
     /// The answer to a command, with the receipt of its reservation.
     pub(crate) fn answer(&self, applied: Applied) -> Answer {
         match applied {

@@ -150,7 +150,8 @@ impl Book {
         self.derived.keys.add(&row, slot);
         self.derived.tally.enter(State::Reserved);
         self.schedule_reservation(slot, &row);
-        Applied::Reservation(slot)
+        self.derived.made.reservations += 1;
+        self.stored(slot, &row)
     }
 
     /// Advances the path's lineages to now. Lineages that the book does not have are returned, not stored, because a refused
@@ -317,6 +318,7 @@ impl Book {
             self.enter_lineage(slot);
             self.count_account(slot, Counted::In);
             self.note_opened(slot);
+            self.derived.made.lineages += 1;
             path.legs[place].found = self.lineages.number(slot).map(|number| (slot, number));
             path.last = None;
         }

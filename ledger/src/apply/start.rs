@@ -31,6 +31,6 @@ impl Book {
         self.derived.tally.enter(State::Started);
         self.reservations.put(slot, &row);
         self.schedule_reservation(slot, &row);
-        Ok(Applied::Reservation(slot))
+        Ok(self.stored(slot, &row))
     }
 }

@@ -8,7 +8,6 @@ use crate::adjust::{Adjust, Adjustment, AdjustmentReceipt, AdjustmentRow, Standi
 use crate::book::Book;
 use crate::book::bytes::RowBytes;
 use crate::book::lineage::write_key;
-use crate::limits::TIMERS_PER_ENTRY_MAX;
 
 impl Book {
     /// Remembers an adjustment until its id is certainly below the id floor.
@@ -28,7 +27,7 @@ impl Book {
     /// Forgets adjustments that are due. Keeps an adjustment longer if its id is not below the id floor yet, because the id would
     /// count as new.
     pub(crate) fn forget_adjustments(&mut self, now_ms: u64) {
-        for _ in 0..TIMERS_PER_ENTRY_MAX {
+        for _ in 0..self.entry_work().plain_rows {
             let due = self.derived.adjustments_due.first().copied();
             let Some((at_ms, id)) = due.filter(|(at_ms, _)| *at_ms <= now_ms) else { return };
             self.derived.adjustments_due.remove(&(at_ms, id));

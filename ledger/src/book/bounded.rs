@@ -4,10 +4,10 @@
 use crate::book::counted::{Counts, take_counts};
 use crate::book::crowd::{Crowd, plan_with, record_with, release, settle, start};
 use crate::command::{Command, Renew};
-use crate::limits::{
-    CATCH_UPS_PER_ENTRY_MAX, DROPS_PER_ENTRY_MAX, GENERATIONS_PASSED_PER_ENTRY_MAX, PLANS_KEPT_MAX,
-    TENANT_VERSIONS_KEPT_MAX, TIMERS_PER_ENTRY_MAX,
-};
+use crate::limits::{COMMANDS_PER_ENTRY_MAX, EntryWork, PLANS_KEPT_MAX, TENANT_VERSIONS_KEPT_MAX};
+use crate::rules::{BOUNDED_WORK, RULES_VERSION_MAX};
+
+const WORK: EntryWork = EntryWork::under(RULES_VERSION_MAX);
 
 /// What one entry with these commands touches.
 fn touched(crowd: &mut Crowd, commands: &[Command]) -> Counts {
@@ -69,7 +69,7 @@ fn a_command_touches_as_much_in_a_hundred_times_larger_book() {
 #[test]
 fn an_entry_touches_no_more_than_its_part_of_what_is_due() {
     let mut most = Counts::new();
-    let mut crowd = Crowd::new(20_000);
+    let mut crowd = Crowd::new(5_000);
     for _ in 0..3 {
         crowd.now_ms += 3_600_000;
         while crowd.book.next_timer_ms().is_some_and(|due_ms| due_ms <= crowd.now_ms) {
@@ -81,9 +81,11 @@ fn an_entry_touches_no_more_than_its_part_of_what_is_due() {
     }
     assert_eq!(crowd.book.counts().lineages, 0);
     let of = |what: &str| most.iter().find(|(name, _)| name.ends_with(what)).map_or(0, |(_, count)| *count);
-    let (legs, due) = (6, (TIMERS_PER_ENTRY_MAX + DROPS_PER_ENTRY_MAX + CATCH_UPS_PER_ENTRY_MAX) as u64);
+    let (legs, due) = (6, (WORK.timers + WORK.drops) as u64);
     assert!(
-        of("timer") <= 4 * due && of("Reservation") <= 20 * due && of("Lineage") <= 4 * legs * due,
+        of("timer") <= 4 * due
+            && (1..=20 * due).contains(&of("reservation"))
+            && of("Lineage") <= 4 * legs * due,
         "{most:?}"
     );
 }
@@ -92,7 +94,7 @@ fn an_entry_touches_no_more_than_its_part_of_what_is_due() {
 /// for the comparison with new lineages.
 #[test]
 fn an_entry_passes_a_bounded_number_of_records() {
-    let mut crowd = Crowd::new(500);
+    let mut crowd = Crowd::new(100);
     let records = TENANT_VERSIONS_KEPT_MAX as u64 + 2;
     for first in (0..records).step_by(500) {
         let records: Vec<Command> =
@@ -100,7 +102,7 @@ fn an_entry_passes_a_bounded_number_of_records() {
         crowd.done(&records);
     }
     assert!(crowd.book.has_old_generations());
-    let most = (GENERATIONS_PASSED_PER_ENTRY_MAX + 2 * TENANT_VERSIONS_KEPT_MAX) as u64;
+    let most = (WORK.generations + 2 * TENANT_VERSIONS_KEPT_MAX) as u64;
     for hours in [0, 1, 1, 1] {
         crowd.now_ms += hours * 3_600_000;
         while crowd.book.next_timer_ms().is_some_and(|due_ms| due_ms <= crowd.now_ms) {
@@ -109,4 +111,38 @@ fn an_entry_passes_a_bounded_number_of_records() {
         }
     }
     assert_eq!(crowd.book.counts().lineages, 0);
+}
+
+/// Every entry is full of new users whose holds expire, and there is no tick. A member that restarts often has the same book.
+#[test]
+fn full_entries_add_rows_no_faster_than_the_book_forgets_them() {
+    let (mut crowd, mut twin) = (Crowd::new(0), Crowd::new(0));
+    let users = COMMANDS_PER_ENTRY_MAX as u64;
+    for entry in 0..8 {
+        let reserves: Vec<Command> =
+            (0..users).map(|user| crowd.request(entry * users + user, 1).1).collect();
+        for member in [&mut crowd, &mut twin] {
+            member.done(&reserves);
+            member.now_ms += 2 * 3_600_000;
+        }
+        twin.restart();
+        assert_eq!(crowd.book.digest(), twin.book.digest());
+        let counts = crowd.book.counts();
+        assert!(
+            counts.reserved + counts.remembered <= 2 * users && counts.lineages <= 7 * users,
+            "{counts:?}"
+        );
+    }
+    crowd.check();
+}
+
+/// Members of an earlier release must get the same book.
+#[test]
+fn the_bounds_are_those_of_the_rules_version_in_force() {
+    for (rules_version, left) in [(BOUNDED_WORK, 0), (RULES_VERSION_MAX, 600 - WORK.timers as u64)] {
+        let mut crowd = Crowd::under(rules_version, 600);
+        crowd.now_ms += 3_600_000;
+        crowd.done(&[Command::Tick]);
+        assert_eq!(crowd.book.counts().remembered, left);
+    }
 }

@@ -7,9 +7,8 @@ use crate::answer::Refusal;
 use crate::book::generations::weight;
 use crate::book::{Book, hash_plan, hash_tenant};
 use crate::limits::{
-    CATCH_UPS_PER_ENTRY_MAX, GENERATIONS_PASSED_PER_ENTRY_MAX, PLANS_DROPPED_PER_ENTRY_MAX, PLANS_KEPT_MAX,
-    PLANS_WAITING_MAX, TENANT_VERSIONS_DROPPED_PER_ENTRY_MAX, TENANT_VERSIONS_KEPT_MAX,
-    TENANT_VERSIONS_WAITING_MAX,
+    CATCH_UPS_PER_ENTRY_MAX, PLANS_DROPPED_PER_ENTRY_MAX, PLANS_KEPT_MAX, PLANS_WAITING_MAX,
+    TENANT_VERSIONS_DROPPED_PER_ENTRY_MAX, TENANT_VERSIONS_KEPT_MAX, TENANT_VERSIONS_WAITING_MAX,
 };
 use crate::rules::BOUNDED_WORK;
 
@@ -82,7 +81,7 @@ impl Book {
         let before = self.header.generation.saturating_sub(1);
         let mut due = self.derived.seen.take_due(before, CATCH_UPS_PER_ENTRY_MAX, |slot| slot).into_iter();
         let mut passed = 0;
-        while passed < GENERATIONS_PASSED_PER_ENTRY_MAX
+        while passed < self.entry_work().generations
             && let Some(slot) = due.next()
         {
             let row = self.lineages.get(slot);
@@ -168,7 +167,9 @@ mod tests {
         let (kept, last) = (crowd.book.generations.versions, crowd.book.generation());
         assert!(kept > TENANT_VERSIONS_KEPT_MAX);
         let ticks = crowd.settle_down();
-        assert!((2..=5).contains(&ticks), "{ticks}");
+        // About 300 lineages replay 1 500 records each.
+        let needed = (300 * 1_500 / crowd.book.entry_work().generations) as u32;
+        assert!((needed..=needed + 5).contains(&ticks), "{ticks}");
         let generations = &crowd.book.generations;
         assert!(generations.superseded.len() <= TENANT_VERSIONS_KEPT_MAX && generations.versions < kept);
         assert!(

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use crate::book::slots::FreeSlots;
+use crate::book::sparse::Sparse;
 
 /// [`Cells::slots`] is a multiple of this, so that it rarely changes while somebody reads the slots in parts.
 const SLOTS_STEP: usize = 128;
@@ -23,15 +24,15 @@ type Leaf<T, const N: usize> = Box<[Option<T>; N]>;
 /// Some or all values.
 #[derive(Debug)]
 struct Layer<T, const N: usize> {
-    /// `None`: the values are in the layer below, or nowhere.
-    leaves: Vec<Option<Leaf<T, N>>>,
+    /// A gap: the values are in the layer below, or nowhere.
+    leaves: Sparse<Leaf<T, N>>,
     /// Values that a snapshot has or had.
     below: Option<Arc<Layer<T, N>>>,
 }
 
 impl<T, const N: usize> Default for Layer<T, N> {
     fn default() -> Self {
-        Layer { leaves: Vec::new(), below: None }
+        Layer { leaves: Sparse::default(), below: None }
     }
 }
 
@@ -44,7 +45,7 @@ impl<T: Clone, const N: usize> Layer<T, N> {
 
     #[inline]
     fn leaf(&self, at: usize) -> Option<&[Option<T>; N]> {
-        match self.leaves.get(at)? {
+        match self.leaves.get(at) {
             Some(leaf) => Some(leaf),
             None => self.leaf_below(at),
         }
@@ -54,7 +55,7 @@ impl<T: Clone, const N: usize> Layer<T, N> {
         let mut layer = self;
         while let Some(below) = &layer.below {
             layer = below;
-            if let Some(Some(leaf)) = layer.leaves.get(at) {
+            if let Some(leaf) = layer.leaves.get(at) {
                 return Some(leaf);
             }
         }
@@ -64,10 +65,11 @@ impl<T: Clone, const N: usize> Layer<T, N> {
     /// The values of a leaf for writing.
     #[inline]
     fn leaf_mut(&mut self, at: usize) -> &mut [Option<T>; N] {
-        if self.leaves[at].is_none() {
-            self.leaves[at] = Some(self.bring_up(at));
+        if self.leaves.get(at).is_none() {
+            let leaf = self.bring_up(at);
+            self.leaves.put(at, leaf);
         }
-        match &mut self.leaves[at] {
+        match self.leaves.get_mut(at) {
             Some(leaf) => leaf,
             None => unreachable!("it was brought up"),
         }
@@ -83,7 +85,7 @@ impl<T: Clone, const N: usize> Layer<T, N> {
                 return Box::new(found.cloned().unwrap_or_else(vacant));
             }
             let Some(own) = Arc::get_mut(below) else { break };
-            if let Some(leaf) = own.leaves.get_mut(at).and_then(Option::take) {
+            if let Some(leaf) = own.leaves.take(at) {
                 return leaf;
             }
             layer = own;
@@ -91,8 +93,13 @@ impl<T: Clone, const N: usize> Layer<T, N> {
         Box::new(vacant())
     }
 
+    /// The position after the last leaf of this layer and of those below.
+    fn end(&self) -> usize {
+        self.leaves.end().max(self.below.as_ref().map_or(0, |below| below.end()))
+    }
+
     fn iter(&self) -> impl Iterator<Item = (u32, &T)> {
-        (0..self.leaves.len()).filter_map(|at| Some((at, self.leaf(at)?))).flat_map(|(at, leaf)| {
+        (0..self.end()).filter_map(|at| Some((at, self.leaf(at)?))).flat_map(|(at, leaf)| {
             let values = leaf.iter().enumerate();
             values.filter_map(move |(place, value)| Some(((at * N + place) as u32, value.as_ref()?)))
         })
@@ -131,7 +138,7 @@ impl<T: Clone, const N: usize> Cells<T, N> {
 
     /// All taken slots are below this one.
     pub(crate) fn slots(&self) -> u32 {
-        (self.top.leaves.len() * N).next_multiple_of(SLOTS_STEP) as u32
+        (self.top.end() * N).next_multiple_of(SLOTS_STEP) as u32
     }
 
     #[inline]
@@ -152,7 +159,7 @@ impl<T: Clone, const N: usize> Cells<T, N> {
     /// A value that was written since the last snapshot.
     pub(crate) fn find_written(&mut self, slot: u32) -> Option<&mut T> {
         let (at, place) = split::<N>(slot);
-        self.top.leaves.get_mut(at)?.as_mut()?[place].as_mut()
+        self.top.leaves.get_mut(at)?[place].as_mut()
     }
 
     /// Puts a value into the smallest free slot.
@@ -179,9 +186,6 @@ impl<T: Clone, const N: usize> Cells<T, N> {
 
     fn put(&mut self, slot: u32, value: T) {
         let (at, place) = split::<N>(slot);
-        if self.top.leaves.len() <= at {
-            self.top.leaves.resize_with(at + 1, || None);
-        }
         self.top.leaf_mut(at)[place] = Some(value);
         self.len += 1;
     }
@@ -193,25 +197,13 @@ impl<T: Clone, const N: usize> Cells<T, N> {
         let Some(value) = leaf[place].take() else { panic!("slot {slot} is vacant") };
         if leaf.iter().all(Option::is_none) {
             match self.top.below {
-                None => self.free_leaf(at),
+                None => drop(self.top.leaves.take(at)),
                 Some(_) => self.hiding.push(at as u32),
             }
         }
         self.len -= 1;
         self.free.give_back(slot as usize);
         value
-    }
-
-    /// Frees the memory of a leaf without values. There must be no layer below.
-    fn free_leaf(&mut self, at: usize) {
-        let leaves = &mut self.top.leaves;
-        leaves[at] = None;
-        while leaves.last().is_some_and(Option::is_none) {
-            leaves.pop();
-        }
-        if leaves.len() * 4 < leaves.capacity() {
-            leaves.shrink_to(leaves.len() * 2);
-        }
     }
 
     /// Does one log entry's share of the clean-up after a snapshot.
@@ -225,11 +217,10 @@ impl<T: Clone, const N: usize> Cells<T, N> {
     fn rejoin_some(&mut self, work_max: usize) {
         let mut work = 0;
         while let Some(below) = self.top.below.as_mut().and_then(Arc::get_mut) {
-            while let Some(leaf) = below.leaves.pop() {
-                let own = &mut self.top.leaves[below.leaves.len()];
-                match own {
+            while let Some((at, leaf)) = below.leaves.pop() {
+                match self.top.leaves.get(at) {
                     Some(_) => work += REJOIN_DROP,
-                    None => *own = leaf,
+                    None => self.top.leaves.put(at, leaf),
                 }
                 work += 1;
                 if work >= work_max {
@@ -244,9 +235,9 @@ impl<T: Clone, const N: usize> Cells<T, N> {
             && let Some(at) = self.hiding.pop()
         {
             work += REJOIN_DROP;
-            let leaf = self.top.leaves.get(at as usize).and_then(Option::as_ref);
+            let leaf = self.top.leaves.get(at as usize);
             if leaf.is_some_and(|leaf| leaf.iter().all(Option::is_none)) {
-                self.free_leaf(at as usize);
+                self.top.leaves.take(at as usize);
             }
         }
     }
@@ -257,8 +248,7 @@ impl<T: Clone, const N: usize> Cells<T, N> {
         if layers.count() >= LAYERS_MAX {
             self.rejoin_some(usize::MAX);
         }
-        let leaves = vec![None; self.top.leaves.len()];
-        let frozen = Arc::new(std::mem::replace(&mut self.top, Layer { leaves, below: None }));
+        let frozen = Arc::new(std::mem::take(&mut self.top));
         self.top.below = Some(Arc::clone(&frozen));
         FrozenCells { layer: frozen, len: self.len }
     }
@@ -270,7 +260,7 @@ impl<T: Clone, const N: usize> Cells<T, N> {
     /// Whether nothing is left of past snapshots and removed values.
     #[cfg(test)]
     pub(crate) fn is_tidy(&self) -> bool {
-        self.top.below.is_none() && self.hiding.is_empty() && self.top.leaves.len() <= self.len
+        self.top.below.is_none() && self.hiding.is_empty() && self.top.end() <= self.len
     }
 }
 

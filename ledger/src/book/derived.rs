@@ -79,6 +79,16 @@ pub(crate) struct TimerWork {
     pub(crate) expired: u32,
     pub(crate) unknown: u32,
     pub(crate) forgotten: u32,
+    /// Whether the entry left due timers of reservations, and due lineages.
+    pub(crate) left_reservations: bool,
+    pub(crate) left_lineages: bool,
+}
+
+/// Rows that the commands of the running entry have added.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct NewRows {
+    pub(crate) reservations: usize,
+    pub(crate) lineages: usize,
 }
 
 /// A place in the id index with this bit is the slot of a tombstone.
@@ -119,6 +129,9 @@ pub(crate) struct Derived {
     pub(crate) sink: Sink,
     pub(crate) bytes: RowBytes,
     pub(crate) work: TimerWork,
+    pub(crate) made: NewRows,
+    /// Whether nobody reads the answers of the running entry.
+    pub(crate) is_quiet: bool,
 }
 
 impl Derived {
@@ -152,6 +165,12 @@ impl Derived {
 
     pub(crate) fn find_lineage(&self, lineages: &Lineages, names: LineageNames<'_>) -> Option<u32> {
         self.lineages.find(names.hash(), |slot| names.is(&lineages.get(slot).key))
+    }
+
+    /// The slot that probably has the lineage whose names have this hash. Reads no row.
+    #[inline]
+    pub(crate) fn guess_lineage(&self, hash: u64) -> Option<u32> {
+        self.lineages.find(hash, |_| true)
     }
 
     pub(crate) fn add_lineage(&mut self, lineages: &Lineages, slot: u32) {

@@ -2,7 +2,6 @@
 
 use crate::answer::State;
 use crate::book::{Book, BookReservation};
-use crate::limits::TIMERS_PER_ENTRY_MAX;
 use crate::query::Drain;
 use crate::record::{Lane, Lineage};
 use crate::unit::Unit;
@@ -46,7 +45,7 @@ impl Book {
         if drains.is_empty() {
             return drains;
         }
-        for (_, slot) in self.derived.reservation_timers.due_by(now_ms).take(TIMERS_PER_ENTRY_MAX) {
+        for (_, slot) in self.derived.reservation_timers.due_by(now_ms).take(self.entry_work().timers) {
             let row = self.reservations.get(slot);
             drains.iter_mut().filter(|drain| drain.covers(row.generation)).for_each(|drain| drain.pass(&row));
         }

@@ -14,7 +14,7 @@ use crate::book::lineage::write_key;
 use crate::book::small::write_scope;
 use crate::event::{Effect, Event, EventKind};
 use crate::ids::{TenantId, UserId};
-use crate::limits::{EVENTS_KEPT_MAX, EVENTS_KEPT_MS, TIMERS_PER_ENTRY_MAX};
+use crate::limits::{EVENTS_KEPT_MAX, EVENTS_KEPT_MS};
 use crate::plan::Level;
 use crate::record::Lane;
 use crate::shard::{RunTwice, ShardEvent};
@@ -45,7 +45,7 @@ impl Book {
 
     /// Forgets events that have been kept for as long as the plan says.
     pub(crate) fn forget_events(&mut self, now_ms: u64) {
-        for _ in 0..TIMERS_PER_ENTRY_MAX {
+        for _ in 0..self.entry_work().plain_rows {
             if self.oldest_event_due_ms().is_none_or(|due_ms| due_ms > now_ms) {
                 return;
             }

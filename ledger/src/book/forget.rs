@@ -4,10 +4,10 @@
 use crate::book::judge::accrued_at;
 use crate::book::lineage::{Sink, statement};
 use crate::book::{Book, BookReservation, Counted, Found, Uncovered};
-use crate::limits::{DROP_AGAIN_MS, GENERATIONS_PASSED_PER_ENTRY_MAX, ID_AHEAD_MS, TIMERS_PER_ENTRY_MAX};
+use crate::limits::{DROP_AGAIN_MS, ID_AHEAD_MS};
 use crate::plan::Rule;
 use crate::record::{Leg, LimitKind, Lineage, Tombstone};
-use crate::rules::BOUNDED_WORK;
+use crate::rules::{BOUNDED_WORK, SHORT_ENTRIES};
 
 impl Book {
     /// Forgets an ended reservation. False: its id is not below the id floor yet and would count as new, so the reservation is
@@ -103,7 +103,8 @@ impl Book {
     pub(crate) fn forget_tombstones(&mut self, now_ms: u64) {
         let tombstones = &self.tombstones;
         let place = |slot| tombstones.get(slot).id.place();
-        let due = self.derived.tombstone_timers.take_due(now_ms, TIMERS_PER_ENTRY_MAX, place);
+        let most = self.entry_work().plain_rows;
+        let due = self.derived.tombstone_timers.take_due(now_ms, most, place);
         for slot in due {
             let id = self.tombstones.get(slot).id;
             if id.time_ms() >= self.header.id_floor_ms {
@@ -119,14 +120,18 @@ impl Book {
     }
 
     /// Drops due lineages that have no legs and equal a new one. Since rules version 6, it stops after
-    /// [`GENERATIONS_PASSED_PER_ENTRY_MAX`] generations, and the next entry goes on.
-    pub(crate) fn drop_due_lineages(&mut self, now_ms: u64, most: usize) {
+    /// it has replayed `generations` plans and records, and the next entry goes on.
+    pub(crate) fn drop_due_lineages(&mut self, now_ms: u64, most: usize, generations: usize) {
         let is_bounded = self.header.rules_version >= BOUNDED_WORK;
         let mut due = self.derived.lineage_timers.take_due(now_ms, most, |slot| slot).into_iter();
         let mut passed = 0;
-        while passed < GENERATIONS_PASSED_PER_ENTRY_MAX
+        while passed < generations
             && let Some(slot) = due.next()
         {
+            if self.header.rules_version >= SHORT_ENTRIES {
+                // Checks the lineage before this one while it is in the processor's cache.
+                self.finish_touched();
+            }
             if is_bounded {
                 // This lineage is compared with a new one, which has to replay all generations.
                 passed += self.generations.count_after(&self.lineages.get(slot).key, 0);

@@ -123,6 +123,7 @@ mod shared_map;
 mod slots;
 mod small;
 mod snapshot;
+mod sparse;
 mod statement_rows;
 mod statements;
 mod sums;
@@ -157,8 +158,8 @@ pub(crate) use reservation::{BookReservation, Legs, can_share};
 pub(crate) use shadow::Counted;
 pub(crate) use small::{hash_freeze, hash_plan, hash_tenant};
 
-/// Lineages are large rows, and a command writes several.
-pub(crate) const LINEAGES_PER_LEAF: usize = 3;
+/// Lineages are large rows, and a command writes several. So a write after a snapshot copies only its own row.
+pub(crate) const LINEAGES_PER_LEAF: usize = 1;
 
 pub(crate) type Lineages = table::Table<Lineage, LINEAGES_PER_LEAF>;
 
@@ -234,6 +235,7 @@ impl Book {
     /// Begins a log entry: advances the clock, stores new epoch bounds and does a bounded amount of due timer work.
     pub fn begin_entry(&mut self, header: &EntryHeader) {
         self.derived.position = 0;
+        self.derived.is_quiet = false;
         self.header.index = header.index;
         self.header.term = header.term;
         self.header.clock_ms = self.header.clock_ms.max(header.stamp_ms);
@@ -264,8 +266,9 @@ impl Book {
         self.finish_touched();
     }
 
-    /// Ends the entry: hashes the rows it touched.
+    /// Ends the entry: does more timer work if that is behind, and hashes the rows that the entry touched.
     pub fn end_entry(&mut self) {
+        self.keep_pace();
         let bytes = &mut self.derived.bytes;
         self.lineages.hash_dirty(bytes);
         self.closed.hash_dirty(bytes);
@@ -290,6 +293,7 @@ impl Book {
     /// carry.
     pub fn apply_entry_quietly(&mut self, header: &EntryHeader, commands: &[Command]) {
         self.begin_entry(header);
+        self.derived.is_quiet = true;
         for part in commands.chunks(prefetch::PREFETCH_COMMANDS) {
             self.prefetch(part);
             for command in part {

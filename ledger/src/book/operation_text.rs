@@ -20,10 +20,15 @@ pub(crate) fn split(operation: &OperationId, own: ReservationId) -> (&str, Endin
     let text = operation.as_str();
     let last = |bytes: usize| text.split_at_checked(text.len().checked_sub(bytes)?);
     if let Some((beginning, end)) = last(ULID_BYTES)
+        && show_ulid(own.0, &mut [0; ULID_BYTES]) == end
+    {
+        return (beginning, Ending::Own);
+    }
+    if let Some((beginning, end)) = last(ULID_BYTES)
         && let Ok(id) = ulid::Ulid::from_string(end)
         && show_ulid(id.0, &mut [0; ULID_BYTES]) == end
     {
-        return (beginning, if id.0 == own.0 { Ending::Own } else { Ending::Ulid(id.0) });
+        return (beginning, Ending::Ulid(id.0));
     }
     if let Some((beginning, end)) = last(UUID_BYTES)
         && let Some(id) = read_uuid(end)

@@ -167,6 +167,11 @@ impl Paths {
         self.places[self.ways(hash)].iter().find(|place| place.hash == hash)?.path.as_deref()
     }
 
+    /// The path that a new one with this hash probably replaces.
+    pub(crate) fn next_to_go(&self, hash: u64) -> Option<&Path> {
+        self.places[self.ways(hash)].iter().min_by_key(|place| place.used_ms)?.path.as_deref()
+    }
+
     pub(crate) fn give_back(&mut self, at: usize, path: Box<Path>) {
         self.places[at].path = Some(path);
     }

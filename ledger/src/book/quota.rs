@@ -59,7 +59,7 @@ impl Book {
             Level::Tenant => tenant.is_some(),
             Level::User => tenant.is_some() && user.is_some(),
         };
-        let mut lines = Vec::new();
+        let mut lines = Vec::with_capacity(published.plan.limits.iter().filter(shown).count());
         for limit in published.plan.limits.iter().filter(shown) {
             let base = LineageKey {
                 limit: limit.id.clone(),
@@ -70,6 +70,10 @@ impl Book {
                 region: None,
                 lane,
             };
+            if let Some(line) = self.line_as_stored(limit, &base, now_ms) {
+                lines.push(line);
+                continue;
+            }
             for key in self.keys_of(limit, base) {
                 // Without the needed epoch bounds the line is left out. A reserve would be refused then, too.
                 if let Ok(Some((lineage, held_before))) = self.project(&key, limit.unit, now_ms) {
@@ -80,10 +84,18 @@ impl Book {
         lines
     }
 
+    /// The only line of a limit, if its lineage is up to date. This is usual right after a command, and needs no copy.
+    fn line_as_stored(&self, limit: &Limit, key: &LineageKey, now_ms: u64) -> Option<QuotaLine> {
+        let slot = self.derived.find_lineage(&self.lineages, key.into()).filter(|_| !is_split(limit))?;
+        let row = self.lineages.get(slot);
+        (!row.is_behind(now_ms, self.header.generation))
+            .then(|| self.quota_line(row, self.held_before(slot, row), now_ms))
+    }
+
     /// The lineages of a limit for a subject, sorted. If the limit is keyed by route, model or region, only those that exist in
     /// the book.
     fn keys_of(&self, limit: &Limit, base: LineageKey) -> Vec<Arc<LineageKey>> {
-        let is_split = limit.scope.route || limit.scope.model || limit.scope.region;
+        let is_split = is_split(limit);
         let is_known = || self.derived.find_lineage(&self.lineages, (&base).into()).is_some();
         let mut keys = Vec::new();
         if is_split {
@@ -153,6 +165,10 @@ impl Lineage {
             _ => (u128::try_from(self.settled_usage(held_before)).unwrap_or(0), held, self.allowance()),
         }
     }
+}
+
+fn is_split(limit: &Limit) -> bool {
+    limit.scope.route || limit.scope.model || limit.scope.region
 }
 
 fn ppm((used, allowance): (u128, u128)) -> u64 {

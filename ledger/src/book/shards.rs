@@ -10,7 +10,7 @@ use crate::book::table::Row;
 use crate::book::{Book, Uncovered};
 use crate::event::EventKind;
 use crate::ids::{GatewayName, ModelName, RegionName, RouteName, ShardId};
-use crate::limits::{CORRECTION_WINDOW_MS, TIMERS_PER_ENTRY_MAX};
+use crate::limits::CORRECTION_WINDOW_MS;
 use crate::shard::{
     Fence, GatewayRow, Shard, ShardEnd, ShardEvent, ShardHolder, ShardKeyRow, ShardState, ShardStep,
     ShardUsage,
@@ -139,7 +139,7 @@ impl Book {
 
     /// Does due timer work of shards and registrations, a bounded amount of it.
     pub(crate) fn serve_shards(&mut self, now_ms: u64) {
-        for _ in 0..TIMERS_PER_ENTRY_MAX {
+        for _ in 0..self.entry_work().timers {
             let Some(&(due_ms, slot)) = self.derived.shards.due.first() else { break };
             if due_ms > now_ms {
                 break;

@@ -14,7 +14,6 @@ use crate::event::Statement;
 use crate::ids::{LimitId, TenantId, UserId};
 use crate::limits::{
     CLOSED_LOOKED_AT_MAX, STATEMENTS_KEPT_MAX, STATEMENTS_KEPT_MS, STATEMENTS_OF_ALL_KEPT_MAX,
-    TIMERS_PER_ENTRY_MAX,
 };
 use crate::query::EpochStatement;
 use crate::record::{Account, Columns, Lane, Lineage, LineageKey};
@@ -72,7 +71,7 @@ impl Book {
 
     /// Forgets statements that have been kept for as long as the plan says.
     pub(crate) fn forget_statements(&mut self, now_ms: u64) {
-        for _ in 0..TIMERS_PER_ENTRY_MAX {
+        for _ in 0..self.entry_work().plain_rows {
             if self.oldest_statement_due_ms().is_none_or(|due_ms| due_ms > now_ms) {
                 return;
             }

@@ -6,8 +6,9 @@ use crate::answer::{Receipt, State};
 use crate::book::derived::TimerWork;
 use crate::book::{Book, BookReservation, Uncovered};
 use crate::event::Effect;
-use crate::limits::{CORRECTION_WINDOW_MS, DROPS_PER_ENTRY_MAX, ID_AHEAD_MS, TIMERS_PER_ENTRY_MAX};
+use crate::limits::{CORRECTION_WINDOW_MS, EntryWork, ID_AHEAD_MS, PLANS_KEPT_MAX};
 use crate::record::ReservationEnd;
+use crate::rules::SHORT_ENTRIES;
 use crate::unit::Amounts;
 
 impl Book {
@@ -17,9 +18,46 @@ impl Book {
         self.derived.work = TimerWork::default();
         let now_ms = self.header.clock_ms;
         self.derived.paths.age(now_ms);
+        self.serve_reservations(now_ms, self.entry_work().timers);
+        self.serve_shards(now_ms);
+        self.wake_lineages(now_ms);
+        self.forget_tombstones(now_ms);
+        self.forget_adjustments(now_ms);
+        self.forget_events(now_ms);
+        self.forget_statements(now_ms);
+        self.forget_traffic(now_ms);
+        self.forget_generations();
+        self.drop_due_lineages(now_ms, self.entry_work().drops, self.entry_work().generations);
+        self.finish_touched();
+        if self.header.rules_version >= SHORT_ENTRIES {
+            let is_due = |next_ms: Option<u64>| next_ms.is_some_and(|due_ms| due_ms <= now_ms);
+            self.derived.work.left_reservations = is_due(self.derived.reservation_timers.next_ms());
+            self.derived.work.left_lineages = is_due(self.derived.lineage_timers.next_ms());
+        }
+    }
+
+    /// If the beginning of the entry left due work, does as much more as the entry's commands have caused. So full entries cannot add
+    /// rows faster than the book forgets them. Lineages whose tenant has more than 64 kept records take longer, and also need ticks.
+    pub(crate) fn keep_pace(&mut self) {
+        let (now_ms, made) = (self.header.clock_ms, std::mem::take(&mut self.derived.made));
+        if self.derived.work.left_reservations {
+            // A reservation may expire, and is forgotten later.
+            self.serve_reservations(now_ms, 2 * made.reservations);
+        }
+        if self.derived.work.left_lineages {
+            self.drop_due_lineages(now_ms, made.lineages, made.lineages * 2 * PLANS_KEPT_MAX);
+            self.finish_touched();
+        }
+    }
+
+    pub(crate) fn entry_work(&self) -> EntryWork {
+        EntryWork::under(self.header.rules_version)
+    }
+
+    fn serve_reservations(&mut self, now_ms: u64, most: usize) {
         let reservations = &self.reservations;
         let place = |slot| reservations.id(slot).place();
-        let due = self.derived.reservation_timers.take_due(now_ms, TIMERS_PER_ENTRY_MAX, place);
+        let due = self.derived.reservation_timers.take_due(now_ms, most, place);
         let mut due = due.into_iter();
         while let Some(slot) = due.next() {
             let row = self.reservations.get(slot);
@@ -37,16 +75,6 @@ impl Book {
             }
             self.finish_touched();
         }
-        self.serve_shards(now_ms);
-        self.wake_lineages(now_ms);
-        self.forget_tombstones(now_ms);
-        self.forget_adjustments(now_ms);
-        self.forget_events(now_ms);
-        self.forget_statements(now_ms);
-        self.forget_traffic(now_ms);
-        self.forget_generations();
-        self.drop_due_lineages(now_ms, DROPS_PER_ENTRY_MAX);
-        self.finish_touched();
     }
 
     fn serve(&mut self, slot: u32, mut row: BookReservation) -> Result<(), Uncovered> {

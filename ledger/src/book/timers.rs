@@ -7,102 +7,121 @@ use crate::book::counted::count;
 
 /// The maximum number of slots in a chunk. Each entry sorts the chunk that it works on, and cancelling a timer searches its
 /// chunk.
-const CHUNK_MAX: usize = 256;
+const CHUNK_MAX: usize = 512;
 
-/// The place of a row among those that are due at the same instant.
-pub(crate) trait Place: Copy + Ord {
-    /// The smallest possible place.
-    const FIRST: Self;
-}
-
-impl Place for u32 {
-    const FIRST: u32 = 0;
-}
-
-impl Place for [u64; 2] {
-    const FIRST: [u64; 2] = [0; 2];
-}
-
-/// Slots by (due time, place). The slots are stored in unsorted chunks. A chunk covers the range from its own key to the next
-/// chunk's key. So only the slots take memory, and the work per timer does not grow with the number of timers due at the same
-/// instant.
+/// Slots by due time and place. A *place* of type `P` orders the rows that are due at the same instant.
 #[derive(Clone, Debug)]
 pub(crate) struct Timers<P> {
-    chunks: BTreeMap<(u64, P), Vec<u32>>,
+    instants: BTreeMap<u64, Chunks<P>>,
 }
 
-impl<P: Place> Default for Timers<P> {
-    fn default() -> Self {
-        Timers { chunks: BTreeMap::new() }
+/// The slots that are due at one instant, in unsorted chunks. A chunk covers the places from its own key to the next chunk's key. So
+/// only the slots take memory, and the work per timer does not grow with the number of timers. No chunk is empty.
+#[derive(Clone, Debug)]
+struct Chunks<P> {
+    /// The places before all keys of `later`. Most instants have only this chunk.
+    first: Vec<u32>,
+    later: BTreeMap<P, Vec<u32>>,
+}
+
+impl<P: Copy + Ord> Chunks<P> {
+    /// The chunk of a place, with its key in `later`.
+    fn of(&mut self, place: P) -> (Option<P>, &mut Vec<u32>) {
+        if !self.later.is_empty()
+            && let Some((key, slots)) = self.later.range_mut(..=place).next_back()
+        {
+            return (Some(*key), slots);
+        }
+        (None, &mut self.first)
+    }
+
+    /// Removes an empty chunk. False: it was the only one.
+    fn remove(&mut self, key: Option<P>) -> bool {
+        match key {
+            Some(key) => self.later.remove(&key).is_some(),
+            None => self.later.pop_first().map(|(_, next)| self.first = next).is_some(),
+        }
     }
 }
 
-impl<P: Place> Timers<P> {
+/// The position of a slot in a chunk. The processor compares the slots of a group at once.
+fn position(slots: &[u32], slot: u32) -> Option<usize> {
+    const GROUP: usize = 16;
+    let (groups, _) = slots.as_chunks::<GROUP>();
+    let has_it = |group: &[u32; GROUP]| group.iter().fold(false, |has, known| has | (*known == slot));
+    let from = GROUP * groups.iter().position(has_it).unwrap_or(groups.len());
+    Some(from + slots[from..].iter().position(|known| *known == slot)?)
+}
+
+impl<P> Default for Timers<P> {
+    fn default() -> Self {
+        Timers { instants: BTreeMap::new() }
+    }
+}
+
+impl<P: Copy + Ord> Timers<P> {
     /// Adds a timer. `place_of` gives the place of a slot that is due at the same instant.
     pub(crate) fn schedule(&mut self, due_ms: u64, place: P, slot: u32, place_of: impl Fn(u32) -> P) {
         count("timer");
-        if let Some(((of_ms, _), slots)) = self.chunks.range_mut(..=(due_ms, place)).next_back()
-            && *of_ms == due_ms
-        {
-            slots.push(slot);
-            if slots.len() > CHUNK_MAX {
-                let mut placed: Vec<(P, u32)> = slots.iter().map(|slot| (place_of(*slot), *slot)).collect();
-                // Timers that come in order leave full chunks behind.
-                let is_last = placed.iter().all(|(other, _)| *other <= place);
-                let kept = if is_last { CHUNK_MAX } else { CHUNK_MAX / 2 };
-                let (first_later, _) = *placed.select_nth_unstable(kept).1;
-                let slots_of = |part: &[(P, u32)]| part.iter().map(|(_, slot)| *slot).collect();
-                *slots = slots_of(&placed[..kept]);
-                self.chunks.insert((due_ms, first_later), slots_of(&placed[kept..]));
-            }
-            return;
+        let new = || Chunks { first: Vec::new(), later: BTreeMap::new() };
+        let chunks = self.instants.entry(due_ms).or_insert_with(new);
+        let (_, slots) = chunks.of(place);
+        slots.push(slot);
+        if slots.len() > CHUNK_MAX {
+            let mut placed: Vec<(P, u32)> = slots.iter().map(|slot| (place_of(*slot), *slot)).collect();
+            // Timers that come in order leave full chunks behind.
+            let is_last = placed.iter().all(|(other, _)| *other <= place);
+            let kept = if is_last { CHUNK_MAX } else { CHUNK_MAX / 2 };
+            let (first_later, _) = *placed.select_nth_unstable(kept).1;
+            let slots_of = |part: &[(P, u32)]| part.iter().map(|(_, slot)| *slot).collect();
+            *slots = slots_of(&placed[..kept]);
+            chunks.later.insert(first_later, slots_of(&placed[kept..]));
         }
-        self.chunks.insert((due_ms, P::FIRST), vec![slot]);
     }
 
     /// Removes a timer, if it is there.
     pub(crate) fn cancel(&mut self, due_ms: u64, place: P, slot: u32) {
         count("timer");
-        let chunk = self.chunks.range_mut(..=(due_ms, place)).next_back();
-        let Some((key, slots)) = chunk.filter(|((of_ms, _), _)| *of_ms == due_ms) else { return };
-        if let Some(at) = slots.iter().rposition(|known| *known == slot) {
-            slots.swap_remove(at);
-            if slots.is_empty() {
-                let key = *key;
-                self.chunks.remove(&key);
-            }
+        let Some(chunks) = self.instants.get_mut(&due_ms) else { return };
+        let (key, slots) = chunks.of(place);
+        let Some(at) = position(slots, slot) else { return };
+        slots.swap_remove(at);
+        if slots.is_empty() && !chunks.remove(key) {
+            self.instants.remove(&due_ms);
         }
     }
 
     /// Whether a timer is there.
     pub(crate) fn has(&self, due_ms: u64, place: P, slot: u32) -> bool {
-        let chunk = self.chunks.range(..=(due_ms, place)).next_back();
-        chunk.is_some_and(|((of_ms, _), slots)| *of_ms == due_ms && slots.contains(&slot))
+        self.instants.get(&due_ms).is_some_and(|Chunks { first, later }| {
+            later.range(..=place).next_back().map_or(first, |(_, slots)| slots).contains(&slot)
+        })
     }
 
     /// The earliest due time.
     pub(crate) fn next_ms(&self) -> Option<u64> {
-        self.chunks.first_key_value().map(|((due_ms, _), _)| *due_ms)
+        self.instants.first_key_value().map(|(due_ms, _)| *due_ms)
     }
 
     /// Timers that are due by an instant, by due time.
     pub(crate) fn due_by(&self, now_ms: u64) -> impl Iterator<Item = (u64, u32)> + '_ {
-        let due = self.chunks.iter().take_while(move |((due_ms, _), _)| *due_ms <= now_ms);
-        due.flat_map(|((due_ms, _), slots)| slots.iter().map(move |slot| (*due_ms, *slot)))
+        self.instants.range(..=now_ms).flat_map(|(due_ms, Chunks { first, later })| {
+            first.iter().chain(later.values().flatten()).map(move |slot| (*due_ms, *slot))
+        })
     }
 
     /// Takes up to `most` timers that are due, in their order.
     pub(crate) fn take_due(&mut self, now_ms: u64, most: usize, place_of: impl Fn(u32) -> P) -> Vec<u32> {
         let mut taken = Vec::new();
-        while taken.len() < most {
-            let first = self.chunks.first_entry().filter(|chunk| chunk.key().0 <= now_ms);
-            let Some(mut first) = first else { break };
-            let slots = first.get_mut();
+        while taken.len() < most
+            && let Some(mut earliest) = self.instants.first_entry().filter(|due| *due.key() <= now_ms)
+        {
+            let slots = &mut earliest.get_mut().first;
             slots.sort_by_cached_key(|slot| place_of(*slot));
             let part = slots.len().min(most - taken.len());
             taken.extend(slots.drain(..part).inspect(|_| count("timer")));
-            if slots.is_empty() {
-                first.remove();
+            if slots.is_empty() && !earliest.get_mut().remove(None) {
+                earliest.remove();
             }
         }
         taken
@@ -151,6 +170,6 @@ mod tests {
     fn timers_in_order_need_little_memory() {
         let mut timers = Timers::default();
         (0..100_000).for_each(|slot| timers.schedule(5, slot, slot, |slot| slot));
-        assert!(timers.chunks.len() <= 100_000 / CHUNK_MAX + 1, "{}", timers.chunks.len());
+        assert_eq!(timers.instants[&5].later.len(), 100_000 / CHUNK_MAX);
     }
 }
