@@ -65,7 +65,7 @@ impl Detail {
 
 /// Encodes a `FastResponse`.
 pub fn write_answers(replies: Vec<Reply>) -> Bytes {
-    let mut out = Vec::with_capacity(replies.len() * 64);
+    let mut out = Vec::with_capacity(replies.iter().map(|reply| 64 * (1 + 2 * reply.quota.len())).sum());
     for reply in replies {
         put_message(&mut out, 1, |out| put_answer(out, reply));
     }
@@ -171,7 +171,11 @@ pub fn read_answer(bytes: &[u8]) -> Result<Heard, FieldError> {
             (2, Value::Number(number)) => revision = number,
             (3, Value::Bytes(bytes)) => receipt = Some(bytes),
             (4, Value::Bytes(bytes)) => failure = Some(decode::<v1::Failure>(bytes)?),
-            (5, Value::Bytes(bytes)) => quota.push(decode::<v1::QuotaLine>(bytes)?),
+            (5, Value::Bytes(bytes)) => {
+                // A line is large, and many subjects have only one.
+                quota.reserve_exact(usize::from(quota.is_empty()));
+                quota.push(decode::<v1::QuotaLine>(bytes)?);
+            }
             (6, Value::Bytes(bytes)) => digest = Some(decode::<v1::BookDigest>(bytes)?),
             (1..=6, _) => return Err(Malformed.into()),
             _ => {}

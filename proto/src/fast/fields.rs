@@ -46,9 +46,10 @@ pub(super) fn put_message(out: &mut Vec<u8>, field: u32, write: impl FnOnce(&mut
     if len < 0x80 {
         out[start] = len as u8;
     } else {
-        let mut head = Vec::with_capacity(4);
-        push_varint(&mut head, len as u64);
-        drop(out.splice(start..=start, head));
+        // The further bytes of the length go to the end first, and then to their place.
+        out[start] = len as u8 | 0x80;
+        push_varint(out, len as u64 >> 7);
+        out[start + 1..].rotate_left(len);
     }
 }
 
@@ -141,6 +142,7 @@ pub(super) fn read_name<T: FromStr<Err = IdError>>(field: &str, bytes: &[u8]) ->
 }
 
 /// Reads amounts. Refuses the same as the conversion from the generated struct.
+#[inline]
 pub(super) fn read_amounts(bytes: &[u8]) -> Result<Amounts, FieldError> {
     let mut amounts = Amounts::NONE;
     let mut list = Fields(bytes);

@@ -173,6 +173,7 @@ fn amounts_field_len(amounts: &Amounts) -> usize {
 }
 
 /// Decodes a `LogCommand`. `None` if it is not one of the four commands, not in canonical form, or wrong.
+#[inline]
 pub(super) fn decode(bytes: &[u8]) -> Option<Command> {
     let mut whole = Reader(bytes);
     let variant = *bytes.first()?;

@@ -14,11 +14,12 @@ use bytes::Bytes;
 use holdfast_ledger::command::EpochBounds;
 use holdfast_ledger::{Command, EntryHeader};
 use prost::Message;
-use prost::encoding::{DecodeContext, decode_key, decode_varint, skip_field};
+use prost::encoding::{DecodeContext, decode_key, skip_field};
 
 use crate::field::FieldError;
 use crate::limits::BATCH_COMMANDS_MAX;
 use crate::v1;
+use crate::varint::take_varint;
 use command::supported_rules;
 
 /// An entry's payload cannot be decoded. The member must stop: if it skipped the entry, its state would differ from the
@@ -45,7 +46,8 @@ pub fn encode_entry<'a>(
         commands: Vec::new(),
         rules_version: None,
     };
-    let mut out = head.encode_to_vec();
+    let (mut out, commands) = (head.encode_to_vec(), commands.into_iter());
+    out.reserve(commands.size_hint().0 * 2 * COMMAND_BYTES_USUAL_MIN);
     for command in commands {
         out.push(COMMAND_TAG);
         if !hot::encode(command, &mut out) {
@@ -94,7 +96,7 @@ fn split(payload: &[u8], index: u64, term: u64) -> Option<(EntryHeader, Vec<Comm
             return None;
         }
         rest = after;
-        let len = usize::try_from(decode_varint(&mut rest).ok()?).ok()?;
+        let len = usize::try_from(take_varint(&mut rest)?).ok()?;
         let (bytes, after) = rest.split_at_checked(len)?;
         rest = after;
         commands.push(match hot::decode(bytes) {
