@@ -78,7 +78,7 @@ fn the_life_of_a_reservation() {
     assert_eq!((&top["limit"], &top["lines"][0]["user"]), (&"user-requests-day".into(), &"ada".into()));
     top_is_refreshed_until_it_is_interrupted(&dev);
 
-    let history = dev.ask(&["history", id]).document();
+    let history = dev.until("the index has it", &["history", id], |found| found["entries"][0].is_object());
     let entries = history["entries"].as_array().unwrap();
     assert!(entries.iter().all(|entry| entry["reservation"]["id"] == id), "{history}");
 

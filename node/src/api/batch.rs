@@ -272,6 +272,7 @@ impl<W: Wire> Batch<W> {
             Some(Ok(AppliedCommands { first_revision, answers: decided, .. })) => {
                 metrics.answer_seconds.observe(began.elapsed().as_secs_f64());
                 let digest = slots.iter().any(|slot| slot.want_digest).then(|| self.cx.digest());
+                prefetch(&decided);
                 let mut decided = decided.into_iter().zip(first_revision..);
                 for slot in slots {
                     let Some((mut answer, mut revision)) = decided.next() else { break };
@@ -303,6 +304,17 @@ impl<W: Wire> Batch<W> {
         for slot in slots {
             self.cx.metrics.count_failed(slot.kind, failure.reason);
             answers.push(failed(slot.correlation, failure.clone()));
+        }
+    }
+}
+
+/// Reads fields from all over the receipts, which another thread has made. In this loop the processor waits for many of them at once.
+fn prefetch(answers: &[Answer]) {
+    for answer in answers {
+        if let Answer::Reservation(receipt) = answer {
+            let times = receipt.expires_at_ms ^ u64::from(receipt.started_at_ms.is_some());
+            let has = receipt.actual.is_some() ^ receipt.reserved.is_empty() ^ receipt.debt.is_empty();
+            std::hint::black_box((times, has, receipt.state, Arc::strong_count(&receipt.hold)));
         }
     }
 }

@@ -86,7 +86,7 @@ pub(super) fn group_for(groups: &mut Vec<CommandGroup>, now: Instant, at: Instan
         let (shorter, longer) = (left(group.deadline.min(at)), left(group.deadline.max(at)));
         longer - shorter <= shorter / DEADLINE_GROUP_FRACTION + Duration::from_millis(1)
     };
-    let found = groups.iter().position(near);
+    let found = groups.iter().position(|group| group.deadline == at || near(group));
     let index = found.unwrap_or_else(|| {
         groups.push(CommandGroup { deadline: at, suspect: false, commands: Vec::new(), slots: Vec::new() });
         groups.len() - 1

@@ -13,7 +13,10 @@ use super::encode::encode_entry;
 use super::{ProposeError, QueuedProposal};
 use crate::clock::ClockFault;
 use crate::raft::leadership::Leadership;
-use crate::raft::limits::{CLOCK_POLL, CLOCK_WAIT, ENTRY_BYTES_MAX, ENTRY_COMMANDS_MAX, RULES_WAIT};
+use crate::raft::limits::{
+    CLOCK_POLL, CLOCK_WAIT, ENTRY_BYTES_MAX, ENTRY_COMMANDS_ENOUGH, ENTRY_COMMANDS_MAX, ENTRY_GATHER,
+    RULES_WAIT,
+};
 use crate::raft::metrics::RaftCounters;
 use crate::raft::writes::{PendingWrite, WriteOutcome};
 use crate::replica::AppliedCommands;
@@ -25,6 +28,8 @@ struct EntryUnderWay<R: AsyncRuntime> {
     writing: PendingWrite<R>,
     waiting: Vec<QueuedProposal<R>>,
     began: u64,
+    /// A small entry does not follow this one before this time, unless this one has finished.
+    gather_until: R::Instant,
 }
 
 enum BatcherEvent<R: AsyncRuntime> {
@@ -40,7 +45,7 @@ pub(crate) struct Batcher<R: AsyncRuntime> {
     bounds: BoundsKeeper,
     under_way: VecDeque<EntryUnderWay<R>>,
     under_way_max: usize,
-    /// A proposal that did not fit into the previous entry.
+    /// A proposal that did not fit into the previous entry, or that waits for it.
     held: Option<QueuedProposal<R>>,
     /// How long the first commands of a new cluster wait until all members have reported their rules version.
     rules_by: Option<R::Instant>,
@@ -91,17 +96,24 @@ impl<R: AsyncRuntime> Batcher<R> {
         {
             return BatcherEvent::Finished(written);
         }
-        if let Some(held) = self.held.take() {
-            return BatcherEvent::Arrived(Some(held));
-        }
-        match self.under_way.front_mut() {
-            None => BatcherEvent::Arrived(self.queue.recv().await),
+        let arrived = match (self.held.take(), self.under_way.front_mut()) {
+            (Some(held), _) => Some(held),
+            (None, None) => self.queue.recv().await,
             // Finished entries come first: they make room, and their callers wait.
-            Some(first) => match R::select2(&mut first.writing, self.queue.recv()).await {
-                Select2::First(written) => BatcherEvent::Finished(written),
-                Select2::Second(arrived) => BatcherEvent::Arrived(arrived),
+            (None, Some(first)) => match R::select2(&mut first.writing, self.queue.recv()).await {
+                Select2::First(written) => return BatcherEvent::Finished(written),
+                Select2::Second(arrived) => arrived,
             },
+        };
+        if arrived.as_ref().is_some_and(|first| first.commands_waiting() < ENTRY_COMMANDS_ENOUGH)
+            && let Some(until) = self.under_way.back().map(|last| last.gather_until)
+            && R::Instant::now() < until
+            && let Ok(Some(written)) = R::timeout_at(until, self.first_finished()).await
+        {
+            self.held = arrived;
+            return BatcherEvent::Finished(written);
         }
+        BatcherEvent::Arrived(arrived)
     }
 
     /// Waits for the result of the oldest entry under way. `None` if there is none.
@@ -211,9 +223,9 @@ impl<R: AsyncRuntime> Batcher<R> {
         waiting: Vec<QueuedProposal<R>>,
         only_in_term: Option<u64>,
     ) {
-        let began = self.metrics.begin();
+        let (began, gather_until) = (self.metrics.begin(), R::Instant::now() + ENTRY_GATHER);
         match self.leadership.write(payload, only_in_term).await {
-            Ok(writing) => self.under_way.push_back(EntryUnderWay { writing, waiting, began }),
+            Ok(writing) => self.under_way.push_back(EntryUnderWay { writing, waiting, began, gather_until }),
             Err(why) => answer_all(waiting, &ProposeError::Unknown(why)),
         }
         self.metrics.entries_under_way.store(self.under_way.len() as u64, Ordering::Relaxed);

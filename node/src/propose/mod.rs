@@ -1,8 +1,8 @@
 //! Proposing: packs the commands of many callers into log entries.
 //!
 //! A caller gives one or more commands and a deadline. The batcher puts all waiting commands into one entry, stamps
-//! it and hands it to Raft. It makes the next entry as soon as fewer than the allowed number of entries are under way.
-//! There is no timer: an idle cluster answers at once, and entries grow under load.
+//! it and hands it to Raft. Several entries may be under way, but a small one first waits a moment for the entry before it.
+//! So an idle cluster answers at once, and entries grow under load.
 //!
 //! An error before the entry is handed to Raft means that the commands certainly had no effect (refused, late, not the
 //! leader). After that moment every error means that the outcome is *unknown*.

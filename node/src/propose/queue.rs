@@ -75,6 +75,11 @@ impl<R: AsyncRuntime> QueuedProposal<R> {
         handed.is_ok().then_some(self)
     }
 
+    /// The commands of all proposals that wait, this one included.
+    pub(super) fn commands_waiting(&self) -> usize {
+        self.queued.as_ref().map_or(0, |queued| queued.all.load(Ordering::Relaxed))
+    }
+
     /// Whether no other proposal under way reserves one of the new ids.
     pub(super) fn has_new_ids_alone(&self) -> bool {
         self.under_way.has_alone(&self.new_ids)

@@ -11,11 +11,11 @@
 //! This check costs about as much as applying the command. So it covers only scopes whose requests were refused
 //! recently. The first refusal of a scope goes through the log, and marks the scope.
 
-use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use hashbrown::HashMap;
 use holdfast_ledger::answer::Refusal;
 use holdfast_ledger::command::{Request, Reserve};
 use holdfast_ledger::plan::Level;

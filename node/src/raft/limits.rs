@@ -52,6 +52,16 @@ pub const HEALTH_CLOCK_MS: u64 = 10_000;
 /// Pause between two log lines about a trouble that lasts.
 pub const HEALTH_LOG_INTERVAL: Duration = Duration::from_secs(60);
 
+/// How long the news of a commit waits for entries to travel with. Followers apply the last entry of a burst this much later.
+pub const COMMIT_NEWS_WAIT: Duration = Duration::from_millis(1);
+
+/// How long a small entry waits for the entry before it, while more commands may arrive. Each entry costs the members as much CPU time
+/// as some dozen commands.
+pub const ENTRY_GATHER: Duration = Duration::from_millis(2);
+
+/// An entry with this many commands does not wait for the entry before it.
+pub const ENTRY_COMMANDS_ENOUGH: usize = 256;
+
 /// Longest pause between two checks of the book's timers.
 pub const TIMER_POLL: Duration = Duration::from_millis(100);
 

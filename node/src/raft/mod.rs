@@ -10,6 +10,7 @@
 //! - Both ends of every peer call check cluster, node and disk.
 
 pub mod cluster;
+mod commits;
 mod copies;
 mod found;
 pub mod grpc;

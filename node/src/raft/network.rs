@@ -22,7 +22,7 @@ use super::shared::Shared;
 use super::snapshot::{Offload, OpenSnapshot};
 use super::transport::{Lane, Peer, PeerError, Transport, hit};
 use super::types::{Member, NodeId, RaftSnapshotMeta, RaftVote, TypeConfig};
-use super::wire;
+use super::{commits, wire};
 use crate::points::Point;
 use crate::storage::identity::Identity;
 
@@ -219,7 +219,7 @@ impl<R: AsyncRuntime> RaftNetworkV2<TypeConfig<R>> for Link<R> {
             self.follow();
             let unanswered = Arc::new(AtomicU64::new(0));
             let (sent, envelope) = (unanswered.clone(), self.envelope());
-            let requests = stream::iter([first]).chain(input).map(move |request| {
+            let requests = stream::iter([first]).chain(commits::merged::<R>(input)).map(move |request| {
                 sent.fetch_add(1, Ordering::Relaxed);
                 wire::encode_append(envelope.clone(), request)
             });

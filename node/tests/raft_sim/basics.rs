@@ -2,8 +2,11 @@
 
 use std::time::Duration;
 
+use futures_util::future::{join, join_all};
 use holdfast_node::propose::ProposeError;
 use holdfast_node::raft::{RaftStartMode, ReadError, StartError};
+use openraft_rt::AsyncRuntime;
+use openraft_rt_sim::SimRuntime;
 
 use crate::harness::{SOON, converged, founded, mark, put, put_acked, run, settled, soon, three};
 
@@ -56,11 +59,32 @@ fn waiting_commands_share_entries() {
             let commands = [mark(n)];
             node.propose(&commands, soon(SOON)).await.unwrap().first_revision
         });
-        let mut revisions = futures_util::future::join_all(all).await;
+        let mut revisions = join_all(all).await;
         revisions.sort_unstable();
         assert_eq!(revisions, (1..=500).collect::<Vec<_>>());
         let entries = node.status().applied_index.unwrap_or(0) - before;
         assert!(entries <= 20, "{entries} entries for 500 commands that waited together");
+    });
+}
+
+#[test]
+fn small_entries_wait_only_a_moment_for_the_entry_before() {
+    run(3, async {
+        let (sim, wires, leader) = founded(3).await;
+        let before = put(&sim, leader, 100).await.unwrap().index;
+        // No entry finishes while these commands come.
+        (1..=3).for_each(|node| wires.stall_syncs(node));
+        let node = sim.node(leader).unwrap();
+        let entries_after = async |us: u64| {
+            SimRuntime::sleep(Duration::from_micros(us)).await;
+            let commands = [mark(us)];
+            let look = async {
+                SimRuntime::sleep(Duration::from_micros(100)).await;
+                node.status().last_index.unwrap() - before
+            };
+            join(node.propose(&commands, soon(Duration::from_millis(20))), look).await.1
+        };
+        assert_eq!(join_all([0, 500, 1_500, 5_000].map(entries_after)).await, [1, 1, 1, 3]);
     });
 }
 

@@ -460,3 +460,19 @@ fn other_files_damaged_drop_it_too() {
     std::fs::write(dir.path().join("db").join("conf"), b"nothing that sled would write here").unwrap();
     assert_rebuilt(dir.path(), "conf");
 }
+
+#[test]
+fn missing_records_are_read_from_the_book_while_further_ones_keep_coming() {
+    let dir = tempfile::tempdir().unwrap();
+    let (asked, tell) = counted(tell_from_391);
+    let running = start_telling(dir.path(), HistoryConfig::default(), tell);
+    offer(&running.feed, batch(1));
+    running.feed.start_after(210);
+    for index in (211..).take_while(|_| asked.load(Ordering::Relaxed) == 0) {
+        assert!(index < 10_000, "the book was not asked");
+        offer(&running.feed, batch(index));
+        std::thread::sleep(Duration::from_millis(5));
+    }
+    wait_complete(&running.reader, 391, "under traffic");
+    running.thread.stop();
+}

@@ -73,10 +73,10 @@ pub(super) fn mark_panics(marker: &Path) {
 
 /// For tests: panics during a write of a record whose tenant is named in an environment variable. Has no effect in
 /// release builds.
-pub(super) fn panic_if_asked(records: &[HistoryRecord]) {
+pub(super) fn panic_if_asked(record: &HistoryRecord) {
     if cfg!(debug_assertions)
         && let Ok(tenant) = std::env::var("HOLDFAST_TEST_SLED_PANICS_AT_TENANT")
-        && records.iter().any(|record| record.tenant.as_ref() == Some(&tenant))
+        && record.tenant == Some(tenant)
     {
         panic!("a test wants sled to panic");
     }

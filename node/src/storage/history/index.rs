@@ -106,6 +106,14 @@ impl Paths {
     }
 }
 
+/// The records of a batch with their places. Their numbers begin with `first_number`.
+fn placed(batch: &HistoryBatch, first_number: u32) -> impl Iterator<Item = (RecordPlace, &HistoryRecord)> {
+    let numbered = (first_number..).zip(&batch.records);
+    numbered.map(|(number, record)| {
+        (RecordPlace { revision: record.revision, index: batch.index, number }, record)
+    })
+}
+
 fn failed(what: &str) -> HistoryError {
     HistoryError::Failed(what.to_owned())
 }
@@ -182,28 +190,32 @@ impl Index {
         Ok(())
     }
 
-    /// Adds one batch and removes old records. Ignores a batch that was added before.
-    /// Returns false if records between the previous batch and this one are missing.
+    /// Adds batches in one write, and removes old records. Ignores a batch that was added before. Returns false if records before one
+    /// of the batches are missing.
     pub(super) fn take(
         &mut self,
-        batch: &HistoryBatch,
+        batches: &[HistoryBatch],
         config: &HistoryConfig,
     ) -> Result<bool, HistoryError> {
-        let mut meta = self.meta;
-        if meta.applied_index != 0 && batch.index <= meta.applied_index {
-            return Ok(true);
+        let (mut meta, mut records, mut is_whole) = (self.meta, Vec::new(), true);
+        for batch in batches {
+            if meta.applied_index != 0 && batch.index <= meta.applied_index {
+                continue;
+            }
+            let first_revision = batch.first_revision.max(1);
+            let began = meta.complete_from_revision != 0;
+            let continues = batch.since_index <= meta.applied_index
+                || began && first_revision <= meta.indexed_revision.saturating_add(1);
+            if !began || !continues {
+                meta.complete_from_revision = first_revision;
+                meta.statements_from_revision = first_revision;
+            }
+            advance(&mut meta, batch);
+            records.extend(placed(batch, 0));
+            is_whole &= continues;
         }
-        let first_revision = batch.first_revision.max(1);
-        let began = meta.complete_from_revision != 0;
-        let continues = batch.since_index <= meta.applied_index
-            || began && first_revision <= meta.indexed_revision.saturating_add(1);
-        if !began || !continues {
-            meta.complete_from_revision = first_revision;
-            meta.statements_from_revision = first_revision;
-        }
-        advance(&mut meta, batch);
-        self.write(&batch.records, RecordPlace { revision: 0, index: batch.index, number: 0 }, meta, config)?;
-        Ok(continues)
+        self.write(&records, meta, config)?;
+        Ok(is_whole)
     }
 
     /// Adds a part of the records that the book still remembers. Only the last part changes the revision from which the
@@ -224,42 +236,45 @@ impl Index {
             meta.statements_from_revision = part.batch.last_revision.saturating_add(1);
             advance(&mut meta, &part.batch);
         }
-        let first = RecordPlace { revision: 0, index: part.batch.index, number: part.first_number };
-        self.write(&part.batch.records, first, meta, config)
+        self.write(&placed(&part.batch, part.first_number).collect::<Vec<_>>(), meta, config)
     }
 
-    /// Adds records, removes old ones and stores `meta`, in one atomic batch. `first` has the log index and the number of
-    /// the first record.
+    /// Adds records and stores `meta`. Then removes old records, which may be among the added ones.
     fn write(
         &mut self,
-        records: &[HistoryRecord],
-        first: RecordPlace,
+        records: &[(RecordPlace, &HistoryRecord)],
         mut meta: Meta,
         config: &HistoryConfig,
     ) -> Result<(), HistoryError> {
         let mut changes = Batch::default();
-        let added = self.add(records, first, &mut meta, &mut changes)?;
-        self.remove_old(config, added + HISTORY_REMOVALS_PER_BATCH, &mut meta, &mut changes)?;
-        changes.insert(keys::META, meta.encode());
+        let added = self.add(records, &mut meta, &mut changes)?;
+        self.store(changes, meta)?;
         guarded(|| {
-            self.db.apply_batch(changes)?;
-            panic_if_asked(records);
+            records.iter().for_each(|(_, record)| panic_if_asked(record));
             Ok(())
         })?;
+        let mut removals = Batch::default();
+        self.remove_old(config, added + HISTORY_REMOVALS_PER_BATCH, &mut meta, &mut removals)?;
+        if meta.bytes == self.meta.bytes { Ok(()) } else { self.store(removals, meta) }
+    }
+
+    /// Stores changes together with the metadata that describes them, atomically.
+    fn store(&mut self, mut changes: Batch, meta: Meta) -> Result<(), HistoryError> {
+        changes.insert(keys::META, meta.encode());
+        guarded(|| Ok(self.db.apply_batch(changes)?))?;
         self.meta = meta;
         Ok(())
     }
 
     fn add(
         &self,
-        records: &[HistoryRecord],
-        first: RecordPlace,
+        records: &[(RecordPlace, &HistoryRecord)],
         meta: &mut Meta,
         changes: &mut Batch,
     ) -> Result<usize, HistoryError> {
         let mut added = 0;
         let mut seen = std::collections::BTreeSet::new();
-        for (number, record) in (first.number..).zip(records) {
+        for (place, record) in records {
             let Some(value) = record.encode() else {
                 tracing::warn!(
                     revision = record.revision,
@@ -267,7 +282,6 @@ impl Index {
                 );
                 continue;
             };
-            let place = RecordPlace { revision: record.revision, number, ..first };
             let key = keys::record(&place.bytes());
             let Some(entry) = RecordKeys::of(record, &key, &value) else { continue };
             let known = guarded(|| Ok(self.db.contains_key(&entry.identity)?))?;

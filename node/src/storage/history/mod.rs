@@ -22,6 +22,7 @@
 mod guard;
 mod index;
 mod keys;
+mod pace;
 mod record;
 mod thread;
 mod writer;

@@ -108,6 +108,8 @@ pub(super) struct SharedIndex {
     pub(super) index: RwLock<Result<Index, HistoryError>>,
     /// Number of queued records.
     pub(super) queued: AtomicUsize,
+    /// All records that the ledger has offered.
+    pub(super) offered: AtomicU64,
     pub(super) left_out: AtomicU64,
     /// How often an index was dropped. Also identifies the current index.
     pub(super) dropped: AtomicU64,
@@ -140,6 +142,7 @@ impl HistoryFeed {
         if records == 0 {
             return;
         }
+        self.shared.offered.fetch_add(records as u64, Ordering::Relaxed);
         let since_index = self.covered_index.swap(index, Ordering::Relaxed);
         let make: MakeBatch = Box::new(move || HistoryBatch { since_index, index, ..make() });
         let queued = self.shared.queued.fetch_add(records, Ordering::Relaxed);
@@ -285,6 +288,7 @@ pub fn spawn_history(
     let shared = Arc::new(SharedIndex {
         index: RwLock::new(opening),
         queued: AtomicUsize::new(0),
+        offered: AtomicU64::new(0),
         left_out: AtomicU64::new(0),
         dropped: AtomicU64::new(0),
         restored_index: AtomicU64::new(0),

@@ -5,12 +5,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use super::guard::{HistoryError, mark_panics, unmark_panics};
 use super::index::{Index, Paths};
-use super::thread::{HistoryConfig, MakeBatch, Message, SharedIndex, TellRetained};
-use crate::storage::limits::HISTORY_RETAINED_INTERVAL;
+use super::pace::Pace;
+use super::thread::{HistoryBatch, HistoryConfig, MakeBatch, Message, SharedIndex, TellRetained};
+use crate::storage::limits::{HISTORY_RETAINED_INTERVAL, HISTORY_WRITE_RECORDS};
 
 pub(super) struct Writer {
     paths: Paths,
@@ -31,7 +32,7 @@ impl Writer {
         shared: Arc<SharedIndex>,
         tell: TellRetained,
     ) -> Self {
-        let pace = Pace::new(config.records_per_second_max);
+        let pace = Pace::new(config.records_per_second_max, Instant::now());
         Self { paths: Paths::new(dir), config, shared, tell, pace, lost: false, ask_again: Instant::now() }
     }
 
@@ -48,9 +49,11 @@ impl Writer {
         }
         loop {
             match message {
-                Message::Batch { index, records, make } => {
-                    self.take(index, records, make);
-                    self.shared.queued.fetch_sub(records, Ordering::Relaxed);
+                Message::Batch { .. } => {
+                    if let Some(other) = self.take(message, receiver) {
+                        message = other;
+                        continue;
+                    }
                 }
                 Message::Failed { life, error } if life == self.shared.dropped.load(Ordering::Relaxed) => {
                     self.begin_anew(&error);
@@ -126,20 +129,47 @@ impl Writer {
         }
     }
 
-    fn take(&mut self, index: u64, records: usize, make: MakeBatch) {
-        match self.applied_index() {
-            // The node replays entries that are already in the index.
-            Some(applied) if index <= applied => return,
-            Some(_) if !self.shared.stopping.load(Ordering::Relaxed) => {}
-            _ => {
-                self.shared.left_out.fetch_add(records as u64, Ordering::Relaxed);
-                return;
+    /// Writes a batch together with the next ones of the queue. Returns a message of another kind, if it meets one.
+    fn take(&mut self, first: Message, receiver: &Receiver<Message>) -> Option<Message> {
+        let (mut batches, mut taken, mut next) = (Vec::new(), 0, Some(first));
+        while let Some(Message::Batch { index, records, make }) = next {
+            batches.extend(self.make(index, records, make));
+            taken += records;
+            next = if taken < HISTORY_WRITE_RECORDS { receiver.try_recv().ok() } else { None };
+        }
+        if !batches.is_empty() {
+            let written = self.write(|index| index.take(&batches, &self.config));
+            self.settle(written);
+        }
+        self.shared.queued.fetch_sub(taken, Ordering::Relaxed);
+        self.pace.written(batches.iter().map(|batch| batch.records.len()).sum());
+        // Under steady traffic, the queue is empty only before the pause.
+        if next.is_none() && taken < HISTORY_WRITE_RECORDS {
+            self.lost |= self.is_behind_restore();
+            if self.lost && Instant::now() >= self.ask_again && !self.shared.stopping.load(Ordering::Relaxed)
+            {
+                self.ask_book();
             }
         }
-        let batch = make();
-        let taken = self.write(|index| index.take(&batch, &self.config));
-        self.settle(taken);
-        self.pace.wait(records);
+        while !self.shared.stopping.load(Ordering::Relaxed)
+            && let Some(pause) = self.pace.pause(Instant::now(), self.shared.offered.load(Ordering::Relaxed))
+        {
+            thread::sleep(pause);
+        }
+        next
+    }
+
+    /// Makes a batch, unless the index does not need it or cannot take it.
+    fn make(&self, index: u64, records: usize, make: MakeBatch) -> Option<HistoryBatch> {
+        match self.applied_index() {
+            // The node replays entries that are already in the index.
+            Some(applied) if index <= applied => None,
+            Some(_) if !self.shared.stopping.load(Ordering::Relaxed) => Some(make()),
+            _ => {
+                self.shared.left_out.fetch_add(records as u64, Ordering::Relaxed);
+                None
+            }
+        }
     }
 
     fn set(&self, index: Result<Index, HistoryError>) -> Result<Index, HistoryError> {
@@ -158,30 +188,5 @@ impl Writer {
         // Counted before the new index can be read, so that readers report faults with the right number.
         self.shared.dropped.fetch_add(1, Ordering::Relaxed);
         drop(self.set(fresh));
-    }
-}
-
-/// Limits the rate of writes.
-struct Pace {
-    per_second_max: u32,
-    /// The time at which the next write may begin.
-    paid: Instant,
-}
-
-impl Pace {
-    fn new(per_second_max: u32) -> Self {
-        Self { per_second_max: per_second_max.max(1), paid: Instant::now() }
-    }
-
-    /// Sleeps until the rate allows the next write after `records` records.
-    fn wait(&mut self, records: usize) {
-        let now = Instant::now();
-        let cost = Duration::from_secs_f64(records as f64 / f64::from(self.per_second_max));
-        // Idle time counts for at most one second.
-        let earliest = now.checked_sub(Duration::from_secs(1)).unwrap_or(now);
-        self.paid = self.paid.max(earliest) + cost;
-        if let Some(ahead) = self.paid.checked_duration_since(now) {
-            thread::sleep(ahead);
-        }
     }
 }
