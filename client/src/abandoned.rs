@@ -103,14 +103,14 @@ async fn end(core: &Core, options: &CallOptions, dropped: Dropped, mut is_open: 
 
 async fn try_to_end(core: &Core, options: &CallOptions, dropped: &Dropped) -> Result<(), CallError> {
     let id = dropped.id;
-    let released = core.run(options, None, Command::Release(Release { id }).into(), 0, Ask::brief()).await;
+    let released = core.run(options, None, Command::Release(Release { id }).into(), 0, Ask::changes()).await;
     let Some(operation) = dropped.operation.clone().filter(|_| released.as_ref().is_err_and(is_started))
     else {
         return released.map(drop);
     };
     let OperationEnd { actual, estimated } = dropped.end;
     let settle = Command::Settle(Settle { id, operation, actual, estimated });
-    core.run(options, None, settle.into(), 0, Ask::brief()).await.map(drop)
+    core.run(options, None, settle.into(), 0, Ask::changes()).await.map(drop)
 }
 
 /// Whether a release was refused because the reservation is started.

@@ -6,6 +6,7 @@ use holdfast_proto::ledger::ReservationId;
 use holdfast_proto::ledger::ids::OperationId;
 use tokio::sync::oneshot::error::RecvError;
 
+use crate::brief::Brief;
 use crate::core::Reply;
 use crate::link::Ending;
 
@@ -28,8 +29,15 @@ impl Ask<Decided> {
 
 impl Ask<FastAnswer> {
     /// Asks only for the fields that the caller cannot know. A member of an earlier release still sends the whole receipt.
-    pub(crate) fn brief() -> Self {
+    pub(crate) fn changes() -> Self {
         Ask { receipt: false, start: None, take: |answer, _| Some(answer) }
+    }
+}
+
+impl Ask<Brief> {
+    /// As [`Ask::changes`], for callers without an earlier receipt.
+    pub(crate) fn brief() -> Self {
+        Ask { receipt: false, start: None, take: |answer, id| Some(Brief::new(id, answer)) }
     }
 }
 
@@ -43,10 +51,10 @@ impl<T> Ask<T> {
     ) -> (Reply, Option<T>) {
         match ending {
             // Only a release can succeed without a receipt. A newer member may send an answer that this program cannot read.
-            Ok(Ending::Answered(Ok(FastAnswer { done: FastDone::Tombstone, .. }))) if !is_release => {
+            Ok(Ending::Answered(Ok(answer))) if matches!(answer.done, FastDone::Tombstone) && !is_release => {
                 (Reply::Lost("the member's answer has no receipt".to_owned()), None)
             }
-            Ok(Ending::Answered(Ok(answer))) => match (self.take)(answer, id) {
+            Ok(Ending::Answered(Ok(answer))) => match (self.take)(*answer, id) {
                 Some(told) => (Reply::Done, Some(told)),
                 None => (Reply::Lost("the member's answer has no receipt".to_owned()), None),
             },

@@ -208,9 +208,8 @@ impl Client {
 
     /// As [`Client::submit`], but the answer has no receipt. This costs client and member less time. For callers that only need to
     /// know whether the command was done.
-    pub async fn submit_brief(&self, command: Command) -> Result<Brief, CallError> {
-        let id = command.reservation().ok_or_else(not_batched)?;
-        Ok(Brief::new(id, self.run(command.into(), 0, Ask::brief()).await?))
+    pub fn submit_brief(&self, command: Command) -> impl Future<Output = Result<Brief, CallError>> {
+        self.run(command.into(), 0, Ask::brief())
     }
 
     /// Runs one command to its end. If the future of a reserve is dropped, the client ends what it may hold.

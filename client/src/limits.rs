@@ -38,6 +38,10 @@ pub const IN_FLIGHT_COMMANDS_MAX: usize = 8_192;
 /// message. The value equals the number of log entries that a node has in flight.
 pub const MESSAGES_UNANSWERED_MAX: usize = 4;
 
+/// How long a small message waits for the answer to the message before it. A near member answers sooner, and gets fewer and larger
+/// messages.
+pub const MESSAGE_GATHER: Duration = Duration::from_millis(4);
+
 /// If this many commands wait, they are sent without waiting for an answer: a message of this size gains nothing by waiting.
 pub const BATCH_FULL_COMMANDS: usize = 256;
 

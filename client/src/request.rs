@@ -106,7 +106,7 @@ impl Request {
     }
 
     /// The reserve command. `now_ms` and `random` make up the id if none is set.
-    pub(crate) fn into_reserve(self, now_ms: u64, random: u128) -> Result<command::Reserve, FieldError> {
+    pub(crate) fn to_reserve(&self, now_ms: u64, random: u128) -> Result<command::Reserve, FieldError> {
         let request = command::Request {
             tenant: name("tenant", &self.tenant)?,
             user: optional_name("user", self.user.as_deref())?,
@@ -128,11 +128,11 @@ impl From<command::Request> for Request {
     fn from(request: command::Request) -> Self {
         Request {
             id: None,
-            tenant: request.tenant.to_string(),
-            user: request.user.map(|name| name.to_string()),
-            route: request.route.to_string(),
-            model: request.model.map(|name| name.to_string()),
-            region: request.region.map(|name| name.to_string()),
+            tenant: request.tenant.as_str().to_owned(),
+            user: request.user.map(|name| name.as_str().to_owned()),
+            route: request.route.as_str().to_owned(),
+            model: request.model.map(|name| name.as_str().to_owned()),
+            region: request.region.map(|name| name.as_str().to_owned()),
             amounts: request.amounts,
             minimum: request.minimum,
             idempotency_key: None,

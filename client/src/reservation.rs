@@ -1,5 +1,6 @@
 //! The guard of one reservation.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_proto::ledger::answer::{Receipt, State, Tier};
@@ -32,7 +33,8 @@ use crate::request::name;
 #[derive(Debug)]
 pub struct Reservation {
     client: Client,
-    hold: Held,
+    /// Boxed, since guards move through many futures.
+    hold: Box<Held>,
     quota: Vec<v1::QuotaLine>,
     is_new: bool,
     /// Whether the guard was given up: dropping it does nothing.
@@ -41,7 +43,7 @@ pub struct Reservation {
 
 impl Reservation {
     pub(crate) fn new(client: Client, receipt: Receipt, revision: u64, quota: Vec<v1::QuotaLine>) -> Self {
-        Reservation { client, hold: Held::new(receipt, revision), quota, is_new: false, let_go: false }
+        Reservation { client, hold: Held::new(receipt, revision).into(), quota, is_new: false, let_go: false }
     }
 
     /// Records the id that this guard's own reserve call used.
@@ -105,7 +107,7 @@ impl Reservation {
     pub async fn start(&mut self, operation: impl AsRef<str>) -> Result<&Receipt, CallError> {
         let operation: OperationId = name("operation", operation.as_ref())?;
         let command = self.hold.start(operation);
-        self.submit(command).await
+        self.submit(command.into()).await
     }
 
     /// Ends the reservation with what was used. Unused amounts are given back; an overrun is booked in full.
@@ -113,7 +115,7 @@ impl Reservation {
     /// If `actual` lacks a unit that was held, `requests` settle at the held amount and all other units at 0.
     pub async fn settle(&mut self, actual: Amounts) -> Result<&Receipt, CallError> {
         let command = self.hold.settle(actual)?;
-        self.submit(command).await
+        self.submit(command.into()).await
     }
 
     /// Ends the reservation if the execution has ended and did not report all of its usage. `known` has the units that are
@@ -121,30 +123,30 @@ impl Reservation {
     /// window.
     pub async fn settle_estimated(&mut self, known: Amounts) -> Result<&Receipt, CallError> {
         let command = self.hold.settle_estimated(known)?;
-        self.submit(command).await
+        self.submit(command.into()).await
     }
 
     /// Corrects an estimated settlement, once, to what the operation really used. A unit that is absent keeps its estimate.
     pub async fn correct(&mut self, actual: Amounts) -> Result<&Receipt, CallError> {
         let command = self.hold.correct(actual)?;
-        self.submit(command).await
+        self.submit(command.into()).await
     }
 
     /// Reports that nobody knows any more whether the operation runs or what it used. Its units stay held until a receipt of
     /// the operation ends the reservation.
     pub async fn report_unknown(&mut self) -> Result<&Receipt, CallError> {
         let command = self.hold.report_unknown()?;
-        self.submit(command).await
+        self.submit(command.into()).await
     }
 
     /// Ends the reservation without any usage. Only possible before it was started.
     pub async fn release(&mut self) -> Result<&Receipt, CallError> {
-        self.submit(self.hold.release()).await
+        self.submit(self.hold.release().into()).await
     }
 
     /// Sets the end of the hold, or the usage deadline if it was started, to `extend` from now.
     pub async fn renew(&mut self, extend: Duration) -> Result<&Receipt, CallError> {
-        self.submit(self.hold.renew(as_ms(extend))).await
+        self.submit(self.hold.renew(as_ms(extend)).into()).await
     }
 
     /// Gives up the guard and returns the latest receipt. Another task or program has to end the reservation, by its id.
@@ -153,9 +155,9 @@ impl Reservation {
         self.receipt().clone()
     }
 
-    async fn submit(&mut self, command: Command) -> Result<&Receipt, CallError> {
+    async fn submit(&mut self, command: Arc<Command>) -> Result<&Receipt, CallError> {
         let named = command.operation().cloned();
-        let mut answer = self.client.run(command.into(), 0, Ask::brief()).await?;
+        let mut answer = self.client.run(command, 0, Ask::changes()).await?;
         if !answer.quota.is_empty() {
             self.quota = std::mem::take(&mut answer.quota);
         }

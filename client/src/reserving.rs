@@ -1,9 +1,10 @@
 //! Reserving: ids, the ledger's time, and reservations that are started at once.
 
+use std::sync::Arc;
+
 use holdfast_proto::ErrorReason;
 use holdfast_proto::answers::{Decided, Done};
-use holdfast_proto::ledger::ReservationId;
-use holdfast_proto::ledger::command::{Reserve, Start};
+use holdfast_proto::ledger::command::Start;
 use holdfast_proto::ledger::ids::OperationId;
 use tokio::time::Instant;
 
@@ -29,7 +30,7 @@ impl Client {
     /// - *Unavailable*: no member could be asked in time. Nothing is held.
     /// - *Unknown*: it may be held. Pass the error to [`Client::resolve`], or [`Client::release`] the id.
     pub async fn reserve(&self, request: Request) -> Result<Reservation, CallError> {
-        self.reserve_with(request, None).await
+        self.reserve_with(&request, None).await
     }
 
     /// Reserves as [`Client::reserve`] and starts the reservation with `operation`, in one step. For callers that begin the work at
@@ -51,7 +52,7 @@ impl Client {
     ) -> Result<Reservation, CallError> {
         let began = Instant::now();
         let operation: OperationId = name("operation", operation.as_ref())?;
-        let reservation = self.reserve_with(request, Some(&operation)).await?;
+        let reservation = self.reserve_with(&request, Some(&operation)).await?;
         if !reservation.is_new() || reservation.receipt().operation.as_ref() == Some(&operation) {
             return Ok(reservation);
         }
@@ -77,26 +78,15 @@ impl Client {
     /// `start`: the operation to start the reservation with.
     async fn reserve_with(
         &self,
-        request: Request,
+        request: &Request,
         start: Option<&OperationId>,
     ) -> Result<Reservation, CallError> {
         let began = Instant::now();
-        let is_chosen = request.has_id();
-        let clock = &self.core().clock;
-        let mut sent_ms = self.own_ms();
-        let mut reserve = request.into_reserve(clock.at(sent_ms), rand::random())?;
-        if is_chosen {
-            let id = reserve.id;
-            let decided = self.run(Command::Reserve(reserve).into(), 0, Ask::whole(start)).await?;
-            return Ok(self.adopt(decided)?.asked_as(id));
+        match self.reserve_once(request, start).await {
+            Err(error) if is_about_time(&error) && !request.has_id() => {}
+            answer => return answer,
         }
-        let mut answer = self.reserve_and_learn(&reserve, start, sent_ms).await;
-        if answer.as_ref().is_err_and(is_about_time) {
-            sent_ms = self.own_ms();
-            reserve.id = ReservationId::from_parts(clock.at(sent_ms), rand::random());
-            answer = Box::pin(self.with_rest(began).reserve_and_learn(&reserve, start, sent_ms)).await;
-        }
-        Ok(self.adopt(answer?)?.asked_as(reserve.id))
+        Box::pin(self.with_rest(began).reserve_once(request, start)).await
     }
 
     /// A handle whose deadline is the remaining time of a call that began at `began`.
@@ -104,23 +94,27 @@ impl Client {
         self.with_deadline(self.options.deadline.saturating_sub(began.elapsed()))
     }
 
-    /// Submits a reserve under an id that was made at `sent_ms`, and learns the ledger's time from the answer.
-    async fn reserve_and_learn(
+    /// Submits a reserve. If the client makes its id, it learns the ledger's time from the answer.
+    async fn reserve_once(
         &self,
-        reserve: &Reserve,
+        request: &Request,
         start: Option<&OperationId>,
-        sent_ms: u64,
-    ) -> Result<Decided, CallError> {
-        let answer = self.run(Command::Reserve(reserve.clone()).into(), 0, Ask::whole(start)).await;
-        let clock = &self.core().clock;
+    ) -> Result<Reservation, CallError> {
+        let (clock, sent_ms) = (&self.core().clock, self.own_ms());
+        let (id, command) = {
+            let reserve = request.to_reserve(clock.at(sent_ms), rand::random())?;
+            (reserve.id, Arc::new(Command::Reserve(reserve)))
+        };
+        let answer = self.run(command, 0, Ask::whole(start)).await;
         match &answer {
-            Ok(Decided { done: Done::Receipt(receipt), .. }) if receipt.id == reserve.id => {
+            _ if request.has_id() => {}
+            Ok(Decided { done: Done::Receipt(receipt), .. }) if receipt.id == id => {
                 clock.heard(receipt.reserved_at_ms, sent_ms, self.own_ms());
             }
             Err(CallError::Rejected(failure)) => clock.refused(failure, sent_ms, self.own_ms()),
             _ => {}
         }
-        answer
+        Ok(self.adopt(answer?)?.asked_as(id))
     }
 }
 

@@ -82,7 +82,10 @@ impl Scheduler {
     /// As [`Scheduler::turn`].
     pub fn queue(&self, turn: Turn) -> Result<Waiting, QueueFull> {
         let estimate = turn.cost;
-        let ticket = lock(&self.state).queue.arrive(turn)?;
+        let ticket = {
+            let queue = &mut lock(&self.state).queue;
+            queue.start_at_once(&turn).map_or_else(|| queue.arrive(turn), Ok)?
+        };
         let waiting = Waiting(Slot { scheduler: self.clone(), ticket, estimate, cost: 0 });
         self.give_slots();
         Ok(waiting)

@@ -118,7 +118,9 @@ impl CommandCall {
     fn next<T>(&mut self, step: Step, decided: Option<T>) -> NextOf<T> {
         match step {
             Step::Send { attempt } => {
-                if let Command::Reserve(reserve) = Arc::make_mut(&mut self.command) {
+                if matches!(&*self.command, Command::Reserve(reserve) if reserve.attempt != attempt)
+                    && let Command::Reserve(reserve) = Arc::make_mut(&mut self.command)
+                {
                     reserve.attempt = attempt;
                 }
                 NextOf::Send

@@ -49,6 +49,12 @@ impl InFlight {
         u64::from(slot.generation) << 32 | u64::from(index)
     }
 
+    /// Brings the channel of a command into the processor's cache. In a loop, the processor waits for many channels at once.
+    pub(super) fn prefetch(&self, correlation: u64) {
+        let taken = self.slots.get(correlation as u32 as usize).and_then(|slot| slot.taken.as_ref());
+        std::hint::black_box(taken.map(|unanswered| unanswered.reply.is_closed()));
+    }
+
     /// Ends the command of a correlation. Returns false if there is none.
     pub(super) fn end(&mut self, correlation: u64, ending: Ending) -> bool {
         let index = correlation as u32;

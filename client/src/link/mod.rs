@@ -1,7 +1,7 @@
 //! The batched stream of one connection, and the task that owns it.
 //!
 //! Callers queue commands. The task puts everything that is queued into one message. At most a few messages wait for an answer
-//! at a time; meanwhile the next message grows. So answers set the pace, without a timer. One timer for the whole connection
+//! at a time; meanwhile the next message grows. So answers set the pace. One timer for the whole connection
 //! watches all deadlines.
 
 mod in_flight;
@@ -25,7 +25,7 @@ use tonic::{Status, Streaming};
 
 use crate::command::Command;
 use crate::dial::Dial;
-use crate::limits::{IN_FLIGHT_COMMANDS_MAX, STREAM_MESSAGES_MAX};
+use crate::limits::{IN_FLIGHT_COMMANDS_MAX, MESSAGE_GATHER, STREAM_MESSAGES_MAX};
 use in_flight::InFlight;
 use window::Window;
 use wire::NextMessage;
@@ -66,13 +66,9 @@ impl Time {
 
 /// The result of an attempt.
 #[derive(Debug)]
-#[expect(
-    clippy::large_enum_variant,
-    reason = "it moves into the heap cell of a oneshot as it is; a box would be a second one"
-)]
 pub(crate) enum Ending {
     /// The member's answer or failure.
-    Answered(Result<FastAnswer, Failure>),
+    Answered(Result<Box<FastAnswer>, Failure>),
     /// The member refused the whole stream: nothing was done.
     Refused(Failure),
     /// The command was not sent: nothing was done.
@@ -167,12 +163,21 @@ impl Link {
 
     /// Sends and receives until the stream ends. Returns the reason.
     async fn serve(&mut self, Stream { wire, out, mut answers }: Stream) -> String {
+        let mut gather_until = Instant::now();
         loop {
             if !self.queue_is_open && self.waiting.is_empty() && !self.in_flight.is_awaited() {
                 return "the client is closed".to_owned();
             }
             let room = self.room();
             let ready = self.window.lets_go(self.waiting.len());
+            let gathers = self.window.gathers(self.waiting.len());
+            let out = &out;
+            let turn = async move {
+                if gathers {
+                    sleep_until(gather_until).await;
+                }
+                out.reserve().await
+            };
             tokio::select! {
                 biased;
                 message = answers.message() => match message {
@@ -190,10 +195,11 @@ impl Link {
                     // would get its own message.
                     tokio::task::yield_now().await;
                 }
-                permit = out.reserve(), if ready => match permit {
+                permit = turn, if ready => match permit {
                     Ok(permit) => {
                         if let Some(message) = self.next_message(wire) {
                             permit.send(message);
+                            gather_until = Instant::now() + MESSAGE_GATHER;
                         }
                     }
                     Err(_) => return "the connection was closed".to_owned(),
@@ -257,18 +263,18 @@ impl Link {
     /// Gives the answers of a message to their callers.
     fn on_message(&mut self, wire: Wire, message: Bytes) -> Result<(), FieldError> {
         self.window.on_answer();
-        let in_flight = &mut self.in_flight;
-        let mut has_decided = false;
-        wire.read(message, |correlation, ending| {
-            has_decided |= is_decision(&ending);
-            if !in_flight.end(correlation, ending) {
-                tracing::trace!(correlation, "an answer arrived after its caller had given up");
-            }
-        })?;
-        if has_decided {
+        let mut endings = Vec::new();
+        let read = wire.read(message, |correlation, ending| endings.push((correlation, ending)));
+        if endings.iter().any(|(_, ending)| is_decision(ending)) {
             self.heard = Instant::now();
         }
-        Ok(())
+        endings.iter().for_each(|(correlation, _)| self.in_flight.prefetch(*correlation));
+        for (correlation, ending) in endings {
+            if !self.in_flight.end(correlation, ending) {
+                tracing::trace!(correlation, "an answer arrived after its caller had given up");
+            }
+        }
+        read
     }
 
     fn expire(&mut self) {

@@ -21,6 +21,11 @@ impl Window {
             && (self.sent < MESSAGES_UNANSWERED_MAX || waiting >= self.batch_max.min(BATCH_FULL_COMMANDS))
     }
 
+    /// Whether the next message should wait a moment for an answer, so that more commands go into it.
+    pub(super) fn gathers(self, waiting: usize) -> bool {
+        self.sent > 0 && waiting < self.batch_max.min(BATCH_FULL_COMMANDS)
+    }
+
     /// How many of the waiting commands go into the next message.
     pub(super) fn take(self, waiting: usize) -> usize {
         waiting.min(self.batch_max)
@@ -52,8 +57,9 @@ mod tests {
         }
         assert!(!window.lets_go(1));
         assert!(window.lets_go(BATCH_FULL_COMMANDS), "a full message does not wait");
+        assert!(window.gathers(1) && !window.gathers(BATCH_FULL_COMMANDS));
         window.on_answer();
-        assert!(window.lets_go(1));
+        assert!(window.lets_go(1) && !window.gathers(1));
         assert_eq!(window.take(BATCH_COMMANDS_MAX + 5), BATCH_COMMANDS_MAX);
     }
 }

@@ -54,7 +54,7 @@ impl Wire {
 
 fn ending(outcome: Result<Result<FastAnswer, Failure>, FieldError>) -> Ending {
     match outcome {
-        Ok(answered) => Ending::Answered(answered),
+        Ok(answered) => Ending::Answered(answered.map(Box::new)),
         Err(error) => Ending::Lost(format!("the member's answer cannot be read: {error}")),
     }
 }

@@ -17,7 +17,7 @@ mod line;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use holdfast_proto::ledger::ids::TenantId;
 use holdfast_proto::ledger::limits::WEIGHT_MAX;
@@ -65,7 +65,8 @@ pub struct FairQueue {
     due: BTreeMap<DueTime, Charge>,
     waiting: BTreeMap<Ticket, TenantId>,
     running: BTreeMap<Ticket, Charge>,
-    tenants: BTreeMap<TenantId, Tenant>,
+    /// Nothing depends on the order of this map.
+    tenants: HashMap<TenantId, Tenant>,
     /// Tenants without requests whose charge is ahead of the clock. Other tenants without requests are forgotten.
     ahead: BTreeSet<(Share, TenantId)>,
 }
@@ -101,7 +102,7 @@ impl FairQueue {
             due: BTreeMap::new(),
             waiting: BTreeMap::new(),
             running: BTreeMap::new(),
-            tenants: BTreeMap::new(),
+            tenants: HashMap::new(),
             ahead: BTreeSet::new(),
         }
     }
@@ -130,6 +131,25 @@ impl FairQueue {
         self.waiting.insert(ticket, turn.tenant.clone());
         self.place(&turn.tenant);
         Ok(ticket)
+    }
+
+    /// If a slot is free and no request waits, does the same as [`FairQueue::arrive`] and [`FairQueue::start_next`], with less work.
+    pub(crate) fn start_at_once(&mut self, turn: &Turn) -> Option<Ticket> {
+        if !self.waiting.is_empty() || self.running.len() >= self.slots {
+            return None;
+        }
+        let ticket = Ticket(self.tickets);
+        self.tickets += 1;
+        let tenant = self.tenants.entry(turn.tenant.clone()).or_default();
+        self.ahead.remove(&(tenant.charged, turn.tenant.clone()));
+        (tenant.weight, tenant.waits_since) = (turn.weight.clamp(1, WEIGHT_MAX), self.clock);
+        let (charged, share) = (tenant.charged.max(self.clock), share(turn.cost.max(1), tenant.weight));
+        self.clock = due_at(charged, share, turn.priority);
+        (tenant.charged, tenant.line) = (charged.saturating_add(share), Line::default());
+        tenant.running += 1;
+        self.running.insert(ticket, Charge { tenant: turn.tenant.clone(), weight: tenant.weight, share });
+        self.forget();
+        Some(ticket)
     }
 
     /// Gives a free slot to the request whose turn it is. `None` if no slot is free or no request waits.
@@ -202,9 +222,7 @@ impl FairQueue {
         }
         if let Some((ticket, wanted)) = tenant.line.next() {
             let share = share(wanted.cost, tenant.weight);
-            let lead = 1 + wanted.priority.min(PRIORITY_LEAD_MAX - 1);
-            let at = tenant.charged.saturating_add(share.div_ceil(lead.into()));
-            let due = (at, ticket);
+            let due = (due_at(tenant.charged, share, wanted.priority), ticket);
             tenant.due = Some(due);
             self.due.insert(due, Charge { tenant: id.clone(), weight: tenant.weight, share });
         } else if tenant.running == 0 {
@@ -216,7 +234,7 @@ impl FairQueue {
     fn forget(&mut self) {
         if self.waiting.is_empty() && self.running.is_empty() {
             self.clock = 0;
-            self.tenants.clear();
+            self.tenants = HashMap::new();
             self.ahead.clear();
         }
         while let Some((charged, _)) = self.ahead.first()
@@ -227,6 +245,12 @@ impl FairQueue {
             }
         }
     }
+}
+
+/// When a request is due, after the charge of its tenant.
+fn due_at(charged: Share, share: Share, priority: u32) -> Share {
+    let lead = 1 + priority.min(PRIORITY_LEAD_MAX - 1);
+    charged.saturating_add(share.div_ceil(lead.into()))
 }
 
 /// Rounded up, so that every request moves the clock.

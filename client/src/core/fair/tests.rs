@@ -241,3 +241,35 @@ fn whatever_is_asked_of_it_nothing_is_lost_or_left_over() {
         assert_eq!(queue.tenants(), 0, "seed {seed}: tenants that are gone leave nothing");
     }
 }
+
+#[test]
+fn starting_at_once_changes_no_later_turn() {
+    use rand::{RngExt, SeedableRng};
+    let mut random = rand::rngs::StdRng::seed_from_u64(1);
+    let (mut quick, mut plain) = (FairQueue::new(4, 50), FairQueue::new(4, 50));
+    let (mut running, mut at_once) = (Vec::new(), 0);
+    for _ in 0..20_000 {
+        if running.is_empty() || random.random_bool(0.47) {
+            let tenant = format!("t{}", random.random_range(0..5)).parse().unwrap();
+            let (weight, priority) = (random.random_range(0..5), random.random_range(0..12));
+            let turn = Turn { tenant, weight, priority, cost: random.random_range(0..100) };
+            let arrived = plain.arrive(turn.clone());
+            match quick.start_at_once(&turn) {
+                Some(ticket) => {
+                    assert_eq!(plain.start_next(), Some(ticket));
+                    running.push(ticket);
+                    at_once += 1;
+                }
+                None => assert_eq!(quick.arrive(turn), arrived),
+            }
+        } else {
+            let (ticket, cost) =
+                (running.swap_remove(random.random_range(0..running.len())), random.random_range(0..200));
+            assert!(quick.finish(ticket, cost) && plain.finish(ticket, cost));
+        }
+        let next = plain.start_next();
+        assert_eq!((quick.start_next(), quick.clock, &quick.ahead), (next, plain.clock, &plain.ahead));
+        running.extend(next);
+    }
+    assert!((1_000..9_000).contains(&at_once), "{at_once}");
+}
