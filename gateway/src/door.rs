@@ -1,9 +1,10 @@
 //! The HTTP port: serves a bounded number of connections, until they end or the gateway stops.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
+use axum::body::Body;
 use holdfast_tls::{Acceptor, Connection, Incoming};
 use hyper::Request;
 use hyper::service::service_fn;
@@ -11,8 +12,8 @@ use hyper_util::rt::TokioIo;
 use hyper_util::server::graceful::GracefulShutdown;
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
-use tower::Service;
 
+use crate::api::Paths;
 use crate::config::Requests;
 use crate::connection::{AnswerBody, Phases, Stream};
 use crate::limits::HANDSHAKES_MAX;
@@ -21,7 +22,7 @@ use crate::limits::HANDSHAKES_MAX;
 pub(crate) struct Door {
     pub(crate) bounds: Requests,
     pub(crate) acceptor: Acceptor,
-    pub(crate) router: Router,
+    pub(crate) paths: Arc<Paths>,
 }
 
 impl Door {
@@ -52,7 +53,7 @@ impl Door {
 
     fn spawn(&self, stream: Connection, connections: &GracefulShutdown, place: impl Send + 'static) {
         let peer = stream.peer().cloned();
-        let (phases, router) = (Phases::new(), self.router.clone());
+        let (phases, paths) = (Phases::new(), Arc::clone(&self.paths));
         let arrival = Duration::from_millis(self.bounds.arrival_ms);
         let overdue = phases.clone().overdue(arrival, Duration::from_millis(self.bounds.idle_ms));
         let stream = Stream::new(stream, phases.clone());
@@ -61,8 +62,8 @@ impl Door {
                 request.extensions_mut().insert(peer.clone());
             }
             let answering = phases.answering();
-            let answer = router.clone().call(request);
-            async move { answer.await.map(|answer| answer.map(|body| AnswerBody { body, _answering: answering })) }
+            let answer = paths.answer(request.map(Body::new));
+            async move { Ok::<_, Infallible>(answer.await.map(|body| AnswerBody { body, _answering: answering })) }
         });
         let most = usize::try_from(self.bounds.header_bytes_max).unwrap_or(usize::MAX);
         let connection = hyper::server::conn::http1::Builder::new()

@@ -60,6 +60,10 @@ pub const JOURNAL_FRAME_BYTES: usize = 1 << 20;
 /// Changes that may wait to be written to the journal.
 pub const JOURNAL_QUEUE_MAX: usize = 4_096;
 
+/// Shortest time between two syncs of the journal while several requests write to it. On a fast disk, more syncs would take a tenth of
+/// the gateway's CPU time.
+pub const JOURNAL_BUSY_INTERVAL: Duration = Duration::from_micros(500);
+
 /// How long a removal waits for other changes to be written with it.
 pub const JOURNAL_FORGET_PATIENCE: Duration = Duration::from_millis(100);
 

@@ -186,7 +186,7 @@ impl Gateway {
             closed.cancel();
         };
         let bounds = app.config.requests.clone();
-        let door = Door { bounds, acceptor: http, router: api::router(Arc::clone(&app)) };
+        let door = Door { bounds, acceptor: http, paths: Arc::new(api::Paths::new(Arc::clone(&app))) };
         let failed = tokio::select! {
             connections = door.serve(listener, shutdown) => {
                 drain(&app, connections).await;

@@ -1,4 +1,8 @@
-//! The client with which nodes post webhooks and gateways ask upstreams, and the text of its errors.
+//! HTTP and HTTPS towards other servers: a client for the webhooks of nodes, a pool for each upstream of a gateway, and the text of
+//! their errors.
+
+mod driven;
+mod pool;
 
 use std::error::Error;
 use std::pin::Pin;
@@ -15,6 +19,8 @@ use hyper_util::rt::{TokioExecutor, TokioTimer};
 use tokio::time::timeout;
 use tower::Service;
 
+pub use pool::{Pool, PooledBody, SendError};
+
 /// A client for `http://` and `https://` addresses. Clones share its connections.
 pub type HttpsClient = Client<Connector, Full<Bytes>>;
 
@@ -24,6 +30,22 @@ pub struct Connector {
     https: HttpsConnector<HttpConnector>,
     /// How long the look-up of the name, the connection and the TLS handshake may take together.
     limit: Duration,
+}
+
+impl Connector {
+    fn new(connect: Duration) -> Connector {
+        let mut http = HttpConnector::new();
+        http.enforce_http(false);
+        http.set_nodelay(true);
+        // Divided among the addresses of a name, so that one that does not answer leaves time for the next.
+        http.set_connect_timeout(Some(connect));
+        let https = HttpsConnectorBuilder::new()
+            .with_webpki_roots()
+            .https_or_http()
+            .enable_http1()
+            .wrap_connector(http);
+        Connector { https, limit: connect }
+    }
 }
 
 impl Service<Uri> for Connector {
@@ -49,15 +71,7 @@ impl Service<Uri> for Connector {
 /// Makes a client that speaks HTTP/1.1 and follows no redirects. Certificates are checked against Mozilla's roots, which are
 /// built in. A connection may take `connect` at most, with its TLS handshake.
 pub fn client(connect: Duration) -> HttpsClient {
-    let mut http = HttpConnector::new();
-    http.enforce_http(false);
-    http.set_nodelay(true);
-    // Divided among the addresses of a name, so that one that does not answer leaves time for the next.
-    http.set_connect_timeout(Some(connect));
-    let https =
-        HttpsConnectorBuilder::new().with_webpki_roots().https_or_http().enable_http1().wrap_connector(http);
-    let connector = Connector { https, limit: connect };
-    Client::builder(TokioExecutor::new()).pool_timer(TokioTimer::new()).build(connector)
+    Client::builder(TokioExecutor::new()).pool_timer(TokioTimer::new()).build(Connector::new(connect))
 }
 
 /// An error with its causes. The first text alone, such as "client error (Connect)", says too little.

@@ -1,8 +1,9 @@
 //! Headers that say what is left of a caller's quotas, in the formats of several ecosystems.
 
-use std::fmt::Write;
+use std::fmt::{Display, Write};
 
 use axum::http::header::{HeaderMap, HeaderName, HeaderValue};
+use bytes::BytesMut;
 use holdfast_proto::figures::main_line;
 use holdfast_proto::json::instant;
 use holdfast_proto::v1::Unit;
@@ -11,93 +12,134 @@ use super::Style;
 use super::quota::{Line, Standing};
 
 /// A provider's headers for a unit: the limit, what is left of it, and when it resets.
-type Names = [(Unit, [&'static str; 3]); 2];
+type Names = [(Unit, [HeaderName; 3]); 2];
+
+const fn name(name: &'static str) -> HeaderName {
+    HeaderName::from_static(name)
+}
 
 const OPEN_AI: Names = [
     (
         Unit::Requests,
-        ["x-ratelimit-limit-requests", "x-ratelimit-remaining-requests", "x-ratelimit-reset-requests"],
+        [
+            name("x-ratelimit-limit-requests"),
+            name("x-ratelimit-remaining-requests"),
+            name("x-ratelimit-reset-requests"),
+        ],
     ),
-    (Unit::Tokens, ["x-ratelimit-limit-tokens", "x-ratelimit-remaining-tokens", "x-ratelimit-reset-tokens"]),
+    (
+        Unit::Tokens,
+        [
+            name("x-ratelimit-limit-tokens"),
+            name("x-ratelimit-remaining-tokens"),
+            name("x-ratelimit-reset-tokens"),
+        ],
+    ),
 ];
 
 const ANTHROPIC: Names = [
     (
         Unit::Requests,
         [
-            "anthropic-ratelimit-requests-limit",
-            "anthropic-ratelimit-requests-remaining",
-            "anthropic-ratelimit-requests-reset",
+            name("anthropic-ratelimit-requests-limit"),
+            name("anthropic-ratelimit-requests-remaining"),
+            name("anthropic-ratelimit-requests-reset"),
         ],
     ),
     (
         Unit::Tokens,
         [
-            "anthropic-ratelimit-tokens-limit",
-            "anthropic-ratelimit-tokens-remaining",
-            "anthropic-ratelimit-tokens-reset",
+            name("anthropic-ratelimit-tokens-limit"),
+            name("anthropic-ratelimit-tokens-remaining"),
+            name("anthropic-ratelimit-tokens-reset"),
         ],
     ),
 ];
 
-/// Writes all headers that have a value.
-pub(super) fn write(standing: &Standing, style: Style, headers: &mut HeaderMap) {
-    let mut set = |name: &'static str, value: String| {
-        // Never fails: limit ids and numbers are valid in a header.
-        if let Ok(value) = HeaderValue::from_str(&value) {
-            headers.insert(HeaderName::from_static(name), value);
+/// Writes headers. Their values share one allocation.
+struct Writer<'a> {
+    headers: &'a mut HeaderMap,
+    value: BytesMut,
+}
+
+impl Writer<'_> {
+    fn set(&mut self, name: HeaderName, value: impl Display) {
+        self.add(value);
+        self.finish(name);
+    }
+
+    /// Adds a part to the next value.
+    fn add(&mut self, part: impl Display) {
+        // Writing to memory cannot fail.
+        let _ = write!(self.value, "{part}");
+    }
+
+    /// Begins an item of a list in the next value.
+    fn begin_item(&mut self, name: &str) {
+        let comma = if self.value.is_empty() { "" } else { ", " };
+        self.add(format_args!("{comma}\"{name}\""));
+    }
+
+    /// Sets a header to the added parts, if there are any.
+    fn finish(&mut self, name: HeaderName) {
+        // Limit ids and numbers are always valid in a header.
+        if !self.value.is_empty()
+            && let Ok(value) = HeaderValue::from_maybe_shared(self.value.split().freeze())
+        {
+            self.headers.insert(name, value);
         }
-    };
-    if let Some(tier) = standing.tier {
-        set("x-quota-tier", tier.as_str().to_owned());
-    }
-    if let Some(granted) = standing.granted {
-        set("x-quota-granted-tokens", granted.to_string());
-    }
-    if let Some(main) = main_line(standing.lines.iter().map(|line| &line.quota)) {
-        set("x-quota-used", main.used.saturating_add(main.held).to_string());
-        set("x-quota-limit", main.limit.unwrap_or(u64::MAX).to_string());
-        if let Some(reset_at_ms) = main.reset_at_ms {
-            set("x-quota-reset", instant(reset_at_ms));
-        }
-    }
-    let is_anthropic = style == Style::Anthropic;
-    let names = if is_anthropic { ANTHROPIC } else { OPEN_AI };
-    for (unit, [limit, remaining, reset]) in names {
-        let Some(line) = standing.tightest(unit) else { continue };
-        set(limit, line.limit.unwrap_or(u64::MAX).to_string());
-        set(remaining, line.remaining.unwrap_or(u64::MAX).to_string());
-        // An instant in whole seconds, or the seconds until then.
-        let reset_at_ms = standing.reset_at_ms(line).div_ceil(1_000).saturating_mul(1_000);
-        set(reset, if is_anthropic { instant(reset_at_ms) } else { format!("{}s", standing.reset_s(line)) });
-    }
-    let (policy, state) = draft(standing);
-    if !policy.is_empty() {
-        set("ratelimit-policy", policy);
-        set("ratelimit", state);
     }
 }
 
-/// The two fields of the IETF draft. Its newest revision renamed `r` and `t` to `a` and `w`; both names are sent.
-fn draft(standing: &Standing) -> (String, String) {
-    let (mut policy, mut state) = (String::new(), String::new());
-    for Line { quota: line, amount, window_s } in &standing.lines {
-        let (Some(amount), Some(remaining)) = (*amount, line.remaining) else { continue };
-        let comma = if policy.is_empty() { "" } else { ", " };
-        let name = &line.limit_id;
-        let (amount, remaining) = (in_draft(amount), in_draft(remaining));
-        // Writing to a string cannot fail.
-        let _ = write!(policy, "{comma}\"{name}\";q={amount}");
-        if let Some(seconds) = window_s {
-            let _ = write!(policy, ";w={}", in_draft(*seconds));
-        }
-        let _ = write!(policy, ";qu=\"{}\"", unit_in_draft(line.unit()));
-        let reset = standing.reset_s(line);
-        // A window is never empty, also if the limit is full.
-        let window = reset.max(1);
-        let _ = write!(state, "{comma}\"{name}\";r={remaining};t={reset};a={remaining};w={window}");
+/// Writes all headers that have a value.
+pub(super) fn write(standing: &Standing, style: Style, headers: &mut HeaderMap) {
+    let mut out = Writer { headers, value: BytesMut::with_capacity(128 * (1 + standing.lines.len())) };
+    if let Some(tier) = standing.tier {
+        out.set(const { name("x-quota-tier") }, tier.as_str());
     }
-    (policy, state)
+    if let Some(granted) = standing.granted {
+        out.set(const { name("x-quota-granted-tokens") }, granted);
+    }
+    if let Some(main) = main_line(standing.lines.iter().map(|line| &line.quota)) {
+        out.set(const { name("x-quota-used") }, main.used.saturating_add(main.held));
+        out.set(const { name("x-quota-limit") }, main.limit.unwrap_or(u64::MAX));
+        if let Some(reset_at_ms) = main.reset_at_ms {
+            out.set(const { name("x-quota-reset") }, instant(reset_at_ms));
+        }
+    }
+    let is_anthropic = style == Style::Anthropic;
+    for (unit, [limit, remaining, reset]) in if is_anthropic { ANTHROPIC } else { OPEN_AI } {
+        let Some(line) = standing.tightest(unit) else { continue };
+        out.set(limit, line.limit.unwrap_or(u64::MAX));
+        out.set(remaining, line.remaining.unwrap_or(u64::MAX));
+        // An instant in whole seconds, or the seconds until then.
+        match is_anthropic {
+            true => out.set(reset, instant(standing.reset_at_ms(line).div_ceil(1_000).saturating_mul(1_000))),
+            false => out.set(reset, format_args!("{}s", standing.reset_s(line))),
+        }
+    }
+    write_draft(standing, &mut out);
+}
+
+/// The two fields of the IETF draft. Its newest revision renamed `r` and `t` to `a` and `w`; both names are sent.
+fn write_draft(standing: &Standing, out: &mut Writer<'_>) {
+    let limited = standing.lines.iter().filter_map(|line| Some((line, line.amount?, line.quota.remaining?)));
+    for (Line { quota, window_s, .. }, amount, _) in limited.clone() {
+        out.begin_item(&quota.limit_id);
+        out.add(format_args!(";q={}", in_draft(amount)));
+        if let Some(seconds) = window_s {
+            out.add(format_args!(";w={}", in_draft(*seconds)));
+        }
+        out.add(format_args!(";qu=\"{}\"", unit_in_draft(quota.unit())));
+    }
+    out.finish(const { name("ratelimit-policy") });
+    for (Line { quota, .. }, _, remaining) in limited {
+        let (remaining, reset) = (in_draft(remaining), standing.reset_s(quota));
+        out.begin_item(&quota.limit_id);
+        // A window is never empty, also if the limit is full.
+        out.add(format_args!(";r={remaining};t={reset};a={remaining};w={}", reset.max(1)));
+    }
+    out.finish(const { name("ratelimit") });
 }
 
 /// The draft defines unit names for requests and concurrent requests. Other units keep their names from the plan.

@@ -109,8 +109,10 @@ impl Standing {
     pub(crate) fn renewed(&mut self, lines: &[QuotaLine]) {
         if let (false, Some(by)) = (lines.is_empty(), &self.by) {
             let (request, policy) = &**by;
-            self.lines =
-                policy.counting(request, lines).map(|counted| Line::of(counted, policy, request)).collect();
+            self.lines.clear();
+            self.lines.reserve_exact(lines.len().min(8));
+            self.lines
+                .extend(policy.counting(request, lines).map(|counted| Line::of(counted, policy, request)));
         }
     }
 

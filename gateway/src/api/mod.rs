@@ -18,6 +18,8 @@ use axum::http::{self, StatusCode};
 use axum::middleware;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodFilter, get, on, post};
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use holdfast_proto::ledger::ReservationId;
 use tower::Service;
 
@@ -35,8 +37,37 @@ const OPENAPI: &str = include_str!("openapi.json");
 /// The ids of reservations in its examples.
 const EXAMPLE_IDS: [&str; 2] = ["01ARZ3NDEKTSV4RRFFQ69G5FAV", "01ARZ3NDEKTSV4RRFFQ69G5FAW"];
 
+/// Finds the handler of each request.
+pub(crate) struct Paths {
+    app: Arc<App>,
+    /// Rules for `POST` on one exact path. Nearly all requests have one, and skip the router with its allocations.
+    direct: Vec<Arc<PathRule>>,
+    router: Router,
+}
+
+impl Paths {
+    pub(crate) fn new(app: Arc<App>) -> Paths {
+        // The router adds the headers for other origins.
+        let rules = app.config.forwarded().into_iter().filter(|_| app.config.cors_origins.is_empty());
+        let direct =
+            rules.filter(|rule| !rule.path.ends_with("/*") && rule.allowed().contains(&Method::Post));
+        Paths { direct: direct.map(Arc::new).collect(), router: router(Arc::clone(&app)), app }
+    }
+
+    pub(crate) fn answer(&self, request: Request) -> BoxFuture<'static, Response> {
+        let rule = self.direct.iter().find(|rule| rule.path == request.uri().path());
+        match rule.filter(|_| request.method() == http::Method::POST) {
+            Some(rule) => {
+                let (app, rule) = (Arc::clone(&self.app), Arc::clone(rule));
+                async move { proxy::forward(app, &rule, request).await }.boxed()
+            }
+            None => self.router.clone().call(request).map(|Ok(response)| response).boxed(),
+        }
+    }
+}
+
 /// The routes of all paths, forwarded ones included.
-pub(crate) fn router(app: Arc<App>) -> Router {
+fn router(app: Arc<App>) -> Router {
     let mut own = Router::new()
         .route("/api/quota/{tenant}", get(quota::get))
         .route("/api/usage", get(usage::get))

@@ -270,7 +270,7 @@ pub(crate) fn upstream_path(url: &hyper::Uri, asked: &str) -> String {
         (rest.is_empty() || rest.starts_with(['/', '?'])).then_some(rest)
     };
     let rest = if has_version { without("v1").or_else(|| without(last)) } else { None };
-    format!("{stem}{}", rest.unwrap_or(asked))
+    [stem, rest.unwrap_or(asked)].concat()
 }
 
 /// Whether a segment of a path is a version, such as `v1` or `v1beta`.

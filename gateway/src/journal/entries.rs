@@ -35,17 +35,14 @@ pub(super) struct Entries {
 
 impl Entries {
     pub(super) fn apply(&mut self, Change { space, key, value }: Change) {
-        let name = (space, key);
-        if let Some(before) = self.values.get(&name) {
-            self.bytes -= entry_bytes(&name.1, before);
-        }
-        match value {
-            Some(value) => {
-                self.bytes += entry_bytes(&name.1, &value);
-                self.values.insert(name, value);
-            }
-            None => drop(self.values.remove(&name)),
-        }
+        let beside_value = entry_bytes(&key, &[]);
+        let bytes = |value: Option<&Vec<u8>>| value.map_or(0, |value| beside_value + value.len() as u64);
+        self.bytes += bytes(value.as_ref());
+        let before = match value {
+            Some(value) => self.values.insert((space, key), value),
+            None => self.values.remove(&(space, key)),
+        };
+        self.bytes -= bytes(before.as_ref());
     }
 
     /// How many bytes a log with only these entries would take.
@@ -57,6 +54,7 @@ impl Entries {
         self.values.iter().map(|((space, key), value)| (*space, key.as_slice(), value.as_slice()))
     }
 
+    /// Ordered by space and key.
     pub(super) fn to_vec(&self) -> Vec<Entry> {
         let entry = |(space, key, value): (Space, &[u8], &[u8])| Entry {
             space,

@@ -69,6 +69,19 @@ pub(crate) struct Journal {
     failed: watch::Receiver<Option<JournalError>>,
 }
 
+/// A change that is queued for the next sync.
+pub(crate) struct PendingSync<'a> {
+    journal: &'a Journal,
+    confirmed: oneshot::Receiver<()>,
+}
+
+impl PendingSync<'_> {
+    /// Returns when the change is on the device.
+    pub(crate) async fn wait(self) -> Result<(), JournalError> {
+        self.confirmed.await.map_err(|_| self.journal.failure())
+    }
+}
+
 impl Journal {
     /// Opens the journal in `dir`, or makes a new one. Returns its entries, ordered by space and key. A journal that cannot be
     /// read is moved aside, and the log says so. Blocks.
@@ -104,6 +117,16 @@ impl Journal {
 
     /// Sets an entry. Returns when it is on the device.
     pub(crate) async fn put(&self, space: Space, key: &[u8], value: Vec<u8>) -> Result<(), JournalError> {
+        self.begin_put(space, key, value).await?.wait().await
+    }
+
+    /// As [`Journal::put`], but returns when the entry is queued.
+    pub(crate) async fn begin_put(
+        &self,
+        space: Space,
+        key: &[u8],
+        value: Vec<u8>,
+    ) -> Result<PendingSync<'_>, JournalError> {
         self.send_confirmed(Some(Change::put(space, key, value)?)).await
     }
 
@@ -119,7 +142,7 @@ impl Journal {
 
     /// Returns when all changes that were made before are on the device.
     pub(crate) async fn flush(&self) -> Result<(), JournalError> {
-        self.send_confirmed(None).await
+        self.send_confirmed(None).await?.wait().await
     }
 
     /// Removes an entry soon. After a crash, the entry may still exist.
@@ -156,16 +179,20 @@ impl Journal {
         }
     }
 
-    async fn send_confirmed(&self, change: Option<Change>) -> Result<(), JournalError> {
+    async fn send_confirmed(&self, change: Option<Change>) -> Result<PendingSync<'_>, JournalError> {
         let (written, confirmed) = oneshot::channel();
         self.send(Queued { change, written: Some(written) }).await?;
-        confirmed.await.map_err(|_| self.failure())
+        Ok(PendingSync { journal: self, confirmed })
     }
 
     async fn send(&self, queued: Queued) -> Result<(), JournalError> {
-        let queue = self.queue.lock().clone();
-        let Some(queue) = queue else { return Err(self.failure()) };
-        queue.send(queued).await.map_err(|_| self.failure())
+        let (queue, queued) = {
+            let queue = self.queue.lock();
+            let Some(queue) = queue.as_ref() else { return Err(self.failure()) };
+            let Err(refused) = queue.try_send(queued) else { return Ok(()) };
+            (queue.clone(), refused.into_inner())
+        };
+        Box::pin(queue.send(queued)).await.map_err(|_| self.failure())
     }
 
     fn failure(&self) -> JournalError {

@@ -8,7 +8,7 @@ use tokio::time::{Instant, timeout_at};
 use super::JournalError;
 use super::entries::Change;
 use super::store::Store;
-use crate::limits::JOURNAL_FORGET_PATIENCE;
+use crate::limits::{JOURNAL_BUSY_INTERVAL, JOURNAL_FORGET_PATIENCE};
 
 /// One change, and the caller that waits for it, if there is one.
 pub(super) struct Queued {
@@ -42,12 +42,17 @@ impl Writer {
 
     async fn write_all(&mut self) -> io::Result<()> {
         while self.take_group().await {
+            let (began, is_busy) = (Instant::now(), self.waiting.len() > 1);
             self.store.write()?;
             for written in self.waiting.drain(..) {
                 // Fails if the caller has gone, which is fine.
                 let _ = written.send(());
             }
             self.store.tidy()?;
+            if is_busy {
+                // The runtime's timers count whole milliseconds, and this thread has no other task.
+                std::thread::sleep(JOURNAL_BUSY_INTERVAL.saturating_sub(began.elapsed()));
+            }
         }
         // An empty frame ends the log: see `Store::write`.
         self.store.write()

@@ -112,7 +112,11 @@ impl Body {
 
     /// The object as text.
     pub fn to_bytes(&self) -> Bytes {
-        serde_json::to_vec(&self.0).unwrap_or_default().into()
+        let length: usize = self.0.iter().map(|(name, value)| name.len() + value.get().len() + 4).sum();
+        let mut text = Vec::with_capacity(length + 1);
+        // Writing texts to memory never fails.
+        let _ = serde_json::to_writer(&mut text, &self.0);
+        text.into()
     }
 }
 

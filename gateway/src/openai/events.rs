@@ -40,7 +40,7 @@ impl Events {
     /// The position after the first empty line. Lines end with LF, CR LF or CR.
     fn end(&self) -> Option<usize> {
         let bytes = &self.bytes[..];
-        (self.searched..bytes.len()).filter(|at| matches!(bytes[*at], b'\n' | b'\r')).find_map(|at| {
+        line_ends(&bytes[self.searched..]).map(|at| self.searched + at).find_map(|at| {
             let rest = &bytes[at..];
             let found =
                 [&b"\n\n"[..], b"\r\n\r\n", b"\r\r", b"\n\r\n"].into_iter().find(|end| rest.starts_with(end));
@@ -49,10 +49,16 @@ impl Events {
     }
 }
 
+fn line_ends(bytes: &[u8]) -> impl Iterator<Item = usize> {
+    memchr::memchr2_iter(b'\n', b'\r', bytes)
+}
+
 /// The data of an event, its lines joined; `None` if it has none.
 pub fn data_of(event: &[u8]) -> Option<Cow<'_, [u8]>> {
     let mut data: Option<Cow<'_, [u8]>> = None;
-    for line in event.split(|byte| matches!(byte, b'\n' | b'\r')) {
+    let mut start = 0;
+    for end in line_ends(event).chain([event.len()]) {
+        let line = &event[std::mem::replace(&mut start, end + 1)..end];
         let Some(value) = line.strip_prefix(b"data:") else { continue };
         let value = value.strip_prefix(b" ").unwrap_or(value);
         match &mut data {

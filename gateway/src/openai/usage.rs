@@ -167,20 +167,20 @@ fn first(one: Option<u64>, other: Option<u64>) -> Option<u64> {
 fn with_members<'a>(objects: &[&'a Value], names: &[&str]) -> Vec<&'a Value> {
     let mut all = objects.to_vec();
     for &object in objects {
-        all.extend(names.iter().filter_map(|name| object.get(*name)));
+        all.extend(named(object, names));
     }
     all
 }
 
 /// The largest number under these names. Providers that know several names may fill in only one.
 fn most(objects: &[&Value], names: &[&str]) -> u64 {
-    let mut most = 0;
-    for object in objects {
-        for name in names {
-            most = most.max(object.get(*name).and_then(number).unwrap_or(0));
-        }
-    }
-    most
+    objects.iter().flat_map(|object| named(object, names)).filter_map(number).max().unwrap_or(0)
+}
+
+/// The members of an object that have one of these names.
+fn named<'a>(object: &'a Value, names: &[&str]) -> impl Iterator<Item = &'a Value> {
+    let members = object.as_object().into_iter().flatten();
+    members.filter(|(name, _)| names.contains(&name.as_str())).map(|(_, value)| value)
 }
 
 impl Usage {

@@ -20,7 +20,7 @@ impl Operations {
         // From here on the journal ensures that the reservation ends, so dropping it must not release it.
         reservation.detach();
         if self.try_to_end(id, &mut kept.record).await.is_over() && written.is_ok() {
-            self.over(kept).await;
+            self.over(&mut kept).await;
         }
     }
 

@@ -128,27 +128,34 @@ impl Operations {
         reservation: Reservation,
         name: OperationId,
         usage_deadline_ms: u64,
-    ) -> Result<Running, NotBegun> {
+    ) -> Result<Box<Running>, NotBegun> {
         let record = Record::new(&name, None);
-        let (mut operation, step) = Operation::begin(reservation.id(), name);
-        let mut kept = self.keep(operation.id(), record);
-        let driven = self.drive(&mut operation, &mut kept, step).await;
+        let kept = self.keep(reservation.id(), record);
+        let (operation, step) = Operation::begin(reservation.id(), name);
+        let mut running = Box::new(Running { operation, usage_deadline_ms, kept });
+        let driven = self.drive(&mut running, step).await;
         let (step, _) = driven.map_err(NotBegun::Journal)?;
         // From here on the journal ensures that the reservation ends, so dropping it must not release it.
         reservation.detach();
         match step {
             OperationStep::NotStarted { error, out_of_reach: true } => Err(NotBegun::OutOfReach(error)),
             OperationStep::NotStarted { error, .. } => Err(NotBegun::Refused(error)),
-            _ => Ok(Running { operation, usage_deadline_ms, kept }),
+            _ => Ok(running),
         }
     }
 
     /// Writes the end of an operation to the journal and settles it in the ledger. Returns the new quota lines once the ledger
-    /// has confirmed it. If this takes longer than [`SETTLE_PATIENCE`], returns `None` and continues in the background.
-    pub(crate) async fn end(self: &Arc<Self>, running: Running, end: OperationEnd) -> Option<Vec<QuotaLine>> {
+    /// has confirmed it. If this takes longer than [`SETTLE_PATIENCE`], returns `None` and continues in the background. If the
+    /// future is dropped, the reconciler settles.
+    pub(crate) async fn end(
+        self: &Arc<Self>,
+        running: Box<Running>,
+        end: OperationEnd,
+    ) -> Option<Vec<QuotaLine>> {
         let operations = Arc::clone(self);
-        let task = self.tasks.spawn(Box::pin(async move { operations.end_to_end(running, end).await }));
-        tokio::time::timeout(SETTLE_PATIENCE, task).await.ok()?.ok()?
+        let mut ending = Box::pin(async move { operations.end_to_end(running, end).await });
+        let ended = tokio::time::timeout(SETTLE_PATIENCE, &mut ending).await;
+        ended.map_err(|_| self.tasks.spawn(ending)).ok()?
     }
 
     /// Renews the usage deadline of a running operation until the future is dropped.
@@ -184,7 +191,7 @@ impl Operations {
     }
 
     /// Resumes a running operation from before a restart. The reconciler then does not end this operation.
-    pub(crate) fn resume(&self, id: ReservationId, usage_deadline_ms: u64) -> Option<Running> {
+    pub(crate) fn resume(&self, id: ReservationId, usage_deadline_ms: u64) -> Option<Box<Running>> {
         let mut left = self.left.lock();
         let place = left.iter().position(|(other, _)| *other == id)?;
         let name = left[place].1.operation.parse::<OperationId>().ok()?;
@@ -192,7 +199,7 @@ impl Operations {
         // The ledger knows its start, or learns it from the reconciler.
         let (operation, _) = Operation::begin(id, name);
         let kept = Journaled { id, record, is_over: false, left: Arc::clone(&self.left) };
-        Some(Running { operation, usage_deadline_ms, kept })
+        Some(Box::new(Running { operation, usage_deadline_ms, kept }))
     }
 
     fn keep(&self, id: ReservationId, record: Record) -> Journaled {
@@ -203,8 +210,7 @@ impl Operations {
     /// Writes and submits until the operation needs something else. Returns that step, with the quota lines of the last answer.
     async fn drive(
         &self,
-        operation: &mut Operation,
-        kept: &mut Journaled,
+        Running { operation, kept, .. }: &mut Running,
         mut step: OperationStep,
     ) -> Result<(OperationStep, Vec<QuotaLine>), JournalError> {
         let mut quota = Vec::new();
@@ -218,9 +224,10 @@ impl Operations {
                 OperationStep::Submit(start) => operation.on_answer(self.starts.submit_brief(*start).await),
                 OperationStep::WriteAndSubmit(end, settle) => {
                     kept.record.ended = Some(StoredEnd::from(end));
-                    let write = self.journal.put(kept.id, &kept.record);
-                    let (written, mut answer) = tokio::join!(write, self.client.submit_brief(*settle));
-                    written?;
+                    let written = self.journal.begin_put(kept.id, &kept.record).await;
+                    // The disk is usually faster than the ledger. In this order, the task wakes only once.
+                    let mut answer = self.client.submit_brief(*settle).await;
+                    written?.wait().await?;
                     if let Ok(brief) = &mut answer {
                         quota = std::mem::take(&mut brief.quota);
                     }
@@ -232,7 +239,7 @@ impl Operations {
     }
 
     /// Removes an operation from the journal, once the ledger knows its end.
-    async fn over(&self, mut kept: Journaled) {
+    async fn over(&self, kept: &mut Journaled) {
         kept.is_over = true;
         self.forget(kept.id).await;
     }
@@ -247,13 +254,12 @@ impl Operations {
         end.estimated && self.receipts.comes_late()
     }
 
-    async fn end_to_end(&self, running: Running, end: OperationEnd) -> Option<Vec<QuotaLine>> {
-        let Running { mut operation, mut kept, .. } = running;
-        let (id, step) = (operation.id(), operation.end(end));
-        match self.drive(&mut operation, &mut kept, step).await {
+    async fn end_to_end(&self, mut running: Box<Running>, end: OperationEnd) -> Option<Vec<QuotaLine>> {
+        let (id, step) = (running.id(), running.operation.end(end));
+        match self.drive(&mut running, step).await {
             Ok((OperationStep::Settled, quota)) => {
                 if !self.awaits_receipt(&end) {
-                    self.over(kept).await;
+                    self.over(&mut running.kept).await;
                 }
                 return Some(quota);
             }

@@ -37,7 +37,7 @@ type Fields = (String, u64, Option<StoredEnd>);
 impl Record {
     /// The record of an operation that begins now. `ended` is set if it is settled at once.
     pub(super) fn new(operation: &OperationId, ended: Option<OperationEnd>) -> Self {
-        let (operation, ended) = (operation.to_string(), ended.map(Into::into));
+        let (operation, ended) = (operation.as_str().to_owned(), ended.map(Into::into));
         Record { operation, began_ms: unix_ms(), ended, background: None }
     }
 }
@@ -81,9 +81,9 @@ impl Record {
     /// Encodes the version, then the fields as bincode, then the data needed to resume a background operation.
     pub(super) fn encode(&self) -> Result<Vec<u8>, String> {
         let background = self.background.as_ref().filter(|_| self.ended.is_none());
-        let mut bytes = vec![if background.is_some() { BACKGROUND_VERSION } else { VERSION }];
-        let fields: Fields = (self.operation.clone(), self.began_ms, self.ended);
-        bytes.extend(bincode::encode_to_vec(fields, config()).map_err(|error| error.to_string())?);
+        let version = if background.is_some() { BACKGROUND_VERSION } else { VERSION };
+        let fields = (version, &self.operation, self.began_ms, self.ended);
+        let mut bytes = bincode::encode_to_vec(fields, config()).map_err(|error| error.to_string())?;
         bytes.extend(background.into_iter().flatten());
         Ok(bytes)
     }

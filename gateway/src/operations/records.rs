@@ -5,14 +5,23 @@ use std::sync::Arc;
 use holdfast_client::ReservationId;
 
 use super::record::Record;
-use crate::journal::{Entry, Journal, JournalError, Space};
+use crate::journal::{Entry, Journal, JournalError, PendingSync, Space};
 
 pub(super) struct Records(pub(super) Arc<Journal>);
 
 impl Records {
     /// Writes a record. Returns when it is synced to disk.
     pub(super) async fn put(&self, id: ReservationId, record: &Record) -> Result<(), JournalError> {
-        self.0.put(Space::OPERATIONS, &key(id), record.encode().map_err(JournalError)?).await
+        self.begin_put(id, record).await?.wait().await
+    }
+
+    /// As [`Records::put`], for a caller that has other work before it waits for the disk.
+    pub(super) async fn begin_put(
+        &self,
+        id: ReservationId,
+        record: &Record,
+    ) -> Result<PendingSync<'_>, JournalError> {
+        self.0.begin_put(Space::OPERATIONS, &key(id), record.encode().map_err(JournalError)?).await
     }
 
     /// Removes a record in the background. If a crash prevents this, the next run ends the operation again, which changes

@@ -5,26 +5,26 @@ use std::time::{Duration, Instant};
 
 use axum::body::Body;
 use axum::http::StatusCode;
-use axum::http::header::{CONTENT_ENCODING, HeaderMap, HeaderValue};
+use axum::http::header::{CONTENT_ENCODING, HeaderMap, HeaderName, HeaderValue};
 use axum::response::Response;
 use bytes::{Bytes, BytesMut};
 use futures_util::stream;
 use holdfast_client::ReservationId;
-use holdfast_https::with_causes;
+use holdfast_https::{PooledBody, with_causes};
 use holdfast_proto::ledger::ids::ShardId;
 use holdfast_proto::v1::QuotaLine;
 use http_body_util::BodyExt;
-use hyper::body::Incoming;
+use hyper::body::Body as _;
 use serde::de::IgnoredAny;
 use tokio::sync::mpsc;
-use tokio::time::timeout;
 
 use super::asked::Key;
 use super::exchange::{Caller, Counted};
 use super::gathered::Gathered;
-use super::headers::passed_on;
+use super::headers::for_caller;
 use super::replay::Replays;
 use super::stored::TenantIds;
+use super::within::within;
 use crate::answer::{ErrorAnswer, Standing};
 use crate::app::App;
 use crate::config::Upstream;
@@ -171,9 +171,9 @@ impl Answering {
     }
 
     fn headers(&self, upstream: &HeaderMap) -> HeaderMap {
-        let mut headers = passed_on(upstream);
+        let mut headers = for_caller(upstream);
         if let Some(value) = self.reservation.and_then(|id| HeaderValue::from_str(&id.to_string()).ok()) {
-            headers.insert("x-holdfast-reservation", value);
+            headers.insert(const { HeaderName::from_static("x-holdfast-reservation") }, value);
         }
         match self.shard.and_then(|id| HeaderValue::from_str(&id.to_string()).ok()) {
             // Only the ledger knows what is left of the quota.
@@ -214,7 +214,7 @@ impl Answering {
     /// `is_background`: also reads the provider's id of the response if the caller has hung up.
     pub(super) async fn pass_on(
         &self,
-        body: Incoming,
+        body: PooledBody,
         parts: &mpsc::Sender<Part>,
         hides_usage: bool,
         is_background: bool,
@@ -230,12 +230,12 @@ impl Answering {
         let is_whole = loop {
             let frame = tokio::select! {
                 biased;
-                frame = timeout(pause, body.next()) => frame,
+                frame = within(pause, body.next()) => frame,
                 () = parts.closed(), if !is_background || seen.response.is_some() => break false,
                 () = app.cut.cancelled() => break false,
             };
-            match frame {
-                Ok(Some(Ok(bytes))) => events.push(&bytes),
+            let bytes = match frame {
+                Ok(Some(Ok(bytes))) => bytes,
                 Ok(None) => break true,
                 Ok(Some(Err(error))) => {
                     tracing::warn!(
@@ -250,9 +250,10 @@ impl Answering {
                     );
                     break false;
                 }
-            }
+            };
+            events.push(&bytes);
             // Events that arrived together are sent together.
-            let mut part = BytesMut::new();
+            let mut part = BytesMut::with_capacity(bytes.len());
             while let Some(event) = events.next_event() {
                 let shown = seen.look(&event) || !hides_usage;
                 if seen.done {
@@ -267,22 +268,17 @@ impl Answering {
             }
             let is_needed = is_background && seen.response.is_none();
             if !part.is_empty()
-                && !matches!(timeout(unread, parts.send(Ok(self.tagged(part.freeze())))).await, Ok(Ok(())))
+                && !matches!(within(unread, parts.send(Ok(self.tagged(part.freeze())))).await, Ok(Ok(())))
                 && !is_needed
             {
                 return Passed { seen, rest: Bytes::new(), is_whole: false, first_token };
             }
             if seen.done {
                 // The body usually ends right after this. Reading its end allows the connection to be used again.
-                while let Ok(Some(Ok(_))) = timeout(DONE_PATIENCE, body.next()).await {}
+                let _ = within(DONE_PATIENCE, async { while let Some(Ok(_)) = body.next().await {} }).await;
                 break true;
             }
         };
-        // What has arrived counts, also if the stream was stopped before it was passed on.
-        events.push(&body.take());
-        while let Some(event) = events.next_event() {
-            seen.look(&event);
-        }
         let left = events.rest();
         if !left.is_empty() {
             seen.look(&left);
@@ -300,11 +296,11 @@ fn respond(status: StatusCode, headers: HeaderMap, body: Body) -> Response {
 }
 
 /// Reads a whole body, within its limits.
-pub(super) async fn collect(mut body: Incoming, bounds: &Upstream) -> Result<Bytes, String> {
+pub(super) async fn collect(mut body: PooledBody, bounds: &Upstream) -> Result<Bytes, String> {
     let pause = Duration::from_millis(bounds.pause_ms);
     let mut whole = BytesMut::new();
     loop {
-        match timeout(pause, body.frame()).await {
+        match within(pause, body.frame()).await {
             Ok(None) => return Ok(whole.freeze()),
             Ok(Some(Ok(frame))) => whole.extend_from_slice(frame.data_ref().map_or(&[][..], |data| data)),
             Ok(Some(Err(error))) => return Err(with_causes(&error)),
@@ -312,6 +308,9 @@ pub(super) async fn collect(mut body: Incoming, bounds: &Upstream) -> Result<Byt
         }
         if whole.len() as u64 > bounds.answer_bytes_max {
             return Err(format!("the answer has more than {} bytes", bounds.answer_bytes_max));
+        }
+        if body.is_end_stream() {
+            return Ok(whole.freeze());
         }
     }
 }

@@ -202,7 +202,8 @@ pub(super) fn question(head: &Parts, whose: &[&str], bytes: &[u8]) -> u128 {
         digest.update(part.as_bytes());
     }
     // Methods and addresses contain no spaces, so the parts cannot be confused.
-    digest.update(format!("{} {} ", head.method, head.uri).as_bytes());
+    let address = head.uri.path_and_query().map_or("", |address| address.as_str());
+    [head.method.as_str(), " ", address, " "].iter().for_each(|part| digest.update(part.as_bytes()));
     digest.update(bytes);
     digest.digest128()
 }

@@ -61,34 +61,35 @@ pub(super) struct Exchange {
 
 impl Exchange {
     /// Takes the request from its admission to its end.
-    pub(super) async fn run(mut self, mut caller: Caller) {
+    pub(super) async fn run(mut self: Box<Self>, mut caller: Caller) {
+        let _in_progress = self.in_progress.take();
+        match self.prepare(&mut caller).await {
+            Ok(Some((mut job, counted, place))) => job.run(counted, place, caller).await,
+            Ok(None) => {}
+            Err(problem) => drop(caller.send(Err(problem))),
+        }
+    }
+
+    /// Waits for a slot and starts the request. `None`: the caller has hung up. Without a job, dropping the reservation releases it.
+    async fn prepare(
+        mut self: Box<Self>,
+        caller: &mut Caller,
+    ) -> Result<Option<(Box<Job>, Counted, UpstreamSlot)>, ErrorAnswer> {
         let standing = standing(&self.admitted, &self.request);
         let mut standing = standing.in_style(Style::of(self.asked.form));
         let policy = Arc::clone(&self.admitted.policy);
         // `None` if a newer plan has the route and this gateway does not know that plan yet.
         let route = policy.route_for(&self.request);
-        let degraded = self.make_do(&mut standing).and_then(|()| self.degrade(route));
+        self.make_do(&mut standing)?;
+        self.degrade(route)?;
         let may_run_twice = self.asked.may_run_twice(&self.head.method);
-        let body = match degraded.and_then(|()| Outgoing::take(&mut self.asked).map_err(ErrorAnswer::from)) {
-            Ok(body) => body,
-            // Dropping the reservation releases it.
-            Err(problem) => return drop(caller.send(Err(problem))),
-        };
+        let body = Outgoing::take(&mut self.asked)?;
         let mut places = self.places(route);
-        let Some(turn) = self.turn(&mut places, route, &mut caller).await else { return };
-        let begun = match turn {
-            Ok(place) => self.begin(route).await.map(|running| (place, running)),
-            Err(problem) => Err(problem),
-        };
-        let (place, running) = match begun {
-            Ok(begun) => begun,
-            Err(problem) => return drop(caller.send(Err(problem))),
-        };
-        let Exchange {
-            app, head, asked, request, dialect, price, key, question, ids, in_progress, room, ..
-        } = self;
+        let Some(place) = self.turn(&mut places, route, caller).await.transpose()? else { return Ok(None) };
+        let running = self.begin(route).await?;
+        let Exchange { app, head, asked, request, dialect, price, key, question, ids, room, .. } = *self;
         let of_model = || policy.price(asked.model.as_ref().map_or("", |model| model.as_str()));
-        let job = Job {
+        let job = Box::new(Job {
             tally: UsageTally::new(request.tenant.clone(), &asked, price, of_model),
             app,
             head,
@@ -104,9 +105,8 @@ impl Exchange {
             may_run_twice,
             may_run: false,
             background: None,
-        };
-        job.run(running, place, caller).await;
-        drop(in_progress);
+        });
+        Ok(Some((job, running, place)))
     }
 
     /// If fewer tokens were granted than the request asks for, shortens the completion to them.
@@ -225,7 +225,7 @@ pub(super) enum Counted {
     /// Nothing. The plan admits requests of this route uncounted while the ledger does not answer.
     Not,
     /// Its reservation in the ledger.
-    ByLedger(Running),
+    ByLedger(Box<Running>),
     /// An emergency shard.
     ByShard(ShardRun),
 }

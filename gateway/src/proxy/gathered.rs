@@ -2,6 +2,7 @@
 //! each of them would cost more than all other work on the stream.
 
 use bytes::{Bytes, BytesMut};
+use futures_util::FutureExt;
 use http_body_util::BodyExt;
 use hyper::body::Body;
 
@@ -10,7 +11,6 @@ use crate::limits::GATHERED_BYTES_MAX;
 /// A body that is read in larger parts.
 pub(super) struct Gathered<B: Body> {
     body: B,
-    bytes: BytesMut,
     has_ended: bool,
     /// A read error. It is reported after the bytes that arrived before it.
     error: Option<B::Error>,
@@ -18,32 +18,25 @@ pub(super) struct Gathered<B: Body> {
 
 impl<B: Body<Data = Bytes> + Unpin> Gathered<B> {
     pub(super) fn new(body: B) -> Self {
-        Gathered { body, bytes: BytesMut::new(), has_ended: false, error: None }
+        Gathered { body, has_ended: false, error: None }
     }
 
-    /// The next bytes; `None` at the end. Waits for the network only while it has no bytes.
+    /// The next bytes; `None` at the end. Waits only while it has no bytes, so dropping the future loses nothing.
     pub(super) async fn next(&mut self) -> Option<Result<Bytes, B::Error>> {
-        while !self.has_ended && self.bytes.len() < GATHERED_BYTES_MAX {
-            let frame = tokio::select! {
-                biased;
-                frame = self.body.frame() => frame,
-                // The connection's task runs meanwhile, and hands over the next chunk if it has one.
-                () = tokio::task::yield_now(), if !self.bytes.is_empty() => break,
+        let mut bytes = BytesMut::new();
+        while !self.has_ended && bytes.len() < GATHERED_BYTES_MAX {
+            let frame = self.body.frame();
+            let Some(frame) = (if bytes.is_empty() { Some(frame.await) } else { frame.now_or_never() })
+            else {
+                break;
             };
             match frame {
-                Some(Ok(frame)) => {
-                    self.bytes.extend_from_slice(frame.data_ref().map_or(&[][..], |data| data))
-                }
+                Some(Ok(frame)) => bytes.extend_from_slice(frame.data_ref().map_or(&[][..], |data| data)),
                 Some(Err(error)) => (self.has_ended, self.error) = (true, Some(error)),
                 None => self.has_ended = true,
             }
         }
-        if self.bytes.is_empty() { self.error.take().map(Err) } else { Some(Ok(self.take())) }
-    }
-
-    /// The bytes that a cancelled [`Gathered::next`] has read.
-    pub(super) fn take(&mut self) -> Bytes {
-        self.bytes.split().freeze()
+        if bytes.is_empty() { self.error.take().map(Err) } else { Some(Ok(bytes.freeze())) }
     }
 }
 
@@ -62,7 +55,7 @@ mod tests {
     #[tokio::test]
     async fn chunks_that_have_arrived_do_not_wait_for_more() {
         let chunks = stream::iter([chunk("a"), chunk("b")]).chain(stream::pending());
-        assert_eq!(Gathered::new(StreamBody::new(chunks)).next().await, Some(Ok("ab".into())));
+        assert_eq!(Gathered::new(StreamBody::new(chunks)).next().now_or_never(), Some(Some(Ok("ab".into()))));
     }
 
     #[tokio::test]

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use axum::http::header::{self, HeaderMap, HeaderName};
+use axum::http::header::{self, HeaderMap, HeaderName, HeaderValue};
 use axum::http::uri::PathAndQuery;
 use percent_encoding::percent_decode_str;
 
@@ -61,31 +61,30 @@ const SECRET_ENDS: [&str; 14] = [
 ];
 
 /// The headers that are forwarded, in either direction.
-pub(super) fn passed_on(headers: &HeaderMap) -> HeaderMap {
+fn passed_on(headers: &HeaderMap) -> impl Iterator<Item = (&HeaderName, &HeaderValue)> {
     // The `Connection` header lists other headers that are only for that connection.
-    let named: Vec<String> = headers
-        .get_all(header::CONNECTION)
-        .iter()
-        .filter_map(|value| value.to_str().ok())
-        .flat_map(|value| value.split(','))
-        .map(|name| name.trim().to_ascii_lowercase())
-        .collect();
-    let private = |name: &str| PRIVATE_PREFIXES.iter().any(|prefix| name.starts_with(prefix));
-    let goes = |name: &HeaderName| {
+    let listed = headers.get_all(header::CONNECTION).iter().filter_map(|value| value.to_str().ok());
+    let listed: Vec<&str> = listed.flat_map(|value| value.split(',')).map(str::trim).collect();
+    headers.iter().filter(move |(name, _)| {
         !OWN_HEADERS.contains(name)
-            && !private(name.as_str())
-            && !named.iter().any(|named| named == name.as_str())
-    };
-    headers.iter().filter(|(name, _)| goes(name)).map(|(name, value)| (name.clone(), value.clone())).collect()
+            && !PRIVATE_PREFIXES.iter().any(|prefix| name.as_str().starts_with(prefix))
+            && !listed.iter().any(|listed| listed.eq_ignore_ascii_case(name.as_str()))
+    })
 }
 
-/// The headers of a request without the caller's secrets.
-pub(super) fn without_secrets(mut headers: HeaderMap) -> HeaderMap {
-    let secret: Vec<_> = headers.keys().filter(|name| names_secret(name.as_str())).cloned().collect();
-    for name in &secret {
-        headers.remove(name);
+/// The headers of a request that go upstream: without the caller's secrets.
+pub(super) fn for_upstream(headers: &HeaderMap) -> HeaderMap {
+    let public = passed_on(headers).filter(|(name, _)| !names_secret(name.as_str()));
+    public.map(|(name, value)| (name.clone(), value.clone())).collect()
+}
+
+/// The headers of an answer that go to the caller, with room for the gateway's own.
+pub(super) fn for_caller(headers: &HeaderMap) -> HeaderMap {
+    let mut passed = HeaderMap::with_capacity(headers.keys_len() + 9);
+    for (name, value) in passed_on(headers) {
+        passed.append(name, value.clone());
     }
-    headers
+    passed
 }
 
 /// The path and the query without the caller's secrets.
@@ -104,11 +103,11 @@ pub(super) fn address(asked: &PathAndQuery) -> Cow<'_, str> {
 
 /// Whether a header or a query parameter with this name carries a secret.
 fn names_secret(name: &str) -> bool {
-    let letters = name.chars().filter(char::is_ascii_alphanumeric);
-    let plain: String = letters.map(|letter| letter.to_ascii_lowercase()).collect();
+    let backwards =
+        name.bytes().rev().filter(u8::is_ascii_alphanumeric).map(|letter| letter.to_ascii_lowercase());
+    let ends_with = |end: &str| backwards.clone().take(end.len()).eq(end.bytes().rev());
     // `page_token` is a place in a list, and `metadata[key]` is a filter.
-    let is_other = plain.ends_with("pagetoken") || name.contains('[');
-    !is_other && SECRET_ENDS.iter().any(|end| plain.ends_with(end))
+    SECRET_ENDS.into_iter().any(ends_with) && !ends_with("pagetoken") && !name.contains('[')
 }
 
 #[cfg(test)]
@@ -140,7 +139,7 @@ mod tests {
         for (name, value) in all {
             headers.insert(name, value.parse().unwrap());
         }
-        let passed = passed_on(&headers);
+        let passed = for_caller(&headers);
         let names: Vec<_> = passed.keys().map(HeaderName::as_str).collect();
         assert_eq!(
             names,

@@ -13,7 +13,7 @@ use axum::response::Response;
 use bytes::Bytes;
 use holdfast_client::core::OperationEnd;
 use holdfast_client::{Amounts, TenantId};
-use hyper::body::Incoming;
+use holdfast_https::PooledBody;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
@@ -63,7 +63,7 @@ pub(super) struct Job {
 
 impl Job {
     /// Runs the request to its end, also if the caller hangs up.
-    pub(super) async fn run(mut self, counted: Counted, place: UpstreamSlot, caller: Caller) {
+    pub(super) async fn run(&mut self, counted: Counted, place: UpstreamSlot, caller: Caller) {
         let app = Arc::clone(&self.app);
         let began = Instant::now();
         app.metrics.running.inc();
@@ -79,7 +79,7 @@ impl Job {
         if let Some(runs_at) = self.background.take() {
             app.replays.has_answer(self.question);
             // Write the response to the journal before the caller learns its id.
-            Box::pin(background::follow(&app, counted, self.tally, runs_at)).await;
+            Box::pin(background::follow(&app, counted, self.tally.clone(), runs_at)).await;
             return last.deliver(&self.answering, &app.replays).await;
         }
         if !last.is_unanswered() {
@@ -193,7 +193,7 @@ impl Job {
     /// Reads an answer that is not a stream.
     async fn whole(
         &mut self,
-        answer: Response<Incoming>,
+        answer: Response<PooledBody>,
         mut caller: Caller,
         upstream: &Upstream,
     ) -> Attempt {
@@ -261,7 +261,7 @@ impl Job {
     /// Passes a stream on while it arrives.
     async fn stream(
         &mut self,
-        answer: Response<Incoming>,
+        answer: Response<PooledBody>,
         caller: Caller,
         upstream: &Upstream,
     ) -> (OperationEnd, Last) {
@@ -352,7 +352,7 @@ fn failure(status: StatusCode) -> &'static str {
 
 /// Errors of the upstream that the caller did not cause. They used nothing, unless the request [is lost](is_lost). `may_run`:
 /// another upstream may still work on it.
-fn problem_of(answer: &Response<Incoming>, may_run: bool) -> Option<ErrorAnswer> {
+fn problem_of(answer: &Response<PooledBody>, may_run: bool) -> Option<ErrorAnswer> {
     let status = answer.status();
     if status == StatusCode::TOO_MANY_REQUESTS {
         let cost = if may_run { "" } else { ", and nothing was charged" };

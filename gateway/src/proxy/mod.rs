@@ -22,6 +22,7 @@ mod tally;
 mod trace;
 mod upstream;
 mod upstreams;
+mod within;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,7 +39,7 @@ use holdfast_proto::ledger::plan::Price;
 use http_body_util::BodyExt;
 use hyper::body::Body as _;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 use tracing::Instrument;
 
 use crate::admission::Admitted;
@@ -53,6 +54,7 @@ use crate::shards::ShardRun;
 use asked::{Key, ParsedRequest};
 use exchange::Exchange;
 use replay::{Begun, InProgress};
+use within::within;
 
 pub(crate) use azure::make_usual;
 pub(crate) use background::{Background, resume};
@@ -142,7 +144,7 @@ async fn handle(
         Some(room) => problem.with_help(&asked.size_help(room, price.as_deref())),
         None => problem,
     })?;
-    let exchange = Exchange {
+    let exchange = Box::new(Exchange {
         app: Arc::clone(app),
         head,
         asked,
@@ -156,7 +158,7 @@ async fn handle(
         ids,
         in_progress,
         room,
-    };
+    });
     // The exchange continues if the caller hangs up, since what runs has to be settled.
     let (answer, answered) = oneshot::channel();
     app.tasks.spawn(Box::pin(exchange.run(answer)).in_current_span());
@@ -231,7 +233,7 @@ async fn arrive(app: &App, mut body: Body) -> Result<(Bytes, Option<Room>), Erro
     let until = Instant::now() + Duration::from_millis(arrival_ms);
     let (mut whole, mut room) = (BytesMut::new(), None::<Room>);
     loop {
-        let frame = timeout_at(until, body.frame()).await.map_err(|_| {
+        let frame = within(until - Instant::now(), body.frame()).await.map_err(|_| {
             ErrorAnswer::new(StatusCode::REQUEST_TIMEOUT, "body_too_slow", "the body did not arrive in time")
         })?;
         let Some(frame) = frame else { return Ok((whole.freeze(), room)) };
@@ -243,7 +245,7 @@ async fn arrive(app: &App, mut body: Body) -> Result<(Bytes, Option<Room>), Erro
         }
         let has = room.as_ref().map_or(0, |room| room.num_permits() as u32);
         let wanted = Arc::clone(&app.room).acquire_many_owned(blocks(length).saturating_sub(has));
-        let Ok(Ok(more)) = timeout_at(until, wanted).await else {
+        let Ok(Ok(more)) = within(until - Instant::now(), wanted).await else {
             let detail = "the gateway has no memory for another request body; try again";
             let problem = ErrorAnswer::new(StatusCode::SERVICE_UNAVAILABLE, "gateway_busy", detail);
             return Err(problem.with_retry_after(1_000));
@@ -253,6 +255,9 @@ async fn arrive(app: &App, mut body: Body) -> Result<(Bytes, Option<Room>), Erro
             Some(room) => room.merge(more),
         }
         whole.extend_from_slice(&data);
+        if body.is_end_stream() {
+            return Ok((whole.freeze(), room));
+        }
     }
 }
 

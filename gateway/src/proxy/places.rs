@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use holdfast_client::{Slot, Turn};
-use tokio::time::timeout;
 
 use super::upstream::Upstream;
+use super::within::within;
 use crate::answer::ErrorAnswer;
 
 /// The upstreams that were not asked yet, in order.
@@ -45,7 +45,7 @@ impl Places {
         let mut why = "no other one is left";
         while let Some(upstream) = self.pick() {
             let patience = Duration::from_millis(upstream.config.turn_ms);
-            match timeout(patience, upstream.scheduler.turn(self.turn.clone())).await {
+            match within(patience, upstream.scheduler.turn(self.turn.clone())).await {
                 Ok(Ok(slot)) => return Ok(UpstreamSlot { upstream, slot }),
                 Ok(Err(_)) => why = "too many requests wait for it",
                 Err(_) => why = "this request waited too long for its turn",

@@ -1,8 +1,8 @@
 //! Errors of the upstream: what the log and the caller learn of them.
 
 use axum::http::{HeaderMap, Response, StatusCode};
+use holdfast_https::PooledBody;
 use http_body_util::BodyExt;
-use hyper::body::Incoming;
 use serde_json::Value;
 use tokio::time::{Instant, timeout_at};
 
@@ -23,7 +23,7 @@ const SPENT: [&str; 6] = [
 /// Logs an error that the caller must not see, and completes the caller's answer: whether and when to try again.
 pub(super) async fn explain(
     problem: ErrorAnswer,
-    answer: Response<Incoming>,
+    answer: Response<PooledBody>,
     upstream: &Upstream,
 ) -> ErrorAnswer {
     let (head, body) = answer.into_parts();
@@ -57,7 +57,7 @@ fn complete(problem: ErrorAnswer, status: StatusCode, headers: &HeaderMap, body:
 }
 
 /// The beginning of a body, as far as it arrives in time.
-async fn beginning(mut body: Incoming) -> Vec<u8> {
+async fn beginning(mut body: PooledBody) -> Vec<u8> {
     let until = Instant::now() + REFUSAL_PATIENCE;
     let mut read: Vec<u8> = Vec::new();
     while read.len() < REFUSAL_BYTES_MAX {

@@ -16,6 +16,7 @@ use crate::gen_ai::{Measured, Operation, operation_name};
 use crate::openai::{Answer, Estimate, Form, Seen, Usage, read_answer};
 
 /// What is known of a request while it runs.
+#[derive(Clone)]
 pub(super) struct UsageTally {
     pub(super) tenant: TenantId,
     pub(super) form: Form,

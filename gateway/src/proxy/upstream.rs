@@ -6,19 +6,19 @@ use std::time::{Duration, Instant};
 
 use axum::http::header::{self, HeaderMap, HeaderValue};
 use axum::http::request::Parts;
+use axum::http::uri::PathAndQuery;
 use axum::http::{Request, Response, StatusCode, Uri};
 use bytes::Bytes;
 use holdfast_client::Scheduler;
-use holdfast_https::{HttpsClient, with_causes};
+use holdfast_https::{Pool, PooledBody, SendError};
 use holdfast_proto::ledger::ids::TenantId;
 use holdfast_proto::ledger::plan::Match;
 use http_body_util::Full;
-use hyper::body::Incoming;
 use parking_lot::{Mutex, MutexGuard};
 use quick_cache::sync::Cache;
 use tokio::sync::Semaphore;
 
-use super::headers::{address, passed_on, without_secrets};
+use super::headers::{address, for_upstream};
 use super::outgoing::Takes;
 use crate::breaker::Breaker;
 use crate::config::{self, ApiKey, Dialect};
@@ -41,7 +41,7 @@ pub(crate) struct Upstream {
     pub(super) provider: Option<&'static str>,
     /// Permits for polls of background responses.
     pub(super) questions: Semaphore,
-    client: HttpsClient,
+    pool: Pool,
     url: Uri,
     takes: Match,
     key: Option<ApiKey>,
@@ -82,7 +82,7 @@ impl Upstream {
             provider: url.host().and_then(provider_at),
             questions: Semaphore::new(RESPONSE_QUESTIONS_MAX),
             scheduler: Scheduler::new(config.slots as usize, config.waiting_max as usize),
-            client: holdfast_https::client(Duration::from_millis(config.connect_ms)),
+            pool: Pool::new(url.clone(), Duration::from_millis(config.connect_ms)),
             url,
             takes: config.takes(),
             key: config.api_key()?,
@@ -118,19 +118,18 @@ impl Upstream {
         body: Bytes,
         tenant: &TenantId,
         asked: Dialect,
-    ) -> Result<Response<Incoming>, NoAnswer> {
-        let refused = |error: &dyn std::fmt::Display| NoAnswer::Refused(error.to_string());
-        let mut request = Request::builder().method(from.method.clone()).uri(self.uri(&from.uri)?);
-        if let Some(headers) = request.headers_mut() {
-            *headers = without_secrets(passed_on(&from.headers));
-            self.identify(headers, tenant, asked);
-        }
-        let request = request.body(Full::new(body)).map_err(|error| refused(&error))?;
-        let failed = |error: hyper_util::client::legacy::Error| match error.is_connect() {
-            true => NoAnswer::NotSent(with_causes(&error)),
-            false => NoAnswer::Lost(with_causes(&error)),
+    ) -> Result<Response<PooledBody>, NoAnswer> {
+        let sending = {
+            let mut request = Request::new(Full::new(body));
+            (*request.method_mut(), *request.uri_mut()) = (from.method.clone(), self.target(&from.uri)?);
+            *request.headers_mut() = for_upstream(&from.headers);
+            self.identify(request.headers_mut(), tenant, asked);
+            Box::pin(self.pool.send(request))
         };
-        self.client.request(request).await.map_err(failed)
+        sending.await.map_err(|error| match error {
+            SendError::NotSent(why) => NoAnswer::NotSent(why),
+            SendError::Lost(why) => NoAnswer::Lost(why),
+        })
     }
 
     /// Adds the headers that authenticate this platform to the upstream.
@@ -247,13 +246,11 @@ impl Upstream {
         u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
 
-    fn uri(&self, asked: &Uri) -> Result<Uri, NoAnswer> {
-        let refused = |error: &dyn std::fmt::Display| NoAnswer::Refused(error.to_string());
+    /// The path and the query at the upstream.
+    fn target(&self, asked: &Uri) -> Result<Uri, NoAnswer> {
         let rest = asked.path_and_query().map_or(Cow::Borrowed("/"), address);
-        let path = config::upstream_path(&self.url, &rest);
-        let mut parts = self.url.clone().into_parts();
-        parts.path_and_query = Some(path.parse().map_err(|error| refused(&error))?);
-        Uri::from_parts(parts).map_err(|error| refused(&error))
+        let path = PathAndQuery::try_from(config::upstream_path(&self.url, &rest));
+        path.map(Uri::from).map_err(|error| NoAnswer::Refused(error.to_string()))
     }
 }
 
@@ -266,9 +263,15 @@ mod tests {
         Upstream::new(0, &config::Upstream { url: url.into(), ..Default::default() }).unwrap()
     }
 
+    /// The whole address that a request goes to.
+    fn uri(url: &str, asked: &str) -> String {
+        let upstream = upstream(url);
+        let (url, target) = (&upstream.url, upstream.target(&asked.parse().unwrap()).unwrap());
+        format!("{}://{}{target}", url.scheme().unwrap(), url.authority().unwrap())
+    }
+
     #[test]
     fn the_path_is_put_behind_the_address() {
-        let uri = |url, asked: &str| upstream(url).uri(&asked.parse().unwrap()).unwrap().to_string();
         assert_eq!(uri("http://a:1", "/v1/x?y=1"), "http://a:1/v1/x?y=1");
         assert_eq!(uri("https://a/base/", "/v1/x"), "https://a/base/v1/x");
         assert_eq!(uri("https://a/base/", "/v1/x?key=1"), "https://a/base/v1/x");
@@ -277,9 +280,7 @@ mod tests {
 
     #[test]
     fn case_124_the_base_urls_of_providers_work() {
-        let chat = |base: &str| {
-            upstream(base).uri(&"/v1/chat/completions?a=/v1".parse().unwrap()).unwrap().to_string()
-        };
+        let chat = |base: &str| uri(base, "/v1/chat/completions?a=/v1");
         for (base, wanted) in [
             ("https://api.openai.com", "https://api.openai.com/v1/chat/completions"),
             ("https://api.openai.com/v1", "https://api.openai.com/v1/chat/completions"),

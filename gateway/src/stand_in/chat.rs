@@ -27,38 +27,50 @@ fn finish_reason(ask: &Ask) -> &'static str {
     if answer::is_cut_short(ask) { "length" } else { "stop" }
 }
 
-fn whole(ask: &Ask) -> Result<Value, ProviderError> {
-    let text = answer::text(ask);
-    let choice = |index| {
-        json!({
-            "index": index,
-            "message": {"role": "assistant", "content": text, "refusal": null, "annotations": []},
-            "logprobs": null,
-            "finish_reason": finish_reason(ask),
-        })
+fn whole(ask: &Ask) -> Result<String, ProviderError> {
+    let (text, usage) = (answer::text(ask), answer::usage(ask, COMPLETION_NAMES));
+    let choice = |index| WholeChoice {
+        index,
+        message: Message { role: "assistant", content: &text, refusal: None, annotations: [] },
+        logprobs: None,
+        finish_reason: finish_reason(ask),
     };
-    let mut document = json!({
-        "id": id(ask),
-        "object": "chat.completion",
-        "created": CREATED,
-        "model": ask.model,
-        "choices": (0..ask.choices).map(choice).collect::<Vec<_>>(),
-    });
-    answer::put_usage(&mut document, answer::usage(ask, COMPLETION_NAMES));
-    if let Some(tier) = &ask.orders.service_tier {
-        document["service_tier"] = tier.as_str().into();
-    }
-    Ok(document)
+    let document = Document {
+        id: &id(ask),
+        object: "chat.completion",
+        created: CREATED,
+        model: &ask.model,
+        choices: &(0..ask.choices).map(choice).collect::<Vec<_>>(),
+        usage: Some(&usage).filter(|usage| !usage.is_null()),
+        service_tier: ask.orders.service_tier.as_deref(),
+    };
+    Ok(serde_json::to_string(&document).unwrap_or_default())
 }
 
-/// One event. A struct is faster than `json!`; benchmarks ask for millions of events.
 #[derive(Serialize)]
-struct Chunk<'a> {
+struct WholeChoice<'a> {
+    index: u64,
+    message: Message<'a>,
+    logprobs: Option<()>,
+    finish_reason: &'static str,
+}
+
+#[derive(Serialize)]
+struct Message<'a> {
+    role: &'static str,
+    content: &'a str,
+    refusal: Option<()>,
+    annotations: [(); 0],
+}
+
+/// A whole answer or one event. A struct is faster than `json!`; benchmarks ask for millions of them.
+#[derive(Serialize)]
+struct Document<'a, C> {
     id: &'a str,
     object: &'static str,
     created: u64,
     model: &'a str,
-    choices: &'a [Choice<'a>],
+    choices: &'a [C],
     /// Present in every event if the usage was requested: `null` except in the last one.
     #[serde(skip_serializing_if = "Option::is_none")]
     usage: Option<&'a Value>,
@@ -99,7 +111,7 @@ struct ChatEvents {
 
 impl ChatEvents {
     fn chunk(&self, choices: &[Choice<'_>], usage: &Value) -> Event {
-        Event::data(&Chunk {
+        Event::data(&Document {
             id: &self.id,
             object: "chat.completion.chunk",
             created: CREATED,

@@ -14,7 +14,7 @@ pub const ENDPOINT: Endpoint = Endpoint {
     provider: Provider::OpenAi,
     prompt: "prompt",
     needs_length: false,
-    whole,
+    whole: |ask| Ok(whole(ask)?.to_string()),
     events: Some(events),
 };
 

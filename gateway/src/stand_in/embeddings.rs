@@ -17,7 +17,7 @@ pub const ENDPOINT: Endpoint = Endpoint {
     provider: Provider::OpenAi,
     prompt: "input",
     needs_length: false,
-    whole,
+    whole: |ask| Ok(whole(ask)?.to_string()),
     events: None,
 };
 

@@ -16,7 +16,7 @@ pub const ENDPOINT: Endpoint = Endpoint {
     provider: Provider::Anthropic,
     prompt: "messages",
     needs_length: true,
-    whole,
+    whole: |ask| Ok(whole(ask)?.to_string()),
     events: Some(events),
 };
 
@@ -26,7 +26,7 @@ pub const COUNT: Endpoint = Endpoint {
     provider: Provider::Anthropic,
     prompt: "messages",
     needs_length: false,
-    whole: count,
+    whole: |ask| Ok(count(ask)?.to_string()),
     events: None,
 };
 

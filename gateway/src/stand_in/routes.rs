@@ -39,7 +39,7 @@ pub struct Endpoint {
     /// Whether a request has to limit its answer.
     pub needs_length: bool,
     /// Makes the answer as one document.
-    pub whole: fn(&Ask) -> Result<Value, ProviderError>,
+    pub whole: fn(&Ask) -> Result<String, ProviderError>,
     /// Makes the answer as events, if the path supports streams.
     pub events: Option<fn(Ask) -> Events>,
 }
@@ -131,13 +131,13 @@ async fn answer(
             let headers = [(CONTENT_TYPE, "text/event-stream; charset=utf-8"), (CACHE_CONTROL, "no-cache")];
             Ok((headers, events::body(events(ask), orders, endpoint.provider, entry)).into_response())
         }
-        _ => in_one_piece(&ask, &(endpoint.whole)(&ask)?, endpoint.provider, entry).await,
+        _ => in_one_piece(&ask, (endpoint.whole)(&ask)?, endpoint.provider, entry).await,
     }
 }
 
 async fn in_one_piece(
     ask: &Ask,
-    answer: &Value,
+    text: String,
     provider: Provider,
     mut entry: Entry,
 ) -> Result<Response, ProviderError> {
@@ -146,10 +146,9 @@ async fn in_one_piece(
     }
     if ask.orders.cut_after.is_none() && ask.orders.stall_after.is_none() {
         entry.end(RequestEnd::Answered);
-        return Ok(document(answer));
+        return Ok(([(CONTENT_TYPE, JSON)], text).into_response());
     }
     // Announces the whole length, sends half of it, then plays the fault.
-    let text = answer.to_string();
     let (first, second) = text.as_bytes().split_at(text.len() / 2);
     let halves = [Event::piece(first), Event::piece(second)];
     let after_one = |order: Option<u64>| order.map(|_| 1);
