@@ -180,9 +180,14 @@ impl Caller {
         let actual = Amounts::NONE.with(Unit::Tokens, ACTUAL);
         let (client, operation) = (&self.client, || self.operation.clone());
         if self.load.mix == Mix::Started {
-            let started = client.reserve_started(self.request(tenant, HELD).into(), self.operation.as_str());
-            let mut reservation = self.count(started.await, &mut at)?;
-            self.count(reservation.settle(actual).await, &mut at)?;
+            // This future is large. Without a box, the tasks of the other mixes would have room for it.
+            let both = Box::pin(async {
+                let started =
+                    client.reserve_started(self.request(tenant, HELD).into(), self.operation.as_str());
+                let mut reservation = self.count(started.await, &mut at)?;
+                self.count(reservation.settle(actual).await, &mut at).map(drop)
+            });
+            both.await?;
         } else {
             let id = new_id();
             self.count(client.submit_brief(self.reserve(id, tenant, HELD)).await, &mut at)?;

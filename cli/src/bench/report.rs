@@ -83,24 +83,24 @@ impl Report {
             self.seconds
         );
         let mut rows = Rows::new(["measure", "value"]);
-        rows.add(["operations/s".into(), grouped(self.per_second(self.tally.operations) as u64)]);
-        rows.add(["pairs/s".into(), grouped(self.per_second(self.tally.rounds) as u64)]);
+        rows.add_fact("operations/s", grouped(self.per_second(self.tally.operations) as u64));
+        rows.add_fact("pairs/s", grouped(self.per_second(self.tally.rounds) as u64));
         if self.storm > 0 {
             let refused = grouped(self.per_second(self.tally.refused) as u64);
-            rows.add([format!("refused/s, {} storm callers", grouped(self.storm.into())), refused]);
+            rows.add_fact(&format!("refused/s, {} storm callers", grouped(self.storm.into())), refused);
         }
         for (name, quantile) in [("p50", 0.5), ("p99", 0.99), ("p99.9", 0.999), ("max", 1.0)] {
-            rows.add([format!("latency {name}"), format!("{:.2} ms", self.tally.latency_ms(quantile))]);
+            rows.add_fact(&format!("latency {name}"), format!("{:.2} ms", self.tally.latency_ms(quantile)));
         }
         if let (Some(p50), Some(p99)) = (self.added_ms(0.5), self.added_ms(0.99)) {
-            rows.add(["added by the gateway".into(), format!("p50 {p50:.2} ms, p99 {p99:.2} ms")]);
+            rows.add_fact("added by the gateway", format!("p50 {p50:.2} ms, p99 {p99:.2} ms"));
         }
         for (kind, count) in &self.tally.errors {
-            rows.add([format!("errors: {kind}"), grouped(*count)]);
+            rows.add_fact(&format!("errors: {kind}"), grouped(*count));
         }
         for (name, us) in &self.cpu_us_per_op {
             // Microseconds per operation are the same number as seconds per million operations.
-            rows.add([format!("CPU of {name}"), format!("{us:.2} s per million operations")]);
+            rows.add_fact(&format!("CPU of {name}"), format!("{us:.2} s per million operations"));
         }
         text.push_str(&rows.text());
         text
