@@ -31,15 +31,15 @@ pub(super) fn merged<R: AsyncRuntime>(
 mod tests {
     use openraft::entry::RaftEntry;
     use openraft::testing::log_id;
-    use openraft_rt_tokio::TokioRuntime;
+    use openraft_rt_sim::SimRuntime;
 
     use super::*;
     use crate::raft::types::RaftVote;
 
-    type Config = TypeConfig<TokioRuntime>;
+    type Config = TypeConfig<SimRuntime>;
 
-    #[tokio::test]
-    async fn all_entries_and_the_last_commit_are_sent() {
+    #[test]
+    fn all_entries_and_the_last_commit_are_sent() {
         // The index of the commit, and whether the request has an entry.
         let given = [(1, true), (2, false), (3, false), (4, true), (5, true), (6, false), (7, false)];
         let requests = given.map(|(commit, has_entry)| AppendEntriesRequest::<Config> {
@@ -52,7 +52,8 @@ mod tests {
             leader_commit: Some(log_id::<Config>(1, 1, commit)),
         });
         let sent = merged(stream::iter(requests).chain(stream::pending())).take(4);
-        let commits: Vec<_> = sent.map(|request| request.leader_commit.map(|id| id.index)).collect().await;
+        let commits: Vec<_> = SimRuntime::new(1)
+            .block_on(sent.map(|request| request.leader_commit.map(|id| id.index)).collect());
         assert_eq!(commits, [1, 4, 5, 7].map(Some));
     }
 }
