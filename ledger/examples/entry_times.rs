@@ -1,6 +1,6 @@
 //! How long log entries take, by the number of lineages. Each user makes one request, with three levels × two units: reserve,
-//! start, settle. Some come again while a snapshot exists. Operators publish more plans and set more records than are kept. Then
-//! time passes until the book has forgotten everybody, with the ticks that a leader proposes.
+//! start, settle. Some come again while a snapshot exists. Operators publish more plans and set more records than are kept, and
+//! new users come. Then time passes until the book has forgotten everybody, with the ticks that a leader proposes.
 //!
 //! The table has a row for 5 000 users, 50 000, … up to the number in the first argument (half a million by default), and in each
 //! column the CPU time of the longest entry. Ten million lineages are 5 000 000 users, and need 16 GiB.
@@ -10,6 +10,7 @@
 mod support;
 
 use std::error::Error;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,13 +28,14 @@ const USERS_PER_ENTRY: u64 = 341;
 const ENTRY_MS: u64 = 20;
 /// Book time between ticks, unless nothing is due for longer.
 const TICK_MS: u64 = 100;
-/// Entries of users that come again.
+/// Entries of users that come again, and of new users after the plans.
 const ENTRIES_AGAIN: u64 = 20;
 /// Each entry is measured this often, and the shortest time counts: other work on the machine also uses the processor's caches.
 const ROUNDS: usize = 3;
 const LONG: Duration = Duration::from_millis(10);
 
-const PARTS: [&str; 5] = ["users come", "snapshot", "users come again", "plans, records", "time passes"];
+const PARTS: [&str; 6] =
+    ["users come", "snapshot", "users come again", "plans, records", "new users", "time passes"];
 
 /// The times of all entries of each part, in their order.
 type Times = [Vec<Duration>; PARTS.len()];
@@ -55,11 +57,11 @@ fn timed(run: &mut Run, commands: &[Command], times: &mut Vec<Duration>) -> Resu
 }
 
 /// Lets the users come. An entry has the reserves of some users, the starts of those before, and the settles of those before them.
-fn come(run: &mut Run, users: u64, times: &mut Vec<Duration>) -> Result<(), Box<dyn Error>> {
+fn come(run: &mut Run, users: Range<u64>, times: &mut Vec<Duration>) -> Result<(), Box<dyn Error>> {
     let operation: OperationId = "operation-1".parse()?;
     let actual = Amounts::NONE.with(Unit::Requests, 1).with(Unit::Tokens, 300);
     let (mut reserved, mut started): (Vec<ReservationId>, Vec<ReservationId>) = (Vec::new(), Vec::new());
-    let mut first = 0;
+    let Range { start: mut first, end: users } = users;
     while first < users || !reserved.is_empty() || !started.is_empty() {
         let numbers = first..users.min(first + USERS_PER_ENTRY);
         first = numbers.end;
@@ -144,14 +146,15 @@ fn measure(users: u64) -> Result<(u64, Times), Box<dyn Error>> {
     for round in 1..=ROUNDS {
         eprintln!("{users} users, round {round} of {ROUNDS} …");
         let mut times = Times::default();
-        let [coming, snapshot, again, operating, passing] = &mut times;
+        let [coming, snapshot, again, operating, new, passing] = &mut times;
         let mut run = Run::under_rules(RULES_VERSION_MAX)?;
-        come(&mut run, users, coming)?;
+        come(&mut run, 0..users, coming)?;
         lineages = run.book.counts().lineages;
         let resident = support::resident_bytes()? >> 20;
         eprintln!("  they have come: {lineages} lineages, {resident} MiB resident");
         come_again(&mut run, users, snapshot, again)?;
         operate(&mut run, operating)?;
+        come(&mut run, users..users + ENTRIES_AGAIN * USERS_PER_ENTRY, new)?;
         pass(&mut run, passing)?;
         eprintln!("  they are forgotten: {} lineages are left", run.book.counts().lineages);
         for (known, times) in shortest.iter_mut().zip(times) {

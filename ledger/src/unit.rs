@@ -90,9 +90,26 @@ impl Amounts {
         self.present == 0
     }
 
+    /// Which units are present: bit `unit as u8` for each.
+    pub fn unit_bits(&self) -> u8 {
+        self.present
+    }
+
     /// The units present with their amounts, in the units' order.
+    #[inline]
     pub fn iter(&self) -> impl Iterator<Item = (Unit, u64)> + '_ {
-        Unit::ALL.into_iter().filter_map(|unit| self.get(unit).map(|amount| (unit, amount)))
+        let mut left = self.present;
+        std::iter::from_fn(move || {
+            let unit = match left.trailing_zeros() {
+                0 => Unit::Requests,
+                1 => Unit::Tokens,
+                2 => Unit::Slots,
+                3 => Unit::Micros,
+                _ => return None,
+            };
+            left &= left - 1;
+            Some((unit, self.amounts[unit as usize]))
+        })
     }
 }
 

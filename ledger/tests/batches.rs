@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use holdfast_ledger::answer::{Answer, Receipt};
-use holdfast_ledger::command::{Command, EntryHeader, PublishPlan, Request, Reserve};
+use holdfast_ledger::command::{Command, EntryHeader, PublishPlan, Request, Reserve, Start};
 use holdfast_ledger::query::QuotaLine;
 use holdfast_ledger::record::{Header, Lane, Record};
 use holdfast_ledger::{Amounts, Book, Plan, ReservationId};
@@ -62,6 +62,10 @@ struct Outcome {
 
 /// Applies ten requests, with the given number of them in each entry.
 fn ten_hits(limit: u64, entries: &[usize]) -> Outcome {
+    outcome_of(&(1..=10).map(hit).collect::<Vec<_>>(), limit, entries)
+}
+
+fn outcome_of(commands: &[Command], limit: u64, entries: &[usize]) -> Outcome {
     let mut book = Book::new();
     let document = plan(limit);
     let plan = Arc::new(Plan::parse(&document).unwrap());
@@ -73,8 +77,7 @@ fn ten_hits(limit: u64, entries: &[usize]) -> Outcome {
         actor: "ops".parse().unwrap(),
     };
     apply(&mut book, &[Command::PublishPlan(publish)]);
-    let hits: Vec<_> = (1..=10).map(hit).collect();
-    let (mut rest, mut answers) = (hits.as_slice(), Vec::new());
+    let (mut rest, mut answers) = (commands, Vec::new());
     for count in entries {
         let (now, later) = rest.split_at(*count);
         answers.extend(apply(&mut book, now));
@@ -105,5 +108,22 @@ fn ten_hits_come_to_the_same_in_whatever_entries_they_stand() {
         for entries in [&[3, 7][..], &[10], &[1, 0, 9]] {
             assert_eq!(ten_hits(limit, entries), apart, "{limit} with entries of {entries:?}");
         }
+    }
+}
+
+/// The book stores a reserve and the start after it in one step. Here some reserves are repeated or refused, and one start is that of
+/// another reservation.
+#[test]
+fn a_start_right_after_its_reserve_does_the_same_as_in_a_later_entry() {
+    let start = |n| {
+        Command::Start(Start { id: ReservationId::from_parts(NOW_MS, n), operation: "run".parse().unwrap() })
+    };
+    let pairs = [(1, 1), (1, 1), (2, 1), (2, 2), (3, 4), (4, 4), (5, 5)];
+    let commands: Vec<_> =
+        pairs.into_iter().flat_map(|(reserved, started)| [hit(reserved), start(started)]).collect();
+    let apart = outcome_of(&commands, 4, &[1; 14]);
+    assert_eq!(apart.receipts.iter().flatten().filter(|receipt| receipt.operation.is_some()).count(), 3);
+    for entries in [&[14][..], &[1, 13], &[2; 7]] {
+        assert_eq!(outcome_of(&commands, 4, entries), apart, "entries of {entries:?}");
     }
 }

@@ -102,10 +102,9 @@ impl Book {
 
     fn check_same_shard(&self, slot: u32, issue: &IssueShard) -> Result<(), Refusal> {
         let row = self.shards.get(slot);
-        let units = |amounts: &Amounts| Unit::ALL.map(|unit| amounts.get(unit).is_some());
         let same = row.holder == issue.holder
             && row.subject == issue.subject
-            && units(&row.amounts) == units(&issue.amounts);
+            && row.amounts.unit_bits() == issue.amounts.unit_bits();
         match same && row.state == ShardState::Issued {
             true => Ok(()),
             false => Err(Refusal::ShardConflict { state: row.state }),

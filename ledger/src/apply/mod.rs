@@ -38,6 +38,8 @@ mod unfreeze;
 pub(crate) enum Applied {
     /// The command changed or found the reservation in this slot.
     Reservation(u32),
+    /// Nobody reads the answers of this entry.
+    Unread,
     /// Anything else.
     Answer(Answer),
 }
@@ -91,10 +93,10 @@ impl Book {
         answer.map(Applied::from)
     }
 
-    /// The result of a command that has just stored `row` in `slot`. Saves unpacking the row again for its receipt.
-    fn stored(&self, slot: u32, row: &BookReservation) -> Applied {
+    /// The result of a command that has `row` at hand. Saves unpacking the row again for its receipt.
+    pub(crate) fn with_receipt(&self, row: &BookReservation) -> Applied {
         match self.derived.is_quiet {
-            true => Applied::Reservation(slot),
+            true => Applied::Unread,
             false => Answer::Reservation(row.receipt(self.header.clock_ms).into()).into(),
         }
     }
@@ -104,6 +106,7 @@ impl Book {
         match applied {
             Applied::Reservation(slot) => Answer::Reservation(self.receipt_of(slot)),
             Applied::Answer(answer) => answer,
+            Applied::Unread => unreachable!("an entry with answers is not quiet"),
         }
     }
 
@@ -115,6 +118,7 @@ impl Book {
     }
 
     /// The reservation that a command names, with its slot.
+    #[inline(always)]
     fn known(&self, id: ReservationId) -> Result<(u32, BookReservation), Refusal> {
         match self.find(id) {
             Some(Found::Reservation(slot)) => Ok((slot, self.reservations.get(slot))),

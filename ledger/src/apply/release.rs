@@ -20,8 +20,7 @@ impl Book {
             State::Reserved | State::Expiring => {
                 let legs = self.touch_legs(&row)?;
                 self.end_legs(release.id, &legs, &Amounts::NONE);
-                let receipt = self.end(slot, &mut row, State::Released, Amounts::NONE, Amounts::NONE);
-                Ok(Answer::Reservation(receipt).into())
+                Ok(self.end(slot, &mut row, State::Released, Amounts::NONE, Amounts::NONE))
             }
             State::Released => Ok(Applied::Reservation(slot)),
             state => Err(Refusal::WrongState { state }),

@@ -144,14 +144,24 @@ impl Book {
             ended: None,
             extras: extras(reserve, &asked, &amounts),
         };
-        self.derived.sums.enter(&row);
-        let slot = self.reservations.insert(&row);
-        self.derived.add_id(reserve.id, Found::Reservation(slot));
-        self.derived.keys.add(&row, slot);
-        self.derived.tally.enter(State::Reserved);
-        self.schedule_reservation(slot, &row);
+        if self.derived.start_follows && self.state(&row) == State::Reserved {
+            let applied = self.with_receipt(&row);
+            self.derived.unstored = Some(row);
+            return applied;
+        }
+        self.store_new(&row)
+    }
+
+    /// Adds a reservation to its table, and to all indexes and sums.
+    pub(super) fn store_new(&mut self, row: &BookReservation) -> Applied {
+        self.derived.sums.enter(row);
+        let slot = self.reservations.insert(row);
+        self.derived.add_id(row.id, Found::Reservation(slot));
+        self.derived.keys.add(row, slot);
+        self.derived.tally.enter(row.state);
+        self.schedule_reservation(slot, row);
         self.derived.made.reservations += 1;
-        self.stored(slot, &row)
+        self.with_receipt(row)
     }
 
     /// Advances the path's lineages to now. Lineages that the book does not have are returned, not stored, because a refused
@@ -174,10 +184,10 @@ impl Book {
     }
 
     /// Creates a new lineage for a leg of a path.
-    fn open_leg(&self, path: &Path, leg: &PathLeg) -> Result<Option<Lineage>, Uncovered> {
+    fn open_leg(&mut self, path: &Path, leg: &PathLeg) -> Result<Option<Lineage>, Uncovered> {
         let Some(plan) = self.generations.plan() else { return Ok(None) };
         let key = Arc::new(path.names(&plan.published.plan.limits[leg.limit]).to_key());
-        self.open_lineage(&key, leg.unit, self.header.clock_ms)
+        self.open_like_others(&key, leg.unit)
     }
 
     /// Finds the row of a path's leg, if it is no longer where it was found last.

@@ -1,6 +1,6 @@
 //! Resolve unknown: an operator says what an operation with unknown usage used.
 
-use crate::answer::{Answer, Refusal, State};
+use crate::answer::{Refusal, State};
 use crate::apply::settle::{actual_amounts, settled_with};
 use crate::apply::{Applied, invalid};
 use crate::book::{Book, BookReservation};
@@ -39,9 +39,9 @@ impl Book {
         self.push_event(event);
         let debts = self.end_legs(resolve.id, &legs, &actual);
         row.extras_mut().resolved_by = Some(resolve.actor.clone());
-        let receipt = self.end(slot, &mut row, settled_with(&debts), actual, debts);
+        let applied = self.end(slot, &mut row, settled_with(&debts), actual, debts);
         self.freeze_at_breach(&row, &actual, None);
-        Ok(Answer::Reservation(receipt).into())
+        Ok(applied)
     }
 }
 

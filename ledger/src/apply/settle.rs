@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::answer::{Answer, Estimate, Refusal, State};
+use crate::answer::{Estimate, Refusal, State};
 use crate::apply::{Applied, invalid};
 use crate::book::{Book, BookReservation};
 use crate::command::Settle;
@@ -40,9 +40,9 @@ impl Book {
         if settle.estimated {
             row.extras_mut().estimate = Some(Estimate::default());
         }
-        let receipt = self.end(slot, &mut row, settled_with(&debts), actual, debts);
+        let applied = self.end(slot, &mut row, settled_with(&debts), actual, debts);
         self.freeze_at_breach(&row, &actual, None);
-        Ok(Answer::Reservation(receipt).into())
+        Ok(applied)
     }
 
     /// Freezes the subject if the usage or the debt is over a maximum. `before` is the usage that a correction replaces. It is

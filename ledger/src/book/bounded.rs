@@ -3,7 +3,7 @@
 
 use crate::book::counted::{Counts, take_counts};
 use crate::book::crowd::{Crowd, plan_with, record_with, release, settle, start};
-use crate::command::{Command, Renew};
+use crate::command::{Command, EntryHeader, Renew};
 use crate::limits::{COMMANDS_PER_ENTRY_MAX, EntryWork, PLANS_KEPT_MAX, TENANT_VERSIONS_KEPT_MAX};
 use crate::rules::{BOUNDED_WORK, RULES_VERSION_MAX};
 
@@ -145,4 +145,22 @@ fn the_bounds_are_those_of_the_rules_version_in_force() {
         crowd.done(&[Command::Tick]);
         assert_eq!(crowd.book.counts().remembered, left);
     }
+}
+
+#[test]
+fn endings_that_are_left_out_change_only_the_effects() {
+    let (mut crowd, mut twin) = (Crowd::new(0), Crowd::new(0));
+    let [(first, one), (second, other)] = [1, 2].map(|user| crowd.request(user, 10));
+    let commands = [one, start(first), settle(first, 5), other, release(second)];
+    let header = EntryHeader {
+        index: 2,
+        term: 1,
+        stamp_ms: crowd.now_ms,
+        epoch_bounds: Vec::new(),
+        rules_version: None,
+    };
+    let answers = twin.book.apply_entry(&header, &commands);
+    assert_eq!(crowd.book.without_endings(|book| book.apply_entry(&header, &commands)), (answers, 2));
+    assert_eq!(crowd.book.digest(), twin.book.digest());
+    assert_eq!([crowd, twin].map(|mut member| member.book.drain_effects().len()), [0, 2]);
 }

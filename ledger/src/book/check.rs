@@ -49,7 +49,9 @@ impl Touched {
 
     fn clear(&mut self) {
         self.lineages.clear();
-        self.slots.clear();
+        if !self.slots.is_empty() {
+            self.slots.clear();
+        }
         self.before.clear();
         self.closed.clear();
     }
@@ -84,6 +86,9 @@ impl Book {
     /// Finishes a command or a piece of timer work. For each lineage that it touched: emits events of crossed thresholds,
     /// dates the debt and schedules the next wake. Then checks the accounts.
     pub(crate) fn finish_touched(&mut self) {
+        if self.derived.touched.lineages.is_empty() && self.derived.touched.closed.is_empty() {
+            return self.assert_touched(&self.derived.touched);
+        }
         let mut touched = std::mem::take(&mut self.derived.touched);
         for (known, before) in touched.lineages.iter().zip(&touched.before) {
             self.announce_crossings(known.slot);

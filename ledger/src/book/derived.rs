@@ -5,15 +5,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::answer::State;
-use crate::book::Lineages;
 use crate::book::bytes::RowBytes;
 use crate::book::check::Touched;
 use crate::book::debts::Debts;
-use crate::book::hash::{hash_id, hash_names};
+use crate::book::hash::hash_names;
+use crate::book::id_index::IdIndex;
 use crate::book::index::Index;
 use crate::book::keys::Keys;
 use crate::book::lineage::Sink;
 use crate::book::names::LineageNames;
+use crate::book::openings::Openings;
 use crate::book::paths::Paths;
 use crate::book::reservations::Reservations;
 use crate::book::shards::ShardIndex;
@@ -21,6 +22,7 @@ use crate::book::sums::Sums;
 use crate::book::table::Table;
 use crate::book::timers::Timers;
 use crate::book::wakes::Wakes;
+use crate::book::{BookReservation, Lineages};
 use crate::credential::SecretHash;
 use crate::event::Effect;
 use crate::ids::{AdjustmentId, CredentialId, ReservationId, TenantId, UserId};
@@ -96,7 +98,7 @@ const TOMBSTONE: u32 = 1 << 31;
 
 #[derive(Debug, Default)]
 pub(crate) struct Derived {
-    ids: Index,
+    ids: IdIndex,
     pub(crate) keys: Keys,
     lineages: Index,
     /// (hash of limit and subject, slot) of the lineages that are keyed by route, model or region. With it, a subject's
@@ -119,6 +121,7 @@ pub(crate) struct Derived {
     pub(crate) wakes: Wakes,
     pub(crate) debts: Debts,
     pub(crate) paths: Paths,
+    pub(crate) openings: Openings,
     pub(crate) tally: Tally,
     pub(crate) sums: Sums,
     pub(crate) shards: ShardIndex,
@@ -126,12 +129,18 @@ pub(crate) struct Derived {
     pub(crate) position: u32,
     pub(crate) touched: Touched,
     pub(crate) effects: Vec<Effect>,
+    /// While nobody takes the effects of ended reservations: how many there were.
+    pub(crate) endings_left_out: Option<usize>,
     pub(crate) sink: Sink,
     pub(crate) bytes: RowBytes,
     pub(crate) work: TimerWork,
     pub(crate) made: NewRows,
     /// Whether nobody reads the answers of the running entry.
     pub(crate) is_quiet: bool,
+    /// Whether the running command is a reserve, and the next command is its start.
+    pub(crate) start_follows: bool,
+    /// The reservation that such a reserve has made. The start stores it, so the row is packed, hashed and scheduled only once.
+    pub(crate) unstored: Option<BookReservation>,
 }
 
 impl Derived {
@@ -141,7 +150,7 @@ impl Derived {
         tombstones: &Table<Tombstone>,
         id: ReservationId,
     ) -> Option<Found> {
-        let place = self.ids.find(hash_id(id), |place| id_of(reservations, tombstones, place) == id)?;
+        let place = self.ids.find(id, |place| id_of(reservations, tombstones, place) == id)?;
         Some(match place & TOMBSTONE {
             0 => Found::Reservation(place),
             _ => Found::Tombstone(place & !TOMBSTONE),
@@ -151,16 +160,16 @@ impl Derived {
     /// The slot that probably has this reservation. Reads no row.
     #[inline]
     pub(crate) fn guess_slot(&self, id: ReservationId) -> Option<u32> {
-        self.ids.find(hash_id(id), |place| place & TOMBSTONE == 0)
+        self.ids.find(id, |place| place & TOMBSTONE == 0)
     }
 
     /// Adds an id to the index. It must not be there yet.
     pub(crate) fn add_id(&mut self, id: ReservationId, found: Found) {
-        self.ids.insert(hash_id(id), place_of(found));
+        self.ids.insert(id, place_of(found));
     }
 
     pub(crate) fn remove_id(&mut self, id: ReservationId, found: Found) {
-        self.ids.remove(hash_id(id), place_of(found));
+        self.ids.remove(id, place_of(found));
     }
 
     pub(crate) fn find_lineage(&self, lineages: &Lineages, names: LineageNames<'_>) -> Option<u32> {

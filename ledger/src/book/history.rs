@@ -144,7 +144,7 @@ impl Generations {
         before.is_none() || next.unchanged.as_ref().map(|unchanged| unchanged.before) != before
     }
 
-    fn versions_of(&self, tenant: Option<&TenantId>) -> &[TenantVersion] {
+    pub(crate) fn versions_of(&self, tenant: Option<&TenantId>) -> &[TenantVersion] {
         tenant.and_then(|tenant| self.tenants.get(tenant)).map_or(&[], Vec::as_slice)
     }
 

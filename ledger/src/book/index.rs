@@ -26,12 +26,50 @@ impl IndexEntry {
     }
 }
 
+/// One small hash table.
+#[derive(Debug, Default)]
+pub(crate) struct Part(HashTable<IndexEntry>);
+
+impl Part {
+    pub(crate) fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    #[inline]
+    pub(crate) fn find(&self, tag: u32, is_it: impl Fn(u32) -> bool) -> Option<u32> {
+        let found = self.0.find(IndexEntry { tag, place: 0 }.hash(), |known| {
+            known.tag == tag && {
+                count("place of an index");
+                is_it(known.place)
+            }
+        });
+        found.map(|found| found.place)
+    }
+
+    pub(crate) fn insert(&mut self, tag: u32, place: u32) {
+        let entry = IndexEntry { tag, place };
+        count("place of an index");
+        self.0.insert_unique(entry.hash(), entry, IndexEntry::hash);
+    }
+
+    /// Removes a row. False: it is not there.
+    pub(crate) fn remove(&mut self, tag: u32, place: u32) -> bool {
+        count("place of an index");
+        let found = self.0.find_entry(IndexEntry { tag, place }.hash(), |known| known.place == place);
+        let is_removed = found.map(|found| found.remove()).is_ok();
+        if self.0.len() * 4 < self.0.capacity() {
+            self.0.shrink_to(self.0.len() * 2, IndexEntry::hash);
+        }
+        is_removed
+    }
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Index {
     /// Hashes and places. Empty if there are parts.
     list: Vec<(u64, u32)>,
     /// Empty until there are too many rows for a list.
-    parts: Vec<HashTable<IndexEntry>>,
+    parts: Vec<Part>,
 }
 
 /// Splits a hash into the index of its part and the bits that the part stores.
@@ -53,14 +91,7 @@ impl Index {
             });
             return found.map(|(_, place)| *place);
         };
-        let wanted = IndexEntry { tag, place: 0 };
-        let found = part.find(wanted.hash(), |known| {
-            known.tag == tag && {
-                count("place of an index");
-                is_it(known.place)
-            }
-        });
-        found.map(|found| found.place)
+        part.find(tag, is_it)
     }
 
     /// Adds a row. It must not be there yet.
@@ -71,7 +102,7 @@ impl Index {
                 self.list.push((hash, place));
                 return;
             }
-            self.parts.resize_with(PARTS, HashTable::new);
+            self.parts.resize_with(PARTS, Part::default);
             for (hash, place) in std::mem::take(&mut self.list) {
                 self.insert_into_part(hash, place);
             }
@@ -81,27 +112,20 @@ impl Index {
 
     fn insert_into_part(&mut self, hash: u64, place: u32) {
         let (part, tag) = split(hash);
-        let entry = IndexEntry { tag, place };
-        count("place of an index");
-        self.parts[part].insert_unique(entry.hash(), entry, IndexEntry::hash);
+        self.parts[part].insert(tag, place);
     }
 
     /// Removes a row, if it is there.
     pub(crate) fn remove(&mut self, hash: u64, place: u32) {
         let (part, tag) = split(hash);
-        count("place of an index");
         let Some(part) = self.parts.get_mut(part) else {
+            count("place of an index");
             if let Some(found) = self.list.iter().position(|known| *known == (hash, place)) {
                 self.list.swap_remove(found);
             }
             return;
         };
-        if let Ok(found) = part.find_entry(IndexEntry { tag, place }.hash(), |known| known.place == place) {
-            found.remove();
-        }
-        if part.len() * 4 < part.capacity() {
-            part.shrink_to(part.len() * 2, IndexEntry::hash);
-        }
+        part.remove(tag, place);
     }
 }
 
@@ -134,7 +158,7 @@ mod tests {
             let expected = (place % 3 == 0).then_some(place);
             assert_eq!(index.find(hash(place), |known| known == place), expected);
         }
-        let capacity: usize = index.parts.iter().map(HashTable::capacity).sum();
+        let capacity: usize = index.parts.iter().map(|part| part.0.capacity()).sum();
         assert!(capacity < 4 * 200_000 / 3 + 8 * PARTS, "{capacity}");
     }
 }

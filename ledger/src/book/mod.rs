@@ -98,6 +98,7 @@ mod forget;
 mod generations;
 mod hash;
 mod history;
+mod id_index;
 mod index;
 mod judge;
 mod keys;
@@ -105,6 +106,7 @@ pub(crate) mod lineage;
 mod losses;
 mod members;
 mod names;
+mod openings;
 mod operation_text;
 mod packed;
 mod pages;
@@ -235,7 +237,6 @@ impl Book {
     /// Begins a log entry: advances the clock, stores new epoch bounds and does a bounded amount of due timer work.
     pub fn begin_entry(&mut self, header: &EntryHeader) {
         self.derived.position = 0;
-        self.derived.is_quiet = false;
         self.header.index = header.index;
         self.header.term = header.term;
         self.header.clock_ms = self.header.clock_ms.max(header.stamp_ms);
@@ -268,6 +269,7 @@ impl Book {
 
     /// Ends the entry: does more timer work if that is behind, and hashes the rows that the entry touched.
     pub fn end_entry(&mut self) {
+        self.derived.openings.clear();
         self.keep_pace();
         let bytes = &mut self.derived.bytes;
         self.lineages.hash_dirty(bytes);
@@ -281,10 +283,7 @@ impl Book {
     pub fn apply_entry(&mut self, header: &EntryHeader, commands: &[Command]) -> Vec<Answer> {
         self.begin_entry(header);
         let mut answers = Vec::with_capacity(commands.len());
-        for part in commands.chunks(prefetch::PREFETCH_COMMANDS) {
-            self.prefetch(part);
-            answers.extend(part.iter().map(|command| self.apply(command)));
-        }
+        self.each_command(commands, |book, command| answers.push(book.apply(command)));
         self.end_entry();
         answers
     }
@@ -294,15 +293,27 @@ impl Book {
     pub fn apply_entry_quietly(&mut self, header: &EntryHeader, commands: &[Command]) {
         self.begin_entry(header);
         self.derived.is_quiet = true;
-        for part in commands.chunks(prefetch::PREFETCH_COMMANDS) {
-            self.prefetch(part);
-            for command in part {
-                self.header.revision += 1;
-                self.apply_command(command);
-                self.finish_command();
-            }
-        }
+        self.each_command(commands, |book, command| {
+            book.header.revision += 1;
+            book.apply_command(command);
+            book.finish_command();
+        });
+        self.derived.is_quiet = false;
         self.end_entry();
+    }
+
+    /// Calls `apply` with each command. Looks at the next commands before, to save work.
+    fn each_command(&mut self, commands: &[Command], mut apply: impl FnMut(&mut Book, &Command)) {
+        for (at, command) in commands.iter().enumerate() {
+            if at % prefetch::PREFETCH_COMMANDS == 0 {
+                self.prefetch(&commands[at..commands.len().min(at + prefetch::PREFETCH_COMMANDS)]);
+            }
+            self.derived.start_follows = matches!(
+                (command, commands.get(at + 1)),
+                (Command::Reserve(reserve), Some(Command::Start(start))) if start.id == reserve.id
+            );
+            apply(self, command);
+        }
     }
 
     /// Commands applied so far.
@@ -385,6 +396,13 @@ impl Book {
     /// Takes the effects for the history index since the last call, in a deterministic order.
     pub fn drain_effects(&mut self) -> Vec<Effect> {
         std::mem::take(&mut self.derived.effects)
+    }
+
+    /// Runs `apply`, and makes no effects for the reservations that end meanwhile. Also returns their number. For a host whose history
+    /// index has no room for them.
+    pub fn without_endings<T>(&mut self, apply: impl FnOnce(&mut Book) -> T) -> (T, usize) {
+        self.derived.endings_left_out = Some(0);
+        (apply(self), self.derived.endings_left_out.take().unwrap_or(0))
     }
 
     fn extend_calendar(&mut self, bounds: &crate::command::EpochBounds) {

@@ -7,12 +7,16 @@ use crate::answer::{Estimate, Extras, Hold, State, Tier};
 use crate::book::operation_text::{Ending, join, split};
 use crate::book::reservation::BookReservation;
 use crate::ids::{IdempotencyKey, ReservationId};
-use crate::record::ReservationEnd;
+use crate::limits::NAME_BYTES_MAX;
+use crate::record::{ReservationEnd, ReservationRow};
 use crate::shadow::ShadowDecision;
 use crate::unit::{Amounts, Unit};
 
 /// Bytes that a packed reservation has room for. With them, 15 reservations need 2 KiB.
 const BYTES_INSIDE: usize = 102;
+
+/// No packed reservation is longer: flags, hash, digest and an id; 10 numbers and 3 amounts; operation and key.
+const BYTES_MAX: usize = (2 + 16 + 32 + 16) + (10 * 10 + 3 * 41) + 2 * (2 + NAME_BYTES_MAX);
 
 /// All states, indexed by their encoded number.
 const STATES: [State; 8] = [
@@ -70,28 +74,48 @@ fn is_packed(extras: &Extras) -> bool {
     asked.is_empty() && resolved_by.is_none() && estimate.is_none_or(|estimate| estimate.correction.is_none())
 }
 
-fn put_number(out: &mut Vec<u8>, mut number: u64) {
-    while number >= 0x80 {
-        out.push(number as u8 | 0x80);
-        number >>= 7;
+/// Writes packed bytes into a buffer that is large enough.
+struct Writer<'a> {
+    buffer: &'a mut [u8; BYTES_MAX],
+    length: usize,
+}
+
+impl Writer<'_> {
+    #[inline(always)]
+    fn raw(&mut self, bytes: &[u8]) {
+        self.buffer[self.length..][..bytes.len()].copy_from_slice(bytes);
+        self.length += bytes.len();
     }
-    out.push(number as u8);
-}
 
-/// Writes a number as its difference to another, which may be larger.
-fn put_difference(out: &mut Vec<u8>, number: u64, other: u64) {
-    let difference = number.wrapping_sub(other) as i64;
-    put_number(out, (difference << 1 ^ difference >> 63) as u64);
-}
+    #[inline(always)]
+    fn number(&mut self, mut number: u64) {
+        while number >= 0x80 {
+            self.raw(&[number as u8 | 0x80]);
+            number >>= 7;
+        }
+        self.raw(&[number as u8]);
+    }
 
-fn put_amounts(out: &mut Vec<u8>, amounts: &Amounts) {
-    out.push(amounts.iter().fold(0, |mask, (unit, _)| mask | 1 << unit as u8));
-    amounts.iter().for_each(|(_, amount)| put_number(out, amount));
-}
+    /// Writes a number as its difference to another, which may be larger.
+    #[inline(always)]
+    fn difference(&mut self, number: u64, other: u64) {
+        let difference = number.wrapping_sub(other) as i64;
+        self.number((difference << 1 ^ difference >> 63) as u64);
+    }
 
-fn put_text(out: &mut Vec<u8>, text: &str) {
-    put_number(out, text.len() as u64);
-    out.extend_from_slice(text.as_bytes());
+    #[inline(always)]
+    fn amounts(&mut self, amounts: &Amounts) {
+        self.raw(&[amounts.unit_bits()]);
+        for (_, amount) in amounts.iter() {
+            self.number(amount);
+        }
+    }
+
+    #[inline(always)]
+    fn text(&mut self, text: &str) {
+        self.number(text.len() as u64);
+        self.raw(text.as_bytes());
+    }
 }
 
 /// Reads packed bytes. It reads exactly as far as the writer wrote.
@@ -110,6 +134,7 @@ impl<'a> Reader<'a> {
         raw
     }
 
+    #[inline(always)]
     fn number(&mut self) -> u64 {
         let (mut number, mut shift) = (0, 0);
         loop {
@@ -122,11 +147,13 @@ impl<'a> Reader<'a> {
         }
     }
 
+    #[inline(always)]
     fn difference(&mut self, other: u64) -> u64 {
         let folded = self.number();
         other.wrapping_add(folded >> 1 ^ (folded & 1).wrapping_neg())
     }
 
+    #[inline(always)]
     fn amounts(&mut self) -> Amounts {
         let [mask] = self.raw();
         let mut amounts = Amounts::NONE;
@@ -136,6 +163,7 @@ impl<'a> Reader<'a> {
         amounts
     }
 
+    #[inline(always)]
     fn text(&mut self) -> &'a str {
         let length = self.number() as usize;
         // Only whole texts are written.
@@ -144,9 +172,18 @@ impl<'a> Reader<'a> {
 }
 
 impl Packed {
-    /// Packs a reservation. `hash`: the hash of its row, kept while it is open. `out`: a buffer.
-    pub(crate) fn new(row: &BookReservation, hash: u128, out: &mut Vec<u8>) -> Packed {
-        out.clear();
+    /// Packs a reservation. `hash`: the hash of its row, kept while it is open.
+    pub(crate) fn new(row: &BookReservation, hash: u128) -> Packed {
+        let bytes = Bytes::Outside(Box::default());
+        let mut packed = Packed { id: row.id.place(), hold: Arc::clone(&row.hold), rare: None, bytes };
+        packed.update(row, hash);
+        packed
+    }
+
+    /// Packs a later state of the same reservation. Its id and its hold never change.
+    pub(crate) fn update(&mut self, row: &BookReservation, hash: u128) {
+        debug_assert!(self.id() == row.id && Arc::ptr_eq(&self.hold, &row.hold));
+        let mut out = Writer { buffer: &mut [0; BYTES_MAX], length: 0 };
         let packed_extras = row.extras.as_deref().filter(|extras| is_packed(extras));
         let operation = row.operation.as_ref().map(|operation| split(operation, row.id));
         let key = packed_extras.and_then(|extras| extras.key.as_ref());
@@ -167,51 +204,50 @@ impl Packed {
             | flag(EXTRAS, packed_extras.is_some())
             | flag(KEY, key.is_some())
             | flag(ESTIMATED, packed_extras.is_some_and(|extras| extras.estimate.is_some()));
-        out.extend_from_slice(&(flags as u16).to_le_bytes());
+        out.raw(&(flags as u16).to_le_bytes());
         if row.ended.is_none() {
-            out.extend_from_slice(&hash.to_le_bytes());
+            out.raw(&hash.to_le_bytes());
         }
-        out.extend_from_slice(&row.request_digest);
-        put_number(out, row.generation);
-        put_amounts(out, &row.reserved);
-        put_difference(out, row.reserved_at_ms, row.id.time_ms());
-        put_number(out, row.reserved_revision);
-        put_difference(out, row.expires_at_ms, row.reserved_at_ms);
-        put_number(out, row.grace_ms);
+        out.raw(&row.request_digest);
+        out.number(row.generation);
+        out.amounts(&row.reserved);
+        out.difference(row.reserved_at_ms, row.id.time_ms());
+        out.number(row.reserved_revision);
+        out.difference(row.expires_at_ms, row.reserved_at_ms);
+        out.number(row.grace_ms);
         if row.started_at_ms != 0 {
-            put_difference(out, row.started_at_ms, row.reserved_at_ms);
+            out.difference(row.started_at_ms, row.reserved_at_ms);
         }
         if row.unknown_at_ms != 0 {
-            put_difference(out, row.unknown_at_ms, row.reserved_at_ms);
+            out.difference(row.unknown_at_ms, row.reserved_at_ms);
         }
         if let Some((beginning, ending)) = operation {
-            put_text(out, beginning);
+            out.text(beginning);
             if let Ending::Ulid(id) | Ending::Uuid(id) = ending {
-                out.extend_from_slice(&id.to_le_bytes());
+                out.raw(&id.to_le_bytes());
             }
         }
         if let Some(key) = key {
-            put_text(out, key.as_str());
+            out.text(key.as_str());
         }
         if let Some(ended) = &row.ended {
-            put_difference(out, ended.at_ms, row.reserved_at_ms);
-            put_difference(out, ended.revision, row.reserved_revision);
-            put_difference(out, ended.forget_at_ms, ended.at_ms);
-            put_amounts(out, &ended.actual);
-            put_amounts(out, &ended.debt);
+            out.difference(ended.at_ms, row.reserved_at_ms);
+            out.difference(ended.revision, row.reserved_revision);
+            out.difference(ended.forget_at_ms, ended.at_ms);
+            out.amounts(&ended.actual);
+            out.amounts(&ended.debt);
         }
-        let bytes = match out.len() {
+        self.bytes = match out.length {
             length @ 0..=BYTES_INSIDE => {
                 let mut bytes = [0; BYTES_INSIDE];
-                bytes[..length].copy_from_slice(out);
+                bytes.copy_from_slice(&out.buffer[..BYTES_INSIDE]);
                 Bytes::Inside { length: length as u8, bytes }
             }
-            _ => Bytes::Outside(out.as_slice().into()),
+            length => Bytes::Outside(out.buffer[..length].into()),
         };
         let extras = row.extras.as_ref().filter(|_| packed_extras.is_none());
         let is_rare = row.shadow.is_some() || extras.is_some();
-        let rare = is_rare.then(|| Arc::new(Rare { shadow: row.shadow.clone(), extras: extras.cloned() }));
-        Packed { id: row.id.place(), hold: Arc::clone(&row.hold), rare, bytes }
+        self.rare = is_rare.then(|| Arc::new(Rare { shadow: row.shadow.clone(), extras: extras.cloned() }));
     }
 
     pub(crate) fn id(&self) -> ReservationId {
@@ -242,6 +278,15 @@ impl Packed {
     }
 
     pub(crate) fn unpack(&self) -> BookReservation {
+        self.unpack_with(Arc::clone(&self.hold))
+    }
+
+    pub(crate) fn record(&self) -> ReservationRow {
+        self.unpack_with(&*self.hold).into_record()
+    }
+
+    #[inline]
+    fn unpack_with<H>(&self, hold: H) -> BookReservation<H> {
         let (id, flags) = (self.id(), self.flags());
         let has = |flag: u32| flags & flag != 0;
         let mut reader = Reader(&self.bytes()[if has(ENDED) { 2 } else { 18 }..]);
@@ -283,7 +328,7 @@ impl Packed {
         BookReservation {
             id,
             request_digest,
-            hold: Arc::clone(&self.hold),
+            hold,
             generation,
             tier: TIERS[(flags >> 3 & 3) as usize],
             state: STATES[(flags & 7) as usize],
@@ -334,7 +379,7 @@ mod tests {
     }
 
     fn check(row: &BookReservation) -> Packed {
-        let packed = Packed::new(row, 5, &mut Vec::new());
+        let packed = Packed::new(row, 5);
         assert_eq!(packed.unpack(), *row);
         assert_eq!((packed.id(), packed.hash()), (row.id, row.ended.is_none().then_some(5)));
         packed

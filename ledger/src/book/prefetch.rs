@@ -28,18 +28,18 @@ impl Book {
         if commands.len() < 4 {
             return;
         }
-        let (mut reserves, mut starts, mut ends) = (PerCommand::new(), PerCommand::new(), PerCommand::new());
+        let (mut reserves, mut starts, mut ends) =
+            (PerCommand::<(&Reserve, u64)>::new(), PerCommand::new(), PerCommand::new());
         for command in commands {
             match command {
                 Command::Reserve(reserve) => reserves.push((reserve, hash_request(&reserve.request))),
+                Command::Start(start)
+                    if reserves.last().is_some_and(|(reserve, _)| reserve.id == start.id) => {}
                 Command::Start(start) => starts.push(start.id),
                 Command::Settle(settle) => ends.push(settle.id),
                 Command::Release(release) => ends.push(release.id),
                 _ => {}
             }
-        }
-        for (reserve, _) in &reserves {
-            black_box(self.derived.guess_slot(reserve.id));
         }
         let paths: PerCommand<&Path> =
             reserves.iter().filter_map(|(_, hash)| self.derived.paths.guess(*hash)).collect();

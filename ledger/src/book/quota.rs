@@ -86,7 +86,10 @@ impl Book {
 
     /// The only line of a limit, if its lineage is up to date. This is usual right after a command, and needs no copy.
     fn line_as_stored(&self, limit: &Limit, key: &LineageKey, now_ms: u64) -> Option<QuotaLine> {
-        let slot = self.derived.find_lineage(&self.lineages, key.into()).filter(|_| !is_split(limit))?;
+        if is_split(limit) {
+            return None;
+        }
+        let slot = self.derived.find_lineage(&self.lineages, key.into())?;
         let row = self.lineages.get(slot);
         (!row.is_behind(now_ms, self.header.generation))
             .then(|| self.quota_line(row, self.held_before(slot, row), now_ms))

@@ -1,5 +1,6 @@
 //! Reservations: their rows, their state at an instant, and their receipts.
 
+use std::ops::Deref;
 use std::sync::Arc;
 
 use smallvec::SmallVec;
@@ -17,14 +18,14 @@ use crate::unit::Amounts;
 pub(crate) type Legs = SmallVec<[Leg; 8]>;
 
 /// A reservation as commands work with it: its record, but with a subject and legs that it shares with others. The book keeps it
-/// [packed](crate::book::packed::Packed).
+/// [packed](crate::book::packed::Packed). Readers on other threads borrow the hold, so that they do not write its reference count.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct BookReservation {
+pub(crate) struct BookReservation<H = Arc<Hold>> {
     pub(crate) id: ReservationId,
     pub(crate) request_digest: [u8; 32],
     /// The subject, the accounts and their data for receipts. Reservations on the same accounts share this hold even if their
     /// amounts differ. So the amounts in the hold may belong to another reservation.
-    pub(crate) hold: Arc<Hold>,
+    pub(crate) hold: H,
     pub(crate) generation: u64,
     pub(crate) tier: Tier,
     pub(crate) state: State,
@@ -52,6 +53,50 @@ pub(crate) fn can_share(hold: &Hold, in_shadow: bool, legs: &[Leg]) -> bool {
     }
 }
 
+impl<H: Deref<Target = Hold>> BookReservation<H> {
+    pub(crate) fn legs(&self) -> Legs {
+        self.each_leg().collect()
+    }
+
+    /// As [`BookReservation::legs`], without a list.
+    pub(crate) fn each_leg(&self) -> impl ExactSizeIterator<Item = Leg> {
+        let legs = self.hold.legs.iter().zip(&self.hold.places);
+        legs.map(|(leg, place)| Leg { amount: self.amount_on(leg), ..*place })
+    }
+
+    /// The amount that the reservation holds on an account. This is the whole reserved amount of the unit. In the shadow lane it
+    /// is less if a limit would have granted less. In that lane, only reservations with equal amounts share a hold.
+    fn amount_on(&self, leg: &LegReceipt) -> u64 {
+        match self.shadow {
+            Some(_) => leg.amount,
+            None => self.reserved.get(leg.unit).unwrap_or(leg.amount),
+        }
+    }
+
+    pub(crate) fn into_record(self) -> ReservationRow {
+        ReservationRow {
+            id: self.id,
+            request_digest: self.request_digest,
+            subject: Arc::clone(&self.hold.subject),
+            generation: self.generation,
+            tier: self.tier,
+            state: self.state,
+            reserved: self.reserved,
+            legs: self.each_leg().collect(),
+            reserved_at_ms: self.reserved_at_ms,
+            reserved_revision: self.reserved_revision,
+            expires_at_ms: self.expires_at_ms,
+            grace_ms: self.grace_ms,
+            operation: self.operation,
+            started_at_ms: self.started_at_ms,
+            unknown_at_ms: self.unknown_at_ms,
+            shadow: self.shadow,
+            ended: self.ended,
+            extras: self.extras,
+        }
+    }
+}
+
 impl BookReservation {
     /// Builds a reservation from its record and a shared hold.
     pub(crate) fn of(record: ReservationRow, hold: Arc<Hold>) -> BookReservation {
@@ -76,25 +121,6 @@ impl BookReservation {
         }
     }
 
-    pub(crate) fn legs(&self) -> Legs {
-        self.each_leg().collect()
-    }
-
-    /// As [`BookReservation::legs`], without a list.
-    pub(crate) fn each_leg(&self) -> impl ExactSizeIterator<Item = Leg> {
-        let legs = self.hold.legs.iter().zip(&self.hold.places);
-        legs.map(|(leg, place)| Leg { amount: self.amount_on(leg), ..*place })
-    }
-
-    /// The amount that the reservation holds on an account. This is the whole reserved amount of the unit. In the shadow lane it
-    /// is less if a limit would have granted less. In that lane, only reservations with equal amounts share a hold.
-    fn amount_on(&self, leg: &LegReceipt) -> u64 {
-        match self.shadow {
-            Some(_) => leg.amount,
-            None => self.reserved.get(leg.unit).unwrap_or(leg.amount),
-        }
-    }
-
     /// The hold with the amounts of this reservation, as receipts show it.
     fn own_hold(&self) -> Arc<Hold> {
         if self.hold.legs.iter().all(|leg| leg.amount == self.amount_on(leg)) {
@@ -102,29 +128,6 @@ impl BookReservation {
         }
         let legs = self.hold.legs.iter().map(|leg| LegReceipt { amount: self.amount_on(leg), ..leg.clone() });
         Arc::new(Hold { subject: Arc::clone(&self.hold.subject), legs: legs.collect(), places: self.legs() })
-    }
-
-    pub(crate) fn record(&self) -> ReservationRow {
-        ReservationRow {
-            id: self.id,
-            request_digest: self.request_digest,
-            subject: Arc::clone(&self.hold.subject),
-            generation: self.generation,
-            tier: self.tier,
-            state: self.state,
-            reserved: self.reserved,
-            legs: self.legs().as_slice().into(),
-            reserved_at_ms: self.reserved_at_ms,
-            reserved_revision: self.reserved_revision,
-            expires_at_ms: self.expires_at_ms,
-            grace_ms: self.grace_ms,
-            operation: self.operation.clone(),
-            started_at_ms: self.started_at_ms,
-            unknown_at_ms: self.unknown_at_ms,
-            shadow: self.shadow.clone(),
-            ended: self.ended.clone(),
-            extras: self.extras.clone(),
-        }
     }
 
     /// The receipt of a reservation, with its state at an instant.
@@ -253,9 +256,9 @@ impl Book {
     }
 }
 
+#[inline]
 fn write_amounts(amounts: &Amounts, out: &mut RowBytes) {
-    let mask = amounts.iter().fold(0, |mask, (unit, _)| mask | 1 << unit as u8);
-    out.put_u8(mask);
+    out.put_u8(amounts.unit_bits());
     for (_, amount) in amounts.iter() {
         out.put_u64(amount);
     }

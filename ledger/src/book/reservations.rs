@@ -6,11 +6,15 @@ use crate::book::cells::{AllCells, Cells, FrozenCells};
 use crate::book::counted::count;
 use crate::book::packed::Packed;
 use crate::book::reservation::BookReservation;
-use crate::book::table::hash;
+use crate::book::table::{hash, hash_fixed, hash_row};
 use crate::ids::ReservationId;
+use crate::record::ReservationRow;
 
 /// Packed reservations that a write after a snapshot copies: 2 KiB.
 const PER_LEAF: usize = 15;
+
+/// The number of new reservations whose fixed fields need not be hashed again when they change.
+const FIXED_KEPT: usize = 8_192;
 
 /// Reservations by slot, packed.
 #[derive(Debug, Default)]
@@ -24,21 +28,33 @@ pub(crate) struct Reservations {
 struct Packer {
     sum: u128,
     row_bytes: RowBytes,
-    buffer: Vec<u8>,
+    /// Slots with the hash of their row's fixed fields, at the slot modulo [`FIXED_KEPT`]. Each new row replaces one.
+    fixed: Vec<Option<(u32, u128)>>,
 }
 
 impl Packer {
     fn enter(&mut self, slot: u32, row: &BookReservation) -> Packed {
-        let hash = hash(slot, row, &mut self.row_bytes);
+        let (fixed, at) = (hash_fixed(slot, row, &mut self.row_bytes), slot as usize % FIXED_KEPT);
+        if self.fixed.len() <= at {
+            self.fixed.resize(at + 1, None);
+        }
+        self.fixed[at] = Some((slot, fixed));
+        let hash = hash_row(fixed, row, &mut self.row_bytes);
         self.sum = self.sum.wrapping_add(hash);
-        Packed::new(row, hash, &mut self.buffer)
+        Packed::new(row, hash)
     }
 
-    /// Called for a reservation that is removed or replaced.
-    fn leave(&mut self, slot: u32, packed: &Packed) {
-        // An ended reservation does not store its hash, so the hash is recomputed. Such reservations are rarely replaced.
-        let hash = packed.hash().unwrap_or_else(|| hash(slot, &packed.unpack(), &mut self.row_bytes));
-        self.sum = self.sum.wrapping_sub(hash);
+    fn update(&mut self, slot: u32, packed: &mut Packed, row: &BookReservation) {
+        let bytes = &mut self.row_bytes;
+        let fixed = match self.fixed[slot as usize % FIXED_KEPT] {
+            Some((of, fixed)) if of == slot => fixed,
+            _ => hash_fixed(slot, row, bytes),
+        };
+        // An ended reservation does not store its hash, so the hash is recomputed. Such reservations rarely change.
+        let before = packed.hash().unwrap_or_else(|| hash_row(fixed, &packed.unpack(), bytes));
+        let hash = hash_row(fixed, row, bytes);
+        self.sum = self.sum.wrapping_sub(before).wrapping_add(hash);
+        packed.update(row, hash);
     }
 }
 
@@ -99,9 +115,7 @@ impl Reservations {
     /// Replaces the reservation in a slot with its updated row.
     pub(crate) fn put(&mut self, slot: u32, row: &BookReservation) {
         count("reservation");
-        let packed = self.cells.get_mut(slot);
-        self.packer.leave(slot, packed);
-        *packed = self.packer.enter(slot, row);
+        self.packer.update(slot, self.cells.get_mut(slot), row);
     }
 
     /// `row`: the reservation in the slot.
@@ -156,6 +170,10 @@ impl<'a> AllReservations<'a> {
 
     pub(crate) fn iter(self) -> impl Iterator<Item = (u32, BookReservation)> + use<'a> {
         self.0.iter().map(|(slot, packed)| (slot, packed.unpack()))
+    }
+
+    pub(crate) fn records(self) -> impl Iterator<Item = (u32, ReservationRow)> + use<'a> {
+        self.0.iter().map(|(slot, packed)| (slot, packed.record()))
     }
 
     /// The sum computed from all rows, for audits.

@@ -110,7 +110,7 @@ impl BookSnapshot {
         let lineages = self.lineages.iter().map(|(slot, row)| Record::Lineage(slot, Box::new(row.clone())));
         let closed = self.closed.iter().map(|(slot, row)| Record::ClosedAccount(slot, Box::new(row.clone())));
         let reservations =
-            self.reservations.all().iter().map(|(slot, row)| Record::Reservation(slot, row.record()));
+            self.reservations.all().records().map(|(slot, row)| Record::Reservation(slot, row));
         let tombstones = self.tombstones.iter().map(|(slot, row)| Record::Tombstone(slot, *row));
         let freezes = self.freezes.values().map(|freeze| Record::Freeze(freeze.clone()));
         let shadows = self.shadows.values().map(|counts| Record::Shadow(counts.clone()));

@@ -73,7 +73,7 @@ pub(crate) struct Sums {
 }
 
 /// Which names a lineage is keyed by, and its lane.
-fn shape(key: &LineageKey) -> u8 {
+pub(crate) fn shape(key: &LineageKey) -> u8 {
     let names = [
         key.tenant.is_some(),
         key.user.is_some(),

@@ -218,7 +218,7 @@ pub(crate) fn hash<R: Row>(slot: u32, row: &R, bytes: &mut RowBytes) -> u128 {
     hash_row(fixed, row, bytes)
 }
 
-fn hash_fixed<R: Row>(slot: u32, row: &R, bytes: &mut RowBytes) -> u128 {
+pub(crate) fn hash_fixed<R: Row>(slot: u32, row: &R, bytes: &mut RowBytes) -> u128 {
     bytes.clear();
     bytes.put_u8(R::TAG);
     bytes.put_u32(slot);
@@ -226,7 +226,7 @@ fn hash_fixed<R: Row>(slot: u32, row: &R, bytes: &mut RowBytes) -> u128 {
     xxh3_128(bytes.as_slice())
 }
 
-fn hash_row<R: Row>(fixed: u128, row: &R, bytes: &mut RowBytes) -> u128 {
+pub(crate) fn hash_row<R: Row>(fixed: u128, row: &R, bytes: &mut RowBytes) -> u128 {
     bytes.clear();
     bytes.put_u128(fixed);
     row.write(bytes);

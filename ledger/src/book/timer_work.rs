@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use crate::answer::{Receipt, State};
+use crate::answer::{Answer, Receipt, State};
+use crate::apply::Applied;
 use crate::book::derived::TimerWork;
 use crate::book::{Book, BookReservation, Uncovered};
 use crate::event::Effect;
@@ -122,7 +123,7 @@ impl Book {
         }
     }
 
-    /// Stores the end of a reservation and returns its last receipt. Its legs must be ended already.
+    /// Stores the end of a reservation and returns the result of its command. Its legs must be ended already.
     pub(crate) fn end(
         &mut self,
         slot: u32,
@@ -130,7 +131,7 @@ impl Book {
         state: State,
         actual: Amounts,
         debt: Amounts,
-    ) -> Arc<Receipt> {
+    ) -> Applied {
         let (at_ms, revision) = (self.header.clock_ms, self.header.revision);
         let mut forget_at_ms = self.forget_at_ms(row.id.time_ms());
         if row.estimate().is_some() {
@@ -148,11 +149,15 @@ impl Book {
         if row.unknown_at_ms != 0 {
             self.derived.unknown.remove(&(row.unknown_at_ms, row.id));
         }
-        let receipt = Arc::new(row.receipt(at_ms));
         self.reservations.put(slot, row);
         self.schedule_reservation(slot, row);
+        if let Some(left_out) = &mut self.derived.endings_left_out {
+            *left_out += 1;
+            return self.with_receipt(row);
+        }
+        let receipt = Arc::new(row.receipt(at_ms));
         self.derived.effects.push(Effect::Ended(Arc::clone(&receipt)));
-        receipt
+        Answer::Reservation(receipt).into()
     }
 
     /// Stores the state after a correction and returns the last receipt. The reservation is remembered as if it had ended now,

@@ -127,12 +127,14 @@ fn the_shadow_lane_leaves_no_trace_in_the_enforced_one() {
 /// The same comparison without the enforced lane does find differences.
 #[test]
 fn the_enforced_lane_leaves_its_trace() {
-    let found: Vec<_> = (0..300)
-        .filter_map(|seed| drive::leaves_no_trace(&Script::generate(seed), Lane::Enforced).err())
-        .collect();
+    let mut found =
+        (0..300).filter_map(|seed| drive::leaves_no_trace(&Script::generate(seed), Lane::Enforced).err());
     // Answers, quotas, events.
-    for what in ["with the lane: Refused", "with the lane: [\n    QuotaLine", "with the lane: [\n    ("] {
-        assert!(found.iter().any(|difference| difference.text.starts_with(what)), "no {what:?} differs");
+    let mut missing =
+        vec!["with the lane: Refused", "with the lane: [\n    QuotaLine", "with the lane: [\n    ("];
+    while !missing.is_empty() {
+        let difference = found.next().unwrap_or_else(|| panic!("no {missing:?} differs"));
+        missing.retain(|what| !difference.text.starts_with(what));
     }
 }
 
