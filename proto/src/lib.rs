@@ -10,8 +10,10 @@
 
 pub mod access;
 pub mod adjust;
+mod amount_list;
 pub mod amounts;
 pub mod answers;
+mod by_hand;
 pub mod certificate;
 pub mod commands;
 pub mod credentials;

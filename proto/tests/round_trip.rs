@@ -89,6 +89,7 @@ fn records() {
         let record = Random::new(seed).record();
         buffer.clear();
         encode_record(&record, &mut buffer);
+        assert_eq!(buffer, v1::SnapshotRecord::from(&record).encode_to_vec(), "seed {seed}");
         assert_eq!(decode_record(&buffer).as_ref(), Ok(&record), "seed {seed}");
     }
 }

@@ -6,9 +6,9 @@ use holdfast_ledger::{Command, ReservationId};
 use prost::encoding::message;
 
 use super::command::Want;
-use super::fields::{Fields, Malformed, Value, decode, put_message, put_number};
 use super::receipt::{Changes, put_receipt, read_receipt};
 use crate::answers::{Decided, DigestAt, Done, refusal};
+use crate::by_hand::{Fields, Malformed, Value, decode, put_message, put_number};
 use crate::failure::Failure;
 use crate::field::{FieldError, InField};
 use crate::v1;
@@ -154,6 +154,15 @@ pub struct Heard {
     pub correlation: u64,
     /// The answer or the failure. The outer error means that a field is wrong, so the outcome is unknown.
     pub outcome: Result<Result<FastAnswer, Failure>, FieldError>,
+}
+
+/// The correlation of an answer that begins like a decision of the ledger: with its correlation and its revision. Reads nothing else.
+pub fn decided_for(answer: &[u8]) -> Option<u64> {
+    let mut fields = Fields(answer);
+    match (fields.next_field().ok()??, fields.next_field().ok()??) {
+        ((1, Value::Number(correlation)), (2, Value::Number(_))) => Some(correlation),
+        _ => None,
+    }
 }
 
 /// Reads one of the answers that [`split`](super::split) found.

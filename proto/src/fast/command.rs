@@ -4,7 +4,7 @@ use holdfast_ledger::command::{Correct, Release, Renew, ReportUnknown, Request, 
 use holdfast_ledger::ids::OperationId;
 use holdfast_ledger::{Amounts, Command, ReservationId};
 
-use super::fields::{
+use crate::by_hand::{
     Fields, Malformed, Value, put_amounts, put_bytes, put_message, put_number, put_present, read_amounts,
     read_name,
 };
@@ -204,6 +204,7 @@ struct Fragments<'a> {
 ///
 /// # Errors
 /// The bytes are not a `FastCommand`. A wrong field is an error of the command alone, in [`Asked::command`].
+#[inline]
 pub fn read_command(bytes: &[u8]) -> Result<Asked, FieldError> {
     let mut head = Head::default();
     let mut found = Fragments::default();

@@ -4,17 +4,18 @@
 mod answer;
 mod codec;
 mod command;
-mod fields;
 mod receipt;
 
-pub use answer::{Decision, Detail, FastAnswer, FastDone, Heard, Reply, read_answer, write_answers};
+pub use answer::{
+    Decision, Detail, FastAnswer, FastDone, Heard, Reply, decided_for, read_answer, write_answers,
+};
 pub use codec::BytesCodec;
 pub use command::{Asked, CommandRef, Head, Want, put_command, read_command};
 pub use receipt::Changes;
 
+use crate::by_hand::{Fields, Malformed, Value};
 use crate::field::FieldError;
 use crate::limits::MESSAGE_PARTS_MAX;
-use fields::{Fields, Malformed, Value};
 
 /// The full name of the service.
 pub const SERVICE: &str = "holdfast.v1.FastLedger";

@@ -9,7 +9,7 @@ use holdfast_ledger::record::Subject;
 use prost::encoding::message;
 
 use super::answer::{Detail, FastDone};
-use super::fields::{
+use crate::by_hand::{
     Fields, Malformed, Value, decode, put_amounts, put_bytes, put_message, put_number, put_present,
     read_amounts, read_name,
 };

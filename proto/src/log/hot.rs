@@ -6,11 +6,11 @@
 //! fields, the caller uses the generated code, which supports all of protobuf and names the errors.
 
 use holdfast_ledger::command::{Release, Request, Reserve, Settle, Start};
-use holdfast_ledger::{Amounts, Command, ReservationId, Unit};
+use holdfast_ledger::{Amounts, Command, ReservationId};
 use prost::encoding::encoded_len_varint;
 
-use crate::varint::{push_varint, take_varint};
-use crate::words::Word;
+use crate::amount_list;
+use crate::varint::{push_field, push_varint, take_varint};
 
 /// A protobuf tag in one byte: the field's number · 8 + its wire type.
 const fn tag(number: u8, wire_type: u8) -> u8 {
@@ -61,7 +61,7 @@ pub(super) fn encode(command: &Command, out: &mut Vec<u8>) -> bool {
             open(out, 3, body);
             put_bytes(out, 1, &id.0.to_be_bytes());
             put_bytes(out, 2, operation.as_str().as_bytes());
-            put_amounts(out, 3, amounts_len(actual), actual);
+            put_amounts(out, 3, actual);
             put_varint(out, 4, estimated);
         }
         Command::Release(Release { id }) => {
@@ -81,11 +81,12 @@ fn open(out: &mut Vec<u8>, variant: u8, body: usize) {
     put_head(out, variant, body);
 }
 
+#[inline]
 fn put_head(out: &mut Vec<u8>, number: u8, len: usize) {
-    out.push(tag(number, BYTES));
-    push_varint(out, len as u64);
+    push_field(out, tag(number, BYTES).into(), len as u64);
 }
 
+#[inline]
 fn put_bytes(out: &mut Vec<u8>, number: u8, bytes: &[u8]) {
     put_head(out, number, bytes.len());
     out.extend_from_slice(bytes);
@@ -94,8 +95,7 @@ fn put_bytes(out: &mut Vec<u8>, number: u8, bytes: &[u8]) {
 /// Leaves out 0, as proto3 does.
 fn put_varint(out: &mut Vec<u8>, number: u8, value: u64) {
     if value != 0 {
-        out.push(tag(number, VARINT));
-        push_varint(out, value);
+        push_field(out, tag(number, VARINT).into(), value);
     }
 }
 
@@ -111,24 +111,19 @@ fn put_request(out: &mut Vec<u8>, request: &Request) {
     if let Some(region) = &request.region {
         put_bytes(out, 5, region.as_str().as_bytes());
     }
-    put_amounts(out, 6, amounts_len(&request.amounts), &request.amounts);
+    put_amounts(out, 6, &request.amounts);
     if let Some(hold_ttl_ms) = request.hold_ttl_ms {
         // This field is `optional`, so it is written even if it is 0.
         out.push(tag(7, VARINT));
         push_varint(out, hold_ttl_ms);
     }
-    put_amounts(out, 8, amounts_len(&request.minimum), &request.minimum);
+    put_amounts(out, 8, &request.minimum);
 }
 
-fn put_amounts(out: &mut Vec<u8>, number: u8, len: usize, amounts: &Amounts) {
-    if len == 0 {
-        return;
-    }
-    put_head(out, number, len);
-    for (unit, amount) in amounts.iter() {
-        put_head(out, 1, amount_len(amount));
-        put_varint(out, 1, unit.number() as u64);
-        put_varint(out, 2, amount);
+fn put_amounts(out: &mut Vec<u8>, number: u8, amounts: &Amounts) {
+    if !amounts.is_empty() {
+        put_head(out, number, amount_list::len(amounts));
+        amount_list::put(out, amounts);
     }
 }
 
@@ -145,15 +140,6 @@ fn varint_field_len(value: u64) -> usize {
     if value == 0 { 0 } else { 1 + encoded_len_varint(value) }
 }
 
-/// The length of an amount. Its unit takes two bytes, since units have numbers below 128.
-fn amount_len(amount: u64) -> usize {
-    2 + varint_field_len(amount)
-}
-
-fn amounts_len(amounts: &Amounts) -> usize {
-    amounts.iter().map(|(_, amount)| field_len(amount_len(amount))).sum()
-}
-
 fn request_len(request: &Request) -> usize {
     field_len(request.tenant.as_str().len())
         + optional_len(request.user.as_ref().map(|name| name.as_str()))
@@ -166,42 +152,46 @@ fn request_len(request: &Request) -> usize {
 }
 
 fn amounts_field_len(amounts: &Amounts) -> usize {
-    match amounts_len(amounts) {
+    match amount_list::len(amounts) {
         0 => 0,
         len => field_len(len),
     }
 }
 
-/// Decodes a `LogCommand`. `None` if it is not one of the four commands, not in canonical form, or wrong.
+/// Decodes a `LogCommand` and appends it. `None` if it is not one of the four commands, not in canonical form, or wrong.
 #[inline]
-pub(super) fn decode(bytes: &[u8]) -> Option<Command> {
+pub(super) fn decode(bytes: &[u8], commands: &mut Vec<Command>) -> Option<()> {
     let mut whole = Reader(bytes);
     let variant = *bytes.first()?;
     let mut body = whole.message(variant >> 3)?;
     whole.end()?;
     let id = ReservationId(u128::from_be_bytes(body.bytes(1)?.try_into().ok()?));
-    let command = match variant >> 3 {
-        1 => Command::Reserve(Reserve {
+    // Each kind has its own `push`, so that a small command is not copied at the size of the largest.
+    match variant >> 3 {
+        1 => commands.push(Command::Reserve(Reserve {
             id,
             attempt: u32::try_from(body.varint(2)?.unwrap_or(0)).ok()?,
             request: read_request(body.message(3)?)?,
             request_digest: body.bytes(4)?.try_into().ok()?,
             key: body.optional_name(5)?,
-        }),
-        2 => Command::Start(Start { id, operation: body.name(2)? }),
-        3 => Command::Settle(Settle {
+        })),
+        2 => commands.push(Command::Start(Start { id, operation: body.name(2)? })),
+        3 => commands.push(Command::Settle(Settle {
             id,
             operation: body.name(2)?,
             actual: read_amounts(&mut body, 3)?,
             estimated: body.varint(4)?.unwrap_or(0) != 0,
-        }),
-        4 => Command::Release(Release { id }),
+        })),
+        4 => commands.push(Command::Release(Release { id })),
         _ => return None,
-    };
-    body.end()?;
-    Some(command)
+    }
+    if body.end().is_none() {
+        commands.pop();
+    }
+    body.end()
 }
 
+#[inline(always)]
 fn read_request(mut body: Reader<'_>) -> Option<Request> {
     let request = Request {
         tenant: body.name(1)?,
@@ -217,22 +207,9 @@ fn read_request(mut body: Reader<'_>) -> Option<Request> {
     Some(request)
 }
 
+#[inline(always)]
 fn read_amounts(body: &mut Reader<'_>, number: u8) -> Option<Amounts> {
-    let mut amounts = Amounts::NONE;
-    if !body.is_at(tag(number, BYTES)) {
-        return Some(amounts);
-    }
-    let mut list = body.message(number)?;
-    while list.end().is_none() {
-        let mut one = list.message(1)?;
-        let unit = Unit::of_number(i32::try_from(one.varint(1)?.unwrap_or(0)).ok()?)?;
-        if amounts.get(unit).is_some() {
-            return None;
-        }
-        amounts.set(unit, Some(one.varint(2)?.unwrap_or(0)));
-        one.end()?;
-    }
-    Some(amounts)
+    if body.is_at(tag(number, BYTES)) { amount_list::read(body.bytes(number)?) } else { Some(Amounts::NONE) }
 }
 
 /// The remaining bytes. All methods return `None` for unexpected bytes.
@@ -247,6 +224,7 @@ impl<'a> Reader<'a> {
         self.0.is_empty().then_some(())
     }
 
+    #[inline(always)]
     fn bytes(&mut self, number: u8) -> Option<&'a [u8]> {
         if !self.is_at(tag(number, BYTES)) {
             return None;
@@ -262,11 +240,13 @@ impl<'a> Reader<'a> {
         self.bytes(number).map(Reader)
     }
 
+    #[inline(always)]
     fn name<T: std::str::FromStr>(&mut self, number: u8) -> Option<T> {
         std::str::from_utf8(self.bytes(number)?).ok()?.parse().ok()
     }
 
     /// The outer `None` is an error. The inner one means that the field is absent.
+    #[inline(always)]
     fn optional_name<T: std::str::FromStr>(&mut self, number: u8) -> Option<Option<T>> {
         if self.is_at(tag(number, BYTES)) { self.name(number).map(Some) } else { Some(None) }
     }

@@ -99,10 +99,9 @@ fn split(payload: &[u8], index: u64, term: u64) -> Option<(EntryHeader, Vec<Comm
         let len = usize::try_from(take_varint(&mut rest)?).ok()?;
         let (bytes, after) = rest.split_at_checked(len)?;
         rest = after;
-        commands.push(match hot::decode(bytes) {
-            Some(command) => command,
-            None => Command::try_from(&v1::LogCommand::decode(bytes).ok()?).ok()?,
-        });
+        if hot::decode(bytes, &mut commands).is_none() {
+            commands.push(Command::try_from(&v1::LogCommand::decode(bytes).ok()?).ok()?);
+        }
     }
     let rules_version = head.rules_version.map(supported_rules).transpose().ok()?;
     Some((EntryHeader { index, term, stamp_ms: head.stamp_ms, epoch_bounds, rules_version }, commands))

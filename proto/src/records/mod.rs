@@ -21,6 +21,7 @@ use prost::Message;
 
 use crate::adjust;
 use crate::answers::{decode_digest, encode_digest};
+use crate::by_hand::put_message;
 use crate::field::{FieldError, InField, name, optional_name, required};
 use crate::log::{EntryError, decode_id, encode_id, unreadable_plan};
 use crate::operators::decode_scope;
@@ -32,7 +33,10 @@ use crate::words::{Word, word};
 
 /// Appends the bytes of a row to a buffer, without a frame.
 pub fn encode_record(record: &Record, buffer: &mut Vec<u8>) {
-    v1::SnapshotRecord::from(record).encode_raw(buffer);
+    match record {
+        Record::Reservation(slot, row) => put_message(buffer, 7, |out| reservation::put(out, *slot, row)),
+        _ => v1::SnapshotRecord::from(record).encode_raw(buffer),
+    }
 }
 
 /// Decodes a row.

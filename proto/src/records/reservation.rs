@@ -3,10 +3,13 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use holdfast_ledger::Amounts;
 use holdfast_ledger::record::{Leg, ReservationEnd, ReservationRow, Subject};
+use prost::encoding::message;
 
 use super::text;
 use crate::amounts::{amounts_or_none, none_if_empty};
+use crate::by_hand::{put_amounts, put_bytes, put_message, put_number};
 use crate::field::{FieldError, InField, fixed, name, optional_name};
 use crate::log::{decode_id, encode_id};
 use crate::receipt::optional_extras;
@@ -58,6 +61,58 @@ pub(super) fn encode(slot: u32, row: &ReservationRow) -> v1::StoredReservation {
         end: ended.as_deref().map(v1::StoredEnd::from),
         extras: extras.as_deref().map(v1::ReceiptExtras::from),
         shadow: shadow.as_deref().map(v1::ShadowDecision::from),
+    }
+}
+
+/// Writes the same bytes as the message of [`encode`], without its allocations. Nearly all rows of a busy book are reservations.
+pub(super) fn put(out: &mut Vec<u8>, slot: u32, row: &ReservationRow) {
+    let put_any = |out: &mut Vec<u8>, field, amounts: &Amounts| {
+        if !amounts.is_empty() {
+            put_amounts(out, field, amounts);
+        }
+    };
+    put_number(out, 1, slot.into());
+    put_bytes(out, 2, &row.id.0.to_be_bytes());
+    put_bytes(out, 3, &row.request_digest);
+    put_bytes(out, 4, row.subject.tenant.as_str().as_bytes());
+    if let Some(user) = &row.subject.user {
+        put_bytes(out, 5, user.as_str().as_bytes());
+    }
+    put_bytes(out, 6, row.subject.route.as_str().as_bytes());
+    put_number(out, 7, row.generation);
+    put_number(out, 8, row.tier.number() as u64);
+    put_number(out, 9, row.state.number() as u64);
+    put_any(out, 10, &row.reserved);
+    for leg in row.legs.iter() {
+        put_message(out, 11, |out| {
+            put_number(out, 1, leg.lineage.into());
+            put_number(out, 2, leg.account.into());
+            put_number(out, 3, leg.amount);
+        });
+    }
+    put_number(out, 12, row.reserved_at_ms);
+    put_number(out, 13, row.reserved_revision);
+    put_number(out, 14, row.expires_at_ms);
+    put_number(out, 15, row.grace_ms);
+    if let Some(operation) = &row.operation {
+        put_bytes(out, 16, operation.as_str().as_bytes());
+    }
+    put_number(out, 17, row.started_at_ms);
+    put_number(out, 18, row.unknown_at_ms);
+    if let Some(end) = &row.ended {
+        put_message(out, 19, |out| {
+            put_number(out, 1, end.at_ms);
+            put_number(out, 2, end.revision);
+            put_number(out, 3, end.forget_at_ms);
+            put_any(out, 4, &end.actual);
+            put_any(out, 5, &end.debt);
+        });
+    }
+    if let Some(extras) = row.extras.as_deref() {
+        message::encode(20, &v1::ReceiptExtras::from(extras), out);
+    }
+    if let Some(shadow) = row.shadow.as_deref() {
+        message::encode(30, &v1::ShadowDecision::from(shadow), out);
     }
 }
 

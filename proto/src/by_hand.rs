@@ -1,4 +1,4 @@
-//! Single fields of protobuf messages.
+//! Writes and reads single fields, for messages that are too frequent for the generated code.
 
 use std::str::FromStr;
 
@@ -7,40 +7,40 @@ use holdfast_ledger::{Amounts, Unit};
 use prost::encoding::{DecodeContext, WireType, decode_key, skip_field};
 use prost::{DecodeError, Message};
 
+use crate::amount_list;
 use crate::field::{FieldError, name};
-use crate::varint::{push_varint, take_varint};
-use crate::words::{Word, word};
+use crate::varint::{push_field, push_varint, take_varint};
+use crate::words::word;
 
-#[inline]
-fn put_key(out: &mut Vec<u8>, field: u32, wire_type: WireType) {
-    push_varint(out, u64::from(field << 3 | wire_type as u32));
+const fn key(field: u32, wire_type: WireType) -> u32 {
+    field << 3 | wire_type as u32
 }
 
 /// Writes a number. Leaves out 0, as proto3 does.
-pub(super) fn put_number(out: &mut Vec<u8>, field: u32, value: u64) {
+#[inline]
+pub(crate) fn put_number(out: &mut Vec<u8>, field: u32, value: u64) {
     if value != 0 {
         put_present(out, field, value);
     }
 }
 
 /// Writes the number of an `optional` field, also if it is 0.
-pub(super) fn put_present(out: &mut Vec<u8>, field: u32, value: u64) {
-    put_key(out, field, WireType::Varint);
-    push_varint(out, value);
+#[inline]
+pub(crate) fn put_present(out: &mut Vec<u8>, field: u32, value: u64) {
+    push_field(out, key(field, WireType::Varint), value);
 }
 
-pub(super) fn put_bytes(out: &mut Vec<u8>, field: u32, bytes: &[u8]) {
-    put_key(out, field, WireType::LengthDelimited);
-    push_varint(out, bytes.len() as u64);
+#[inline]
+pub(crate) fn put_bytes(out: &mut Vec<u8>, field: u32, bytes: &[u8]) {
+    push_field(out, key(field, WireType::LengthDelimited), bytes.len() as u64);
     out.extend_from_slice(bytes);
 }
 
 /// Writes a message whose length is known only after it was written.
-pub(super) fn put_message(out: &mut Vec<u8>, field: u32, write: impl FnOnce(&mut Vec<u8>)) {
-    put_key(out, field, WireType::LengthDelimited);
-    let start = out.len();
+pub(crate) fn put_message(out: &mut Vec<u8>, field: u32, write: impl FnOnce(&mut Vec<u8>)) {
     // Most messages are shorter than 128 bytes. Then their length takes one byte.
-    out.push(0);
+    push_field(out, key(field, WireType::LengthDelimited), 0);
+    let start = out.len() - 1;
     write(out);
     let len = out.len() - start - 1;
     if len < 0x80 {
@@ -54,20 +54,13 @@ pub(super) fn put_message(out: &mut Vec<u8>, field: u32, write: impl FnOnce(&mut
 }
 
 /// Writes amounts, also if there are none.
-pub(super) fn put_amounts(out: &mut Vec<u8>, field: u32, amounts: &Amounts) {
-    put_message(out, field, |out| {
-        for (unit, amount) in amounts.iter() {
-            put_message(out, 1, |out| {
-                put_number(out, 1, unit.number() as u64);
-                put_number(out, 2, amount);
-            });
-        }
-    });
+pub(crate) fn put_amounts(out: &mut Vec<u8>, field: u32, amounts: &Amounts) {
+    put_message(out, field, |out| amount_list::put(out, amounts));
 }
 
 /// The bytes are not a protobuf message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Malformed;
+pub(crate) struct Malformed;
 
 impl From<DecodeError> for Malformed {
     fn from(_: DecodeError) -> Self {
@@ -83,7 +76,7 @@ impl From<Malformed> for FieldError {
 
 /// The value of a field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Value<'a> {
+pub(crate) enum Value<'a> {
     Number(u64),
     /// A text, bytes or a message.
     Bytes(&'a [u8]),
@@ -92,12 +85,12 @@ pub(super) enum Value<'a> {
 }
 
 /// The remaining fields of a message.
-pub(super) struct Fields<'a>(pub(super) &'a [u8]);
+pub(crate) struct Fields<'a>(pub(crate) &'a [u8]);
 
 impl<'a> Fields<'a> {
     /// The next field with its number; `None` at the end.
     #[inline]
-    pub(super) fn next_field(&mut self) -> Result<Option<(u32, Value<'a>)>, Malformed> {
+    pub(crate) fn next_field(&mut self) -> Result<Option<(u32, Value<'a>)>, Malformed> {
         match self.0 {
             [] => Ok(None),
             // The usual field: its key takes one byte, and so does its length.
@@ -136,14 +129,19 @@ impl<'a> Fields<'a> {
 }
 
 /// Reads a name or an id.
-pub(super) fn read_name<T: FromStr<Err = IdError>>(field: &str, bytes: &[u8]) -> Result<T, FieldError> {
+pub(crate) fn read_name<T: FromStr<Err = IdError>>(field: &str, bytes: &[u8]) -> Result<T, FieldError> {
     let text = std::str::from_utf8(bytes).map_err(|_| FieldError::new(field, "is not UTF-8 text"))?;
     name(field, text)
 }
 
 /// Reads amounts. Refuses the same as the conversion from the generated struct.
 #[inline]
-pub(super) fn read_amounts(bytes: &[u8]) -> Result<Amounts, FieldError> {
+pub(crate) fn read_amounts(bytes: &[u8]) -> Result<Amounts, FieldError> {
+    amount_list::read(bytes).map_or_else(|| read_any_amounts(bytes), Ok)
+}
+
+#[cold]
+fn read_any_amounts(bytes: &[u8]) -> Result<Amounts, FieldError> {
     let mut amounts = Amounts::NONE;
     let mut list = Fields(bytes);
     while let Some(element) = list.next_field()? {
@@ -172,6 +170,6 @@ pub(super) fn read_amounts(bytes: &[u8]) -> Result<Amounts, FieldError> {
 }
 
 /// Reads a message with the generated code.
-pub(super) fn decode<M: Message + Default>(bytes: &[u8]) -> Result<M, Malformed> {
+pub(crate) fn decode<M: Message + Default>(bytes: &[u8]) -> Result<M, Malformed> {
     M::decode(bytes).map_err(Malformed::from)
 }
