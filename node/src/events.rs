@@ -49,6 +49,14 @@ impl EffectSink for EventBell {
         self.next.entry_applied(index, effects);
     }
 
+    fn has_room(&self, effects: usize) -> bool {
+        self.next.has_room(effects)
+    }
+
+    fn left_out(&self, endings: usize) {
+        self.next.left_out(endings);
+    }
+
     fn restored(&self, index: u64) {
         // The snapshot may have events that this node has not published.
         self.last.send_modify(|_| {});

@@ -1,7 +1,7 @@
 //! Connects the history index with the node: encodes the book's effects for it, and its records for the `History` service.
 
 use std::path::Path;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use holdfast_ledger::event::{Event, Statement};
@@ -34,7 +34,11 @@ pub fn start(
         None => Ok(()),
     };
     let (feed, reader, thread) = spawn_history(dir, config, Box::new(tell))?;
-    Ok((HistorySink { feed, book, revision_before: AtomicU64::new(0) }, reader, thread))
+    Ok((
+        HistorySink { feed, book, revision_before: AtomicU64::new(0), left_out: AtomicUsize::new(0) },
+        reader,
+        thread,
+    ))
 }
 
 /// Passes effects from apply to the index. Never waits for the index.
@@ -44,6 +48,8 @@ pub struct HistorySink {
     book: Arc<OnceLock<BookView>>,
     /// The book's revision before the entry being applied.
     revision_before: AtomicU64,
+    /// The endings of that entry that have no effect in the list.
+    left_out: AtomicUsize,
 }
 
 impl EffectSink for HistorySink {
@@ -53,6 +59,10 @@ impl EffectSink for HistorySink {
     }
 
     fn entry_applied(&self, index: u64, effects: Vec<Effect>) {
+        let left_out = self.left_out.swap(0, Ordering::Relaxed);
+        if left_out > 0 {
+            return self.feed.skip(index, effects.len() + left_out);
+        }
         // Encoding takes longer than apply, so the index's thread does it.
         let first_revision = self.revision_before.load(Ordering::Relaxed) + 1;
         self.feed.offer(index, effects.len(), Box::new(move || batch(index, first_revision, &effects)));
@@ -60,6 +70,14 @@ impl EffectSink for HistorySink {
 
     fn recorded(&self, record: &AppliedRecord<'_>) {
         self.revision_before.store(record.revision_before, Ordering::Relaxed);
+    }
+
+    fn has_room(&self, effects: usize) -> bool {
+        self.feed.has_room(effects)
+    }
+
+    fn left_out(&self, endings: usize) {
+        self.left_out.store(endings, Ordering::Relaxed);
     }
 
     fn restored(&self, index: u64) {

@@ -62,6 +62,12 @@ pub trait EffectSink: Send + Sync + 'static {
     fn attached(&self, _book: BookView) {}
     /// Takes the effects of the entry at `index`. Also called for entries without effects.
     fn entry_applied(&self, index: u64, effects: Vec<Effect>);
+    /// Whether the sink would keep so many effects. If not, the book saves the work for those of ended reservations.
+    fn has_room(&self, _effects: usize) -> bool {
+        true
+    }
+    /// Called before [`EffectSink::entry_applied`], if the effects of that entry lack so many endings.
+    fn left_out(&self, _endings: usize) {}
     /// A snapshot taken at `index` replaced the book. The effects of the entries up to `index` will not come.
     fn restored(&self, index: u64);
     /// Called for every applied entry, before anybody can see its answers or the new book. So a sink that stores
@@ -74,6 +80,9 @@ pub trait EffectSink: Send + Sync + 'static {
 pub struct NoEffects;
 
 impl EffectSink for NoEffects {
+    fn has_room(&self, _effects: usize) -> bool {
+        false
+    }
     fn entry_applied(&self, _index: u64, _effects: Vec<Effect>) {}
     fn restored(&self, _index: u64) {}
 }
@@ -191,10 +200,20 @@ impl Replica {
         if self.rules_supported < RULES_VERSION_MAX {
             earlier::read_as(self.rules_supported, &header, &mut commands)?;
         }
+        let ends = commands
+            .iter()
+            .filter(|command| matches!(command, Command::Settle(_) | Command::Release(_)))
+            .count();
         let (applied, effects) = {
             let mut book = self.book.write();
             let revision_before = book.revision();
-            let applied = apply(&mut book, &header, &commands);
+            let (applied, left_out) = match self.effects.has_room(ends) {
+                true => (apply(&mut book, &header, &commands), 0),
+                false => book.without_endings(|book| apply(book, &header, &commands)),
+            };
+            if left_out > 0 {
+                self.effects.left_out(left_out);
+            }
             let digest = book.digest();
             self.effects.recorded(&AppliedRecord { index, term, revision_before, digest, payload: &payload });
             self.publish(&book);

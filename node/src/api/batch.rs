@@ -178,10 +178,14 @@ impl<W: Wire> Batch<W> {
             self.cx.metrics.access_unproven.inc();
         }
         for asked in asked {
-            let Asked { head, command } = asked?;
-            let command = if count > BATCH_COMMANDS_MAX { Err(too_many_commands(count)) } else { command };
-            match command.map_err(Failure::from).and_then(|command| self.check(command, lapsed.as_ref())) {
-                Ok((command, hidden)) => {
+            let Asked { head, mut command } = asked?;
+            let checked = match &mut command {
+                _ if count > BATCH_COMMANDS_MAX => Err(too_many_commands(count).into()),
+                Ok(command) => self.check(command, lapsed.as_ref()),
+                Err(error) => Err(error.clone().into()),
+            };
+            match checked {
+                Ok(hidden) => {
                     let bounds = &self.cx.bounds;
                     let at = deadline::of_command(now, head.deadline_ms, bounds.deadline, self.deadline);
                     let is_first = groups.is_empty();
@@ -191,7 +195,7 @@ impl<W: Wire> Batch<W> {
                         group.commands.reserve_exact(count);
                         group.slots.reserve_exact(count);
                     }
-                    group.add(head, command, hidden);
+                    group.add(head, command?, hidden);
                 }
                 Err(failure) => {
                     self.cx.metrics.count_failure(failure.reason);
@@ -218,17 +222,12 @@ impl<W: Wire> Batch<W> {
     }
 
     /// Checks what the caller may do. `lapsed`: why its credential is no longer valid.
-    fn check(
-        &self,
-        mut command: Command,
-        lapsed: Option<&Failure>,
-    ) -> Result<(Command, Option<Hidden>), Failure> {
-        let hidden = match (self.caller(), lapsed) {
-            (_, Some(failure)) => return Err(failure.clone()),
-            (Some(caller), None) => caller.check(&mut command, &self.cx)?,
-            (None, None) => None,
-        };
-        Ok((command, hidden))
+    fn check(&self, command: &mut Command, lapsed: Option<&Failure>) -> Result<Option<Hidden>, Failure> {
+        match (self.caller(), lapsed) {
+            (_, Some(failure)) => Err(failure.clone()),
+            (Some(caller), None) => caller.check(command, &self.cx),
+            (None, None) => Ok(None),
+        }
     }
 
     /// The answers of `first`, and of all other groups that are ready.

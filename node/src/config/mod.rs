@@ -227,7 +227,7 @@ impl Default for RaftTiming {
 
 impl Default for StorageSizes {
     fn default() -> Self {
-        StorageSizes { segment_bytes: 64 << 20, log_cache_bytes: 64 << 20, free_bytes_min: 64 << 20 }
+        StorageSizes { segment_bytes: 64 << 20, log_cache_bytes: 16 << 20, free_bytes_min: 64 << 20 }
     }
 }
 

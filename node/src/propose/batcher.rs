@@ -284,7 +284,10 @@ fn answer_all<R: AsyncRuntime>(waiting: Vec<QueuedProposal<R>>, error: &ProposeE
 }
 
 /// Gives each proposal its part of the entry's answers.
-fn deal_out<R: AsyncRuntime>(entry: AppliedCommands, waiting: Vec<QueuedProposal<R>>) {
+fn deal_out<R: AsyncRuntime>(entry: AppliedCommands, mut waiting: Vec<QueuedProposal<R>>) {
+    if waiting.len() == 1 {
+        return waiting.remove(0).answer(Ok(entry));
+    }
     let AppliedCommands { index, term, mut first_revision, clock_ms, answers } = entry;
     let mut answers = answers.into_iter();
     for one in waiting {

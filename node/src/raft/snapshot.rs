@@ -238,9 +238,13 @@ pub(super) async fn build_snapshot<R: AsyncRuntime>(
             let build = move || -> io::Result<OpenSnapshot> {
                 let mut writer = store.create(header)?;
                 let file = writer.file();
-                for record in encoded(&frozen) {
-                    writer.push(&record)?;
-                }
+                let mut buffer = Vec::new();
+                // Not a `for` loop, which would pass each record through the whole chain of iterators.
+                frozen.records().try_for_each(|record| {
+                    buffer.clear();
+                    encode_record(&record, &mut buffer);
+                    writer.push(&buffer)
+                })?;
                 // `frozen` is dropped on this thread, too: freeing its rows can take seconds.
                 Ok(opened(file, &writer.finish()?))
             };

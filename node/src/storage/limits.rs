@@ -4,8 +4,8 @@
 /// enough that the two extra syncs for each new segment do not matter.
 pub const LOG_SEGMENT_BYTES: u64 = 64 << 20;
 
-/// Bytes of appended entries that stay in memory for readers: 256 entries of 256 KiB, or about 200 000 of 300 bytes.
-pub const LOG_CACHE_BYTES: usize = 64 << 20;
+/// Bytes of appended entries that stay in memory for readers: 64 entries of 256 KiB, or about 50 000 of 300 bytes.
+pub const LOG_CACHE_BYTES: usize = 16 << 20;
 
 /// Most appended bytes that wait for a sync. With more the log fails: a healthy proposer has at most 4 × 256 KiB under
 /// way, and a disk that is so far behind will not catch up.

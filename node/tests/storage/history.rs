@@ -196,8 +196,8 @@ fn records_left_out_are_counted_and_said() {
     let running = start(dir.path(), HistoryConfig::default());
     offer(&running.feed, batch(1));
     wait(&running.reader, 2);
-    // Simulates a full queue at entry 2: the feed continues after it.
-    running.feed.start_after(2);
+    running.feed.skip(2, 7);
+    assert_eq!(running.reader.left_out(), 7);
     offer(&running.feed, batch(3));
     wait(&running.reader, 6);
     assert_eq!(running.reader.reservation(id(2)).unwrap().complete_from_revision, 5);

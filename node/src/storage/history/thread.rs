@@ -142,15 +142,30 @@ impl HistoryFeed {
         if records == 0 {
             return;
         }
+        if !self.has_room(records) {
+            return self.skip(index, records);
+        }
         self.shared.offered.fetch_add(records as u64, Ordering::Relaxed);
         let since_index = self.covered_index.swap(index, Ordering::Relaxed);
         let make: MakeBatch = Box::new(move || HistoryBatch { since_index, index, ..make() });
-        let queued = self.shared.queued.fetch_add(records, Ordering::Relaxed);
-        let fits = queued == 0 || queued.saturating_add(records) <= self.queue_max;
-        if !fits || self.sender.try_send(Message::Batch { index, records, make }).is_err() {
+        self.shared.queued.fetch_add(records, Ordering::Relaxed);
+        if self.sender.try_send(Message::Batch { index, records, make }).is_err() {
             self.shared.queued.fetch_sub(records, Ordering::Relaxed);
             self.shared.left_out.fetch_add(records as u64, Ordering::Relaxed);
         }
+    }
+
+    /// Whether the queue would take a batch of so many records.
+    pub fn has_room(&self, records: usize) -> bool {
+        let queued = self.shared.queued.load(Ordering::Relaxed);
+        queued == 0 || queued.saturating_add(records) <= self.queue_max
+    }
+
+    /// Notes that the index does not get the `records` records of the entry at `index`.
+    pub fn skip(&self, index: u64, records: usize) {
+        self.shared.offered.fetch_add(records as u64, Ordering::Relaxed);
+        self.covered_index.store(index, Ordering::Relaxed);
+        self.shared.left_out.fetch_add(records as u64, Ordering::Relaxed);
     }
 }
 
