@@ -1,14 +1,14 @@
 //! Selects the data that a call requests in its answer.
 
 use holdfast_proto::answers::Decided;
-use holdfast_proto::fast::{FastAnswer, FastDone};
+use holdfast_proto::fast::{FastAnswer, FastDone, Heard, read_answer};
 use holdfast_proto::ledger::ReservationId;
 use holdfast_proto::ledger::ids::OperationId;
 use tokio::sync::oneshot::error::RecvError;
 
 use crate::brief::Brief;
 use crate::core::Reply;
-use crate::link::Ending;
+use crate::link::{Ending, unreadable};
 
 /// The data that a call requests in its answer. `T` is the type that the caller gets.
 pub(crate) struct Ask<T> {
@@ -36,8 +36,8 @@ impl Ask<FastAnswer> {
 
 impl Ask<Brief> {
     /// As [`Ask::changes`], for callers without an earlier receipt.
-    pub(crate) fn brief() -> Self {
-        Ask { receipt: false, start: None, take: |answer, id| Some(Brief::new(id, answer)) }
+    pub(crate) fn brief(start: Option<OperationId>) -> Self {
+        Ask { receipt: false, start, take: |answer, id| Some(Brief::new(id, answer)) }
     }
 }
 
@@ -49,15 +49,22 @@ impl<T> Ask<T> {
         id: ReservationId,
         is_release: bool,
     ) -> (Reply, Option<T>) {
-        match ending {
+        let done = |answer: FastAnswer| {
             // Only a release can succeed without a receipt. A newer member may send an answer that this program cannot read.
-            Ok(Ending::Answered(Ok(answer))) if matches!(answer.done, FastDone::Tombstone) && !is_release => {
-                (Reply::Lost("the member's answer has no receipt".to_owned()), None)
+            if (is_release || !matches!(answer.done, FastDone::Tombstone))
+                && let Some(told) = (self.take)(answer, id)
+            {
+                return (Reply::Done, Some(told));
             }
-            Ok(Ending::Answered(Ok(answer))) => match (self.take)(*answer, id) {
-                Some(told) => (Reply::Done, Some(told)),
-                None => (Reply::Lost("the member's answer has no receipt".to_owned()), None),
+            (Reply::Lost("the member's answer has no receipt".to_owned()), None)
+        };
+        match ending {
+            Ok(Ending::Encoded(bytes)) => match read_answer(&bytes) {
+                Ok(Heard { outcome: Ok(Ok(answer)), .. }) => done(answer),
+                Ok(Heard { outcome: Ok(Err(failure)), .. }) => (Reply::Failed(failure), None),
+                Ok(Heard { outcome: Err(error), .. }) | Err(error) => (Reply::Lost(unreadable(&error)), None),
             },
+            Ok(Ending::Answered(Ok(answer))) => done(*answer),
             Ok(Ending::Answered(Err(failure)) | Ending::Refused(failure)) => (Reply::Failed(failure), None),
             Ok(Ending::NotSent(failure)) => (Reply::NotSent(failure), None),
             Ok(Ending::Lost(why)) => (Reply::Lost(why), None),

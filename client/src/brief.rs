@@ -21,6 +21,8 @@ pub struct Brief {
     pub reserved: Amounts,
     /// End of the hold (RESERVED) or the usage deadline (STARTED), ms since the Unix epoch.
     pub expires_at_ms: u64,
+    /// When the reservation was started, ms since the Unix epoch.
+    pub started_at_ms: Option<u64>,
     /// The debt that remained after the settlement.
     pub debt: Amounts,
     /// The subject's quota lines, if the client was made with [`Client::with_quotas`](crate::Client::with_quotas).
@@ -31,16 +33,28 @@ impl Brief {
     /// The answer to a command about the reservation `id`.
     pub(crate) fn new(mut id: ReservationId, answer: FastAnswer) -> Self {
         let FastAnswer { revision, digest: _, done, quota } = answer;
-        let (state, tier, reserved, expires_at_ms, debt) = match done {
+        let (state, tier, reserved, expires_at_ms, started_at_ms, debt) = match done {
             FastDone::Receipt(receipt) => {
                 id = receipt.id;
-                (receipt.state, receipt.tier, receipt.reserved, receipt.expires_at_ms, receipt.debt)
+                (
+                    receipt.state,
+                    receipt.tier,
+                    receipt.reserved,
+                    receipt.expires_at_ms,
+                    receipt.started_at_ms,
+                    receipt.debt,
+                )
             }
-            FastDone::Changes(changes) => {
-                (changes.state, changes.tier, changes.reserved, changes.expires_at_ms, changes.debt)
-            }
-            FastDone::Tombstone => (State::Released, Tier::Normal, Amounts::NONE, 0, Amounts::NONE),
+            FastDone::Changes(changes) => (
+                changes.state,
+                changes.tier,
+                changes.reserved,
+                changes.expires_at_ms,
+                changes.started_at_ms,
+                changes.debt,
+            ),
+            FastDone::Tombstone => (State::Released, Tier::Normal, Amounts::NONE, 0, None, Amounts::NONE),
         };
-        Brief { id, revision, state, tier, reserved, expires_at_ms, debt, quota }
+        Brief { id, revision, state, tier, reserved, expires_at_ms, started_at_ms, debt, quota }
     }
 }

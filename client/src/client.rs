@@ -1,5 +1,7 @@
 //! The client of a cluster.
 
+use std::future::poll_fn;
+use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -209,7 +211,7 @@ impl Client {
     /// As [`Client::submit`], but the answer has no receipt. This costs client and member less time. For callers that only need to
     /// know whether the command was done.
     pub fn submit_brief(&self, command: Command) -> impl Future<Output = Result<Brief, CallError>> {
-        self.run(command.into(), 0, Ask::brief())
+        self.run(command.into(), 0, Ask::brief(None))
     }
 
     /// Runs one command to its end. If the future of a reserve is dropped, the client ends what it may hold.
@@ -321,7 +323,13 @@ impl Core {
                     }
                     Some(SentAttempt::To { asked, ending, is_release }) => {
                         let (reply, told) = match ending {
-                            Ok(ending) => ask.read(ending.await, id, *is_release),
+                            Ok(ending) => {
+                                let ending = poll_fn(|context| {
+                                    call.prefetch();
+                                    Pin::new(&mut *ending).poll(context)
+                                });
+                                ask.read(ending.await, id, *is_release)
+                            }
                             Err(failure) => (Reply::NotSent(failure.clone()), None),
                         };
                         if pinned.is_none() {

@@ -107,5 +107,5 @@ pub use layer::{ReserveLayer, Reserving, Used};
 pub use options::ClientBuilder;
 pub use request::Request;
 pub use reservation::Reservation;
-pub use scheduler::{Scheduler, Slot, Waited, Waiting};
+pub use scheduler::{KeptSlot, Scheduler, Slot, Waited, Waiting};
 pub use verify::{NotGood, ShardKeys};

@@ -4,12 +4,14 @@ use std::sync::Arc;
 
 use holdfast_proto::ErrorReason;
 use holdfast_proto::answers::{Decided, Done};
-use holdfast_proto::ledger::command::Start;
+use holdfast_proto::ledger::ReservationId;
+use holdfast_proto::ledger::command::{self, Reserve, Start};
 use holdfast_proto::ledger::ids::OperationId;
 use tokio::time::Instant;
 
 use crate::abandoned::Undo;
 use crate::ask::Ask;
+use crate::brief::Brief;
 use crate::client::Client;
 use crate::command::Command;
 use crate::error::CallError;
@@ -72,6 +74,38 @@ impl Client {
                 }
                 Err(error)
             }
+        }
+    }
+
+    /// As [`Client::reserve_started`], for programs that keep ids and operations themselves. The answer is that of
+    /// [`Client::submit_brief`]. `id` must be new, with a time from [`Client::ledger_ms`].
+    ///
+    /// Look at the answer's state. If it is RESERVED, the member has not started the reservation: submit the start yourself.
+    ///
+    /// # Errors
+    /// As [`Client::reserve`]. If the outcome is *unknown*, the reservation may be started.
+    pub fn reserve_started_brief(
+        &self,
+        id: ReservationId,
+        request: command::Request,
+        operation: OperationId,
+    ) -> impl Future<Output = Result<Brief, CallError>> {
+        let reserve = Arc::new(Command::Reserve(Reserve {
+            id,
+            attempt: 1,
+            request,
+            request_digest: [0; 32],
+            key: None,
+        }));
+        async move {
+            let (clock, sent_ms) = (&self.core().clock, self.own_ms());
+            let answer = self.run(reserve, 0, Ask::brief(Some(operation))).await;
+            match &answer {
+                Ok(brief) => clock.heard(brief.started_at_ms.unwrap_or(0), sent_ms, self.own_ms()),
+                Err(CallError::Rejected(failure)) => clock.refused(failure, sent_ms, self.own_ms()),
+                Err(_) => {}
+            }
+            answer
         }
     }
 

@@ -45,6 +45,13 @@ pub struct Slot {
     cost: u64,
 }
 
+/// A slot from [`Scheduler::keep_slot`]. Dropping it frees the slot and charges nobody.
+#[derive(Debug)]
+pub struct KeptSlot {
+    scheduler: Scheduler,
+    is_used: bool,
+}
+
 /// The result of [`Waiting::start`].
 #[derive(Debug)]
 pub enum Waited {
@@ -89,6 +96,13 @@ impl Scheduler {
         let waiting = Waiting(Slot { scheduler: self.clone(), ticket, estimate, cost: 0 });
         self.give_slots();
         Ok(waiting)
+    }
+
+    /// Keeps a slot for a request that is not admitted yet, so that it can be [reserved and started](crate::Client::reserve_started) in
+    /// one step. `None` if no slot is free, or if requests wait.
+    pub fn keep_slot(&self) -> Option<KeptSlot> {
+        let is_free = lock(&self.state).queue.keep_slot();
+        is_free.then(|| KeptSlot { scheduler: self.clone(), is_used: false })
     }
 
     /// The number of requests that have a slot.
@@ -165,6 +179,24 @@ impl Waiting {
     fn take(mut self) -> Slot {
         self.0.cost = self.0.estimate;
         self.0
+    }
+}
+
+impl KeptSlot {
+    /// Gives the slot to an admitted request.
+    pub fn start(mut self, turn: &Turn) -> Slot {
+        self.is_used = true;
+        let ticket = lock(&self.scheduler.state).queue.start_in_kept(turn);
+        Slot { scheduler: self.scheduler.clone(), ticket, estimate: turn.cost, cost: turn.cost }
+    }
+}
+
+impl Drop for KeptSlot {
+    fn drop(&mut self) {
+        if !self.is_used {
+            lock(&self.scheduler.state).queue.free_kept();
+            self.scheduler.give_slots();
+        }
     }
 }
 

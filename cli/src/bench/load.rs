@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use holdfast_client::{Amounts, CallError, Client, Command, ReservationId, Unit};
+use holdfast_client::{Amounts, CallError, Client, Command, ReservationId, State, Unit};
 use holdfast_ledger::command::{Release, Request, Reserve, Settle, Start};
 use holdfast_ledger::ids::{OperationId, RouteName, TenantId, UserId};
 use parking_lot::Mutex;
@@ -99,11 +99,12 @@ impl Load {
 pub async fn run(load: &Load, clients: &[Client]) -> Outcome<Tally> {
     // The callers of one client share a tally: a histogram for each of thousands of callers would need too much memory.
     let tallies: Vec<Arc<Mutex<Tally>>> = clients.iter().map(|_| Arc::default()).collect();
+    let (load, clients) = (Arc::new(load.clone()), Vec::from_iter(clients.iter().cloned().map(Arc::new)));
     let mut callers = JoinSet::new();
     for number in 0..load.callers as usize {
         let at = number % clients.len();
         let caller = Caller {
-            load: load.clone(),
+            load: Arc::clone(&load),
             client: clients[at].clone(),
             tally: Arc::clone(&tallies[at]),
             operation: operation(number)?,
@@ -113,7 +114,7 @@ pub async fn run(load: &Load, clients: &[Client]) -> Outcome<Tally> {
     let refusals: Arc<Mutex<Tally>> = Arc::default();
     for number in 0..load.storm as usize {
         let caller = Caller {
-            load: load.clone(),
+            load: Arc::clone(&load),
             client: clients[number % clients.len()].clone(),
             tally: Arc::clone(&refusals),
             operation: operation(number)?,
@@ -136,8 +137,8 @@ fn operation(number: usize) -> Outcome<OperationId> {
 }
 
 struct Caller {
-    load: Load,
-    client: Client,
+    load: Arc<Load>,
+    client: Arc<Client>,
     tally: Arc<Mutex<Tally>>,
     operation: OperationId,
 }
@@ -179,26 +180,25 @@ impl Caller {
         let tenant = self.load.any_tenant().clone();
         let actual = Amounts::NONE.with(Unit::Tokens, ACTUAL);
         let (client, operation) = (&self.client, || self.operation.clone());
-        if self.load.mix == Mix::Started {
-            // This future is large. Without a box, the tasks of the other mixes would have room for it.
-            let both = Box::pin(async {
-                let started =
-                    client.reserve_started(self.request(tenant, HELD).into(), self.operation.as_str());
-                let mut reservation = self.count(started.await, &mut at)?;
-                self.count(reservation.settle(actual).await, &mut at).map(drop)
-            });
-            both.await?;
+        let id = new_id();
+        let state = if self.load.mix == Mix::Started {
+            self.count(
+                client.reserve_started_brief(id, self.request(tenant, HELD), operation()).await,
+                &mut at,
+            )?
+            .state
         } else {
-            let id = new_id();
-            self.count(client.submit_brief(self.reserve(id, tenant, HELD)).await, &mut at)?;
-            if self.load.mix == Mix::ReserveRelease {
-                self.count(client.submit_brief(Command::Release(Release { id })).await, &mut at)?;
-            } else if self.load.mix != Mix::Reserve {
+            self.count(client.submit_brief(self.reserve(id, tenant, HELD)).await, &mut at)?.state
+        };
+        if self.load.mix == Mix::ReserveRelease {
+            self.count(client.submit_brief(Command::Release(Release { id })).await, &mut at)?;
+        } else if self.load.mix != Mix::Reserve {
+            if state != State::Started {
                 let start = Start { id, operation: operation() };
                 self.count(client.submit_brief(Command::Start(start)).await, &mut at)?;
-                let settle = Settle { id, operation: operation(), actual, estimated: false };
-                self.count(client.submit_brief(Command::Settle(settle)).await, &mut at)?;
             }
+            let settle = Settle { id, operation: operation(), actual, estimated: false };
+            self.count(client.submit_brief(Command::Settle(settle)).await, &mut at)?;
         }
         if self.load.counts(begun) && at <= self.load.until {
             self.tally.lock().rounds += 1;

@@ -110,6 +110,12 @@ impl CommandCall {
         }
     }
 
+    /// Brings the command into the processor's cache while the processor waits for the answer's memory. A call that ends frees it.
+    #[inline]
+    pub(crate) fn prefetch(&self) {
+        std::hint::black_box((Arc::strong_count(&self.command), std::mem::discriminant(&*self.command)));
+    }
+
     /// The command.
     pub fn command(&self) -> &Command {
         &self.command

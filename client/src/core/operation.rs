@@ -5,6 +5,7 @@
 //! [`Reconcile`](super::Reconcile) ends it. While the ledger does not answer, the plan may allow a request to run on an emergency
 //! shard or uncounted.
 
+use holdfast_proto::ledger::answer::State;
 use holdfast_proto::ledger::command::{Settle, Start};
 use holdfast_proto::ledger::ids::OperationId;
 use holdfast_proto::ledger::{Amounts, ReservationId, Unit};
@@ -135,6 +136,14 @@ impl Operation {
     /// Begins the operation of a held reservation.
     pub fn begin(id: ReservationId, name: OperationId) -> (Operation, OperationStep) {
         (Operation { id, name, stage: Stage::Beginning }, OperationStep::Write(None))
+    }
+
+    /// Begins an operation that was written to the journal before its reserve, which also asked for the start. `state`: the state
+    /// in the answer to that reserve. If the outcome of the reserve is unknown, give the record to [`Reconcile`](super::Reconcile).
+    pub fn reserved(id: ReservationId, name: OperationId, state: State) -> (Operation, OperationStep) {
+        let (mut operation, _) = Operation::begin(id, name);
+        let step = if state == State::Started { operation.on_answer(Ok(())) } else { operation.written() };
+        (operation, step)
     }
 
     /// The id of the reservation.

@@ -7,6 +7,7 @@ use holdfast_proto::answers::Decided;
 use holdfast_proto::ledger::answer::State;
 use holdfast_proto::ledger::command::{Correct, Release, Settle, Start};
 use holdfast_proto::ledger::ids::OperationId;
+use holdfast_proto::ledger::limits::ID_WINDOW_MS;
 use holdfast_proto::ledger::{Amounts, ReservationId};
 use holdfast_proto::{ErrorReason, Failure};
 
@@ -152,11 +153,17 @@ impl Reconcile {
             CallError::Rejected(failure) => failure,
         };
         let state = failure.facts.state.filter(|_| failure.reason == ErrorReason::WrongState);
+        let has_run = self.ended.is_some_and(|ended| ended.used_something());
         match (self.stage, state) {
             // The start never arrived, so the reservation is released.
             (Stage::Settle | Stage::Resolve, Some(State::Reserved | State::Expiring)) => {
                 self.submit(Stage::Release, Command::Release(Release { id: self.id }))
             }
+            // A reserve that also starts the operation may still be on its way. The release closes the id.
+            (Stage::Settle, _) if failure.reason == ErrorReason::NotFound && !has_run => {
+                self.submit(Stage::Release, Command::Release(Release { id: self.id }))
+            }
+            (Stage::Release, _) if is_soon_valid(self.id, &failure) => ReconcileStep::End(Reconciled::Later),
             // An estimate cannot settle unknown usage.
             (Stage::Settle, Some(State::UsageUnknown)) => self.ask(Stage::Resolving),
             // The start arrived after all.
@@ -188,6 +195,12 @@ impl Reconcile {
         self.stage = stage;
         ReconcileStep::Submit(Box::new(command))
     }
+}
+
+/// Whether the ledger has refused an id as too far in the future, but may admit a delayed reserve with it.
+fn is_soon_valid(id: ReservationId, failure: &Failure) -> bool {
+    let latest_ms = failure.facts.metadata.get("latest_ms").and_then(|text| text.parse::<u64>().ok());
+    latest_ms.is_some_and(|latest_ms| id.time_ms().saturating_sub(latest_ms) <= ID_WINDOW_MS)
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used)]
 
 use holdfast_proto::answers::Done;
-use holdfast_proto::ledger::Unit;
+use holdfast_proto::ledger::{Refusal, Unit};
 
 use super::*;
 
@@ -92,4 +92,25 @@ fn a_gateway_without_access_keeps_its_operations() {
         let refused = Err(CallError::Rejected(Failure::new(reason, "")));
         assert_eq!(settling.on_answer(refused), ReconcileStep::End(Reconciled::Later));
     }
+}
+
+#[test]
+fn an_id_whose_reserve_may_still_come_is_closed() {
+    let not_found = || Err(CallError::Rejected(Failure::new(ErrorReason::NotFound, "")));
+    let releasing = || {
+        let mut unused = of(Some(OperationEnd::unused()));
+        unused.begin();
+        assert_eq!(word(&unused.on_answer(not_found())), "release");
+        unused
+    };
+    assert_eq!(releasing().on_answer(done()), ReconcileStep::End(Reconciled::Over));
+    assert_eq!(word(&releasing().on_answer(refused(State::Started))), "settle 0");
+    let early = Failure::from(&Refusal::IdInFuture { latest_ms: 0 });
+    assert!(!is_soon_valid(ReservationId::from_parts(ID_WINDOW_MS + 1, 0), &early));
+    assert_eq!(releasing().on_answer(Err(CallError::Rejected(early))), ReconcileStep::End(Reconciled::Later));
+    // The caller of a report may repeat it under the same id.
+    let mut reported = of(Some(OperationEnd::used(tokens(5))));
+    reported.begin();
+    assert_eq!(word(&reported.on_answer(not_found())), "settle 5");
+    assert_eq!(reported.on_answer(not_found()), ReconcileStep::End(Reconciled::Over));
 }

@@ -17,6 +17,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use holdfast_proto::fast::{FastAnswer, Head, Want};
 use holdfast_proto::ledger::ids::OperationId;
+use holdfast_proto::ledger::limits::COMMANDS_PER_ENTRY_MAX;
 use holdfast_proto::{ErrorReason, Failure, FieldError};
 use holdfast_tls::first_cause;
 use tokio::sync::{mpsc, oneshot};
@@ -29,7 +30,7 @@ use crate::limits::{IN_FLIGHT_COMMANDS_MAX, MESSAGE_GATHER, STREAM_MESSAGES_MAX}
 use in_flight::InFlight;
 use window::Window;
 use wire::NextMessage;
-pub(crate) use wire::Wire;
+pub(crate) use wire::{Wire, unreadable};
 
 /// One attempt at a command.
 #[derive(Debug)]
@@ -67,6 +68,8 @@ impl Time {
 /// The result of an attempt.
 #[derive(Debug)]
 pub(crate) enum Ending {
+    /// A decision of the ledger. The caller's task decodes it, which saves an allocation and a copy.
+    Encoded(Bytes),
     /// The member's answer or failure.
     Answered(Result<Box<FastAnswer>, Failure>),
     /// The member refused the whole stream: nothing was done.
@@ -232,7 +235,13 @@ impl Link {
 
     /// The next message, with as many waiting commands as fit. `None` if all of them have timed out.
     fn next_message(&mut self, wire: Wire) -> Option<Bytes> {
-        let count = self.window.take(self.waiting.len());
+        // A member puts the starts of a message into the same log entry, if they fit.
+        let mut in_entry = 0;
+        let fitting = self.waiting.iter().take_while(|submission| {
+            in_entry += 1 + usize::from(submission.start.is_some());
+            in_entry <= COMMANDS_PER_ENTRY_MAX
+        });
+        let count = self.window.take(fitting.count());
         let now = Instant::now();
         let mut message = NextMessage::new(wire, count);
         for Submission { command, want, start, time, reply } in self.waiting.drain(..count) {
@@ -320,7 +329,7 @@ impl Link {
 /// with earlier ones.
 fn is_decision(ending: &Ending) -> bool {
     match ending {
-        Ending::Answered(Ok(_)) => true,
+        Ending::Encoded(_) | Ending::Answered(Ok(_)) => true,
         Ending::Answered(Err(failure)) => failure.facts.revision.is_some(),
         _ => false,
     }

@@ -34,6 +34,10 @@ impl Wire {
         match self {
             Wire::Fast => {
                 for answer in fast::split(&message)? {
+                    if let Some(correlation) = fast::decided_for(answer) {
+                        take(correlation, Ending::Encoded(message.slice_ref(answer)));
+                        continue;
+                    }
                     let heard = fast::read_answer(answer)?;
                     take(heard.correlation, ending(heard.outcome));
                 }
@@ -55,8 +59,13 @@ impl Wire {
 fn ending(outcome: Result<Result<FastAnswer, Failure>, FieldError>) -> Ending {
     match outcome {
         Ok(answered) => Ending::Answered(answered.map(Box::new)),
-        Err(error) => Ending::Lost(format!("the member's answer cannot be read: {error}")),
+        Err(error) => Ending::Lost(unreadable(&error)),
     }
+}
+
+/// Why an attempt counts as lost although its answer came.
+pub(crate) fn unreadable(error: &FieldError) -> String {
+    format!("the member's answer cannot be read: {error}")
 }
 
 /// The commands of the next message.

@@ -40,7 +40,7 @@ pub fn run(plant: Plant) -> ExitCode {
     let unmatched = unmatched();
     if !unmatched.is_empty() {
         eprintln!(
-            "mutants: table.rs or mutants.patch in jepsen-like-tests/ lacks a row or a switch for: {}",
+            "mutants: table.rs or mutants.patch in interleavings/ lacks a row or a switch for: {}",
             unmatched.join(", ")
         );
         return ExitCode::from(2);

@@ -108,6 +108,10 @@ pub const MUTANTS: &[Mutant] = &[
     mutant("lost-is-undone", "client: an attempt without an answer counts as one without effect"),
     mutant("resumed-as-new", "client: a resumed call forgets that earlier attempts may still take effect"),
     mutant("reconciled-at-once", "client: an end counts as confirmed although the ledger did not answer"),
+    mutant(
+        "unknown-ids-stay-open",
+        "client: an operation leaves the journal while its reserve may still come",
+    ),
     mutant("ends-are-given-up", "client: a settlement is not repeated if the ledger does not answer in time"),
 ];
 

@@ -186,6 +186,7 @@ impl World<'_> {
             .collect();
         for (id, operation) in unowned {
             let (Some(operation), true) = (operation, resolved.insert(id)) else { continue };
+            self.judge_unowned(id);
             let tokens = self.truths.iter().find(|truth| truth.id == id).map_or(0, |truth| truth.tokens);
             let actual = match tokens {
                 0 => Amounts::NONE,

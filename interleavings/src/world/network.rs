@@ -3,13 +3,14 @@
 use holdfast_client::core::{Advice, Reply, advice};
 use holdfast_client::limits::{ATTEMPT_TIMEOUT, CALL_DEADLINE};
 use holdfast_ledger::answer::Answer;
-use holdfast_ledger::command::Command;
+use holdfast_ledger::command::{Command, Start};
 use holdfast_proto::answers::{Decided, Done};
 use holdfast_proto::{ErrorReason, Failure, LeaderHint};
 
 use super::World;
 use super::actors::{Actor, Brought, Driver, NextAction};
 use super::cluster::{Origin, Owed, Proposal};
+use super::program::operation_of;
 
 /// How long an actor waits for the answer to an attempt, ms.
 const ATTEMPT_MS: u64 = ATTEMPT_TIMEOUT.as_millis() as u64;
@@ -144,7 +145,23 @@ impl World<'_> {
             let full = Failure::overloaded("queue");
             return self.answer(origin, place, Reply::Failed(full), None);
         }
-        self.cluster.members[place].queue.push(Proposal { command, origin: Some(origin) });
+        let start = self.start_with(origin, place, &command);
+        let queue = &mut self.cluster.members[place].queue;
+        queue.push(Proposal { command, origin: Some(origin) });
+        queue.extend(start.map(|command| Proposal { command, origin: None }));
+    }
+
+    /// The start that a member adds to a reserve, if the caller wants it and the id is new. The caller gets the answer to the
+    /// reserve, so it learns of the start only from a later command.
+    fn start_with(&self, origin: Origin, place: usize, command: &Command) -> Option<Command> {
+        let (Driver::Proxied(proxied), Command::Reserve(reserve)) =
+            (&self.actors[origin.actor].driver, command)
+        else {
+            return None;
+        };
+        let (member, id) = (&self.cluster.members[place], reserve.id);
+        let is_new = !member.has_under_way(id) && !member.book.knows(id) && !self.shared.contains(&id);
+        (proxied.at_once && is_new).then(|| Command::Start(Start { id, operation: operation_of(id) }))
     }
 
     /// The refusal of a first attempt from the leader's applied state, without a log entry.

@@ -1,5 +1,5 @@
 //! Requests as `holdfast gateway` handles them. The client crate's `Operation` decides each step. The journal is written before
-//! the start, and an emergency shard is used while the ledger does not answer.
+//! the start, which may come with the reserve. An emergency shard is used while the ledger does not answer.
 
 use holdfast_client::core::{Asked, CommandCall, Next, Operation, OperationEnd, OperationStep};
 use holdfast_client::{CallError, Command, Decided, Done};
@@ -15,6 +15,8 @@ use crate::found::Kind;
 pub struct Proxied {
     pub asked: ReservationId,
     request: Request,
+    /// Whether the journal has the operation before the reserve, and the reserve also asks for the start.
+    pub at_once: bool,
     stage: Stage,
     pub call: Option<CommandCall>,
 }
@@ -55,10 +57,10 @@ pub enum Conclusion {
 }
 
 impl Proxied {
-    fn new(reserve: Reserve, deadline_ms: u64) -> Proxied {
+    fn new(reserve: Reserve, at_once: bool, deadline_ms: u64) -> Proxied {
         let (asked, request) = (reserve.id, reserve.request.clone());
         let call = Some(CommandCall::new(Command::Reserve(reserve), deadline_ms, 0));
-        Proxied { asked, request, stage: Stage::Reserving, call }
+        Proxied { asked, request, at_once, stage: Stage::Reserving, call }
     }
 
     /// The reservation that the gateway has to end.
@@ -74,6 +76,7 @@ impl Proxied {
     pub fn journal(&self) -> Option<(ReservationId, Option<OperationEnd>)> {
         match &self.stage {
             Stage::Operating { operation, .. } => Some((operation.id(), operation.journal()?)),
+            Stage::Reserving if self.at_once => Some((self.asked, None)),
             _ => None,
         }
     }
@@ -102,11 +105,18 @@ impl Proxied {
         let conclusion = match Asked::from(answer) {
             Asked::Held(Decided { done: Done::Receipt(receipt), .. }) if receipt.id == self.asked => {
                 let tokens = receipt.reserved.get(Unit::Tokens).unwrap_or(0);
+                if self.at_once {
+                    let (operation, step) =
+                        Operation::reserved(receipt.id, operation_of(receipt.id), receipt.state);
+                    self.stage = Stage::Operating { operation, tokens };
+                    return self.go_on(step, now_ms);
+                }
                 self.stage = Stage::Held { id: receipt.id, tokens };
                 return NextAction::Idle;
             }
             Asked::Held(_) => Conclusion::Repeated,
             Asked::Refused(_) | Asked::Invalid(_) | Asked::Busy(_) => Conclusion::Refused,
+            Asked::OutOfReach { release: Some(id), .. } if self.at_once => Conclusion::NotStarted(id, true),
             Asked::OutOfReach { release, .. } => Conclusion::OutOfReach { release },
         };
         self.conclude(conclusion)
@@ -146,7 +156,8 @@ impl World<'_> {
     /// Gives a request to a gateway.
     pub fn proxy(&mut self, gateway: usize, reserve: Reserve) {
         let deadline_ms = self.now_ms + CALL_MS[self.choices.index(2)];
-        let mut proxied = Proxied::new(reserve, deadline_ms);
+        let at_once = reserve.key.is_none() && !self.shared.contains(&reserve.id) && self.choices.chance(50);
+        let mut proxied = Proxied::new(reserve, at_once, deadline_ms);
         let due = proxied.resume(self.now_ms);
         self.enter(gateway, Driver::Proxied(Box::new(proxied)), due);
     }

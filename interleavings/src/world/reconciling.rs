@@ -9,6 +9,7 @@ use holdfast_proto::answers::Decided;
 use super::actors::{Actor, Driver, NextAction, reservation_of};
 use super::program::{CALL_MS, operation_of};
 use super::{Truth, World};
+use crate::found::Kind;
 
 /// The pause between two attempts, ms.
 const PAUSE_MS: u64 = 1_000;
@@ -86,6 +87,14 @@ pub fn written_down(actor: &Actor) -> Option<(ReservationId, Option<OperationEnd
 }
 
 impl World<'_> {
+    /// Checks a started reservation that no actor will end. No gateway may have removed it from its journal.
+    pub fn judge_unowned(&mut self, id: ReservationId) {
+        let has_removed = |actor: &Actor| matches!(&actor.driver, Driver::Reconciling(of) if of.id == id && of.end == Some(Reconciled::Over));
+        if !self.shared.contains(&id) && self.actors.iter().any(has_removed) {
+            self.find(Kind::Told, format!("{id} is started, but its gateway concluded that it has ended"));
+        }
+    }
+
     /// Starts to end an operation of the gateway's previous process.
     pub fn reconcile(&mut self, gateway: usize, id: ReservationId, ended: Option<OperationEnd>) {
         self.report.counts.reconciled += 1;

@@ -59,6 +59,8 @@ type DueTime = (Share, Ticket);
 pub struct FairQueue {
     slots: usize,
     queue_max: usize,
+    /// Slots that are kept for requests whose admission is not decided yet.
+    kept: usize,
     tickets: u64,
     clock: Share,
     /// The next request of each tenant with waiting requests.
@@ -97,6 +99,7 @@ impl FairQueue {
         FairQueue {
             slots: slots.max(1),
             queue_max: queue_max.clamp(1, TURNS_WAITING_MAX),
+            kept: 0,
             tickets: 0,
             clock: 0,
             due: BTreeMap::new(),
@@ -135,26 +138,52 @@ impl FairQueue {
 
     /// If a slot is free and no request waits, does the same as [`FairQueue::arrive`] and [`FairQueue::start_next`], with less work.
     pub(crate) fn start_at_once(&mut self, turn: &Turn) -> Option<Ticket> {
-        if !self.waiting.is_empty() || self.running.len() >= self.slots {
-            return None;
-        }
+        self.keep_slot().then(|| self.start_in_kept(turn))
+    }
+
+    /// Keeps a free slot, if no request waits. Charges nobody, so a request that is then refused has no effect on the order.
+    pub(crate) fn keep_slot(&mut self) -> bool {
+        let is_free = self.waiting.is_empty() && self.running.len() + self.kept < self.slots;
+        self.kept += usize::from(is_free);
+        is_free
+    }
+
+    /// Frees a slot that was kept.
+    pub(crate) fn free_kept(&mut self) {
+        self.kept -= 1;
+    }
+
+    /// Starts a request in a slot that was kept for it. All requests that wait have come later.
+    pub(crate) fn start_in_kept(&mut self, turn: &Turn) -> Ticket {
+        self.free_kept();
         let ticket = Ticket(self.tickets);
         self.tickets += 1;
         let tenant = self.tenants.entry(turn.tenant.clone()).or_default();
         self.ahead.remove(&(tenant.charged, turn.tenant.clone()));
-        (tenant.weight, tenant.waits_since) = (turn.weight.clamp(1, WEIGHT_MAX), self.clock);
-        let (charged, share) = (tenant.charged.max(self.clock), share(turn.cost.max(1), tenant.weight));
-        self.clock = due_at(charged, share, turn.priority);
-        (tenant.charged, tenant.line) = (charged.saturating_add(share), Line::default());
+        let waits = tenant.due.is_some();
+        if !waits {
+            (tenant.charged, tenant.waits_since, tenant.line) =
+                (tenant.charged.max(self.clock), self.clock, Line::default());
+        }
+        tenant.weight = turn.weight.clamp(1, WEIGHT_MAX);
+        let share = share(turn.cost.max(1), tenant.weight);
+        // The clock must not pass the due time of a waiting request.
+        if self.waiting.is_empty() {
+            self.clock = due_at(tenant.charged, share, turn.priority);
+        }
+        tenant.charged = tenant.charged.saturating_add(share);
         tenant.running += 1;
         self.running.insert(ticket, Charge { tenant: turn.tenant.clone(), weight: tenant.weight, share });
+        if waits {
+            self.place(&turn.tenant);
+        }
         self.forget();
-        Some(ticket)
+        ticket
     }
 
     /// Gives a free slot to the request whose turn it is. `None` if no slot is free or no request waits.
     pub fn start_next(&mut self) -> Option<Ticket> {
-        if self.running.len() >= self.slots {
+        if self.running.len() + self.kept >= self.slots {
             return None;
         }
         let ((at, ticket), charge) = self.due.pop_first()?;

@@ -273,3 +273,21 @@ fn starting_at_once_changes_no_later_turn() {
     }
     assert!((1_000..9_000).contains(&at_once), "{at_once}");
 }
+
+#[test]
+fn a_kept_slot_is_taken_and_costs_only_if_it_is_used() {
+    for is_used in [false, true] {
+        let mut queue = FairQueue::new(1, 8);
+        assert!(queue.keep_slot() && !queue.keep_slot());
+        let [a, b] = ["a", "b"].map(|tenant| queue.arrive(turn(tenant, 1, 0, 1)).unwrap());
+        assert_eq!(queue.start_next(), None);
+        if is_used {
+            let ticket = queue.start_in_kept(&turn("a", 1, 0, 50));
+            assert!(queue.start_next().is_none() && queue.finish(ticket, 50));
+        } else {
+            queue.free_kept();
+        }
+        assert!(!queue.keep_slot(), "requests wait");
+        assert_eq!([run_next(&mut queue, 1), run_next(&mut queue, 1)], if is_used { [b, a] } else { [a, b] });
+    }
+}

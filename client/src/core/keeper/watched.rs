@@ -1,6 +1,6 @@
 //! One subject: its traffic, and the shard that the gateway has asked for.
 
-use holdfast_proto::ledger::{Amounts, Unit};
+use holdfast_proto::ledger::Amounts;
 
 use super::traffic::Traffic;
 use super::{Ask, AskAnswer};
@@ -19,8 +19,8 @@ pub(super) struct Watched {
 #[derive(Clone, Debug)]
 struct AskedShard {
     id: ShardId,
-    /// Which units it was asked for. They never change.
-    units: Units,
+    /// The [units](Amounts::unit_bits) that it was asked for. They never change.
+    units: u8,
     /// `None` if it is not known yet whether the shard was issued.
     allocated: Option<Amounts>,
     /// The amounts that the last answered ask was for.
@@ -36,12 +36,6 @@ struct AskedShard {
     may_exist: bool,
     /// The next round closes the shard, whatever its subject does.
     is_given_up: bool,
-}
-
-type Units = [bool; Unit::ALL.len()];
-
-fn units_of(amounts: &Amounts) -> Units {
-    Unit::ALL.map(|unit| amounts.get(unit).is_some())
 }
 
 /// The reasons to ask for a shard, the most urgent first.
@@ -98,7 +92,7 @@ impl Watched {
     /// Closes the shard if it is far larger than it should be, or if the next ask would have other units. The ledger refuses such
     /// an ask.
     pub(super) fn close_unfit(&mut self, amounts: &Amounts, now_ms: u64) -> Option<ShardId> {
-        let units = units_of(&self.at_least_granted(*amounts));
+        let units = self.at_least_granted(*amounts).unit_bits();
         if let Some(id) = self.close_if(|shard| shard.units != units) {
             return Some(id);
         }
@@ -151,7 +145,7 @@ impl Watched {
     ) -> ShardId {
         let shard = self.shard.get_or_insert_with(|| AskedShard {
             id: new_id(),
-            units: units_of(amounts),
+            units: amounts.unit_bits(),
             allocated: None,
             wanted: Amounts::NONE,
             extended_at_ms: now_ms,
