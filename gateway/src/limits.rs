@@ -64,6 +64,18 @@ pub const JOURNAL_QUEUE_MAX: usize = 4_096;
 /// the gateway's CPU time.
 pub const JOURNAL_BUSY_INTERVAL: Duration = Duration::from_micros(500);
 
+/// An admission waits for the journal for at most its deadline divided by this. With a slower disk, the ledger admits first.
+pub const JOURNAL_SHARE_OF_DEADLINE: u32 = 4;
+
+/// Counters that say which callers were refused lately.
+pub const REFUSED_CALLERS: usize = 4_096;
+
+/// After a refusal, so many requests of that caller are admitted first and started later.
+pub const TWO_STEPS_AFTER_REFUSAL: u8 = 16;
+
+/// While the gateway ends so many started requests that did not run, it starts no request with its admission.
+pub const UNUSED_ENDINGS_MAX: usize = 256;
+
 /// How long a removal waits for other changes to be written with it.
 pub const JOURNAL_FORGET_PATIENCE: Duration = Duration::from_millis(100);
 

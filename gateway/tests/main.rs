@@ -8,5 +8,6 @@ mod cluster;
 mod config;
 mod door;
 mod envoy;
+mod relay;
 mod stand_in;
 mod world;

@@ -21,10 +21,8 @@ use crate::unix_ms;
 
 /// The answer to an admitted request.
 pub(super) fn admitted(asked: &Asked, admitted: &Admitted) -> RateLimitResponse {
-    let lines = admitted.reservation.as_ref().map_or_else(Vec::new, |reservation| {
-        let held = reservation.receipt().reserved;
-        reservation.quota().iter().map(|line| settled(line, &held, &asked.used)).collect()
-    });
+    let held = admitted.reserved().unwrap_or_default();
+    let lines: Vec<_> = admitted.quota().iter().map(|line| settled(line, &held, &asked.used)).collect();
     let mut headers = HeaderMap::new();
     let shard = admitted.shard.as_ref().map(|run| run.shard().to_string());
     match shard.and_then(|id| axum::http::HeaderValue::try_from(id).ok()) {

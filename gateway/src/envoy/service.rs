@@ -25,7 +25,7 @@ use super::outage::Outage;
 use super::patience::patience;
 use super::reports::{self, Lost};
 use crate::access::check_envoy;
-use crate::admission::{Admission, Admitted, Refusal};
+use crate::admission::{Admission, Admitted, AtOnce, Refusal};
 use crate::app::App;
 use crate::config::operation_id;
 use crate::limits::ENVOY_BOOKING_MAX;
@@ -86,6 +86,12 @@ impl Decisions {
                 self.app.traffic.counted(&asked.request, asked.used);
                 if let Some(reservation) = admission.reservation {
                     self.book(reservation, (!asked.is_question()).then_some(asked.used), place)?;
+                } else if let Some(at_once) = admission.at_once {
+                    let (AtOnce { answer, operation }, used) = (*at_once, asked.used);
+                    self.app.tasks.spawn(async move {
+                        operation.book(answer.state, used).await;
+                        drop(place);
+                    });
                 }
                 Ok(answer)
             }
@@ -109,12 +115,19 @@ impl Decisions {
     /// Asks the ledger. If the rules version in force does not support a name in the request yet, asks again with ids.
     async fn ask(&self, asked: &mut Asked, until: Instant) -> Result<Admitted, Refusal> {
         loop {
-            let left = until.saturating_duration_since(Instant::now());
-            match self.admission.ask(&asked.request, None, left).await {
+            match self.ask_once(asked, until).await {
                 Err(Refusal::Invalid(failure))
                     if failure.reason == ErrorReason::Unsupported && asked.use_ids() => {}
                 decided => return decided,
             }
+        }
+    }
+
+    async fn ask_once(&self, asked: &Asked, until: Instant) -> Result<Admitted, Refusal> {
+        let left = until.saturating_duration_since(Instant::now());
+        match !asked.is_question() && self.admission.expects_to_admit(&asked.request) {
+            true => self.admission.ask_at_once(&self.app, &asked.request, left).await,
+            false => self.admission.ask(&asked.request, None, left).await,
         }
     }
 

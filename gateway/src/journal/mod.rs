@@ -23,7 +23,9 @@ mod writer;
 
 use std::fs::{File, TryLockError};
 use std::path::Path;
+use std::sync::Arc;
 use std::thread::JoinHandle;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::mpsc::error::TrySendError;
@@ -34,7 +36,7 @@ pub use error::JournalError;
 use crate::limits::{JOURNAL_KEY_BYTES_MAX, JOURNAL_QUEUE_MAX};
 use entries::Change;
 use store::Store;
-use writer::{Queued, Writer};
+use writer::{Queued, WriteTime, Writer};
 
 /// The kind of an entry. Entries of unknown spaces are kept for a later release.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -67,6 +69,7 @@ pub(crate) struct Journal {
     queue: Mutex<Option<mpsc::Sender<Queued>>>,
     writer: Mutex<Option<JoinHandle<()>>>,
     failed: watch::Receiver<Option<JournalError>>,
+    write_time: Arc<Mutex<WriteTime>>,
 }
 
 /// A change that is queued for the next sync.
@@ -107,12 +110,18 @@ impl Journal {
     fn start(store: Store, lock: File) -> std::io::Result<Self> {
         let (queue, changes) = mpsc::channel(JOURNAL_QUEUE_MAX);
         let (fail, failed) = watch::channel(None);
-        let writer = Writer::new(store, changes);
+        let write_time = Arc::default();
+        let writer = Writer::new(store, changes, Arc::clone(&write_time));
         let writer = std::thread::Builder::new().name("holdfast-journal".to_owned()).spawn(move || {
             writer.run(&fail);
             drop(lock);
         })?;
-        Ok(Journal { queue: Mutex::new(Some(queue)), writer: Mutex::new(Some(writer)), failed })
+        Ok(Journal { queue: Mutex::new(Some(queue)), writer: Mutex::new(Some(writer)), failed, write_time })
+    }
+
+    /// How long the last write took with its sync, or the running write so far, whichever is longer.
+    pub(crate) fn write_time(&self) -> Duration {
+        self.write_time.lock().longest()
     }
 
     /// Sets an entry. Returns when it is on the device.

@@ -1,7 +1,10 @@
 //! The thread that writes the journal, in groups of changes.
 
 use std::io;
+use std::sync::Arc;
+use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout_at};
 
@@ -17,16 +20,34 @@ pub(super) struct Queued {
     pub(super) written: Option<oneshot::Sender<()>>,
 }
 
+/// How fast the disk is.
+#[derive(Clone, Copy, Default)]
+pub(super) struct WriteTime {
+    last: Duration,
+    running_since: Option<Instant>,
+}
+
+impl WriteTime {
+    pub(super) fn longest(self) -> Duration {
+        self.running_since.map_or(self.last, |since| self.last.max(since.elapsed()))
+    }
+}
+
 pub(super) struct Writer {
     store: Store,
     queue: mpsc::Receiver<Queued>,
     /// The callers whose changes are in the next frame.
     waiting: Vec<oneshot::Sender<()>>,
+    write_time: Arc<Mutex<WriteTime>>,
 }
 
 impl Writer {
-    pub(super) fn new(store: Store, queue: mpsc::Receiver<Queued>) -> Self {
-        Writer { store, queue, waiting: Vec::new() }
+    pub(super) fn new(
+        store: Store,
+        queue: mpsc::Receiver<Queued>,
+        write_time: Arc<Mutex<WriteTime>>,
+    ) -> Self {
+        Writer { store, queue, waiting: Vec::new(), write_time }
     }
 
     /// Writes queued changes until the queue is closed or a write fails.
@@ -43,12 +64,14 @@ impl Writer {
     async fn write_all(&mut self) -> io::Result<()> {
         while self.take_group().await {
             let (began, is_busy) = (Instant::now(), self.waiting.len() > 1);
+            self.write_time.lock().running_since = Some(began);
             self.store.write()?;
             for written in self.waiting.drain(..) {
                 // Fails if the caller has gone, which is fine.
                 let _ = written.send(());
             }
             self.store.tidy()?;
+            *self.write_time.lock() = WriteTime { last: began.elapsed(), running_since: None };
             if is_busy {
                 // The runtime's timers count whole milliseconds, and this thread has no other task.
                 std::thread::sleep(JOURNAL_BUSY_INTERVAL.saturating_sub(began.elapsed()));

@@ -5,21 +5,23 @@ use holdfast_client::core::OperationEnd;
 use holdfast_client::{Amounts, Reservation, ReservationId};
 use holdfast_proto::ledger::ids::OperationId;
 
-use super::Operations;
 use super::record::Record;
+use super::{Journaled, Operations};
 
 impl Operations {
     /// Settles a reservation with the used amounts, which may be more than it holds. If the ledger does not confirm this in time,
     /// the journal keeps it and the reconciler repeats it.
     pub(crate) async fn book(&self, reservation: Reservation, operation: OperationId, used: Amounts) {
-        let id = reservation.id();
-        let used = OperationEnd::used(used);
-        let mut kept = self.keep(id, Record::new(&operation, Some(used)));
-        // Tell the ledger even if the journal fails: the gateway then stops, and nothing else would report this usage.
-        let written = self.journal.put(id, &kept.record).await;
         // From here on the journal ensures that the reservation ends, so dropping it must not release it.
-        reservation.detach();
-        if self.try_to_end(id, &mut kept.record).await.is_over() && written.is_ok() {
+        let id = reservation.detach().id;
+        self.write_and_end(self.keep(id, Record::new(&operation, Some(OperationEnd::used(used))))).await;
+    }
+
+    /// Writes a record that has its end already, and tells the ledger.
+    pub(super) async fn write_and_end(&self, mut kept: Journaled) {
+        // Tell the ledger even if the journal fails: the gateway then stops, and nothing else would report this usage.
+        let written = self.journal.put(kept.id, &kept.record).await;
+        if self.try_to_end(kept.id, &mut kept.record).await.is_over() && written.is_ok() {
             self.over(&mut kept).await;
         }
     }

@@ -1,11 +1,13 @@
 //! The operations that run upstream. The journal has each one before it starts, so that it ends exactly once, even if the gateway
 //! crashes.
 //!
-//! 1. `begin` writes the operation to the journal and starts the reservation in the ledger.
+//! 1. `begin` writes the operation to the journal and starts the reservation in the ledger. For a request that need not wait,
+//!    `announce` writes the operation before the reserve, and the reserve also starts it.
 //! 2. `end` writes the usage to the journal and settles in the ledger. If the ledger does not confirm this in time, the journal
 //!    keeps it.
 //! 3. The reconciler ends operations that no task works on any more. After a crash, these are all operations in the journal.
 
+mod announced;
 mod book;
 mod receipts;
 mod reconcile;
@@ -13,6 +15,7 @@ mod record;
 mod records;
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
 use holdfast_client::core::{Operation, OperationEnd, OperationStep};
@@ -24,6 +27,7 @@ use holdfast_proto::v1::QuotaLine;
 use parking_lot::Mutex;
 use tokio_util::task::TaskTracker;
 
+pub(crate) use announced::Announced;
 pub use receipts::{NoReceipts, OperationReceipts};
 
 use crate::journal::{Entry, Journal, JournalError};
@@ -50,6 +54,15 @@ impl Running {
     pub(crate) fn usage_deadline_ms(&self) -> u64 {
         self.usage_deadline_ms
     }
+
+    /// `step`: the step after the answer to its start.
+    fn unless_refused(self: Box<Self>, step: OperationStep) -> Result<Box<Self>, NotBegun> {
+        match step {
+            OperationStep::NotStarted { error, out_of_reach: true } => Err(NotBegun::OutOfReach(error)),
+            OperationStep::NotStarted { error, .. } => Err(NotBegun::Refused(error)),
+            _ => Ok(self),
+        }
+    }
 }
 
 /// Why an operation must not begin.
@@ -71,6 +84,8 @@ pub(crate) struct Operations {
     client: Client,
     journal: Records,
     left: Arc<UnattendedOperations>,
+    /// The number of tasks that end announced operations which did not run.
+    giving_up: AtomicUsize,
     receipts: Arc<dyn OperationReceipts>,
     tasks: TaskTracker,
     metrics: Arc<Metrics>,
@@ -86,6 +101,15 @@ struct Journaled {
     record: Record,
     is_over: bool,
     left: Arc<UnattendedOperations>,
+}
+
+impl Journaled {
+    /// Moves the operation into a new value. Dropping the old value then does nothing.
+    fn take(&mut self) -> Journaled {
+        let (record, is_over) =
+            (std::mem::take(&mut self.record), std::mem::replace(&mut self.is_over, true));
+        Journaled { id: self.id, record, is_over, left: Arc::clone(&self.left) }
+    }
 }
 
 impl Drop for Journaled {
@@ -116,6 +140,7 @@ impl Operations {
             client: client.with_deadline(END_DEADLINE).with_quotas(),
             journal: Records(journal),
             left: Arc::new(Mutex::new(left)),
+            giving_up: AtomicUsize::new(0),
             receipts,
             tasks,
             metrics,
@@ -137,11 +162,7 @@ impl Operations {
         let (step, _) = driven.map_err(NotBegun::Journal)?;
         // From here on the journal ensures that the reservation ends, so dropping it must not release it.
         reservation.detach();
-        match step {
-            OperationStep::NotStarted { error, out_of_reach: true } => Err(NotBegun::OutOfReach(error)),
-            OperationStep::NotStarted { error, .. } => Err(NotBegun::Refused(error)),
-            _ => Ok(running),
-        }
+        running.unless_refused(step)
     }
 
     /// Writes the end of an operation to the journal and settles it in the ledger. Returns the new quota lines once the ledger

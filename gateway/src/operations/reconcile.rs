@@ -26,17 +26,23 @@ struct LeftOperation {
 }
 
 impl Operations {
-    /// Ends operations that no task works on, until `stop` is cancelled.
+    /// Ends operations that no task works on, until `stop` is cancelled. Then tries once more, for a short time.
     pub(crate) async fn reconcile(self: Arc<Self>, stop: CancellationToken) {
         let mut waiting = HashMap::new();
         loop {
             let pause = if self.pass(&mut waiting).await { Duration::ZERO } else { RECONCILE_INTERVAL };
             tokio::select! {
                 biased;
-                () = stop.cancelled() => return,
+                () = stop.cancelled() => break,
                 () = tokio::time::sleep(pause) => {}
             }
         }
+        // This gateway may never start again, and no TTL ends a started reservation. Operations without an end stay in the journal: a
+        // provider may still work on them.
+        self.left.lock().retain(|(_, record)| record.ended.is_some());
+        waiting.values_mut().for_each(|left| left.due = Instant::now());
+        let _ =
+            tokio::time::timeout(RECONCILE_INTERVAL, async { while self.pass(&mut waiting).await {} }).await;
     }
 
     /// Takes the operations that were added since the last pass, and tries to end some that are due. Returns whether more are

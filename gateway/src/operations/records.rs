@@ -24,6 +24,13 @@ impl Records {
         self.0.begin_put(Space::OPERATIONS, &key(id), record.encode().map_err(JournalError)?).await
     }
 
+    /// Writes a record in the background, best effort. After a crash the journal may have the record before.
+    pub(super) fn put_soon(&self, id: ReservationId, record: &Record) {
+        if let Ok(value) = record.encode() {
+            self.0.put_soon(Space::OPERATIONS, &key(id), value);
+        }
+    }
+
     /// Removes a record in the background. If a crash prevents this, the next run ends the operation again, which changes
     /// nothing.
     pub(super) async fn forget(&self, id: ReservationId) {

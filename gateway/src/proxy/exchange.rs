@@ -18,11 +18,11 @@ use super::answering::Answering;
 use super::asked::{self, Key, ParsedRequest};
 use super::job::Job;
 use super::outgoing::Outgoing;
-use super::places::{Places, UpstreamSlot, busy};
+use super::places::{FreeSlot, Places, UpstreamSlot, busy};
 use super::stored::TenantIds;
 use super::tally::UsageTally;
 use super::upstream::Upstream;
-use super::{KeyInUse, Room, tier_of};
+use super::{KeyInUse, Room};
 use crate::admission::Admitted;
 use crate::answer::{ErrorAnswer, Standing, Style};
 use crate::app::App;
@@ -46,6 +46,8 @@ pub(super) struct Exchange {
     pub(super) dialect: Dialect,
     /// The upstreams that it may go to, in order.
     pub(super) upstreams: Vec<Arc<Upstream>>,
+    /// A slot at the first of them, if the request has got one before its admission.
+    pub(super) free: Option<FreeSlot>,
     /// The price of its tokens. `None` if no limit counts money.
     pub(super) price: Option<Arc<Price>>,
     pub(super) admitted: Admitted,
@@ -85,7 +87,11 @@ impl Exchange {
         let may_run_twice = self.asked.may_run_twice(&self.head.method);
         let body = Outgoing::take(&mut self.asked)?;
         let mut places = self.places(route);
-        let Some(place) = self.turn(&mut places, route, caller).await.transpose()? else { return Ok(None) };
+        let place = match places.next_with(self.free.take()) {
+            Some(place) => Some(place),
+            None => Box::pin(self.turn(&mut places, route, caller)).await.transpose()?,
+        };
+        let Some(place) = place else { return Ok(None) };
         let running = self.begin(route).await?;
         let Exchange { app, head, asked, request, dialect, price, key, question, ids, room, .. } = *self;
         let of_model = || policy.price(asked.model.as_ref().map_or("", |model| model.as_str()));
@@ -111,8 +117,7 @@ impl Exchange {
 
     /// If fewer tokens were granted than the request asks for, shortens the completion to them.
     fn make_do(&mut self, standing: &mut Standing) -> Result<(), ErrorAnswer> {
-        let granted = self.admitted.reservation.as_ref().map(|reservation| reservation.receipt().reserved);
-        let granted = granted.filter(|_| !self.request.minimum.is_empty());
+        let granted = self.admitted.reserved().filter(|_| !self.request.minimum.is_empty());
         if let Some(most) = granted.and_then(|granted| self.asked.granted(granted, self.price.as_deref()))
             && let Some(body) = &mut self.asked.body
         {
@@ -124,7 +129,7 @@ impl Exchange {
 
     /// Rewrites the request to a cheaper one, if the plan says so for its tier.
     fn degrade(&mut self, route: Option<&Route>) -> Result<(), ErrorAnswer> {
-        let rewrite = route.and_then(|route| route.degrade.at(tier_of(&self.admitted)));
+        let rewrite = route.and_then(|route| route.degrade.at(self.admitted.tier()));
         let (Some(rewrite), Some(body)) = (rewrite, &mut self.asked.body) else { return Ok(()) };
         let Some(model) = degrade(self.asked.form, body, rewrite)? else { return Ok(()) };
         let home = self.ids.as_ref().map(|ids| ids.home).unwrap_or_default();
@@ -174,16 +179,19 @@ impl Exchange {
 
     /// Starts the reservation or the shard run that admitted the request.
     async fn begin(&mut self, route: Option<&Route>) -> Result<Counted, ErrorAnswer> {
-        let Some(reservation) = self.admitted.reservation.take() else {
-            return match self.admitted.shard.take() {
-                Some(run) => Box::pin(self.begin_on_shard(run)).await,
-                None => Ok(Counted::Not),
-            };
-        };
         // This gateway does not know the route yet. A minute is shorter than any sensible deadline.
         let usage_deadline_ms = route.map_or(60_000, |route| route.usage_deadline_ms);
-        let operation = self.operation(&reservation)?;
-        match self.app.operations.begin(reservation, operation, usage_deadline_ms).await {
+        let begun = if let Some(at_once) = self.admitted.at_once.take() {
+            at_once.operation.begin(at_once.answer.state, usage_deadline_ms).await
+        } else if let Some(reservation) = self.admitted.reservation.take() {
+            let operation = self.operation(&reservation)?;
+            self.app.operations.begin(reservation, operation, usage_deadline_ms).await
+        } else if let Some(run) = self.admitted.shard.take() {
+            return Box::pin(self.begin_on_shard(run)).await;
+        } else {
+            return Ok(Counted::Not);
+        };
+        match begun {
             Ok(running) => Ok(Counted::ByLedger(running)),
             Err(NotBegun::OutOfReach(error)) => {
                 let policy = Arc::clone(&self.admitted.policy);
@@ -245,8 +253,7 @@ async fn keep(reservation: &mut Option<Reservation>, route: Option<&Route>) {
 
 /// What is left of the caller's quotas after the admission.
 pub(crate) fn standing(admitted: &Admitted, request: &command::Request) -> Standing {
-    let lines = admitted.reservation.as_ref().map_or(&[][..], Reservation::quota);
-    Standing::of_admission(lines, tier_of(admitted), request, &admitted.policy)
+    Standing::of_admission(admitted.quota(), admitted.tier(), request, &admitted.policy)
 }
 
 /// The answer if the journal cannot be written. A request that is not in the journal must not run.

@@ -33,9 +33,9 @@ use axum::http::header::CONTENT_ENCODING;
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::Response;
 use bytes::{Bytes, BytesMut};
-use holdfast_client::{Amounts, Reservation, State, Tier, Unit};
+use holdfast_client::{Amounts, Reservation, State, Unit};
 use holdfast_proto::ledger::command;
-use holdfast_proto::ledger::plan::Price;
+use holdfast_proto::ledger::plan::{Price, Route};
 use http_body_util::BodyExt;
 use hyper::body::Body as _;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
@@ -50,9 +50,9 @@ use crate::identity::Caller;
 use crate::limits::KEY_TRIES_MAX;
 use crate::openai::Form;
 use crate::policy::{Cost, Policy};
-use crate::shards::ShardRun;
 use asked::{Key, ParsedRequest};
 use exchange::Exchange;
+use places::FreeSlot;
 use replay::{Begun, InProgress};
 use within::within;
 
@@ -140,7 +140,16 @@ async fn handle(
         Some(Begun::Now(in_progress)) => Some(in_progress),
         Some(Begun::Answered(response)) => return Ok(response),
     };
-    let admitted = admit(app, &request, key).await.map_err(|problem| match problem.room() {
+    let first = upstreams.first().filter(|_| may_start_at_once(app, &policy, &request, key));
+    let free = first.and_then(FreeSlot::at);
+    let admitted = match free {
+        Some(_) => {
+            let admitted = app.admission.admit_at_once(app, &request).await;
+            admitted.map_err(|refusal| ErrorAnswer::of_refusal(refusal, &request, app.admission.policy()))
+        }
+        None => Box::pin(admit(app, &request, key)).await,
+    };
+    let admitted = admitted.map_err(|problem| match problem.room() {
         Some(room) => problem.with_help(&asked.size_help(room, price.as_deref())),
         None => problem,
     })?;
@@ -151,6 +160,7 @@ async fn handle(
         request,
         dialect,
         upstreams,
+        free,
         price,
         admitted,
         key,
@@ -309,10 +319,14 @@ fn earlier_outcome(earlier: &Reservation, key: Key) -> Result<(), ErrorAnswer> {
     }
 }
 
-/// The service tier of the admission.
-fn tier_of(admitted: &Admitted) -> Tier {
-    let of_shard = admitted.shard.as_ref().map(ShardRun::tier);
-    admitted.reservation.as_ref().map(Reservation::tier).or(of_shard).unwrap_or(Tier::Normal)
+/// Whether the ledger may start a request with its admission. A key may belong to an earlier reservation, and a cheaper model may have
+/// another upstream, where the request has to wait.
+fn may_start_at_once(app: &App, policy: &Policy, request: &command::Request, key: Option<Key>) -> bool {
+    let keeps_model =
+        |route: &Route| route.degrade.light.models.is_empty() && route.degrade.heavy.models.is_empty();
+    key.is_none()
+        && (app.upstreams.is_only_one || policy.route_for(request).is_some_and(keeps_model))
+        && app.admission.expects_to_admit(request)
 }
 
 /// Keeps the key of a request in use while it runs.

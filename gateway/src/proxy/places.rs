@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::StatusCode;
-use holdfast_client::{Slot, Turn};
+use holdfast_client::{KeptSlot, Slot, Turn};
 
 use super::upstream::Upstream;
 use super::within::within;
@@ -23,6 +23,22 @@ pub(super) struct UpstreamSlot {
     pub(super) slot: Slot,
 }
 
+/// A slot that a request has taken before its admission. If the request is refused, its tenant is charged nothing.
+pub(super) struct FreeSlot {
+    upstream: Arc<Upstream>,
+    place: KeptSlot,
+}
+
+impl FreeSlot {
+    /// `None` if the request would have to wait, or if the upstream keeps failing.
+    pub(super) fn at(upstream: &Arc<Upstream>) -> Option<FreeSlot> {
+        if upstream.is_failing() {
+            return None;
+        }
+        Some(FreeSlot { place: upstream.scheduler.keep_slot()?, upstream: Arc::clone(upstream) })
+    }
+}
+
 impl Places {
     pub(super) fn new(upstreams: Vec<Arc<Upstream>>, turn: Turn) -> Places {
         Places { left: upstreams.into(), turn }
@@ -35,6 +51,13 @@ impl Places {
     /// Takes all remaining upstreams.
     pub(super) fn take_all(&mut self) -> Vec<Arc<Upstream>> {
         std::mem::take(&mut self.left).into()
+    }
+
+    /// Uses a slot that the request has already, if it is one of the next upstream.
+    pub(super) fn next_with(&mut self, free: Option<FreeSlot>) -> Option<UpstreamSlot> {
+        let free =
+            free.filter(|free| self.left.front().is_some_and(|next| Arc::ptr_eq(next, &free.upstream)))?;
+        Some(UpstreamSlot { upstream: self.left.pop_front()?, slot: free.place.start(&self.turn) })
     }
 
     /// Waits for a slot at the next upstream. If no slot is free in time, tries the following upstream.

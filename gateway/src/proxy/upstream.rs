@@ -219,6 +219,11 @@ impl Upstream {
         self.breaker().is_none_or(|mut breaker| breaker.lets_through(self.now_ms()))
     }
 
+    /// Whether this upstream keeps failing. Unlike [`Upstream::is_well`], this never begins a trial.
+    pub(super) fn is_failing(&self) -> bool {
+        self.breaker().is_some_and(|breaker| breaker.is_open())
+    }
+
     /// Records that this upstream has answered.
     pub(super) fn answered(&self) {
         if self.breaker().is_some_and(|mut breaker| breaker.answered()) {

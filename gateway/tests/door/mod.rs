@@ -1,6 +1,7 @@
 //! Tests of the gateway with a real node and a stand-in provider, all in this process.
 
 mod access;
+mod at_once;
 mod background;
 mod callers;
 mod check_list;

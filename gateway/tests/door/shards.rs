@@ -36,7 +36,8 @@ pub async fn warm(world: &World, door: &Door, name: &str) -> u64 {
     .await;
     let asked = Cell::new(0);
     eventually("the gateway has a shard of 10", async || {
-        if asked.get() < 12 {
+        // With more requests, the pool would not give two full shards, and a tenant with one request would get no shard.
+        if asked.get() < 8 {
             asked.set(asked.get() + 1);
             assert_eq!(door.chat("acme", json!({"max_tokens": 1})).await.status, 200);
         }

@@ -1,6 +1,7 @@
 //! Tests of the gateway's port for Envoy, with a real node.
 
 mod asking;
+mod at_once;
 mod limits;
 mod outages;
 mod reports;

@@ -1,19 +1,24 @@
 //! Admits requests: asks the ledger, or follows the plan's `on_unavailable` while the ledger does not answer. Bounds how long and
 //! how many requests wait for the ledger.
 
+mod at_once;
+
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use holdfast_client::core::Asked;
-use holdfast_client::{CallError, Client, ErrorReason, Failure, Request, Reservation};
+use holdfast_client::{Amounts, Client, ErrorReason, Failure, Request, Reservation, Tier};
 use holdfast_proto::ledger::command;
 use holdfast_proto::ledger::plan::OnUnavailable;
+use holdfast_proto::v1::QuotaLine;
 
 use crate::metrics::Metrics;
 use crate::policy::{Latest, Policy};
 use crate::reach::{NotAsked, Reach};
 use crate::shards::{ShardRun, Shards};
 use crate::traffic::Traffic;
+pub(crate) use at_once::AtOnce;
+use at_once::RefusedCallers;
 
 /// Why nothing was admitted.
 #[derive(Clone, Debug)]
@@ -32,15 +37,41 @@ pub(crate) enum Refusal {
 }
 
 /// An admitted request. If it has neither a reservation nor a shard, it is not counted.
-#[derive(Debug)]
 pub(crate) struct Admitted {
     /// The reservation in the ledger. `None` if the ledger did not answer and the plan admits requests of this route without it.
     pub(crate) reservation: Option<Reservation>,
+    /// In place of `reservation`, if the reserve has also asked for the start.
+    pub(crate) at_once: Option<Box<AtOnce>>,
     /// The part of an emergency shard that the request uses instead of a reservation.
     pub(crate) shard: Option<ShardRun>,
     /// False if an earlier request with the same idempotency key made the reservation.
     pub(crate) is_new: bool,
     pub(crate) policy: Arc<Policy>,
+}
+
+impl Admitted {
+    fn uncounted(policy: Arc<Policy>) -> Self {
+        Admitted { reservation: None, at_once: None, shard: None, is_new: true, policy }
+    }
+
+    /// The service tier of the admission.
+    pub(crate) fn tier(&self) -> Tier {
+        let at_once = self.at_once.as_ref().map(|at_once| at_once.answer.tier);
+        let of_shard = self.shard.as_ref().map(ShardRun::tier);
+        self.reservation.as_ref().map(Reservation::tier).or(at_once).or(of_shard).unwrap_or(Tier::Normal)
+    }
+
+    /// The amounts that the ledger holds for the request.
+    pub(crate) fn reserved(&self) -> Option<Amounts> {
+        let at_once = self.at_once.as_ref().map(|at_once| at_once.answer.reserved);
+        self.reservation.as_ref().map(|reservation| reservation.receipt().reserved).or(at_once)
+    }
+
+    /// The quota lines in the ledger's answer.
+    pub(crate) fn quota(&self) -> &[QuotaLine] {
+        let at_once = self.at_once.as_ref().map(|at_once| at_once.answer.quota.as_slice());
+        self.reservation.as_ref().map(Reservation::quota).or(at_once).unwrap_or_default()
+    }
 }
 
 /// Admits the requests of one port.
@@ -52,6 +83,7 @@ pub(crate) struct Admission {
     shards: Option<Arc<Shards>>,
     metrics: Arc<Metrics>,
     traffic: Arc<Traffic>,
+    refused: RefusedCallers,
 }
 
 impl Admission {
@@ -64,7 +96,7 @@ impl Admission {
         traffic: Arc<Traffic>,
     ) -> Self {
         let client = client.with_quotas();
-        Admission { client, policy, reach, shards, metrics, traffic }
+        Admission { client, policy, reach, shards, metrics, traffic, refused: RefusedCallers::new() }
     }
 
     /// The latest policy that this gateway knows. `None` until it has read the plan.
@@ -91,11 +123,15 @@ impl Admission {
         key: Option<String>,
     ) -> Result<Admitted, Refusal> {
         match self.ask(request, key, self.reach.deadline).await {
-            Err(Refusal::Unavailable(why)) => match self.policy() {
-                Some(policy) => self.without_ledger(request, policy, why),
-                None => Err(Refusal::Unavailable(why)),
-            },
+            Err(Refusal::Unavailable(why)) => self.out_of_reach(request, why),
             decided => decided,
+        }
+    }
+
+    fn out_of_reach(&self, request: &command::Request, why: String) -> Result<Admitted, Refusal> {
+        match self.policy() {
+            Some(policy) => self.without_ledger(request, policy, why),
+            None => Err(Refusal::Unavailable(why)),
         }
     }
 
@@ -108,27 +144,24 @@ impl Admission {
     ) -> Result<Admitted, Refusal> {
         let policy =
             self.policy().ok_or_else(|| Refusal::Unavailable("the plan was not read yet".to_owned()))?;
-        match self.ask_ledger(request, key, deadline).await {
-            Ok((reservation, is_new)) => {
-                if let Some(shards) = &self.shards {
-                    shards.admitted(request, &policy);
-                }
-                Ok(Admitted { reservation: Some(reservation), shard: None, is_new, policy })
-            }
-            Err(refusal) => {
-                if let Refusal::Limit(no) = &refusal {
-                    if let Some(rejection) = &no.facts.rejection {
-                        self.traffic.refused(&request.tenant, rejection);
-                        if let Some(shards) = &self.shards {
-                            shards.refused(request, rejection, &policy);
-                        }
-                    }
-                    let user = request.user.as_ref().map_or("", |user| user.as_str());
-                    tracing::debug!(tenant = ?request.tenant, user, route = ?request.route, "refused: {no}");
-                }
-                Err(refusal)
-            }
+        let _place = self.reach.enter().map_err(|why| match why {
+            NotAsked::Busy => Refusal::Busy(why.as_str().to_owned()),
+            NotAsked::Away => Refusal::Unavailable(why.as_str().to_owned()),
+        })?;
+        let (began, asked) =
+            (Instant::now(), key.into_iter().fold(request.clone().into(), Request::idempotency_key));
+        let outcome = Asked::from(self.client.with_deadline(deadline).reserve(asked).await);
+        if let Asked::OutOfReach { release: Some(id), .. } = outcome
+            && !self.client.release_later(id)
+        {
+            tracing::warn!(%id, "too many reservations wait to be released; this one ends after its hold TTL");
         }
+        let reservation = self.observe(outcome, began, request, &policy)?;
+        Ok(Admitted {
+            is_new: reservation.is_new(),
+            reservation: Some(reservation),
+            ..Admitted::uncounted(policy)
+        })
     }
 
     /// Does what the plan says for requests while the ledger does not answer. `why`: the reason why it did not answer.
@@ -147,11 +180,11 @@ impl Admission {
                     why,
                     "a request was admitted UNCOUNTED, since the ledger does not answer and the route has `on_unavailable: open`"
                 );
-                Ok(Admitted { reservation: None, shard: None, is_new: true, policy })
+                Ok(Admitted::uncounted(policy))
             }
             Some(OnUnavailable::Shard) => match &self.shards {
                 Some(shards) => match shards.admit(request, &policy) {
-                    Ok(run) => Ok(Admitted { reservation: None, shard: Some(run), is_new: true, policy }),
+                    Ok(run) => Ok(Admitted { shard: Some(run), ..Admitted::uncounted(policy) }),
                     Err(no_shard) => Err(Refusal::Unavailable(format!("{why}; {no_shard}"))),
                 },
                 None => Err(Refusal::Unavailable(why)),
@@ -160,45 +193,46 @@ impl Admission {
         }
     }
 
-    /// Reserves. Also returns whether this call made the reservation.
-    async fn ask_ledger(
-        &self,
-        request: &command::Request,
-        key: Option<String>,
-        deadline: Duration,
-    ) -> Result<(Reservation, bool), Refusal> {
-        let _place = self.reach.enter().map_err(|why| match why {
-            NotAsked::Busy => Refusal::Busy(why.as_str().to_owned()),
-            NotAsked::Away => Refusal::Unavailable(why.as_str().to_owned()),
-        })?;
-        let request = Request::from(request.clone());
-        let request = key.into_iter().fold(request, Request::idempotency_key);
-        let asked = Instant::now();
-        let outcome = self.client.with_deadline(deadline).reserve(request).await;
-        self.metrics.admission_seconds.observe(asked.elapsed().as_secs_f64());
-        let reservation = self.observe(outcome)?;
-        let is_new = reservation.is_new();
-        Ok((reservation, is_new))
+    fn note_refusal(&self, no: &Failure, request: &command::Request, policy: &Arc<Policy>) {
+        if let Some(rejection) = &no.facts.rejection {
+            self.traffic.refused(&request.tenant, rejection);
+            if let Some(shards) = &self.shards {
+                shards.refused(request, rejection, policy);
+            }
+        }
+        let user = request.user.as_ref().map_or("", |user| user.as_str());
+        tracing::debug!(tenant = ?request.tenant, user, route = ?request.route, "refused: {no}");
     }
 
-    fn observe(&self, outcome: Result<Reservation, CallError>) -> Result<Reservation, Refusal> {
-        let asked = Asked::from(outcome);
+    /// Tells all parts of the gateway about the outcome of a reserve.
+    fn observe<T>(
+        &self,
+        asked: Asked<T>,
+        began: Instant,
+        request: &command::Request,
+        policy: &Arc<Policy>,
+    ) -> Result<T, Refusal> {
+        self.metrics.admission_seconds.observe(began.elapsed().as_secs_f64());
+        self.refused.note(request, !matches!(asked, Asked::Held(_)));
         match &asked {
             Asked::OutOfReach { why, .. } => self.reach.failed(why),
             _ => self.reach.answered(),
         }
         Err(match asked {
-            Asked::Held(reservation) => return Ok(reservation),
+            Asked::Held(held) => {
+                if let Some(shards) = &self.shards {
+                    shards.admitted(request, policy);
+                }
+                return Ok(held);
+            }
             Asked::Refused(failure) if failure.reason == ErrorReason::Conflict => Refusal::KeyConflict,
-            Asked::Refused(failure) if failure.facts.rejection.is_some() => Refusal::Limit(failure),
+            Asked::Refused(failure) if failure.facts.rejection.is_some() => {
+                self.note_refusal(&failure, request, policy);
+                Refusal::Limit(failure)
+            }
             Asked::Refused(failure) | Asked::Invalid(failure) => Refusal::Invalid(failure),
             Asked::Busy(failure) => Refusal::Busy(failure.to_string()),
-            Asked::OutOfReach { why, release } => {
-                if let Some(id) = release.filter(|id| !self.client.release_later(*id)) {
-                    tracing::warn!(%id, "too many reservations wait to be released; this one ends after its hold TTL");
-                }
-                Refusal::Unavailable(why)
-            }
+            Asked::OutOfReach { why, .. } => Refusal::Unavailable(why),
         })
     }
 }

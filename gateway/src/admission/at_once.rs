@@ -1,0 +1,108 @@
+//! Admits and starts a request in one call of the ledger, for requests that can run at once. This saves one of three quorum writes.
+//!
+//! The journal must have the operation before that call, also if the ledger then refuses. So callers that were refused lately take
+//! the two steps, and a storm of refusals uses neither the disk nor the slots of an upstream.
+
+use std::sync::atomic::{AtomicU8, Ordering};
+use std::time::{Duration, Instant};
+
+use holdfast_client::{Brief, CallError, ErrorReason, ReservationId};
+use holdfast_proto::ledger::command::Request;
+use tokio::time::timeout;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
+
+use super::{Admission, Admitted, Refusal};
+use crate::app::App;
+use crate::config::operation_id;
+use crate::limits::{JOURNAL_SHARE_OF_DEADLINE, REFUSED_CALLERS, TWO_STEPS_AFTER_REFUSAL};
+use crate::operations::Announced;
+
+/// A reservation whose operation is in the journal already.
+pub(crate) struct AtOnce {
+    pub(crate) answer: Brief,
+    pub(crate) operation: Announced,
+}
+
+/// For each caller, the number of admissions that still take two steps. Callers with the same hash share a counter.
+pub(super) struct RefusedCallers(Box<[AtomicU8]>);
+
+impl RefusedCallers {
+    pub(super) fn new() -> Self {
+        RefusedCallers((0..REFUSED_CALLERS).map(|_| AtomicU8::new(0)).collect())
+    }
+
+    fn of(&self, request: &Request) -> &AtomicU8 {
+        let user = request.user.as_ref().map_or("", |user| user.as_str());
+        let hash = xxh3_64_with_seed(user.as_bytes(), xxh3_64(request.tenant.as_str().as_bytes()));
+        &self.0[hash as usize % REFUSED_CALLERS]
+    }
+
+    pub(super) fn note(&self, request: &Request, is_refused: bool) {
+        let next = |left: u8| if is_refused { Some(TWO_STEPS_AFTER_REFUSAL) } else { left.checked_sub(1) };
+        // Fails if the counter stays 0.
+        let _ = self.of(request).fetch_update(Ordering::Relaxed, Ordering::Relaxed, next);
+    }
+}
+
+impl Admission {
+    /// Whether the ledger will probably admit a request.
+    pub(crate) fn expects_to_admit(&self, request: &Request) -> bool {
+        self.refused.of(request).load(Ordering::Relaxed) == 0 && self.reach.is_reachable()
+    }
+
+    /// As [`Admission::admit`], in one step if that is possible.
+    pub(crate) async fn admit_at_once(&self, app: &App, request: &Request) -> Result<Admitted, Refusal> {
+        match self.ask_at_once(app, request, self.reach.deadline).await {
+            Err(Refusal::Unavailable(why)) => {
+                // The journal should know that the operation has not run. Otherwise the caller would pay for it after a crash.
+                let _ = timeout(self.reach.deadline / JOURNAL_SHARE_OF_DEADLINE, app.journal.flush()).await;
+                self.out_of_reach(request, why)
+            }
+            decided => decided,
+        }
+    }
+
+    /// As [`Admission::ask`], in one step if that is possible.
+    pub(crate) async fn ask_at_once(
+        &self,
+        app: &App,
+        request: &Request,
+        deadline: Duration,
+    ) -> Result<Admitted, Refusal> {
+        let began = Instant::now();
+        if let Some(decided) = self.try_at_once(app, request, began, deadline).await {
+            return decided;
+        }
+        Box::pin(self.ask(request, None, deadline.saturating_sub(began.elapsed()))).await
+    }
+
+    /// `None`: nothing is held, and the request has to take the two steps.
+    async fn try_at_once(
+        &self,
+        app: &App,
+        request: &Request,
+        began: Instant,
+        deadline: Duration,
+    ) -> Option<Result<Admitted, Refusal>> {
+        let patience = deadline / JOURNAL_SHARE_OF_DEADLINE;
+        let policy = self.policy().filter(|_| app.operations.can_announce(patience))?;
+        let _place = self.reach.enter().ok()?;
+        let id = ReservationId::from_parts(self.client.ledger_ms(), rand::random());
+        let name = operation_id(&app.config.name, id).ok()?;
+        let mut operation = timeout(patience, app.operations.announce(id, name.clone())).await.ok()?.ok()?;
+        let client = self.client.with_deadline(deadline.saturating_sub(began.elapsed()));
+        operation.may_be_held = true;
+        let outcome = client.reserve_started_brief(id, request.clone(), name).await;
+        operation.may_be_held = matches!(outcome, Ok(_) | Err(CallError::Unknown(_)));
+        // The client has learned the ledger's time from such a refusal.
+        if matches!(
+            outcome.as_ref().err().and_then(CallError::reason),
+            Some(ErrorReason::IdInFuture | ErrorReason::IdTooOld)
+        ) {
+            return None;
+        }
+        let answer = self.observe(outcome.into(), began, request, &policy);
+        let at_once = answer.map(|answer| Some(Box::new(AtOnce { answer, operation })));
+        Some(at_once.map(|at_once| Admitted { at_once, ..Admitted::uncounted(policy) }))
+    }
+}

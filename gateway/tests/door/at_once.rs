@@ -1,0 +1,81 @@
+//! Requests that the ledger admits and starts in one step, while that call or its answer is delayed.
+
+use std::sync::Arc;
+
+use serde_json::json;
+
+use crate::cluster::eventually;
+use crate::relay::{Relay, Way};
+use crate::world::{Door, World, plan};
+
+/// Holds last longer than the tests, so only a gateway can end them.
+const ROUTE: &str = "    hold_ttl: 10m\n    hold_ttl_max: 10m\n";
+const LIMIT: &str = "  calls: { scope: tenant, unit: requests, period: { limit: 1, every: lifetime } }\n";
+
+/// A gateway whose stream to the ledger is open.
+async fn warm() -> (World, Arc<Relay>, Door) {
+    let (world, relay) = Relay::world(&plan(ROUTE, LIMIT)).await;
+    let door = world.door("a", |config| config.endpoints = vec![relay.address.clone()]).await;
+    assert_eq!(door.chat("first", json!({})).await.status, 200);
+    (world, relay, door)
+}
+
+async fn held(world: &World) {
+    eventually("the request is held", async || {
+        (world.line("acme", None, "calls").await.held == 1).then_some(())
+    })
+    .await;
+}
+
+async fn journal_is_empty(door: &Door) {
+    eventually("the journal is empty", async || {
+        door.get("/metrics", &[]).await.text.contains("holdfast_gateway_journal_operations 0\n").then_some(())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_caller_who_hangs_up_during_the_admission_pays_nothing() {
+    let (world, relay, door) = warm().await;
+    relay.delay(Way::Answers);
+    tokio::select! {
+        answer = door.chat("acme", json!({})) => panic!("{}", answer.text),
+        () = held(&world) => {}
+    }
+    // The settlement reaches the ledger, although the gateway has not seen any answer.
+    assert_eq!(world.used("acme", "calls").await, 0);
+    relay.resume();
+    journal_is_empty(&door).await;
+    assert_eq!(world.seen.count(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reserve_that_arrives_after_the_next_start_of_its_gateway_holds_nothing() {
+    let (world, relay, door) = warm().await;
+    relay.delay(Way::Requests);
+    let (answer, ()) = tokio::join!(door.chat("acme", json!({})), async {
+        relay.wait_for("acme").await;
+        // The journal at this moment is what a killed gateway leaves. This one stays, to show the answer to the late reserve.
+        let [from, to] = ["a", "b"].map(|name| world.config(name, |_| {}).data_dir.join("journal"));
+        std::fs::create_dir_all(&to).unwrap();
+        std::fs::copy(from.join("entries.log"), to.join("entries.log")).unwrap();
+        relay.spare_new_connections();
+        journal_is_empty(&world.door("b", |_| {}).await).await;
+        relay.resume();
+    });
+    assert!(answer.text.contains("RELEASED"), "{}", answer.text);
+    assert_eq!((world.used("acme", "calls").await, world.seen.count()), (0, 1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_the_first_of_many_refusals_is_written_to_the_journal() {
+    let (world, _relay, door) = warm().await;
+    for _ in 0..5 {
+        assert_eq!(door.chat("first", json!({})).await.status, 429);
+    }
+    journal_is_empty(&door).await;
+    door.stop().await;
+    let journal = std::fs::read(world.config("a", |_| {}).data_dir.join("journal/entries.log")).unwrap();
+    // The beginning and the end of the admitted request, and the beginning of the first refused one.
+    assert_eq!(String::from_utf8_lossy(&journal).matches("a/01").count(), 3);
+}
