@@ -3,6 +3,8 @@
 //! The product does not contain them. `scripts/mutants` adds a switch for each one to a copy of the sources, and runs [`program`]
 //! there.
 
+use std::ops::Range;
+
 use crate::choices::Choices;
 use crate::found::{Found, Kind};
 use crate::parked::guarded;
@@ -22,12 +24,11 @@ pub struct Caught {
     pub by_kind: Vec<(Kind, u64)>,
 }
 
-/// Simulates worlds with a mutant until one fails, but at most `most`. Then simulates `more` worlds, to see which other checkers
+/// Simulates worlds with a mutant until one fails, at most all of `worlds`. Then simulates `more` worlds, to see which other checkers
 /// find it.
-pub fn hunt(plant: Plant, name: &'static str, seed: u64, most: u64, more: u64) -> Caught {
+pub fn hunt(plant: Plant, name: &'static str, seed: u64, worlds: Range<u64>, more: u64) -> Caught {
     let mut caught = Caught { first: None, by_kind: Vec::new() };
-    let mut last = most;
-    let mut number = 0;
+    let Range { start: mut number, end: mut last } = worlds;
     while number < last {
         let played = guarded(move || {
             plant(Some(name));
@@ -47,7 +48,7 @@ pub fn hunt(plant: Plant, name: &'static str, seed: u64, most: u64, more: u64) -
             && let Some(found) = found.into_iter().next()
         {
             caught.first = Some((number, found));
-            last = (number + 1 + more).min(most);
+            last = (number + 1 + more).min(last);
         }
         number += 1;
     }

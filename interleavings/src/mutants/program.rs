@@ -13,6 +13,9 @@ use super::{Caught, Plant, hunt};
 use crate::Kind;
 use crate::plans::FAMILIES;
 
+/// A line for each mutant: its name, and a world that has found it. If that world finds it no more, the search only takes longer.
+const WORLDS: &str = "interleavings/mutants.worlds";
+
 /// Check that the interleavings find every deliberate bug
 #[derive(Parser)]
 #[command(name = "mutants")]
@@ -26,6 +29,12 @@ struct Args {
     /// Worlds to simulate after the first failing one, to see which other checkers find the mutant
     #[arg(long, default_value_t = 150)]
     more: u64,
+    /// For each mutant, first try the world that interleavings/mutants.worlds names, and stop at the first failing world
+    #[arg(long, conflicts_with = "more")]
+    quick: bool,
+    /// Write the first failing world of each mutant to interleavings/mutants.worlds
+    #[arg(long, conflicts_with_all = ["only", "seed"])]
+    remember: bool,
     /// Try only this mutant (repeatable)
     #[arg(long)]
     only: Vec<String>,
@@ -64,7 +73,7 @@ pub fn run(plant: Plant) -> ExitCode {
                     let at = next.fetch_add(1, Ordering::Relaxed);
                     chosen.get(at).map(|mutant| (at, mutant))
                 } {
-                    let caught = hunt(plant, mutant.name, args.seed, args.most, args.more);
+                    let caught = search(plant, mutant.name, &args);
                     results.lock().push((at, caught));
                     bar.inc(1);
                 }
@@ -74,6 +83,14 @@ pub fn run(plant: Plant) -> ExitCode {
     bar.finish_and_clear();
     let mut results = results.into_inner();
     results.sort_by_key(|(at, _)| *at);
+    let line =
+        |(at, caught): &(usize, Caught)| Some(format!("{} {}\n", chosen[*at].name, caught.first.as_ref()?.0));
+    if args.remember
+        && let Err(error) = std::fs::write(WORLDS, results.iter().filter_map(line).collect::<String>())
+    {
+        eprintln!("mutants: cannot write {WORLDS}: {error}");
+        return ExitCode::from(2);
+    }
     println!("| mutant | what it breaks | caught by | in world | also noticed by |");
     println!("| --- | --- | --- | --- | --- |");
     let mut survivors = 0;
@@ -87,6 +104,22 @@ pub fn run(plant: Plant) -> ExitCode {
         results.len()
     );
     if survivors == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+fn search(plant: Plant, name: &'static str, args: &Args) -> Caught {
+    if !args.quick {
+        return hunt(plant, name, args.seed, 0..args.most, args.more);
+    }
+    let worlds = std::fs::read_to_string(WORLDS).unwrap_or_default();
+    let known =
+        worlds.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse::<u64>().ok());
+    let caught = known.map(|world| hunt(plant, name, args.seed, world..world.saturating_add(1), 0));
+    caught.filter(|caught| caught.first.is_some()).unwrap_or_else(|| {
+        eprintln!(
+            "mutants: {WORLDS} has no world that finds {name}; `scripts/mutants --remember` renews the file"
+        );
+        hunt(plant, name, args.seed, 0..args.most, 0)
+    })
 }
 
 fn row(mutant: &Mutant, caught: &Caught) -> String {
