@@ -1,13 +1,14 @@
 //! The client of a cluster.
 
 use std::future::poll_fn;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use holdfast_proto::answers::{Decided, Done};
 use holdfast_proto::fast::Want;
 use holdfast_proto::ledger::ReservationId;
+use holdfast_proto::ledger::cache::prefetch;
 use holdfast_proto::ledger::command::Release;
 use holdfast_proto::ledger::ids::OperationId;
 use holdfast_proto::{Failure, FieldError};
@@ -227,7 +228,13 @@ impl Client {
             Command::Reserve(reserve) => Some(Undo::new(self, reserve.id, ask.start.clone())),
             _ => None,
         };
-        let ended = self.core().run(&self.options, self.pinned(), command, attempts, ask).await;
+        let mut call = pin!(self.core().run(&self.options, self.pinned(), command, attempts, ask));
+        // Thousands of other calls may have run since the last poll, so the state of this one has left the processor's cache.
+        let ended = poll_fn(move |context| {
+            prefetch(&*call);
+            call.as_mut().poll(context)
+        })
+        .await;
         if let Some(undo) = undo {
             undo.disarm();
         }

@@ -16,19 +16,19 @@ use std::time::Duration;
 
 use holdfast_ledger::command::{Command, SetTenant, Settle, Start};
 use holdfast_ledger::ids::OperationId;
-use holdfast_ledger::limits::{PLANS_KEPT_MAX, TENANT_VERSIONS_KEPT_MAX};
+use holdfast_ledger::limits::{ENTRY_COST_MAX, PLANS_KEPT_MAX, TENANT_VERSIONS_KEPT_MAX};
 use holdfast_ledger::plan::{Override, TenantRecord};
 use holdfast_ledger::rules::RULES_VERSION_MAX;
-use holdfast_ledger::{Amounts, ReservationId, Unit};
+use holdfast_ledger::{Amounts, BookSnapshot, Unit};
 use support::{Run, count_asked, publish, request};
 
-/// Users that come with one entry. Each makes three commands, and an entry has at most 1024.
-const USERS_PER_ENTRY: u64 = 341;
-/// Book time between entries: some 17 000 users a second.
-const ENTRY_MS: u64 = 20;
+/// Every entry is as large as a leader makes it. It has the settles of so many users, or the reserves and starts of half of them.
+const USERS_PER_ENTRY: u64 = ENTRY_COST_MAX as u64;
+/// Book time between entries with reserves: some 17 000 users a second.
+const ENTRY_MS: u64 = 15;
 /// Book time between ticks, unless nothing is due for longer.
 const TICK_MS: u64 = 100;
-/// Entries of users that come again, and of new users after the plans.
+/// Entries with the settles of users that come again, and of new users after the plans.
 const ENTRIES_AGAIN: u64 = 20;
 /// Each entry is measured this often, and the shortest time counts: other work on the machine also uses the processor's caches.
 const ROUNDS: usize = 3;
@@ -56,54 +56,59 @@ fn timed(run: &mut Run, commands: &[Command], times: &mut Vec<Duration>) -> Resu
     Ok(())
 }
 
-/// Lets the users come. An entry has the reserves of some users, the starts of those before, and the settles of those before them.
-fn come(run: &mut Run, users: Range<u64>, times: &mut Vec<Duration>) -> Result<(), Box<dyn Error>> {
+/// Applies the reserves and starts of some users. Returns the commands that settle them.
+fn admit(
+    run: &mut Run,
+    users: impl Iterator<Item = u64>,
+    times: &mut Vec<Duration>,
+) -> Result<Vec<Command>, Box<dyn Error>> {
     let operation: OperationId = "operation-1".parse()?;
     let actual = Amounts::NONE.with(Unit::Requests, 1).with(Unit::Tokens, 300);
-    let (mut reserved, mut started): (Vec<ReservationId>, Vec<ReservationId>) = (Vec::new(), Vec::new());
-    let Range { start: mut first, end: users } = users;
-    while first < users || !reserved.is_empty() || !started.is_empty() {
-        let numbers = first..users.min(first + USERS_PER_ENTRY);
-        first = numbers.end;
-        let reserves: Result<Vec<_>, _> =
-            numbers.map(|user| request(user % 1000, user).map(|request| run.reserve(request))).collect();
-        let reserves = reserves?;
-        let ids = reserves.iter().map(|reserve| reserve.id).collect();
-        let start = |id: &ReservationId| Command::Start(Start { id: *id, operation: operation.clone() });
-        let settle = |id: &ReservationId| {
-            Command::Settle(Settle { id: *id, operation: operation.clone(), actual, estimated: false })
-        };
-        let commands: Vec<Command> = started.iter().map(settle).chain(reserved.iter().map(start)).collect();
-        let commands: Vec<Command> =
-            commands.into_iter().chain(reserves.into_iter().map(Command::Reserve)).collect();
-        timed(run, &commands, times)?;
+    let (mut commands, mut settles) = (Vec::new(), Vec::new());
+    for user in users {
+        let reserve = run.reserve(request(user % 1000, user)?);
+        let id = reserve.id;
+        commands
+            .extend([Command::Reserve(reserve), Command::Start(Start { id, operation: operation.clone() })]);
+        settles.push(Command::Settle(Settle { id, operation: operation.clone(), actual, estimated: false }));
+    }
+    for entry in commands.chunks(ENTRY_COST_MAX) {
+        timed(run, entry, times)?;
         run.now_ms += ENTRY_MS;
-        started = std::mem::replace(&mut reserved, ids);
+    }
+    Ok(settles)
+}
+
+fn come(run: &mut Run, users: Range<u64>, times: &mut Vec<Duration>) -> Result<(), Box<dyn Error>> {
+    for first in users.clone().step_by(ENTRY_COST_MAX) {
+        let settles = admit(run, first..users.end.min(first + USERS_PER_ENTRY), times)?;
+        timed(run, &settles, times)?;
     }
     Ok(())
 }
 
-/// Some users from all over the book come again, while a snapshot of it exists.
+/// Some users from all over the book come again. Their reserves and their settles each follow a new snapshot, so they copy their rows.
 fn come_again(
     run: &mut Run,
     users: u64,
     snapshots: &mut Vec<Duration>,
     times: &mut Vec<Duration>,
 ) -> Result<(), Box<dyn Error>> {
-    let begun = cpu_time()?;
-    let snapshot = run.book.snapshot();
-    snapshots.push(cpu_time()? - begun);
+    let mut snapshot = |run: &mut Run| -> Result<BookSnapshot, Box<dyn Error>> {
+        let begun = cpu_time()?;
+        let snapshot = run.book.snapshot();
+        snapshots.push(cpu_time()? - begun);
+        Ok(snapshot)
+    };
+    let _before_reserves = snapshot(run)?;
+    let mut ends = Vec::new();
     for entry in 0..ENTRIES_AGAIN {
         // A step that has no common factor with the number of users spreads them.
-        let numbers = (0..1024).map(|place| (entry * 1024 + place) * 7_368_787 % users);
-        let reserves: Result<Vec<_>, _> = numbers
-            .map(|user| request(user % 1000, user).map(|request| Command::Reserve(run.reserve(request))))
-            .collect();
-        timed(run, &reserves?, times)?;
-        run.now_ms += ENTRY_MS;
+        let user = |place| (entry * USERS_PER_ENTRY + place) * 7_368_787 % users;
+        ends.push(admit(run, (0..USERS_PER_ENTRY).map(user), times)?);
     }
-    drop(snapshot);
-    Ok(())
+    let _before_settles = snapshot(run)?;
+    ends.iter().try_for_each(|settles| timed(run, settles, times))
 }
 
 /// More plans and records than the book keeps, each in its own entry. Then ticks until it has dropped the oldest.

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use sha2::{Digest, Sha256};
+use ring::digest::{SHA256, digest};
+use smallvec::SmallVec;
 
 use crate::adjust::Adjust;
 use crate::credential::Credential;
@@ -110,6 +111,15 @@ pub enum Command {
 }
 
 impl Command {
+    /// The work of applying the command, roughly. A reserve may have to open lineages, and a start uses none.
+    pub fn cost(&self) -> usize {
+        match self {
+            Command::Start(_) => 0,
+            Command::Reserve(_) => 2,
+            _ => 1,
+        }
+    }
+
     /// The reservation that the command refers to; `None` if it does not refer to a single reservation.
     pub fn reservation(&self) -> Option<ReservationId> {
         match self {
@@ -191,8 +201,8 @@ impl Request {
     /// different requests have different bytes. Defaults are filled in first. So leaving out `requests` equals asking for 1, and
     /// a minimum of the full amount equals no minimum.
     pub fn digest(&self) -> [u8; 32] {
-        let mut hash = Sha256::new();
-        hash.update(b"holdfast.request.v1");
+        let mut bytes = SmallVec::<[u8; 256]>::new();
+        bytes.extend_from_slice(b"holdfast.request.v1");
         let names = [
             Some(self.tenant.as_str()),
             self.user.as_ref().map(UserId::as_str),
@@ -202,20 +212,20 @@ impl Request {
         ];
         for name in names {
             match name {
-                None => hash.update([0]),
+                None => bytes.push(0),
                 Some(text) => {
-                    hash.update([1]);
-                    hash.update((text.len() as u64).to_le_bytes());
-                    hash.update(text);
+                    bytes.push(1);
+                    bytes.extend_from_slice(&(text.len() as u64).to_le_bytes());
+                    bytes.extend_from_slice(text.as_bytes());
                 }
             }
         }
         let amounts = self.amounts_asked();
         let mut put = |amount: Option<u64>| match amount {
-            None => hash.update([0]),
+            None => bytes.push(0),
             Some(amount) => {
-                hash.update([1]);
-                hash.update(amount.to_le_bytes());
+                bytes.push(1);
+                bytes.extend_from_slice(&amount.to_le_bytes());
             }
         };
         Unit::ALL.iter().for_each(|unit| put(amounts.get(*unit)));
@@ -227,7 +237,10 @@ impl Request {
                 |unit: &Unit| self.minimum.get(*unit).filter(|least| amounts.get(*unit) != Some(*least));
             Unit::ALL.iter().for_each(|unit| put(below(unit)));
         }
-        hash.finalize().into()
+        // On processors without instructions for SHA-256, ring is faster than sha2.
+        let mut sum = [0; 32];
+        sum.copy_from_slice(digest(&SHA256, &bytes).as_ref());
+        sum
     }
 }
 

@@ -11,6 +11,7 @@
 pub mod adjust;
 pub mod answer;
 pub mod book;
+pub mod cache;
 pub mod command;
 pub mod credential;
 pub mod event;

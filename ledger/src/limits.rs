@@ -22,6 +22,10 @@ pub const EXPIRING_GRACE_MS: u64 = 1_000;
 /// Most commands of one log entry.
 pub const COMMANDS_PER_ENTRY_MAX: usize = 1_024;
 
+/// The leader fills an entry up to this [cost](crate::Command::cost). In a large book, a cost of 1 stands for up to 10 µs. The book also
+/// applies entries that cost more.
+pub const ENTRY_COST_MAX: usize = 512;
+
 /// Most timers of each kind that one entry serves before rules version 7. See [`EntryWork`] for later versions.
 pub const TIMERS_PER_ENTRY_MAX: usize = 4 * COMMANDS_PER_ENTRY_MAX;
 
@@ -44,13 +48,17 @@ pub struct EntryWork {
 impl EntryWork {
     /// The bounds under a rules version. Since version 7, each of them stands for a few milliseconds.
     pub const fn under(rules_version: u32) -> EntryWork {
+        let short = EntryWork {
+            timers: 512,
+            plain_rows: 2 * COMMANDS_PER_ENTRY_MAX,
+            drops: 256,
+            generations: 16_384,
+        };
+        if rules_version >= crate::rules::SHORTER_ENTRIES {
+            return EntryWork { timers: 256, drops: 128, ..short };
+        }
         if rules_version >= crate::rules::SHORT_ENTRIES {
-            return EntryWork {
-                timers: 512,
-                plain_rows: 2 * COMMANDS_PER_ENTRY_MAX,
-                drops: 256,
-                generations: 16_384,
-            };
+            return short;
         }
         EntryWork {
             timers: TIMERS_PER_ENTRY_MAX,

@@ -17,6 +17,7 @@
 //! | 6 | members that are removed or replaced; credentials of gateways, observers and admins; the shadow lane's refusals by tenant;
 //! |   | old plans and tenant records are dropped bit by bit; more reservations are remembered; statements of users are added up |
 //! | 7 | an entry does less timer work, and more only for the rows that its commands add |
+//! | 8 | an entry serves half as many timers, and checks half as many unused lineages |
 
 use std::borrow::Cow;
 use std::fmt;
@@ -31,7 +32,7 @@ use crate::shard::ShardSubject;
 pub const RULES_VERSION_FIRST: u32 = 1;
 
 /// The newest version that this ledger knows.
-pub const RULES_VERSION_MAX: u32 = SHORT_ENTRIES;
+pub const RULES_VERSION_MAX: u32 = SHORTER_ENTRIES;
 
 /// The version that brought the plan key `statements_kept`.
 pub const STATEMENTS_KEPT: u32 = 2;
@@ -62,6 +63,9 @@ pub const BOUNDED_WORK: u32 = 6;
 
 /// The version since which the timer work of an entry takes a few milliseconds at most.
 pub const SHORT_ENTRIES: u32 = 7;
+
+/// The version since which an entry does half of that timer work.
+pub const SHORTER_ENTRIES: u32 = 8;
 
 /// The version that the commands of emergency shards need.
 static SHARDS_NEED: Need =

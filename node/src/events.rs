@@ -63,6 +63,10 @@ impl EffectSink for EventBell {
         self.next.restored(index);
     }
 
+    fn wants_digests(&self) -> bool {
+        self.next.wants_digests()
+    }
+
     fn recorded(&self, record: &AppliedRecord<'_>) {
         self.next.recorded(record);
     }

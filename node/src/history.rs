@@ -68,6 +68,10 @@ impl EffectSink for HistorySink {
         self.feed.offer(index, effects.len(), Box::new(move || batch(index, first_revision, &effects)));
     }
 
+    fn wants_digests(&self) -> bool {
+        false
+    }
+
     fn recorded(&self, record: &AppliedRecord<'_>) {
         self.revision_before.store(record.revision_before, Ordering::Relaxed);
     }

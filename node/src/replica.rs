@@ -70,6 +70,10 @@ pub trait EffectSink: Send + Sync + 'static {
     fn left_out(&self, _endings: usize) {}
     /// A snapshot taken at `index` replaced the book. The effects of the entries up to `index` will not come.
     fn restored(&self, index: u64);
+    /// Whether the sink reads [`AppliedRecord::digest`]. If not, the replica saves the work and passes 0.
+    fn wants_digests(&self) -> bool {
+        true
+    }
     /// Called for every applied entry, before anybody can see its answers or the new book. So a sink that stores
     /// these records has every entry that a caller knows of. Replayed entries come again.
     fn recorded(&self, _record: &AppliedRecord<'_>) {}
@@ -81,6 +85,9 @@ pub struct NoEffects;
 
 impl EffectSink for NoEffects {
     fn has_room(&self, _effects: usize) -> bool {
+        false
+    }
+    fn wants_digests(&self) -> bool {
         false
     }
     fn entry_applied(&self, _index: u64, _effects: Vec<Effect>) {}
@@ -214,7 +221,7 @@ impl Replica {
             if left_out > 0 {
                 self.effects.left_out(left_out);
             }
-            let digest = book.digest();
+            let digest = if self.effects.wants_digests() { book.digest() } else { 0 };
             self.effects.recorded(&AppliedRecord { index, term, revision_before, digest, payload: &payload });
             self.publish(&book);
             if index.is_multiple_of(DIGEST_INTERVAL) {

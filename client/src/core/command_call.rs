@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use holdfast_proto::answers::Decided;
+use holdfast_proto::ledger::cache::prefetch_shared;
 use holdfast_proto::ledger::command::Release;
 
 use super::{Call, Kind, Reply, Step};
@@ -110,10 +111,10 @@ impl CommandCall {
         }
     }
 
-    /// Brings the command into the processor's cache while the processor waits for the answer's memory. A call that ends frees it.
+    /// Begins to load the command into the processor's cache. A call that ends frees it.
     #[inline]
     pub(crate) fn prefetch(&self) {
-        std::hint::black_box((Arc::strong_count(&self.command), std::mem::discriminant(&*self.command)));
+        prefetch_shared(&self.command);
     }
 
     /// The command.

@@ -123,7 +123,7 @@ impl Book {
         admission: Admission,
     ) -> Applied {
         let Admission { asked, amounts, tier, legs, shadow, hold_ttl_ms, grace_ms } = admission;
-        let hold = self.share_hold(path, legs);
+        let hold = self.share_hold(path, &legs);
         let now_ms = self.header.clock_ms;
         let row = BookReservation {
             id: reserve.id,
@@ -296,12 +296,12 @@ impl Book {
     }
 
     /// The hold of the path's last reservation if the next one can share it, else a new one.
-    fn share_hold(&self, path: &mut Path, places: Legs) -> Arc<Hold> {
+    fn share_hold(&self, path: &mut Path, places: &[Leg]) -> Arc<Hold> {
         let in_shadow = path.lane == Lane::Shadow;
-        if let Some(same) = path.last.as_ref().filter(|known| can_share(known, in_shadow, &places)) {
+        if let Some(same) = path.last.as_ref().filter(|known| can_share(known, in_shadow, places)) {
             return Arc::clone(same);
         }
-        let hold = self.hold(&path.subject, places);
+        let hold = self.hold(&path.subject, Legs::from_slice(places));
         Arc::clone(path.last.insert(Arc::new(hold)))
     }
 
@@ -312,11 +312,11 @@ impl Book {
         for leg in &path.legs {
             let (Some(slot), Some(amount)) = (leg.slot(), amounts.get(leg.unit)) else { continue };
             self.cancel_drop(slot);
-            let row = self.lineages.get_mut(slot);
+            let (row, tag) = self.lineages.get_mut_with_tag(slot);
             row.hold(amount);
             legs.push(Leg { lineage: slot, account: row.current.number, amount });
             self.derived.tally.held_by_legs[leg.unit as usize] += u128::from(amount);
-            self.derived.sums.hold(self.lineages.tag(slot), amount);
+            self.derived.sums.hold(tag, amount);
         }
         legs
     }

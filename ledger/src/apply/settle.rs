@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::answer::{Estimate, Refusal, State};
+use crate::answer::{Estimate, LegReceipt, Refusal, State};
 use crate::apply::{Applied, invalid};
 use crate::book::{Book, BookReservation};
 use crate::command::Settle;
@@ -80,13 +80,12 @@ impl Book {
         if let Some((unit, _)) = over_cap {
             return Some(Breach { unit, leg: None });
         }
-        row.each_leg().find_map(|leg| {
-            let lineage = self.lineages.get(leg.lineage);
-            let unit = lineage.unit;
-            let debt_max = lineage.overdraft_max.or(route.debt_max.get(unit))?;
+        row.each_leg().zip(&row.hold.legs).find_map(|(leg, &LegReceipt { unit, .. })| {
             let booked = before.map_or(Some(leg.amount), |before| before.get(unit)).unwrap_or(0);
-            let overran = actual.get(unit).is_some_and(|actual| actual > booked);
-            (overran && lineage.debt > u128::from(debt_max)).then_some(Breach { unit, leg: Some(leg) })
+            actual.get(unit).filter(|actual| *actual > booked)?;
+            let lineage = self.lineages.get(leg.lineage);
+            let debt_max = lineage.overdraft_max.or(route.debt_max.get(unit))?;
+            (lineage.debt > u128::from(debt_max)).then_some(Breach { unit, leg: Some(leg) })
         })
     }
 

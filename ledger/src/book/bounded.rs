@@ -5,7 +5,7 @@ use crate::book::counted::{Counts, take_counts};
 use crate::book::crowd::{Crowd, plan_with, record_with, release, settle, start};
 use crate::command::{Command, EntryHeader, Renew};
 use crate::limits::{COMMANDS_PER_ENTRY_MAX, EntryWork, PLANS_KEPT_MAX, TENANT_VERSIONS_KEPT_MAX};
-use crate::rules::{BOUNDED_WORK, RULES_VERSION_MAX};
+use crate::rules::{BOUNDED_WORK, RULES_VERSION_MAX, SHORT_ENTRIES, SHORTER_ENTRIES};
 
 const WORK: EntryWork = EntryWork::under(RULES_VERSION_MAX);
 
@@ -139,7 +139,8 @@ fn full_entries_add_rows_no_faster_than_the_book_forgets_them() {
 /// Members of an earlier release must get the same book.
 #[test]
 fn the_bounds_are_those_of_the_rules_version_in_force() {
-    for (rules_version, left) in [(BOUNDED_WORK, 0), (RULES_VERSION_MAX, 600 - WORK.timers as u64)] {
+    for (rules_version, left) in [(BOUNDED_WORK, 0), (SHORT_ENTRIES, 600 - 512), (SHORTER_ENTRIES, 600 - 256)]
+    {
         let mut crowd = Crowd::under(rules_version, 600);
         crowd.now_ms += 3_600_000;
         crowd.done(&[Command::Tick]);

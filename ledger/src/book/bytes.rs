@@ -112,7 +112,10 @@ impl RowBytes {
     #[inline]
     pub(crate) fn put_optional_text(&mut self, value: Option<&str>) {
         self.put_u8(u8::from(value.is_some()));
-        self.put_text(value.unwrap_or(""));
+        match value {
+            Some(text) => self.put_text(text),
+            None => self.put_u32(0),
+        }
     }
 }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use crate::book::slots::FreeSlots;
 use crate::book::sparse::Sparse;
+use crate::cache::prefetch;
 
 /// [`Cells::slots`] is a multiple of this, so that it rarely changes while somebody reads the slots in parts.
 const SLOTS_STEP: usize = 128;
@@ -144,6 +145,15 @@ impl<T: Clone, const N: usize> Cells<T, N> {
     #[inline]
     pub(crate) fn find(&self, slot: u32) -> Option<&T> {
         self.top.find(slot)
+    }
+
+    /// Begins to load a slot into the processor's cache.
+    #[inline]
+    pub(crate) fn prefetch(&self, slot: u32) {
+        let (at, place) = split::<N>(slot);
+        if let Some(leaf) = self.top.leaf(at) {
+            prefetch(&leaf[place]);
+        }
     }
 
     /// The value for writing. Panics if the slot is free.

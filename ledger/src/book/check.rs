@@ -16,9 +16,7 @@ pub(crate) struct Touched {
     lineages: Vec<TouchedLineage>,
     /// The slots in `lineages`, if there are more than [`SEARCHED_MAX`].
     slots: BTreeSet<u32>,
-    /// The columns of each lineage's current account. A list of its own, because every touch searches the slots above.
-    before: Vec<Columns>,
-    closed: Vec<(u32, Columns)>,
+    closed: Vec<(u32, Before)>,
 }
 
 #[derive(Debug)]
@@ -27,6 +25,51 @@ struct TouchedLineage {
     number: u32,
     indebted: bool,
     wakes: bool,
+    /// The columns of its current account.
+    before: Before,
+}
+
+/// [`Columns::usual`] in 64 bits, if all other columns are 0.
+type Plain = [u64; 6];
+
+#[derive(Debug)]
+enum Before {
+    Plain(Plain),
+    Whole(Box<Columns>),
+}
+
+impl Before {
+    const NEW_ACCOUNT: Before = Before::Plain([0; 6]);
+
+    #[inline]
+    fn of(columns: &Columns) -> Before {
+        plain(columns).map_or_else(|| Before::Whole(Box::new(*columns)), Before::Plain)
+    }
+
+    fn reserved(&self) -> u128 {
+        match self {
+            Before::Plain([_, _, _, reserved, _, _]) => u128::from(*reserved),
+            Before::Whole(columns) => columns.reserved,
+        }
+    }
+
+    fn columns(&self) -> Columns {
+        match self {
+            Before::Plain(plain) => {
+                let [refilled, granted, available, reserved, spent, forfeited] = plain.map(u128::from);
+                Columns { refilled, granted, available, reserved, spent, forfeited, ..Columns::default() }
+            }
+            Before::Whole(columns) => **columns,
+        }
+    }
+}
+
+#[inline]
+fn plain(columns: &Columns) -> Option<Plain> {
+    let any_of = |columns: &[u128]| columns.iter().fold(0, |any, column| any | column);
+    // The sum of four numbers below 2^62 fits into 64 bits.
+    let is_plain = any_of(&columns.rare()) | any_of(&columns.usual()) >> 62 == 0;
+    is_plain.then(|| columns.usual().map(|column| column as u64))
 }
 
 impl Touched {
@@ -52,132 +95,120 @@ impl Touched {
         if !self.slots.is_empty() {
             self.slots.clear();
         }
-        self.before.clear();
         self.closed.clear();
     }
 }
 
 impl Book {
-    /// Records a lineage that a command is about to touch.
-    pub(crate) fn note_lineage(&mut self, slot: u32) {
-        let touched = &mut self.derived.touched;
-        if touched.has(slot) {
-            return;
+    /// Records a lineage that a command is about to touch, and returns it.
+    #[inline]
+    pub(crate) fn note_lineage(&mut self, slot: u32) -> &Lineage {
+        let (touched, row) = (&mut self.derived.touched, self.lineages.get(slot));
+        if !touched.has(slot) {
+            let (number, indebted, wakes) = (row.current.number, row.debt > 0, row.may_wake());
+            let before = Before::of(&row.current.columns);
+            touched.push(TouchedLineage { slot, number, indebted, wakes, before });
         }
-        let row = self.lineages.get(slot);
-        let (number, indebted, wakes) = (row.current.number, row.debt > 0, row.may_wake());
-        touched.push(TouchedLineage { slot, number, indebted, wakes });
-        // A slice, so that the columns are copied once.
-        touched.before.extend_from_slice(std::slice::from_ref(&row.current.columns));
+        row
     }
 
     /// Records a lineage that a command opened.
     pub(crate) fn note_opened(&mut self, slot: u32) {
-        let number = self.lineages.get(slot).current.number;
-        self.derived.touched.push(TouchedLineage { slot, number, indebted: false, wakes: false });
-        self.derived.touched.before.push(Columns::default());
+        let (number, before) = (self.lineages.get(slot).current.number, Before::NEW_ACCOUNT);
+        self.derived.touched.push(TouchedLineage { slot, number, indebted: false, wakes: false, before });
     }
 
     pub(crate) fn note_closed(&mut self, slot: u32) {
-        let before = self.closed.get(slot).account.columns;
+        let before = Before::of(&self.closed.get(slot).account.columns);
         self.derived.touched.closed.push((slot, before));
     }
 
-    /// Finishes a command or a piece of timer work. For each lineage that it touched: emits events of crossed thresholds,
-    /// dates the debt and schedules the next wake. Then checks the accounts.
+    /// Finishes a command or a piece of timer work: checks the accounts that it touched, and does what follows from their changes.
+    ///
+    /// # Panics
+    /// If an account violates the account equation, because the node must not continue with a wrong book.
     pub(crate) fn finish_touched(&mut self) {
-        if self.derived.touched.lineages.is_empty() && self.derived.touched.closed.is_empty() {
-            return self.assert_touched(&self.derived.touched);
-        }
-        let mut touched = std::mem::take(&mut self.derived.touched);
-        for (known, before) in touched.lineages.iter().zip(&touched.before) {
-            self.announce_crossings(known.slot);
-            let tally = &mut self.derived.tally;
-            let Some(row) = self.lineages.find(known.slot) else {
-                tally.indebted -= u64::from(known.indebted);
-                self.schedule_wake(known.slot);
-                continue;
-            };
-            tally.indebted += u64::from(row.debt > 0);
-            tally.indebted -= u64::from(known.indebted);
-            let reserved_before = if row.current.number == known.number { before.reserved } else { 0 };
-            let held = &mut tally.held_on_accounts[row.unit as usize];
-            *held = *held + row.current.columns.reserved - reserved_before;
-            let may_wake = known.wakes || row.may_wake();
-            if (row.debt > 0) != (row.debt_generation > 0) {
-                self.date_debt(known.slot);
-            }
-            if may_wake {
-                self.schedule_wake(known.slot);
-            }
-        }
-        for (slot, before) in &touched.closed {
-            let Some(row) = self.closed.find(*slot) else { continue };
-            let unit = self.lineages.get(row.lineage).unit;
-            let held = &mut self.derived.tally.held_on_accounts[unit as usize];
-            *held = *held + row.account.columns.reserved - before.reserved;
-        }
-        self.assert_touched(&touched);
-        touched.clear();
-        self.derived.touched = touched;
-    }
-
-    /// Panics if an account that was touched violates the account equation, because the node must not continue with a wrong
-    /// book.
-    fn assert_touched(&self, touched: &Touched) {
-        let fresh = Columns::default();
-        for (known, before) in touched.lineages.iter().zip(&touched.before) {
-            let Some(row) = self.lineages.find(known.slot) else { continue };
-            let before = if row.current.number == known.number { before } else { &fresh };
-            let place = || format!("{} account {}", row.key, row.current.number);
-            let violation = check_columns(before, &row.current.columns, &place).or_else(|| check_terms(row));
-            if let Some(violation) = violation {
-                panic!("{violation}");
-            }
-        }
-        for (slot, before) in &touched.closed {
-            let Some(row) = self.closed.find(*slot) else { continue };
-            let lineage = self.lineages.get(row.lineage);
-            let place = || format!("{} closed account {}", lineage.key, row.account.number);
-            if let Some(violation) = check_columns(before, &row.account.columns, &place) {
-                panic!("{violation}");
-            }
+        if !self.derived.touched.lineages.is_empty() || !self.derived.touched.closed.is_empty() {
+            let mut touched = std::mem::take(&mut self.derived.touched);
+            touched.lineages.iter().for_each(|known| self.finish_lineage(known));
+            touched.closed.iter().for_each(|(slot, before)| self.finish_closed(*slot, before));
+            touched.clear();
+            self.derived.touched = touched;
         }
         let tally = &self.derived.tally;
         assert!(
-            tally.held_on_accounts == tally.held_by_legs,
+            tally.held_on_accounts.iter().zip(&tally.held_by_legs).all(|(accounts, legs)| accounts == legs),
             "C4: accounts hold {:?}, open reservations {:?} (requests, tokens, slots, micros)",
             tally.held_on_accounts,
             tally.held_by_legs
         );
     }
+
+    /// Checks a lineage's current account. Then emits events of crossed thresholds, dates the debt and schedules the next wake.
+    #[inline]
+    fn finish_lineage(&mut self, known: &TouchedLineage) {
+        let tally = &mut self.derived.tally;
+        let Some(row) = self.lineages.find(known.slot) else {
+            tally.indebted -= u64::from(known.indebted);
+            return self.schedule_wake(known.slot);
+        };
+        let new_account = Before::NEW_ACCOUNT;
+        let before = if row.current.number == known.number { &known.before } else { &new_account };
+        let place = || format!("{} account {}", row.key, row.current.number);
+        assert_columns(before, &row.current.columns, &place);
+        if let Some(violation) = check_terms(row) {
+            panic!("{violation}");
+        }
+        tally.indebted += u64::from(row.debt > 0);
+        tally.indebted -= u64::from(known.indebted);
+        let held = &mut tally.held_on_accounts[row.unit as usize];
+        *held = *held + row.current.columns.reserved - before.reserved();
+        let may_wake = known.wakes || row.may_wake();
+        let is_dated = (row.debt > 0) == (row.debt_generation > 0);
+        if row.ladder.is_some() {
+            self.announce_crossings(known.slot);
+        }
+        if !is_dated {
+            self.date_debt(known.slot);
+        }
+        if may_wake {
+            self.schedule_wake(known.slot);
+        }
+    }
+
+    fn finish_closed(&mut self, slot: u32, before: &Before) {
+        let Some(row) = self.closed.find(slot) else { return };
+        let lineage = self.lineages.get(row.lineage);
+        let place = || format!("{} closed account {}", lineage.key, row.account.number);
+        assert_columns(before, &row.account.columns, &place);
+        let held = &mut self.derived.tally.held_on_accounts[lineage.unit as usize];
+        *held = *held + row.account.columns.reserved - before.reserved();
+    }
 }
 
 /// C1 and C3.
-fn check_columns(before: &Columns, after: &Columns, place: &dyn Fn() -> String) -> Option<Violation> {
-    if are_plainly_right(before, after) { None } else { check_columns_in_full(before, after, place) }
+#[inline]
+fn assert_columns(before: &Before, after: &Columns, place: &dyn Fn() -> String) {
+    if !are_plainly_right(before, after)
+        && let Some(violation) = check_columns_in_full(before, after, place)
+    {
+        panic!("{violation}");
+    }
 }
 
 /// A function of its own, so that the fast check does not have to load every column.
 #[cold]
 #[inline(never)]
-fn check_columns_in_full(before: &Columns, after: &Columns, place: &dyn Fn() -> String) -> Option<Violation> {
-    check_growth(before, after, place).or_else(|| check_equation(after, place))
+fn check_columns_in_full(before: &Before, after: &Columns, place: &dyn Fn() -> String) -> Option<Violation> {
+    check_growth(&before.columns(), after, place).or_else(|| check_equation(after, place))
 }
 
-/// Fast check of C1 and C3, from the low halves of the usual columns. True: both hold. False: the full check has to decide.
-fn are_plainly_right(before: &Columns, after: &Columns) -> bool {
-    let any_of = |columns: &[u128]| columns.iter().fold(0, |any, column| any | column);
-    let rare = any_of(&before.rare()) | any_of(&after.rare());
-    let usual = any_of(&before.usual()) | any_of(&after.usual());
-    // The sum of four numbers below 2^62 fits into 64 bits.
-    if rare != 0 || usual >= 1 << 62 {
-        return false;
-    }
-    let [refilled, granted, available, reserved, spent, forfeited] =
-        after.usual().map(|column| column as u64);
-    let [refilled_before, granted_before, _, _, spent_before, forfeited_before] =
-        before.usual().map(|column| column as u64);
+/// Fast check of C1 and C3. True: both hold. False: the full check has to decide.
+#[inline]
+fn are_plainly_right(before: &Before, after: &Columns) -> bool {
+    let (Before::Plain(before), Some(after)) = (before, plain(after)) else { return false };
+    let [refilled, granted, available, reserved, spent, forfeited] = after;
+    let [refilled_before, granted_before, _, _, spent_before, forfeited_before] = *before;
     (refilled >= refilled_before)
         & (granted >= granted_before)
         & (spent >= spent_before)
@@ -243,6 +274,7 @@ pub(crate) fn check_lineage(row: &Lineage) -> Option<Violation> {
 }
 
 /// C6, C7 and the cap of C8.
+#[inline]
 fn check_terms(row: &Lineage) -> Option<Violation> {
     let available = row.current.columns.available;
     let place = || format!("{} account {}", row.key, row.current.number);
@@ -303,8 +335,7 @@ mod tests {
         ];
         let amounts = [0, 1, 29, 31, 1 << 61, 1 << 62, 1 << 63, 1 << 64, (1 << 64) + 30, 1 << 100];
         let place = String::new;
-        let right =
-            |before: &Columns, after: &Columns| check_columns_in_full(before, after, &place).is_none();
+        let right = |before: &Before, after: &Columns| check_columns_in_full(before, after, &place).is_none();
         let mut plain = 0;
         for (first, second) in (0..16).flat_map(|first| (0..16).map(move |second| (first, second))) {
             for (one, other) in amounts.iter().flat_map(|one| amounts.iter().map(move |other| (*one, *other)))
@@ -316,14 +347,18 @@ mod tests {
                 for (before, after) in
                     [(held, changed), (changed, held), (shrunk, changed), (changed, shrunk)]
                 {
-                    let plainly = are_plainly_right(&before, &after);
-                    assert!(!plainly || right(&before, &after), "{before:?} {after:?}");
+                    let noted = Before::of(&before);
+                    assert_eq!((noted.columns(), noted.reserved()), (before, before.reserved));
+                    let plainly = are_plainly_right(&noted, &after);
+                    assert!(!plainly || right(&noted, &after), "{before:?} {after:?}");
                     plain += u32::from(plainly);
                 }
             }
         }
         assert!(plain > 100, "{plain}");
         let spent = Columns { reserved: 10, spent: 15, forfeited: 5, ..held };
-        assert!(are_plainly_right(&held, &spent) && !are_plainly_right(&spent, &held));
+        assert!(
+            are_plainly_right(&Before::of(&held), &spent) && !are_plainly_right(&Before::of(&spent), &held)
+        );
     }
 }

@@ -1,8 +1,11 @@
 //! Forgetting keeps memory bounded. The book forgets ended reservations and tombstones once their ids are below the id floor,
 //! closed accounts once nothing refers to them, and lineages once they equal a new one.
 
+use std::sync::Arc;
+
 use crate::book::judge::accrued_at;
 use crate::book::lineage::{Sink, statement};
+use crate::book::prefetch::next_group;
 use crate::book::{Book, BookReservation, Counted, Found, Uncovered};
 use crate::limits::{DROP_AGAIN_MS, ID_AHEAD_MS};
 use crate::plan::Rule;
@@ -128,12 +131,15 @@ impl Book {
         while passed < generations
             && let Some(slot) = due.next()
         {
+            if let Some(group) = next_group(due.as_slice()) {
+                self.prefetch_lineages(group);
+            }
             if self.header.rules_version >= SHORT_ENTRIES {
                 // Checks the lineage before this one while it is in the processor's cache.
                 self.finish_touched();
             }
             if is_bounded {
-                // This lineage is compared with a new one, which has to replay all generations.
+                // This lineage is compared with a new one, which may have to replay all generations.
                 passed += self.generations.count_after(&self.lineages.get(slot).key, 0);
             }
             if self.touch(slot).is_ok() && self.is_as_new(slot).unwrap_or(false) {
@@ -171,7 +177,7 @@ impl Book {
     }
 
     /// Whether a lineage equals a new one, so that dropping it changes no answer.
-    fn is_as_new(&self, slot: u32) -> Result<bool, Uncovered> {
+    fn is_as_new(&mut self, slot: u32) -> Result<bool, Uncovered> {
         let row = self.lineages.get(slot);
         if row.debt > 0 || row.legs > 0 || row.operated.is_some() {
             return Ok(false);
@@ -181,8 +187,9 @@ impl Book {
             return Ok(row.epoch_end_ms.is_none_or(|end| end <= self.header.clock_ms)
                 && !matches!(row.kind, LimitKind::Total if row.epoch_end_ms.is_none() && row.used() > 0));
         }
-        let fresh = self.open_lineage(&row.key, row.unit, self.header.clock_ms)?;
-        let Some(fresh) = fresh else { return Ok(false) };
+        let (key, unit) = (Arc::clone(&row.key), row.unit);
+        let Some(fresh) = self.open_like_others(&key, unit)? else { return Ok(false) };
+        let row = self.lineages.get(slot);
         let same_balance = row.current.columns.available == fresh.current.columns.available;
         Ok(match row.kind {
             LimitKind::Bucket => same_balance && is_full(row),

@@ -8,7 +8,7 @@ use crate::book::lineage::Terms;
 use crate::book::shared_map::SharedMap;
 use crate::ids::{RouteName, TenantId};
 use crate::limits::PLANS_KEPT_MIN;
-use crate::plan::{Level, Limit, Route, Shape, TenantRecord};
+use crate::plan::{Level, Limit, Plan, Route, Shape, TenantRecord};
 use crate::query::{PublishedPlan, TenantVersion};
 use crate::record::{LimitKind, LineageKey};
 
@@ -30,7 +30,12 @@ impl PlanVersion {
     }
 
     pub(crate) fn route(&self, name: &RouteName) -> Option<&Route> {
-        self.published.plan.routes.get(*self.routes.get(name)?)
+        let routes = &self.published.plan.routes;
+        // Comparing a few names for equality is faster than the index.
+        if routes.len() <= 8 {
+            return routes.iter().find(|route| route.name == *name);
+        }
+        routes.get(*self.routes.get(name)?)
     }
 }
 
@@ -130,21 +135,28 @@ impl Generations {
     /// The terms of a lineage at a generation; `None`: its limit did not exist then.
     pub(crate) fn terms_at(&self, key: &LineageKey, generation: u64) -> Option<Terms> {
         let plan = &self.plan_at(generation)?.published.plan;
-        let limit = plan.limit(&key.limit)?;
-        if !fits(limit, key) {
-            return None;
-        }
-        let record = key.tenant.as_ref().and_then(|tenant| {
-            let set = self.record_at(tenant, generation).map(|record| record.as_ref());
-            plan.record_for(tenant, set)
-        });
-        Some(Terms {
-            rule: plan.effective_rule(limit, record, key.user.as_ref()),
-            kind: kind_of(limit),
-            ladder: limit.ladder,
-            overdraft_max: limit.overdraft_max,
-        })
+        let set = key.tenant.as_ref().and_then(|tenant| self.record_at(tenant, generation));
+        terms_under(plan, plan.limit(&key.limit)?, key, set.map(Arc::as_ref))
     }
+}
+
+/// The terms of a lineage under a limit of a plan. `set`: the record that a command has set for its tenant.
+pub(crate) fn terms_under(
+    plan: &Plan,
+    limit: &Limit,
+    key: &LineageKey,
+    set: Option<&TenantRecord>,
+) -> Option<Terms> {
+    if !fits(limit, key) {
+        return None;
+    }
+    let record = key.tenant.as_ref().and_then(|tenant| plan.record_for(tenant, set));
+    Some(Terms {
+        rule: plan.effective_rule(limit, record, key.user.as_ref()),
+        kind: kind_of(limit),
+        ladder: limit.ladder,
+        overdraft_max: limit.overdraft_max,
+    })
 }
 
 /// The work to hash or to drop a version of a tenant's record.

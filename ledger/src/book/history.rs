@@ -4,8 +4,9 @@
 use std::collections::BTreeSet;
 
 use crate::book::counted::count;
-use crate::book::generations::{Generations, PlanVersion};
+use crate::book::generations::{Generations, PlanVersion, terms_under};
 use crate::book::lineage::change::{Change, News};
+use crate::cache::prefetch;
 use crate::ids::{LimitId, TenantId, UserId};
 use crate::plan::{Limit, Override, Plan, TenantRecord};
 use crate::query::TenantVersion;
@@ -54,14 +55,20 @@ impl PlanVersion {
         let Some(unchanged) = self.unchanged.as_ref().filter(|unchanged| unchanged.before <= known) else {
             return false;
         };
-        let limits = &self.published.plan.limits;
-        if limits.get(*place).is_none_or(|limit| limit.id != key.limit) {
-            match limits.binary_search_by(|limit| limit.id.cmp(&key.limit)) {
-                Ok(found) => *place = found,
-                Err(_) => return !unchanged.removed.contains(&key.limit),
-            }
+        if self.find_limit(&key.limit, place).is_none() {
+            return !unchanged.removed.contains(&key.limit);
         }
         unchanged.limits[*place] && (unchanged.tenants || has_record || key.tenant.is_none())
+    }
+
+    /// Finds a limit, and sets `place` to its place. This is fast if `place` is right already.
+    #[inline]
+    fn find_limit(&self, id: &LimitId, place: &mut usize) -> Option<&Limit> {
+        let limits = &self.published.plan.limits;
+        if limits.get(*place).is_none_or(|limit| limit.id != *id) {
+            *place = limits.binary_search_by(|limit| limit.id.cmp(id)).ok()?;
+        }
+        limits.get(*place)
     }
 }
 
@@ -74,6 +81,17 @@ fn says<'a>(
     let Some(record) = record else { return (None, None, None) };
     let of_user = user.and_then(|user| record.users.get(user)).and_then(|overrides| overrides.get(limit));
     (record.tier.as_ref().map(|tier| tier.as_str()), record.overrides.get(limit), of_user)
+}
+
+/// Loads the records of the next steps of a replay into the processor's cache. Thousands of records do not stay there.
+#[inline]
+fn prefetch_records(next: &[TenantVersion]) {
+    let record = |ahead: usize| next.get(ahead)?.record.as_deref();
+    record(8).into_iter().for_each(prefetch);
+    if let Some((limit, amount)) = record(4).and_then(|record| record.overrides.iter().next()) {
+        prefetch(limit);
+        prefetch(amount);
+    }
 }
 
 impl Generations {
@@ -110,6 +128,7 @@ impl Generations {
                     (next.published.generation, next.published.published_at_ms, same)
                 }
                 (_, Some(next)) => {
+                    prefetch_records(&versions[version..]);
                     version += 1;
                     is_certain = is_under_kept;
                     // The record before the first kept version is unknown.
@@ -123,7 +142,15 @@ impl Generations {
             count("generation");
             let news = match same {
                 true => News::Same,
-                false => News::Terms(self.terms_at(key, generation)),
+                false => News::Terms(self.plans[..plan].last().and_then(|in_force| {
+                    let set = versions[..version].last().and_then(|version| version.record.as_deref());
+                    terms_under(
+                        &in_force.published.plan,
+                        in_force.find_limit(&key.limit, &mut place)?,
+                        key,
+                        set,
+                    )
+                })),
             };
             step(&Change { generation, at_ms, news })?;
         }

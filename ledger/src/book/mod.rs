@@ -77,6 +77,7 @@ use crate::record::{ClosedAccount, Freeze, FreezeScope, Header, Lineage, Tombsto
 use crate::rules::RULES_VERSION_FIRST;
 use crate::shard::{Fence, GatewayRow, Shard, ShardKeyId, ShardKeyRow};
 use crate::webhook::WebhookRow;
+use prefetch::{LineagesAhead, PREFETCH_COMMANDS};
 pub(crate) use shared_map::SharedMap;
 
 mod adjustments;
@@ -269,8 +270,8 @@ impl Book {
 
     /// Ends the entry: does more timer work if that is behind, and hashes the rows that the entry touched.
     pub fn end_entry(&mut self) {
-        self.derived.openings.clear();
         self.keep_pace();
+        self.derived.openings.clear();
         let bytes = &mut self.derived.bytes;
         self.lineages.hash_dirty(bytes);
         self.closed.hash_dirty(bytes);
@@ -304,10 +305,12 @@ impl Book {
 
     /// Calls `apply` with each command. Looks at the next commands before, to save work.
     fn each_command(&mut self, commands: &[Command], mut apply: impl FnMut(&mut Book, &Command)) {
+        let mut ahead = LineagesAhead::default();
         for (at, command) in commands.iter().enumerate() {
-            if at % prefetch::PREFETCH_COMMANDS == 0 {
-                self.prefetch(&commands[at..commands.len().min(at + prefetch::PREFETCH_COMMANDS)]);
+            if at % PREFETCH_COMMANDS == 0 {
+                self.prefetch(&commands[at..commands.len().min(at + PREFETCH_COMMANDS)], &mut ahead);
             }
+            ahead.load(&self.lineages, at % PREFETCH_COMMANDS);
             self.derived.start_follows = matches!(
                 (command, commands.get(at + 1)),
                 (Command::Reserve(reserve), Some(Command::Start(start))) if start.id == reserve.id
@@ -326,7 +329,7 @@ impl Book {
         self.header.clock_ms
     }
 
-    /// The digest of all rows, as of the last [`Book::end_entry`].
+    /// The digest of all rows. Call it between entries. In a busy book it takes up to a millisecond.
     pub fn digest(&self) -> u128 {
         let sums = [self.lineages.sum(), self.closed.sum(), self.reservations.sum(), self.tombstones.sum()];
         sums.into_iter()

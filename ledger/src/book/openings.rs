@@ -49,7 +49,7 @@ impl Generations {
 }
 
 impl Book {
-    /// As [`Book::open_lineage`] at the book's time, for the commands of an entry.
+    /// As [`Book::open_lineage`] at the book's time, within an entry.
     pub(crate) fn open_like_others(
         &mut self,
         key: &Arc<LineageKey>,
@@ -58,7 +58,7 @@ impl Book {
         let now_ms = self.header.clock_ms;
         let Some(pattern) = self.pattern_for(key) else { return self.open_lineage(key, unit, now_ms) };
         if let Some(like) = pattern {
-            let opened = Some(Lineage { key: Arc::clone(key), ..Lineage::clone(like) });
+            let opened = Some(Lineage { key: Arc::clone(key), unit, ..Lineage::clone(like) });
             // Unit tests count the replays.
             debug_assert!(cfg!(test) || self.open_lineage(key, unit, now_ms).is_ok_and(|own| own == opened));
             return Ok(opened);

@@ -18,6 +18,16 @@ const BYTES_INSIDE: usize = 102;
 /// No packed reservation is longer: flags, hash, digest and an id; 10 numbers and 3 amounts; operation and key.
 const BYTES_MAX: usize = (2 + 16 + 32 + 16) + (10 * 10 + 3 * 41) + 2 * (2 + NAME_BYTES_MAX);
 
+/// The buffer in which a reservation is packed. It is kept, because clearing a new one takes time.
+#[derive(Debug)]
+pub(crate) struct Scratch(Box<[u8; BYTES_MAX]>);
+
+impl Default for Scratch {
+    fn default() -> Self {
+        Scratch(Box::new([0; BYTES_MAX]))
+    }
+}
+
 /// All states, indexed by their encoded number.
 const STATES: [State; 8] = [
     State::Reserved,
@@ -173,17 +183,17 @@ impl<'a> Reader<'a> {
 
 impl Packed {
     /// Packs a reservation. `hash`: the hash of its row, kept while it is open.
-    pub(crate) fn new(row: &BookReservation, hash: u128) -> Packed {
+    pub(crate) fn new(row: &BookReservation, hash: u128, scratch: &mut Scratch) -> Packed {
         let bytes = Bytes::Outside(Box::default());
         let mut packed = Packed { id: row.id.place(), hold: Arc::clone(&row.hold), rare: None, bytes };
-        packed.update(row, hash);
+        packed.update(row, hash, scratch);
         packed
     }
 
     /// Packs a later state of the same reservation. Its id and its hold never change.
-    pub(crate) fn update(&mut self, row: &BookReservation, hash: u128) {
+    pub(crate) fn update(&mut self, row: &BookReservation, hash: u128, scratch: &mut Scratch) {
         debug_assert!(self.id() == row.id && Arc::ptr_eq(&self.hold, &row.hold));
-        let mut out = Writer { buffer: &mut [0; BYTES_MAX], length: 0 };
+        let mut out = Writer { buffer: &mut scratch.0, length: 0 };
         let packed_extras = row.extras.as_deref().filter(|extras| is_packed(extras));
         let operation = row.operation.as_ref().map(|operation| split(operation, row.id));
         let key = packed_extras.and_then(|extras| extras.key.as_ref());
@@ -237,13 +247,9 @@ impl Packed {
             out.amounts(&ended.actual);
             out.amounts(&ended.debt);
         }
-        self.bytes = match out.length {
-            length @ 0..=BYTES_INSIDE => {
-                let mut bytes = [0; BYTES_INSIDE];
-                bytes.copy_from_slice(&out.buffer[..BYTES_INSIDE]);
-                Bytes::Inside { length: length as u8, bytes }
-            }
-            length => Bytes::Outside(out.buffer[..length].into()),
+        self.bytes = match (out.length, out.buffer.first_chunk()) {
+            (length @ 0..=BYTES_INSIDE, Some(bytes)) => Bytes::Inside { length: length as u8, bytes: *bytes },
+            (length, _) => Bytes::Outside(out.buffer[..length].into()),
         };
         let extras = row.extras.as_ref().filter(|_| packed_extras.is_none());
         let is_rare = row.shadow.is_some() || extras.is_some();
@@ -254,10 +260,7 @@ impl Packed {
         ReservationId::at_place(self.id)
     }
 
-    /// Reads each of its cache lines, and returns its hold.
-    #[inline]
-    pub(crate) fn prefetch(&self) -> &Hold {
-        std::hint::black_box((self.id[1], self.bytes().get(BYTES_INSIDE / 2).copied()));
+    pub(crate) fn hold(&self) -> &Arc<Hold> {
         &self.hold
     }
 
@@ -379,7 +382,7 @@ mod tests {
     }
 
     fn check(row: &BookReservation) -> Packed {
-        let packed = Packed::new(row, 5);
+        let packed = Packed::new(row, 5, &mut Scratch::default());
         assert_eq!(packed.unpack(), *row);
         assert_eq!((packed.id(), packed.hash()), (row.id, row.ended.is_none().then_some(5)));
         packed

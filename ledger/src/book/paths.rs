@@ -9,6 +9,7 @@ use crate::answer::Hold;
 use crate::book::generations::PlanVersion;
 use crate::book::hash::hash_names;
 use crate::book::names::LineageNames;
+use crate::cache::prefetch;
 use crate::command::Request;
 use crate::ids::{ModelName, RegionName, RouteName, UserId};
 use crate::limits::{PATHS_AGE_MS_MAX, PATHS_MAX, PATHS_SWEPT_MAX};
@@ -159,6 +160,12 @@ impl Paths {
         let at = known.unwrap_or_else(|| self.make_room(hash));
         self.places[at] = CacheSlot { hash, used_ms: self.now_ms, path: None };
         Some((at, Box::new(path)))
+    }
+
+    /// Begins to load the slots of a hash into the processor's cache.
+    #[inline]
+    pub(crate) fn prefetch(&self, hash: u64) {
+        prefetch(&self.places[self.ways(hash)]);
     }
 
     /// The path that a request with this hash probably has.

@@ -54,8 +54,11 @@ pub(crate) fn can_share(hold: &Hold, in_shadow: bool, legs: &[Leg]) -> bool {
 }
 
 impl<H: Deref<Target = Hold>> BookReservation<H> {
+    #[inline]
     pub(crate) fn legs(&self) -> Legs {
-        self.each_leg().collect()
+        let mut legs = Legs::new();
+        self.each_leg().for_each(|leg| legs.push(leg));
+        legs
     }
 
     /// As [`BookReservation::legs`], without a list.

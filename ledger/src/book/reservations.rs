@@ -1,10 +1,9 @@
 //! The table of reservations, open and remembered.
 
-use crate::answer::Hold;
 use crate::book::bytes::RowBytes;
 use crate::book::cells::{AllCells, Cells, FrozenCells};
 use crate::book::counted::count;
-use crate::book::packed::Packed;
+use crate::book::packed::{Packed, Scratch};
 use crate::book::reservation::BookReservation;
 use crate::book::table::{hash, hash_fixed, hash_row};
 use crate::ids::ReservationId;
@@ -28,6 +27,7 @@ pub(crate) struct Reservations {
 struct Packer {
     sum: u128,
     row_bytes: RowBytes,
+    scratch: Scratch,
     /// Slots with the hash of their row's fixed fields, at the slot modulo [`FIXED_KEPT`]. Each new row replaces one.
     fixed: Vec<Option<(u32, u128)>>,
 }
@@ -41,7 +41,7 @@ impl Packer {
         self.fixed[at] = Some((slot, fixed));
         let hash = hash_row(fixed, row, &mut self.row_bytes);
         self.sum = self.sum.wrapping_add(hash);
-        Packed::new(row, hash)
+        Packed::new(row, hash, &mut self.scratch)
     }
 
     fn update(&mut self, slot: u32, packed: &mut Packed, row: &BookReservation) {
@@ -54,7 +54,7 @@ impl Packer {
         let before = packed.hash().unwrap_or_else(|| hash_row(fixed, &packed.unpack(), bytes));
         let hash = hash_row(fixed, row, bytes);
         self.sum = self.sum.wrapping_sub(before).wrapping_add(hash);
-        packed.update(row, hash);
+        packed.update(row, hash, &mut self.scratch);
     }
 }
 
@@ -96,10 +96,11 @@ impl Reservations {
         self.cells.find(slot).map(Packed::unpack)
     }
 
-    /// Brings a reservation into the processor's cache, and returns its hold.
+    /// Begins to load a reservation into the processor's cache, and returns it.
     #[inline]
-    pub(crate) fn prefetch(&self, slot: u32) -> Option<&Hold> {
-        self.cells.find(slot).map(Packed::prefetch)
+    pub(crate) fn prefetch(&self, slot: u32) -> Option<&Packed> {
+        self.cells.prefetch(slot);
+        self.cells.find(slot)
     }
 
     /// Puts a reservation into the smallest free slot.

@@ -49,9 +49,8 @@ pub struct BookSnapshot {
 }
 
 impl Book {
-    /// Freezes the book as it is. Copies no rows of its tables, so it takes hardly longer for a larger book. Call it between entries:
-    /// the digest in the header is that of the last [`Book::end_entry`]. The book's content does not change; its tables only share
-    /// their rows from now on.
+    /// Freezes the book as it is. Copies no rows of its tables, so it takes hardly longer for a larger book. Call it between entries.
+    /// The book's content does not change; its tables only share their rows from now on.
     pub fn snapshot(&mut self) -> BookSnapshot {
         let mut snapshot = BookSnapshot {
             header: self.header.clone(),

@@ -1,12 +1,25 @@
 //! Tables of rows, in slots that snapshots share. Each table keeps the sum of its rows' hashes.
 
 use std::any::type_name;
+use std::collections::VecDeque;
 
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::book::bytes::RowBytes;
 use crate::book::cells::{AllCells, Cells, FrozenCells};
 use crate::book::counted::count;
+
+/// A row is *busy* after this many entries have written it. One request writes its rows in two entries.
+const BUSY_WRITES: u8 = 4;
+
+/// The count of these entries begins anew if so many entries in a row have not written the row.
+const BUSY_PAUSE_ENTRIES: u16 = 64;
+
+/// Most busy rows that wait for their hash. [`Table::sum`] hashes all of them, which takes about a millisecond.
+const WAITING_MAX: usize = 4_096;
+
+/// Waiting rows that each entry hashes, so that rows which are no longer busy make room.
+const WAITING_HASHED_PER_ENTRY: usize = 16;
 
 /// A row that can be hashed.
 pub(crate) trait Row: Clone {
@@ -31,7 +44,37 @@ struct Slot<R> {
     tag: u32,
     /// Distinguishes the row from earlier rows in the same slot. Neither stored nor hashed.
     number: u32,
-    dirty: bool,
+    hashing: Hashing,
+    /// Recent entries that have written the row, and the last of them.
+    writes: u8,
+    written_in: u16,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Hashing {
+    /// The row's hash is up to date.
+    Done,
+    /// The running entry has written the row.
+    Dirty,
+    /// The row is busy, and one hash will cover the writes of many entries.
+    Waiting,
+}
+
+impl<R: Row> Slot<R> {
+    /// Counts an entry that has written the row. Returns whether the row is busy.
+    fn count_write(&mut self, entry: u16) -> bool {
+        let is_recent = entry.wrapping_sub(self.written_in) <= BUSY_PAUSE_ENTRIES;
+        self.writes = if is_recent { self.writes.saturating_add(1) } else { 1 };
+        self.written_in = entry;
+        self.writes >= BUSY_WRITES
+    }
+
+    /// Hashes the row, and replaces its earlier hash in `sum`.
+    fn rehash(&mut self, sum: &mut u128, bytes: &mut RowBytes) {
+        let hash = hash_row(self.fixed, &self.row, bytes);
+        *sum = sum.wrapping_sub(self.hash).wrapping_add(hash);
+        (self.hash, self.hashing) = (hash, Hashing::Done);
+    }
 }
 
 /// Rows by slot.
@@ -40,13 +83,25 @@ pub(crate) struct Table<R, const N: usize = 8> {
     cells: Cells<Slot<R>, N>,
     /// Rows that were ever put in, modulo 2^32.
     made: u32,
+    /// Entries that have ended, modulo 2^16.
+    entries: u16,
+    /// The sum of the hashes in the slots.
     sum: u128,
     dirty: Vec<u32>,
+    /// The slots of the waiting rows, oldest first. No snapshot shares these rows.
+    waiting: VecDeque<u32>,
 }
 
 impl<R, const N: usize> Default for Table<R, N> {
     fn default() -> Self {
-        Table { cells: Cells::default(), made: 0, sum: 0, dirty: Vec::new() }
+        Table {
+            cells: Cells::default(),
+            made: 0,
+            entries: 0,
+            sum: 0,
+            dirty: Vec::new(),
+            waiting: VecDeque::new(),
+        }
     }
 }
 
@@ -60,9 +115,18 @@ impl<R: Row, const N: usize> Table<R, N> {
         self.cells.slots()
     }
 
-    /// The sum of the rows' hashes, as of the last [`Table::hash_dirty`].
+    /// The sum of the rows' hashes. Call it between entries.
     pub(crate) fn sum(&self) -> u128 {
-        self.sum
+        let mut bytes = RowBytes::default();
+        self.waiting.iter().filter_map(|slot| self.cells.find(*slot)).fold(self.sum, |sum, entry| {
+            sum.wrapping_sub(entry.hash).wrapping_add(hash_row(entry.fixed, &entry.row, &mut bytes))
+        })
+    }
+
+    /// Begins to load a row into the processor's cache.
+    #[inline]
+    pub(crate) fn prefetch(&self, slot: u32) {
+        self.cells.prefetch(slot);
     }
 
     #[inline]
@@ -88,13 +152,19 @@ impl<R: Row, const N: usize> Table<R, N> {
     /// The row for writing. It will be hashed again.
     #[inline]
     pub(crate) fn get_mut(&mut self, slot: u32) -> &mut R {
+        self.get_mut_with_tag(slot).0
+    }
+
+    /// As [`Table::get_mut`], with the row's tag.
+    #[inline]
+    pub(crate) fn get_mut_with_tag(&mut self, slot: u32) -> (&mut R, u32) {
         count(type_name::<R>());
         let entry = self.cells.get_mut(slot);
-        if !entry.dirty {
-            entry.dirty = true;
+        if entry.hashing == Hashing::Done {
+            entry.hashing = Hashing::Dirty;
             self.dirty.push(slot);
         }
-        &mut entry.row
+        (&mut entry.row, entry.tag)
     }
 
     pub(crate) fn tag(&self, slot: u32) -> u32 {
@@ -113,7 +183,16 @@ impl<R: Row, const N: usize> Table<R, N> {
 
     fn make(&mut self, row: R) -> Slot<R> {
         self.made = self.made.wrapping_add(1);
-        Slot { row, hash: 0, fixed: 0, tag: 0, number: self.made, dirty: true }
+        Slot {
+            row,
+            hash: 0,
+            fixed: 0,
+            tag: 0,
+            number: self.made,
+            hashing: Hashing::Dirty,
+            writes: 0,
+            written_in: 0,
+        }
     }
 
     /// Puts a row into the smallest free slot.
@@ -138,23 +217,40 @@ impl<R: Row, const N: usize> Table<R, N> {
         count(type_name::<R>());
         let entry = self.cells.remove(slot);
         self.sum = self.sum.wrapping_sub(entry.hash);
+        if entry.hashing == Hashing::Waiting {
+            self.waiting.retain(|waiting| *waiting != slot);
+        }
         entry.row
     }
 
-    /// Ends an entry: updates the sum for every row written since the last call, and does a part of the clean-up after a
-    /// snapshot.
+    /// Ends an entry: hashes the rows that it has written, unless they are busy. Also does a part of the clean-up after a snapshot.
     pub(crate) fn hash_dirty(&mut self, bytes: &mut RowBytes) {
+        self.entries = self.entries.wrapping_add(1);
         for slot in self.dirty.drain(..) {
-            let Some(entry) = self.cells.find_written(slot).filter(|entry| entry.dirty) else { continue };
+            let written = self.cells.find_written(slot);
+            let Some(entry) = written.filter(|entry| entry.hashing == Hashing::Dirty) else { continue };
             if entry.hash == 0 {
                 entry.fixed = hash_fixed(slot, &entry.row, bytes);
             }
-            let hash = hash_row(entry.fixed, &entry.row, bytes);
-            self.sum = self.sum.wrapping_sub(entry.hash).wrapping_add(hash);
-            entry.hash = hash;
-            entry.dirty = false;
+            if entry.count_write(self.entries) && self.waiting.len() < WAITING_MAX {
+                entry.hashing = Hashing::Waiting;
+                self.waiting.push_back(slot);
+            } else {
+                entry.rehash(&mut self.sum, bytes);
+            }
         }
+        self.hash_waiting(WAITING_HASHED_PER_ENTRY, bytes);
         self.cells.rejoin();
+    }
+
+    /// Hashes the rows that have waited longest.
+    fn hash_waiting(&mut self, most: usize, bytes: &mut RowBytes) {
+        for slot in self.waiting.drain(..most.min(self.waiting.len())) {
+            let entry = self.cells.get_mut(slot);
+            entry.rehash(&mut self.sum, bytes);
+            // Writes are not counted while a row waits. It stays busy if one of the next entries writes it.
+            entry.written_in = self.entries;
+        }
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (u32, &R)> {
@@ -163,6 +259,7 @@ impl<R: Row, const N: usize> Table<R, N> {
 
     /// All rows as they are now. Call it between entries.
     pub(crate) fn snapshot(&mut self) -> TableSnapshot<R, N> {
+        self.hash_waiting(WAITING_MAX, &mut RowBytes::default());
         TableSnapshot(self.cells.snapshot())
     }
 
@@ -256,6 +353,39 @@ mod tests {
 
     fn rows<'a>(rows: impl Iterator<Item = (u32, &'a Number)>) -> Rows {
         rows.map(|(slot, row)| (slot, row.clone())).collect()
+    }
+
+    /// Busy rows wait for their hash. The sum is right whatever happens to them meanwhile.
+    #[test]
+    fn the_sum_covers_rows_that_wait() {
+        let mut table: Table<Number, 4> = Table::default();
+        let slots: Vec<u32> = (0..WAITING_MAX as u64 + 50).map(|row| table.insert(Number(row))).collect();
+        let end_entry = |table: &mut Table<Number, 4>| {
+            table.hash_dirty(&mut RowBytes::default());
+            assert_eq!(table.sum(), table.all().sum_in_full());
+            table.waiting.len()
+        };
+        let write_all = |table: &mut Table<Number, 4>| {
+            slots.iter().for_each(|slot| table.get_mut(*slot).0 += 1);
+            end_entry(table)
+        };
+        let full = WAITING_MAX - WAITING_HASHED_PER_ENTRY;
+        assert_eq!([(); 5].map(|()| write_all(&mut table)), [0, 0, 0, full, full]);
+
+        // A new row takes the slot of a waiting one, and becomes busy too.
+        let slot = table.waiting[full - 1];
+        table.remove(slot);
+        assert_eq!(table.insert(Number(7)), slot);
+        assert_eq!([(); 5].map(|()| write_all(&mut table)), [full; 5]);
+
+        let (snapshot, sum) = (table.snapshot(), table.sum());
+        assert_eq!(write_all(&mut table), full);
+        assert_eq!(snapshot.all().sum_in_full(), sum);
+
+        for _ in 0..full / WAITING_HASHED_PER_ENTRY {
+            table.hash_dirty(&mut RowBytes::default());
+        }
+        assert_eq!(end_entry(&mut table), 0);
     }
 
     /// Random writes with snapshots that live for different times. Table and snapshots always have the rows that they should.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use crate::answer::{Answer, Receipt, State};
 use crate::apply::Applied;
 use crate::book::derived::TimerWork;
+use crate::book::prefetch::next_group;
 use crate::book::{Book, BookReservation, Uncovered};
 use crate::event::Effect;
 use crate::limits::{CORRECTION_WINDOW_MS, EntryWork, ID_AHEAD_MS, PLANS_KEPT_MAX};
@@ -61,6 +62,9 @@ impl Book {
         let due = self.derived.reservation_timers.take_due(now_ms, most, place);
         let mut due = due.into_iter();
         while let Some(slot) = due.next() {
+            if let Some(group) = next_group(due.as_slice()) {
+                self.prefetch_reservations(group);
+            }
             let row = self.reservations.get(slot);
             if row.ended.is_some() {
                 // Forgetting moves no amounts, so there is nothing to check.

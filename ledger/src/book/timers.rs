@@ -4,15 +4,40 @@
 use std::collections::BTreeMap;
 
 use crate::book::counted::count;
+use crate::limits::COMMANDS_PER_ENTRY_MAX;
 
-/// The maximum number of slots in a chunk. Each entry sorts the chunk that it works on, and cancelling a timer searches its
-/// chunk.
-const CHUNK_MAX: usize = 512;
+/// The maximum number of slots in a chunk: the timers of one entry often have the same due time. Each entry sorts the chunk that it
+/// works on, and cancelling an old timer searches its chunk.
+const CHUNK_MAX: usize = COMMANDS_PER_ENTRY_MAX;
+
+/// The number of recent timers that are cancelled without a search.
+const GUESSES: usize = 16_384;
 
 /// Slots by due time and place. A *place* of type `P` orders the rows that are due at the same instant.
 #[derive(Clone, Debug)]
 pub(crate) struct Timers<P> {
     instants: BTreeMap<u64, Chunks<P>>,
+    guesses: Guesses,
+}
+
+/// The probable position of a slot in its chunk, at the slot modulo [`GUESSES`].
+#[derive(Clone, Debug, Default)]
+struct Guesses(Vec<u16>);
+
+impl Guesses {
+    fn set(&mut self, slot: u32, position: usize) {
+        let at = slot as usize % GUESSES;
+        if self.0.len() <= at {
+            self.0.resize(at + 1, 0);
+        }
+        self.0[at] = position as u16;
+    }
+
+    /// The position of a slot in a chunk.
+    fn find(&self, slots: &[u32], slot: u32) -> Option<usize> {
+        let guess = self.0.get(slot as usize % GUESSES).map(|position| usize::from(*position));
+        guess.filter(|position| slots.get(*position) == Some(&slot)).or_else(|| position(slots, slot))
+    }
 }
 
 /// The slots that are due at one instant, in unsorted chunks. A chunk covers the places from its own key to the next chunk's key. So
@@ -55,7 +80,7 @@ fn position(slots: &[u32], slot: u32) -> Option<usize> {
 
 impl<P> Default for Timers<P> {
     fn default() -> Self {
-        Timers { instants: BTreeMap::new() }
+        Timers { instants: BTreeMap::new(), guesses: Guesses::default() }
     }
 }
 
@@ -66,6 +91,7 @@ impl<P: Copy + Ord> Timers<P> {
         let new = || Chunks { first: Vec::new(), later: BTreeMap::new() };
         let chunks = self.instants.entry(due_ms).or_insert_with(new);
         let (_, slots) = chunks.of(place);
+        self.guesses.set(slot, slots.len());
         slots.push(slot);
         if slots.len() > CHUNK_MAX {
             let mut placed: Vec<(P, u32)> = slots.iter().map(|slot| (place_of(*slot), *slot)).collect();
@@ -84,8 +110,11 @@ impl<P: Copy + Ord> Timers<P> {
         count("timer");
         let Some(chunks) = self.instants.get_mut(&due_ms) else { return };
         let (key, slots) = chunks.of(place);
-        let Some(at) = position(slots, slot) else { return };
+        let Some(at) = self.guesses.find(slots, slot) else { return };
         slots.swap_remove(at);
+        if let Some(moved) = slots.get(at) {
+            self.guesses.set(*moved, at);
+        }
         if slots.is_empty() && !chunks.remove(key) {
             self.instants.remove(&due_ms);
         }

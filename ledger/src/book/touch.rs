@@ -15,12 +15,14 @@ use crate::unit::{Amounts, Unit};
 impl Book {
     /// Brings a lineage to the book's clock. If this fails, the lineage is unchanged.
     pub(crate) fn touch(&mut self, slot: u32) -> Result<(), Uncovered> {
-        self.note_lineage(slot);
+        let (now_ms, generation) = (self.header.clock_ms, self.header.generation);
+        if self.note_lineage(slot).is_behind(now_ms, generation) { self.bring_to_now(slot) } else { Ok(()) }
+    }
+
+    #[inline(never)]
+    fn bring_to_now(&mut self, slot: u32) -> Result<(), Uncovered> {
         let (now_ms, generation) = (self.header.clock_ms, self.header.generation);
         let row = self.lineages.get(slot);
-        if !row.is_behind(now_ms, generation) {
-            return Ok(());
-        }
         let sink = &mut self.derived.sink;
         if row.replays_simply(now_ms, generation) {
             let row = self.lineages.get_mut(slot);
@@ -42,7 +44,16 @@ impl Book {
     }
 
     /// Stores the closed accounts, statements and events that a change of a lineage has left in the sink.
+    #[inline]
     pub(crate) fn put_away(&mut self, lineage: u32) {
+        let Sink { events, closed, statements } = &self.derived.sink;
+        if !(events.is_empty() && closed.is_empty() && statements.is_empty()) {
+            self.empty_sink(lineage);
+        }
+    }
+
+    #[cold]
+    fn empty_sink(&mut self, lineage: u32) {
         if !self.derived.sink.closed.is_empty() {
             for (account, epoch_end_ms) in std::mem::take(&mut self.derived.sink.closed) {
                 let slot = self.closed.insert(ClosedAccount { lineage, account, epoch_end_ms });
@@ -103,8 +114,8 @@ impl Book {
     }
 
     fn end_leg(&mut self, leg: &Leg, actual: &Amounts, id: ReservationId) -> u128 {
-        self.derived.sums.give_back(self.lineages.tag(leg.lineage), leg.amount);
-        let row = self.lineages.get_mut(leg.lineage);
+        let (row, tag) = self.lineages.get_mut_with_tag(leg.lineage);
+        self.derived.sums.give_back(tag, leg.amount);
         let (unit, debt_before) = (row.unit, row.debt);
         // Slots are held while the operation runs and never spent.
         let spent = if unit == Unit::Slots { 0 } else { actual.get(unit).unwrap_or(0) };
@@ -115,7 +126,9 @@ impl Book {
         } else {
             self.end_closed_leg(leg, spent, id)
         };
-        self.note_debt(leg, debt_before, id);
+        if debt > 0 {
+            self.note_debt(leg, debt_before, id);
+        }
         self.put_away(leg.lineage);
         debt
     }

@@ -172,6 +172,7 @@ impl Lineage {
 
     /// The allowance of C7. `None`: unlimited, withdrawn, or a bucket. Negative if operators took capacity and the rule was
     /// lowered afterwards.
+    #[inline]
     fn allowance_signed(&self) -> Option<i128> {
         Some((self.limit()? + self.carried_in) as i128 + self.net_grants())
     }
@@ -182,6 +183,7 @@ impl Lineage {
     }
 
     /// What `available` of the current account must be by C7.
+    #[inline]
     pub(crate) fn target(&self) -> Option<u128> {
         let target = self.allowance_signed()? - self.used() + self.epoch_debt();
         Some(u128::try_from(target).unwrap_or(0))

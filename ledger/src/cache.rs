@@ -1,0 +1,21 @@
+//! Hints for the processor's cache. They change no result.
+
+const LINE_BYTES: usize = 64;
+
+/// Begins to load all of a value into the processor's cache, and does not wait for it.
+#[inline(always)]
+pub fn prefetch<T: ?Sized>(value: &T) {
+    let (first, bytes) = (std::ptr::from_ref(value).cast::<u8>(), size_of_val(value));
+    let line = |offset: usize| branches::prefetch_read_data::<u8, 0>(first.wrapping_add(offset));
+    (0..bytes.div_ceil(LINE_BYTES)).for_each(|number| line(number * LINE_BYTES));
+    // A value need not begin where a line begins.
+    line(bytes.saturating_sub(1));
+}
+
+/// As [`prefetch`], with the reference counts, which `Arc` keeps in front of the value.
+#[inline(always)]
+pub fn prefetch_shared<T>(value: &std::sync::Arc<T>) {
+    let counts = std::sync::Arc::as_ptr(value).cast::<usize>().wrapping_sub(2);
+    branches::prefetch_read_data::<usize, 0>(counts);
+    prefetch(value.as_ref());
+}
