@@ -35,7 +35,7 @@ pub const QUEUE_COMMANDS_MAX: usize = 8_192;
 pub const IN_FLIGHT_COMMANDS_MAX: usize = 8_192;
 
 /// Messages that may be sent without an answer before the next one has to wait. Commands that arrive meanwhile go into one
-/// message. The value equals the number of log entries that a node has in flight.
+/// message. Full messages then fill the log entries that a node has in flight.
 pub const MESSAGES_UNANSWERED_MAX: usize = 4;
 
 /// How long a small message waits for the answer to the message before it. A near member answers sooner, and gets fewer and larger

@@ -2,8 +2,8 @@
 //!
 //! Each stream is one state machine. The connection drives it when it reads answers: there is no task per command
 //! or per message, and the node reads no more commands from a client that does not read its answers. Each message
-//! becomes one proposal, or a few if the deadlines of its commands differ much. So the answers to one message go
-//! back together, and so do the answers to all messages in one log entry.
+//! becomes one proposal, or a few if it is large or the deadlines of its commands differ much. The answers to all
+//! proposals in one log entry go back together.
 
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -12,6 +12,7 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, Stream, StreamExt, unfold};
+use holdfast_ledger::cache::prefetch_shared;
 use holdfast_ledger::{Answer, Command};
 use holdfast_proto::fast::{self, Asked, Detail, Reply};
 use holdfast_proto::limits::{BATCH_COMMANDS_MAX, MESSAGE_BYTES_MAX};
@@ -177,7 +178,7 @@ impl<W: Wire> Batch<W> {
             // A stream may stay open for months. So it is counted as long as it is used, not only when it opens.
             self.cx.metrics.access_unproven.inc();
         }
-        for asked in asked {
+        for (place, asked) in asked.enumerate() {
             let Asked { head, mut command } = asked?;
             let checked = match &mut command {
                 _ if count > BATCH_COMMANDS_MAX => Err(too_many_commands(count).into()),
@@ -188,12 +189,12 @@ impl<W: Wire> Batch<W> {
                 Ok(hidden) => {
                     let bounds = &self.cx.bounds;
                     let at = deadline::of_command(now, head.deadline_ms, bounds.deadline, self.deadline);
-                    let is_first = groups.is_empty();
+                    let is_only_open = groups.iter().all(CommandGroup::is_full);
                     let group = group_for(&mut groups, now, at);
-                    if is_first {
-                        // One group usually gets all commands.
-                        group.commands.reserve_exact(count);
-                        group.slots.reserve_exact(count);
+                    if is_only_open {
+                        // This group usually gets the next commands too.
+                        group.commands.reserve_exact(count - place);
+                        group.slots.reserve_exact(count - place);
                     }
                     group.add(head, command?, hidden);
                 }
@@ -307,13 +308,11 @@ impl<W: Wire> Batch<W> {
     }
 }
 
-/// Reads fields from all over the receipts, which another thread has made. In this loop the processor waits for many of them at once.
+/// Begins to load the receipts, which another thread has made, into the processor's cache.
 fn prefetch(answers: &[Answer]) {
     for answer in answers {
         if let Answer::Reservation(receipt) = answer {
-            let times = receipt.expires_at_ms ^ u64::from(receipt.started_at_ms.is_some());
-            let has = receipt.actual.is_some() ^ receipt.reserved.is_empty() ^ receipt.debt.is_empty();
-            std::hint::black_box((times, has, receipt.state, Arc::strong_count(&receipt.hold)));
+            prefetch_shared(receipt);
         }
     }
 }
@@ -324,7 +323,7 @@ fn failed(correlation: u64, failure: Failure) -> Reply {
 }
 
 async fn propose(cx: Arc<Context>, admitted: AdmittedGroup, began: Instant) -> GroupOutcome {
-    let AdmittedGroup { group: CommandGroup { deadline: at, suspect, commands, mut slots }, permit } =
+    let AdmittedGroup { group: CommandGroup { deadline: at, suspect, commands, mut slots, .. }, permit } =
         admitted;
     if !suspect {
         let answered = Some(starts::propose(&cx, commands, &mut slots, at).await);

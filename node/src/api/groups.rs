@@ -1,8 +1,9 @@
-//! Commands of one message that are proposed together: their deadlines are near each other.
+//! Commands of one message that are proposed together: their deadlines are near each other, and they fit into one log entry.
 
 use std::time::Duration;
 
 use holdfast_ledger::ids::OperationId;
+use holdfast_ledger::limits::ENTRY_COST_MAX;
 use holdfast_ledger::{Answer, Command};
 use holdfast_proto::fast::{Detail, Head};
 use holdfast_proto::v1;
@@ -35,6 +36,8 @@ pub(super) struct CommandGroup {
     pub(super) suspect: bool,
     pub(super) commands: Vec<Command>,
     pub(super) slots: Vec<AnswerSlot>,
+    /// The sum of [`Command::cost`] over the added commands.
+    cost: usize,
 }
 
 impl AnswerSlot {
@@ -45,6 +48,15 @@ impl AnswerSlot {
 }
 
 impl CommandGroup {
+    fn new(deadline: Instant, suspect: bool) -> Self {
+        CommandGroup { deadline, suspect, commands: Vec::new(), slots: Vec::new(), cost: 0 }
+    }
+
+    /// Whether later commands must go into another group.
+    pub(super) fn is_full(&self) -> bool {
+        self.cost >= ENTRY_COST_MAX
+    }
+
     pub(super) fn add(&mut self, head: Head, command: Command, hidden: Option<Hidden>) {
         let Head { correlation, deadline_ms: _, want, start } = head;
         self.slots.push(AnswerSlot {
@@ -57,6 +69,7 @@ impl CommandGroup {
             is_started: false,
             hidden,
         });
+        self.cost += command.cost();
         self.commands.push(command);
     }
 
@@ -64,8 +77,8 @@ impl CommandGroup {
     pub(super) fn split(self, cx: &Context) -> impl Iterator<Item = CommandGroup> + use<> {
         let places = cx.node.suspects(&self.commands);
         let (deadline, none) = (self.deadline, places.is_empty());
-        let empty = |suspect| CommandGroup { deadline, suspect, commands: Vec::new(), slots: Vec::new() };
-        let (mut others, mut suspects) = (empty(false), empty(true));
+        let (mut others, mut suspects) =
+            (CommandGroup::new(deadline, false), CommandGroup::new(deadline, true));
         if none {
             others = self;
         } else {
@@ -86,9 +99,9 @@ pub(super) fn group_for(groups: &mut Vec<CommandGroup>, now: Instant, at: Instan
         let (shorter, longer) = (left(group.deadline.min(at)), left(group.deadline.max(at)));
         longer - shorter <= shorter / DEADLINE_GROUP_FRACTION + Duration::from_millis(1)
     };
-    let found = groups.iter().position(|group| group.deadline == at || near(group));
+    let found = groups.iter().position(|group| !group.is_full() && (group.deadline == at || near(group)));
     let index = found.unwrap_or_else(|| {
-        groups.push(CommandGroup { deadline: at, suspect: false, commands: Vec::new(), slots: Vec::new() });
+        groups.push(CommandGroup::new(at, false));
         groups.len() - 1
     });
     let group = &mut groups[index];
@@ -98,6 +111,9 @@ pub(super) fn group_for(groups: &mut Vec<CommandGroup>, now: Instant, at: Instan
 
 #[cfg(test)]
 mod tests {
+    use holdfast_ledger::ReservationId;
+    use holdfast_ledger::command::{Release, Start};
+
     use super::*;
 
     #[test]
@@ -110,6 +126,19 @@ mod tests {
         }
         let deadlines: Vec<_> = groups.iter().map(|group| group.deadline).collect();
         assert_eq!(deadlines, [ms(99), ms(5_000), ms(20)]);
+    }
+
+    #[test]
+    fn a_large_message_fills_one_group_after_the_other() {
+        let (now, mut groups) = (Instant::now(), Vec::new());
+        let id = ReservationId(1);
+        let start = Command::Start(Start { id, operation: "op".parse().expect("an id") });
+        let pairs = std::iter::repeat_n([start, Command::Release(Release { id })], ENTRY_COST_MAX + 1);
+        for command in pairs.flatten() {
+            group_for(&mut groups, now, now).add(Head::default(), command, None);
+        }
+        let sizes: Vec<_> = groups.iter().map(|group| group.commands.len()).collect();
+        assert_eq!(sizes, [2 * ENTRY_COST_MAX, 2]);
     }
 
     #[test]

@@ -246,7 +246,7 @@ impl Default for QueueBounds {
     fn default() -> Self {
         QueueBounds {
             commands_max: 65_536,
-            entries_under_way_max: 4,
+            entries_under_way_max: 8,
             stream_commands_max: 16_384,
             connections_max: 512,
             connection_commands_max: 32_768,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
+use holdfast_ledger::limits::ENTRY_COST_MAX;
 use holdfast_ledger::rules::RULES_VERSION_FIRST;
 use openraft_rt::{AsyncRuntime, Instant, Mpsc, MpscReceiver, Select2};
 
@@ -190,11 +191,12 @@ impl<R: AsyncRuntime> Batcher<R> {
     }
 
     fn fill(&mut self, first: QueuedProposal<R>) -> Vec<QueuedProposal<R>> {
-        let (mut commands, mut bytes) = (0, 0);
+        let (mut commands, mut cost, mut bytes) = (0, 0, 0);
         let mut waiting = Vec::new();
         let mut next = Some(first);
         while let Some(candidate) = next {
             let full = commands + candidate.count > ENTRY_COMMANDS_MAX
+                || cost + candidate.cost > ENTRY_COST_MAX
                 || bytes + candidate.encoded.len() > ENTRY_BYTES_MAX;
             if full && commands > 0 {
                 self.held = Some(candidate);
@@ -203,6 +205,7 @@ impl<R: AsyncRuntime> Batcher<R> {
             match candidate.take() {
                 Some(taken) => {
                     commands += taken.count;
+                    cost += taken.cost;
                     bytes += taken.encoded.len();
                     waiting.push(taken);
                 }

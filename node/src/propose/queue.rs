@@ -29,6 +29,8 @@ const GIVEN_UP: u8 = 2;
 pub(crate) struct QueuedProposal<R: AsyncRuntime> {
     pub(super) encoded: Bytes,
     pub(super) count: usize,
+    /// The sum of [`Command::cost`].
+    pub(super) cost: usize,
     /// Calendars of the plans in the proposal. The entry must carry their bounds.
     pub(super) calendars: Vec<Arc<Calendar>>,
     /// The proposal is refused if any of these ids may be in use.
@@ -152,6 +154,7 @@ impl<R: AsyncRuntime> Proposer<R> {
         let waiting = QueuedProposal {
             encoded: encode_commands(commands),
             count,
+            cost: commands.iter().map(Command::cost).sum(),
             calendars,
             new_ids,
             deadline,

@@ -64,7 +64,7 @@ impl Default for RaftSettings {
             free_bytes_min: 64 << 20,
             snapshot_idle: SNAPSHOT_IDLE,
             queue_commands_max: 65_536,
-            entries_under_way_max: 4,
+            entries_under_way_max: 8,
             rules_version: RULES_VERSION_MAX,
             unsafe_leader_restore: false,
             unsafe_lease_reads: false,

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
+use holdfast_ledger::limits::ENTRY_COST_MAX;
 use holdfast_node::propose::ProposeError;
 use holdfast_node::raft::{RaftStartMode, ReadError, StartError};
 use openraft_rt::AsyncRuntime;
@@ -64,6 +65,20 @@ fn waiting_commands_share_entries() {
         assert_eq!(revisions, (1..=500).collect::<Vec<_>>());
         let entries = node.status().applied_index.unwrap_or(0) - before;
         assert!(entries <= 20, "{entries} entries for 500 commands that waited together");
+    });
+}
+
+#[test]
+fn proposals_share_an_entry_only_up_to_the_limit_of_its_cost() {
+    run(3, async {
+        let (sim, _, leader) = founded(3).await;
+        let (node, half) = (sim.node(leader).unwrap(), ENTRY_COST_MAX as u64 / 2);
+        let index_of = async |part: u64| {
+            let commands: Vec<_> = (part * half..(part + 1) * half).map(mark).collect();
+            node.propose(&commands, soon(SOON)).await.unwrap().index
+        };
+        let indexes = join_all((0..4).map(index_of)).await;
+        assert_eq!(indexes, [0, 0, 1, 1].map(|later| indexes[0] + later));
     });
 }
 
