@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use holdfast_ledger::limits::ENTRY_COST_MAX;
 use holdfast_proto::v1::batch_command::Command;
 use holdfast_proto::{ErrorReason, v1};
 use tokio::io::AsyncReadExt;
@@ -93,8 +94,9 @@ async fn commands_past_the_bounds_are_refused_at_once_while_others_wait() {
         (&mut same_connection, "queue.connection_commands_max"),
         (&mut other_connection, "queue.commands_max"),
     ] {
-        stream.say((0..600).map(with_time).collect()).await;
-        let (heard, _) = stream.hear(600).await;
+        // These make one proposal. Of a larger message, the node may take a part.
+        stream.say((0..ENTRY_COST_MAX as u64).map(with_time).collect()).await;
+        let (heard, _) = stream.hear(ENTRY_COST_MAX).await;
         for outcome in heard.values() {
             let refused = failed(outcome);
             assert!(
