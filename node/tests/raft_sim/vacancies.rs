@@ -50,14 +50,15 @@ fn a_busy_leader_that_hears_nobody_hands_over() {
         put_acked(&sim, 1).await;
         (1..=3).for_each(|other| wires.cut_one_way(other, leader));
         // More entries than may be under way, before the leader notices the silence.
-        for n in 2..10 {
+        let entries = 2 * RaftSettings::for_tests().entries_under_way_max as u32;
+        for n in (2..).take(entries as usize) {
             let node = sim.node(leader).unwrap().clone();
             drop(SimRuntime::spawn(async move { node.propose(&[mark(n)], soon(SOON)).await }));
-            SimRuntime::sleep(RaftSettings::for_tests().heartbeat / 10).await;
+            SimRuntime::sleep(RaftSettings::for_tests().heartbeat / entries).await;
         }
         sim.wait_for("another leader", SOON, |sim| sim.leader().is_some_and(|id| id != leader))
             .await
             .unwrap();
-        put_acked(&sim, 10).await;
+        put_acked(&sim, 100).await;
     });
 }
