@@ -30,7 +30,8 @@ const ENTRY_MS: u64 = 15;
 const TICK_MS: u64 = 100;
 /// Entries with the settles of users that come again, and of new users after the plans.
 const ENTRIES_AGAIN: u64 = 20;
-/// Each entry is measured this often, and the shortest time counts: other work on the machine also uses the processor's caches.
+/// While an entry is [`LONG`], all are measured again, up to this many rounds. The shortest time of each counts: other work on the
+/// machine also uses the processor's caches.
 const ROUNDS: usize = 3;
 const LONG: Duration = Duration::from_millis(10);
 
@@ -149,7 +150,7 @@ fn pass(run: &mut Run, times: &mut Vec<Duration>) -> Result<(), Box<dyn Error>> 
 fn measure(users: u64) -> Result<(u64, Times), Box<dyn Error>> {
     let (mut lineages, mut shortest) = (0, Times::default());
     for round in 1..=ROUNDS {
-        eprintln!("{users} users, round {round} of {ROUNDS} …");
+        eprintln!("{users} users, round {round} of at most {ROUNDS} …");
         let mut times = Times::default();
         let [coming, snapshot, again, operating, new, passing] = &mut times;
         let mut run = Run::under_rules(RULES_VERSION_MAX)?;
@@ -168,8 +169,30 @@ fn measure(users: u64) -> Result<(u64, Times), Box<dyn Error>> {
                 false => known.iter_mut().zip(times).for_each(|(known, time)| *known = time.min(*known)),
             }
         }
+        eprintln!("  so far: {}", row(lineages, &shortest));
+        if count_long(&shortest) == 0 {
+            break;
+        }
     }
     Ok((lineages, shortest))
+}
+
+fn count_long(times: &Times) -> usize {
+    times.iter().flatten().filter(|time| **time > LONG).count()
+}
+
+/// A row of the table.
+fn row(lineages: u64, times: &Times) -> String {
+    let longest = |times: &Vec<Duration>| times.iter().max().copied().unwrap_or_default().as_secs_f64() * 1e3;
+    let columns: Vec<String> = times.iter().map(|times| format!("{:.1} ms", longest(times))).collect();
+    let all: Vec<Duration> = times.concat();
+    let all_s = all.iter().sum::<Duration>().as_secs_f64();
+    format!(
+        "| {lineages} | {} | {} of {} | {all_s:.1} s |",
+        columns.join(" | "),
+        count_long(times),
+        all.len()
+    )
 }
 
 fn main() -> Result<(), Box<dyn Error>> {
@@ -180,17 +203,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         std::iter::successors(Some(5_000), |users| Some(users * 10)).take_while(|users| *users < most);
     for users in sizes.chain([most]) {
         let (lineages, times) = measure(users)?;
-        let longest =
-            |times: &Vec<Duration>| times.iter().max().copied().unwrap_or_default().as_secs_f64() * 1e3;
-        let columns: Vec<String> = times.iter().map(|times| format!("{:.1} ms", longest(times))).collect();
-        let all: Vec<Duration> = times.concat();
-        println!(
-            "| {lineages} | {} | {} of {} | {:.1} s |",
-            columns.join(" | "),
-            all.iter().filter(|time| **time > LONG).count(),
-            all.len(),
-            all.iter().sum::<Duration>().as_secs_f64()
-        );
+        println!("{}", row(lineages, &times));
     }
     Ok(())
 }
