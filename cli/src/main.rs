@@ -1,5 +1,6 @@
 //! The `holdfast` program. Its commands are thin: the libraries do the work.
 
+mod allocator;
 mod args;
 mod bench;
 mod calls;

@@ -11,7 +11,7 @@ use super::serve_init;
 use crate::failure::{Failure, Kind, Outcome};
 use crate::manager::ServiceManager;
 use crate::settings::Settings;
-use crate::{service, stdin, stopping};
+use crate::{allocator, service, stdin, stopping};
 
 /// Options of `serve`.
 #[derive(Debug, clap::Args)]
@@ -88,6 +88,9 @@ pub fn run(settings: &Settings, args: Args) -> Outcome {
         let kind = if matches!(fatal, Fatal::DiskFull { .. }) { Kind::DiskFull } else { Kind::Failed };
         Failure::new(kind, format!("node {}: {fatal}", config.node_id))
     };
+    allocator::keep_pauses_short().map_err(|error| {
+        Failure::failed(format!("cannot start the thread that returns free memory: {error}"))
+    })?;
     let ports = Ports::bind(&config).map_err(failed)?;
     let running = Running::start(&config, ports, options).map_err(failed)?;
     let manager = ServiceManager::from_environment();
