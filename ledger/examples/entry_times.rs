@@ -1,9 +1,11 @@
 //! How long log entries take, by the number of lineages. Each user makes one request, with three levels × two units: reserve,
 //! start, settle. Some come again while a snapshot exists. Operators publish more plans and set more records than are kept, and
-//! new users come. Then time passes until the book has forgotten everybody, with the ticks that a leader proposes.
+//! new users come. Then the period ends and all timers are due at once. More users come while the book works them off, and the
+//! leader's ticks do the rest, until the book has forgotten everybody.
 //!
 //! The table has a row for 5 000 users, 50 000, … up to the number in the first argument (half a million by default), and in each
-//! column the CPU time of the longest entry. Ten million lineages are 5 000 000 users, and need 16 GiB.
+//! column the CPU time of the longest entry. The last column has the mean time of a user's three commands while the users come.
+//! Ten million lineages are 5 000 000 users, and need 16 GiB.
 //!
 //! `cargo run --release -p holdfast-ledger --example entry_times -- 5000000`
 
@@ -16,27 +18,33 @@ use std::time::Duration;
 
 use holdfast_ledger::command::{Command, SetTenant, Settle, Start};
 use holdfast_ledger::ids::OperationId;
-use holdfast_ledger::limits::{ENTRY_COST_MAX, PLANS_KEPT_MAX, TENANT_VERSIONS_KEPT_MAX};
+use holdfast_ledger::limits::{
+    COMMANDS_PER_ENTRY_MAX, ENTRY_COST_MAX, PLANS_KEPT_MAX, TENANT_VERSIONS_KEPT_MAX,
+};
 use holdfast_ledger::plan::{Override, TenantRecord};
 use holdfast_ledger::rules::RULES_VERSION_MAX;
 use holdfast_ledger::{Amounts, BookSnapshot, Unit};
 use support::{Run, count_asked, publish, request};
 
-/// Every entry is as large as a leader makes it. It has the settles of so many users, or the reserves and starts of half of them.
-const USERS_PER_ENTRY: u64 = ENTRY_COST_MAX as u64;
-/// Book time between entries with reserves: some 17 000 users a second.
-const ENTRY_MS: u64 = 15;
+/// Users that reserve and start before any of them settles. They fill at least one entry of any size.
+const USERS_AT_ONCE: u64 = ENTRY_COST_MAX as u64;
+/// Commands in a millisecond of book time: some 17 000 users a second.
+const COMMANDS_PER_MS: usize = 51;
 /// Book time between ticks, unless nothing is due for longer.
 const TICK_MS: u64 = 100;
-/// Entries with the settles of users that come again, and of new users after the plans.
-const ENTRIES_AGAIN: u64 = 20;
+/// Users that come again, new users after the plans, and new users while timers are due.
+const USERS_LATER: u64 = 10 * USERS_AT_ONCE;
+/// The period of the plan's totals.
+const PERIOD_MS: u64 = 3_600_000;
+/// Ticks between the end of the period and the next users.
+const TICKS_AHEAD: usize = 10;
 /// While an entry is [`LONG`], all are measured again, up to this many rounds. The shortest time of each counts: other work on the
 /// machine also uses the processor's caches.
 const ROUNDS: usize = 3;
 const LONG: Duration = Duration::from_millis(10);
 
-const PARTS: [&str; 6] =
-    ["users come", "snapshot", "users come again", "plans, records", "new users", "time passes"];
+const PARTS: [&str; 7] =
+    ["users come", "snapshot", "users come again", "plans, records", "new users", "beside timers", "ticks"];
 
 /// The times of all entries of each part, in their order.
 type Times = [Vec<Duration>; PARTS.len()];
@@ -57,6 +65,26 @@ fn timed(run: &mut Run, commands: &[Command], times: &mut Vec<Duration>) -> Resu
     Ok(())
 }
 
+/// Applies commands in entries that are as large as a leader makes them.
+fn in_entries(
+    run: &mut Run,
+    mut commands: &[Command],
+    times: &mut Vec<Duration>,
+) -> Result<(), Box<dyn Error>> {
+    while !commands.is_empty() {
+        let (cost_max, mut cost) = (run.book.entry_cost_max(), 0);
+        let fitting = commands.iter().take(COMMANDS_PER_ENTRY_MAX).take_while(|command| {
+            cost += command.cost();
+            cost <= cost_max
+        });
+        let (entry, rest) = commands.split_at(fitting.count());
+        timed(run, entry, times)?;
+        run.now_ms += (entry.len() / COMMANDS_PER_MS) as u64;
+        commands = rest;
+    }
+    Ok(())
+}
+
 /// Applies the reserves and starts of some users. Returns the commands that settle them.
 fn admit(
     run: &mut Run,
@@ -73,17 +101,14 @@ fn admit(
             .extend([Command::Reserve(reserve), Command::Start(Start { id, operation: operation.clone() })]);
         settles.push(Command::Settle(Settle { id, operation: operation.clone(), actual, estimated: false }));
     }
-    for entry in commands.chunks(ENTRY_COST_MAX) {
-        timed(run, entry, times)?;
-        run.now_ms += ENTRY_MS;
-    }
+    in_entries(run, &commands, times)?;
     Ok(settles)
 }
 
 fn come(run: &mut Run, users: Range<u64>, times: &mut Vec<Duration>) -> Result<(), Box<dyn Error>> {
-    for first in users.clone().step_by(ENTRY_COST_MAX) {
-        let settles = admit(run, first..users.end.min(first + USERS_PER_ENTRY), times)?;
-        timed(run, &settles, times)?;
+    for first in users.clone().step_by(USERS_AT_ONCE as usize) {
+        let settles = admit(run, first..users.end.min(first + USERS_AT_ONCE), times)?;
+        in_entries(run, &settles, times)?;
     }
     Ok(())
 }
@@ -102,14 +127,10 @@ fn come_again(
         Ok(snapshot)
     };
     let _before_reserves = snapshot(run)?;
-    let mut ends = Vec::new();
-    for entry in 0..ENTRIES_AGAIN {
-        // A step that has no common factor with the number of users spreads them.
-        let user = |place| (entry * USERS_PER_ENTRY + place) * 7_368_787 % users;
-        ends.push(admit(run, (0..USERS_PER_ENTRY).map(user), times)?);
-    }
+    // A step that has no common factor with the number of users spreads them.
+    let settles = admit(run, (0..USERS_LATER).map(|place| place * 7_368_787 % users), times)?;
     let _before_settles = snapshot(run)?;
-    ends.iter().try_for_each(|settles| timed(run, settles, times))
+    in_entries(run, &settles, times)
 }
 
 /// More plans and records than the book keeps, each in its own entry. Then ticks until it has dropped the oldest.
@@ -134,9 +155,15 @@ fn operate(run: &mut Run, times: &mut Vec<Duration>) -> Result<(), Box<dyn Error
     Ok(())
 }
 
+/// Lets the period end, so that all reservations are due. After some ticks, many lineages are due too.
+fn end_period(run: &mut Run, times: &mut Vec<Duration>) -> Result<(), Box<dyn Error>> {
+    run.now_ms += PERIOD_MS;
+    (0..TICKS_AHEAD).try_for_each(|_| timed(run, &[Command::Tick], times))
+}
+
 /// Ticks as long as anything is due within two hours: the period lasts one, and the id window a quarter of one.
 fn pass(run: &mut Run, times: &mut Vec<Duration>) -> Result<(), Box<dyn Error>> {
-    let until_ms = run.now_ms + 2 * 3_600_000;
+    let until_ms = run.now_ms + 2 * PERIOD_MS;
     while let Some(due_ms) = run.book.next_timer_ms().filter(|due_ms| *due_ms <= until_ms) {
         if due_ms > run.now_ms {
             run.now_ms = due_ms.max(run.now_ms + TICK_MS);
@@ -152,7 +179,7 @@ fn measure(users: u64) -> Result<(u64, Times), Box<dyn Error>> {
     for round in 1..=ROUNDS {
         eprintln!("{users} users, round {round} of at most {ROUNDS} …");
         let mut times = Times::default();
-        let [coming, snapshot, again, operating, new, passing] = &mut times;
+        let [coming, snapshot, again, operating, new, beside_timers, passing] = &mut times;
         let mut run = Run::under_rules(RULES_VERSION_MAX)?;
         come(&mut run, 0..users, coming)?;
         lineages = run.book.counts().lineages;
@@ -160,16 +187,19 @@ fn measure(users: u64) -> Result<(u64, Times), Box<dyn Error>> {
         eprintln!("  they have come: {lineages} lineages, {resident} MiB resident");
         come_again(&mut run, users, snapshot, again)?;
         operate(&mut run, operating)?;
-        come(&mut run, users..users + ENTRIES_AGAIN * USERS_PER_ENTRY, new)?;
+        come(&mut run, users..users + USERS_LATER, new)?;
+        end_period(&mut run, passing)?;
+        come(&mut run, users + USERS_LATER..users + 2 * USERS_LATER, beside_timers)?;
         pass(&mut run, passing)?;
-        eprintln!("  they are forgotten: {} lineages are left", run.book.counts().lineages);
+        let (left, resident) = (run.book.counts().lineages, support::resident_bytes()? >> 20);
+        eprintln!("  they are forgotten: {left} lineages, {resident} MiB resident");
         for (known, times) in shortest.iter_mut().zip(times) {
             match known.is_empty() {
                 true => *known = times,
                 false => known.iter_mut().zip(times).for_each(|(known, time)| *known = time.min(*known)),
             }
         }
-        eprintln!("  so far: {}", row(lineages, &shortest));
+        eprintln!("  so far: {}", row(users, lineages, &shortest));
         if count_long(&shortest) == 0 {
             break;
         }
@@ -182,13 +212,14 @@ fn count_long(times: &Times) -> usize {
 }
 
 /// A row of the table.
-fn row(lineages: u64, times: &Times) -> String {
+fn row(users: u64, lineages: u64, times: &Times) -> String {
     let longest = |times: &Vec<Duration>| times.iter().max().copied().unwrap_or_default().as_secs_f64() * 1e3;
     let columns: Vec<String> = times.iter().map(|times| format!("{:.1} ms", longest(times))).collect();
     let all: Vec<Duration> = times.concat();
     let all_s = all.iter().sum::<Duration>().as_secs_f64();
+    let request_us = times[0].iter().sum::<Duration>().as_secs_f64() * 1e6 / users as f64;
     format!(
-        "| {lineages} | {} | {} of {} | {all_s:.1} s |",
+        "| {lineages} | {} | {} of {} | {all_s:.1} s | {request_us:.0} µs |",
         columns.join(" | "),
         count_long(times),
         all.len()
@@ -197,13 +228,14 @@ fn row(lineages: u64, times: &Times) -> String {
 
 fn main() -> Result<(), Box<dyn Error>> {
     let most = count_asked(500_000)?;
-    println!("| lineages | {} | over 10 ms | all |", PARTS.join(" | "));
-    println!("| ---: |{}", " ---: |".repeat(PARTS.len() + 2));
+    support::allocator::keep_pauses_short()?;
+    println!("| lineages | {} | over 10 ms | all | a new user |", PARTS.join(" | "));
+    println!("| ---: |{}", " ---: |".repeat(PARTS.len() + 3));
     let sizes =
         std::iter::successors(Some(5_000), |users| Some(users * 10)).take_while(|users| *users < most);
     for users in sizes.chain([most]) {
         let (lineages, times) = measure(users)?;
-        println!("{}", row(lineages, &times));
+        println!("{}", row(users, lineages, &times));
     }
     Ok(())
 }

@@ -22,9 +22,14 @@ pub const EXPIRING_GRACE_MS: u64 = 1_000;
 /// Most commands of one log entry.
 pub const COMMANDS_PER_ENTRY_MAX: usize = 1_024;
 
-/// The leader fills an entry up to this [cost](crate::Command::cost). In a large book, a cost of 1 stands for up to 10 µs. The book also
-/// applies entries that cost more.
-pub const ENTRY_COST_MAX: usize = 512;
+/// The leader fills an entry up to this [cost](crate::Command::cost) if the book is small. The book also applies entries that cost more.
+pub const ENTRY_COST_MAX: usize = COMMANDS_PER_ENTRY_MAX;
+
+/// As [`ENTRY_COST_MAX`], for all other books. There, a cost of 1 stands for up to 35 µs with the timer work that it causes.
+pub const SHORT_ENTRY_COST_MAX: usize = 256;
+
+/// Most lineages of a small book. They take 3 MiB, so the processor's cache holds them.
+pub const SMALL_BOOK_LINEAGES_MAX: usize = 4_096;
 
 /// Most timers of each kind that one entry serves before rules version 7. See [`EntryWork`] for later versions.
 pub const TIMERS_PER_ENTRY_MAX: usize = 4 * COMMANDS_PER_ENTRY_MAX;
@@ -54,8 +59,12 @@ impl EntryWork {
             drops: 256,
             generations: 16_384,
         };
+        let shorter = EntryWork { timers: 256, drops: 128, ..short };
+        if rules_version >= crate::rules::PACED_ENTRIES {
+            return EntryWork { generations: 8_192, ..shorter };
+        }
         if rules_version >= crate::rules::SHORTER_ENTRIES {
-            return EntryWork { timers: 256, drops: 128, ..short };
+            return shorter;
         }
         if rules_version >= crate::rules::SHORT_ENTRIES {
             return short;

@@ -18,6 +18,7 @@
 //! |   | old plans and tenant records are dropped bit by bit; more reservations are remembered; statements of users are added up |
 //! | 7 | an entry does less timer work, and more only for the rows that its commands add |
 //! | 8 | an entry serves half as many timers, and checks half as many unused lineages |
+//! | 9 | an entry replays half as many old plans; its first timer work counts toward the work for its new rows |
 
 use std::borrow::Cow;
 use std::fmt;
@@ -32,7 +33,7 @@ use crate::shard::ShardSubject;
 pub const RULES_VERSION_FIRST: u32 = 1;
 
 /// The newest version that this ledger knows.
-pub const RULES_VERSION_MAX: u32 = SHORTER_ENTRIES;
+pub const RULES_VERSION_MAX: u32 = PACED_ENTRIES;
 
 /// The version that brought the plan key `statements_kept`.
 pub const STATEMENTS_KEPT: u32 = 2;
@@ -66,6 +67,9 @@ pub const SHORT_ENTRIES: u32 = 7;
 
 /// The version since which an entry does half of that timer work.
 pub const SHORTER_ENTRIES: u32 = 8;
+
+/// The version since which the timer work at the beginning of an entry counts toward the work for the entry's new rows.
+pub const PACED_ENTRIES: u32 = 9;
 
 /// The version that the commands of emergency shards need.
 static SHARDS_NEED: Need =

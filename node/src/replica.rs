@@ -5,7 +5,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use holdfast_ledger::rules::RULES_VERSION_MAX;
@@ -104,6 +104,7 @@ pub struct Replica {
     clock_ms: AtomicU64,
     term: AtomicU64,
     rules_version: AtomicU32,
+    entry_cost_max: AtomicUsize,
     /// The newest rules version that this member supports.
     rules_supported: u32,
 }
@@ -122,6 +123,7 @@ impl Replica {
             clock_ms: AtomicU64::new(0),
             term: AtomicU64::new(0),
             rules_version: AtomicU32::new(0),
+            entry_cost_max: AtomicUsize::new(0),
             rules_supported,
         };
         replica.read(|book| replica.publish(book));
@@ -162,6 +164,11 @@ impl Replica {
     /// The rules version in force in this node's book.
     pub fn rules_version(&self) -> u32 {
         self.rules_version.load(Ordering::Acquire)
+    }
+
+    /// [`Book::entry_cost_max`] of this node's book.
+    pub fn entry_cost_max(&self) -> usize {
+        self.entry_cost_max.load(Ordering::Relaxed)
     }
 
     /// The latest time at which the leader should propose a tick, ms. Not updated with every entry, because the
@@ -263,6 +270,7 @@ impl Replica {
         self.generation.store(book.generation(), Ordering::Release);
         self.clock_ms.store(book.clock_ms(), Ordering::Release);
         self.rules_version.store(book.rules_version(), Ordering::Release);
+        self.entry_cost_max.store(book.entry_cost_max(), Ordering::Relaxed);
     }
 
     fn keep_digest(&self, digest: EntryDigest) {

@@ -4,8 +4,10 @@
 use crate::book::counted::{Counts, take_counts};
 use crate::book::crowd::{Crowd, plan_with, record_with, release, settle, start};
 use crate::command::{Command, EntryHeader, Renew};
-use crate::limits::{COMMANDS_PER_ENTRY_MAX, EntryWork, PLANS_KEPT_MAX, TENANT_VERSIONS_KEPT_MAX};
-use crate::rules::{BOUNDED_WORK, RULES_VERSION_MAX, SHORT_ENTRIES, SHORTER_ENTRIES};
+use crate::limits::{
+    COMMANDS_PER_ENTRY_MAX, EntryWork, PLANS_KEPT_MAX, SMALL_BOOK_LINEAGES_MAX, TENANT_VERSIONS_KEPT_MAX,
+};
+use crate::rules::{BOUNDED_WORK, PACED_ENTRIES, RULES_VERSION_MAX, SHORT_ENTRIES, SHORTER_ENTRIES};
 
 const WORK: EntryWork = EntryWork::under(RULES_VERSION_MAX);
 
@@ -146,6 +148,39 @@ fn the_bounds_are_those_of_the_rules_version_in_force() {
         crowd.done(&[Command::Tick]);
         assert_eq!(crowd.book.counts().remembered, left);
     }
+}
+
+/// Many reservations and lineages are due, and an entry has 200 new users, with two lineages each.
+#[test]
+fn the_first_timer_work_counts_toward_the_pace_since_its_rules_version() {
+    for (rules_version, forgotten, dropped) in
+        [(SHORTER_ENTRIES, 256 + 400, 128 + 400), (PACED_ENTRIES, 400, 400)]
+    {
+        let mut crowd = Crowd::under(rules_version, 1_500);
+        crowd.now_ms += 3_600_000;
+        crowd.done(&[Command::Tick]);
+        let before = crowd.book.counts();
+        let reserves: Vec<Command> = (2_000..2_200).map(|user| crowd.request(user, 1).1).collect();
+        crowd.done(&reserves);
+        let after = crowd.book.counts();
+        assert_eq!(before.remembered - after.remembered, forgotten, "version {rules_version}");
+        assert_eq!(before.lineages + 400 - after.lineages, dropped, "version {rules_version}");
+        crowd.check();
+    }
+}
+
+#[test]
+fn entries_are_smaller_in_a_large_book_and_while_lineages_wait_to_be_dropped() {
+    // Users have two lineages each, and tenants have some too.
+    let cost_max = |lineages: usize| Crowd::new(lineages as u64 / 2).book.entry_cost_max();
+    assert_eq!([SMALL_BOOK_LINEAGES_MAX - 100, SMALL_BOOK_LINEAGES_MAX].map(cost_max), [1_024, 256]);
+
+    let mut crowd = Crowd::new(500);
+    crowd.now_ms += 3_600_000;
+    crowd.done(&[Command::Tick]);
+    assert_eq!(crowd.book.entry_cost_max(), 256);
+    crowd.settle_down();
+    assert_eq!(crowd.book.entry_cost_max(), 1_024);
 }
 
 #[test]

@@ -81,6 +81,8 @@ pub(crate) struct TimerWork {
     pub(crate) expired: u32,
     pub(crate) unknown: u32,
     pub(crate) forgotten: u32,
+    /// Lineages that the beginning of the entry has checked for dropping.
+    pub(crate) checked: usize,
     /// Whether the entry left due timers of reservations, and due lineages.
     pub(crate) left_reservations: bool,
     pub(crate) left_lineages: bool,

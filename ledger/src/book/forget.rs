@@ -123,11 +123,11 @@ impl Book {
     }
 
     /// Drops due lineages that have no legs and equal a new one. Since rules version 6, it stops after
-    /// it has replayed `generations` plans and records, and the next entry goes on.
-    pub(crate) fn drop_due_lineages(&mut self, now_ms: u64, most: usize, generations: usize) {
+    /// it has replayed `generations` plans and records, and the next entry goes on. Returns how many lineages it has checked.
+    pub(crate) fn drop_due_lineages(&mut self, now_ms: u64, most: usize, generations: usize) -> usize {
         let is_bounded = self.header.rules_version >= BOUNDED_WORK;
         let mut due = self.derived.lineage_timers.take_due(now_ms, most, |slot| slot).into_iter();
-        let mut passed = 0;
+        let (taken, mut passed) = (due.len(), 0);
         while passed < generations
             && let Some(slot) = due.next()
         {
@@ -158,11 +158,13 @@ impl Book {
             self.lineages.get_mut(slot).drop_at_ms = Some(at_ms);
             self.derived.lineage_timers.schedule(at_ms, slot, slot, |slot| slot);
         }
+        let checked = taken - due.len();
         for slot in due {
             if let Some(at_ms) = self.lineages.get(slot).drop_at_ms {
                 self.derived.lineage_timers.schedule(at_ms, slot, slot, |slot| slot);
             }
         }
+        checked
     }
 
     /// Writes the statement of the current account of a lineage that is about to be dropped. A lineage whose limit was

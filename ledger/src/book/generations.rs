@@ -33,7 +33,7 @@ impl PlanVersion {
         let routes = &self.published.plan.routes;
         // Comparing a few names for equality is faster than the index.
         if routes.len() <= 8 {
-            return routes.iter().find(|route| route.name == *name);
+            return self.published.plan.route(name);
         }
         routes.get(*self.routes.get(name)?)
     }

@@ -8,9 +8,12 @@ use crate::book::derived::TimerWork;
 use crate::book::prefetch::next_group;
 use crate::book::{Book, BookReservation, Uncovered};
 use crate::event::Effect;
-use crate::limits::{CORRECTION_WINDOW_MS, EntryWork, ID_AHEAD_MS, PLANS_KEPT_MAX};
+use crate::limits::{
+    CORRECTION_WINDOW_MS, ENTRY_COST_MAX, EntryWork, ID_AHEAD_MS, PLANS_KEPT_MAX, SHORT_ENTRY_COST_MAX,
+    SMALL_BOOK_LINEAGES_MAX,
+};
 use crate::record::ReservationEnd;
-use crate::rules::SHORT_ENTRIES;
+use crate::rules::{PACED_ENTRIES, SHORT_ENTRIES};
 use crate::unit::Amounts;
 
 impl Book {
@@ -29,7 +32,8 @@ impl Book {
         self.forget_statements(now_ms);
         self.forget_traffic(now_ms);
         self.forget_generations();
-        self.drop_due_lineages(now_ms, self.entry_work().drops, self.entry_work().generations);
+        let EntryWork { drops, generations, .. } = self.entry_work();
+        self.derived.work.checked = self.drop_due_lineages(now_ms, drops, generations);
         self.finish_touched();
         if self.header.rules_version >= SHORT_ENTRIES {
             let is_due = |next_ms: Option<u64>| next_ms.is_some_and(|due_ms| due_ms <= now_ms);
@@ -38,17 +42,31 @@ impl Book {
         }
     }
 
-    /// If the beginning of the entry left due work, does as much more as the entry's commands have caused. So full entries cannot add
+    /// If the beginning of the entry left due work, does as much as the entry's commands have caused. So full entries cannot add
     /// rows faster than the book forgets them. Lineages whose tenant has more than 64 kept records take longer, and also need ticks.
     pub(crate) fn keep_pace(&mut self) {
         let (now_ms, made) = (self.header.clock_ms, std::mem::take(&mut self.derived.made));
+        let (served, checked) = match self.header.rules_version >= PACED_ENTRIES {
+            true => (self.entry_work().timers, self.derived.work.checked),
+            false => (0, 0),
+        };
         if self.derived.work.left_reservations {
             // A reservation may expire, and is forgotten later.
-            self.serve_reservations(now_ms, 2 * made.reservations);
+            self.serve_reservations(now_ms, (2 * made.reservations).saturating_sub(served));
         }
         if self.derived.work.left_lineages {
-            self.drop_due_lineages(now_ms, made.lineages, made.lineages * 2 * PLANS_KEPT_MAX);
+            let lineages = made.lineages.saturating_sub(checked);
+            self.drop_due_lineages(now_ms, lineages, lineages * 2 * PLANS_KEPT_MAX);
             self.finish_touched();
+        }
+    }
+
+    /// The [cost](crate::Command::cost) up to which the leader fills the next entry. A command takes longer if its rows are not in the
+    /// processor's cache, and if the entry must drop a lineage for each new one. The result never changes what an entry does.
+    pub fn entry_cost_max(&self) -> usize {
+        match self.lineages.len() > SMALL_BOOK_LINEAGES_MAX || self.derived.work.left_lineages {
+            true => SHORT_ENTRY_COST_MAX,
+            false => ENTRY_COST_MAX,
         }
     }
 

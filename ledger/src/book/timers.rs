@@ -10,6 +10,9 @@ use crate::limits::COMMANDS_PER_ENTRY_MAX;
 /// works on, and cancelling an old timer searches its chunk.
 const CHUNK_MAX: usize = COMMANDS_PER_ENTRY_MAX;
 
+/// The slots in a chunk that timers in order leave behind. If these chunks were full, each later timer would split one.
+const CHUNK_LEFT: usize = CHUNK_MAX - CHUNK_MAX / 8;
+
 /// The number of recent timers that are cancelled without a search.
 const GUESSES: usize = 16_384;
 
@@ -95,9 +98,8 @@ impl<P: Copy + Ord> Timers<P> {
         slots.push(slot);
         if slots.len() > CHUNK_MAX {
             let mut placed: Vec<(P, u32)> = slots.iter().map(|slot| (place_of(*slot), *slot)).collect();
-            // Timers that come in order leave full chunks behind.
             let is_last = placed.iter().all(|(other, _)| *other <= place);
-            let kept = if is_last { CHUNK_MAX } else { CHUNK_MAX / 2 };
+            let kept = if is_last { CHUNK_LEFT } else { CHUNK_MAX / 2 };
             let (first_later, _) = *placed.select_nth_unstable(kept).1;
             let slots_of = |part: &[(P, u32)]| part.iter().map(|(_, slot)| *slot).collect();
             *slots = slots_of(&placed[..kept]);
@@ -194,11 +196,14 @@ mod tests {
         }
     }
 
-    /// Slots that come in order, as those of new lineages do, fill their chunks.
+    /// Slots that come in order, as those of new lineages do, nearly fill their chunks.
     #[test]
-    fn timers_in_order_need_little_memory() {
+    fn timers_in_order_need_little_memory_and_leave_room_for_others() {
         let mut timers = Timers::default();
-        (0..100_000).for_each(|slot| timers.schedule(5, slot, slot, |slot| slot));
-        assert_eq!(timers.instants[&5].later.len(), 100_000 / CHUNK_MAX);
+        (0..100_000).for_each(|slot| timers.schedule(5, 2 * slot, 2 * slot, |slot| slot));
+        let chunks = timers.instants[&5].later.len();
+        assert!(chunks <= 100_000 / CHUNK_LEFT, "{chunks}");
+        (1..200_000).step_by(1_000).for_each(|slot| timers.schedule(5, slot, slot, |slot| slot));
+        assert_eq!(timers.instants[&5].later.len(), chunks);
     }
 }

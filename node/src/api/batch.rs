@@ -172,7 +172,7 @@ impl<W: Wire> Batch<W> {
         let mut refused = Vec::new();
         let mut groups: Vec<CommandGroup> = Vec::new();
         let asked = W::read(request)?;
-        let count = asked.len();
+        let (count, cost_max) = (asked.len(), self.cx.replica().entry_cost_max());
         let lapsed = self.caller().and_then(|caller| self.cx.lapsed(caller));
         if self.admitted.lacks_role {
             // A stream may stay open for months. So it is counted as long as it is used, not only when it opens.
@@ -190,11 +190,12 @@ impl<W: Wire> Batch<W> {
                     let bounds = &self.cx.bounds;
                     let at = deadline::of_command(now, head.deadline_ms, bounds.deadline, self.deadline);
                     let is_only_open = groups.iter().all(CommandGroup::is_full);
-                    let group = group_for(&mut groups, now, at);
+                    let group = group_for(&mut groups, now, at, cost_max);
                     if is_only_open {
-                        // This group usually gets the next commands too.
-                        group.commands.reserve_exact(count - place);
-                        group.slots.reserve_exact(count - place);
+                        // This group usually gets the next commands too. With few sizes, the allocator uses the same memory again.
+                        let room = (count - place).next_power_of_two();
+                        group.commands.reserve_exact(room);
+                        group.slots.reserve_exact(room);
                     }
                     group.add(head, command?, hidden);
                 }
@@ -233,7 +234,7 @@ impl<W: Wire> Batch<W> {
 
     /// The answers of `first`, and of all other groups that are ready.
     fn respond(&mut self, first: GroupOutcome) -> Bytes {
-        let mut answers = Vec::with_capacity(first.slots.len());
+        let mut answers = Vec::with_capacity(first.slots.len().next_power_of_two());
         self.answer(first, &mut answers);
         while answers.len() < BATCH_COMMANDS_MAX
             && let Some(Some(outcome)) = self.under_way.next().now_or_never()

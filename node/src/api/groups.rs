@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use holdfast_ledger::ids::OperationId;
-use holdfast_ledger::limits::ENTRY_COST_MAX;
 use holdfast_ledger::{Answer, Command};
 use holdfast_proto::fast::{Detail, Head};
 use holdfast_proto::v1;
@@ -36,8 +35,8 @@ pub(super) struct CommandGroup {
     pub(super) suspect: bool,
     pub(super) commands: Vec<Command>,
     pub(super) slots: Vec<AnswerSlot>,
-    /// The sum of [`Command::cost`] over the added commands.
-    cost: usize,
+    /// The [`Command::cost`] that further commands may have together.
+    room: usize,
 }
 
 impl AnswerSlot {
@@ -48,13 +47,13 @@ impl AnswerSlot {
 }
 
 impl CommandGroup {
-    fn new(deadline: Instant, suspect: bool) -> Self {
-        CommandGroup { deadline, suspect, commands: Vec::new(), slots: Vec::new(), cost: 0 }
+    fn new(deadline: Instant, suspect: bool, room: usize) -> Self {
+        CommandGroup { deadline, suspect, commands: Vec::new(), slots: Vec::new(), room }
     }
 
     /// Whether later commands must go into another group.
     pub(super) fn is_full(&self) -> bool {
-        self.cost >= ENTRY_COST_MAX
+        self.room == 0
     }
 
     pub(super) fn add(&mut self, head: Head, command: Command, hidden: Option<Hidden>) {
@@ -69,7 +68,7 @@ impl CommandGroup {
             is_started: false,
             hidden,
         });
-        self.cost += command.cost();
+        self.room = self.room.saturating_sub(command.cost());
         self.commands.push(command);
     }
 
@@ -78,7 +77,7 @@ impl CommandGroup {
         let places = cx.node.suspects(&self.commands);
         let (deadline, none) = (self.deadline, places.is_empty());
         let (mut others, mut suspects) =
-            (CommandGroup::new(deadline, false), CommandGroup::new(deadline, true));
+            (CommandGroup::new(deadline, false, 0), CommandGroup::new(deadline, true, 0));
         if none {
             others = self;
         } else {
@@ -92,8 +91,14 @@ impl CommandGroup {
     }
 }
 
-/// The group for a command with the deadline `at`. The deadline of a group is that of its earliest command.
-pub(super) fn group_for(groups: &mut Vec<CommandGroup>, now: Instant, at: Instant) -> &mut CommandGroup {
+/// The group for a command with the deadline `at`. The deadline of a group is that of its earliest command. A group is full
+/// when its commands cost `cost_max`.
+pub(super) fn group_for(
+    groups: &mut Vec<CommandGroup>,
+    now: Instant,
+    at: Instant,
+    cost_max: usize,
+) -> &mut CommandGroup {
     let left = |at: Instant| at.saturating_duration_since(now);
     let near = |group: &CommandGroup| {
         let (shorter, longer) = (left(group.deadline.min(at)), left(group.deadline.max(at)));
@@ -101,7 +106,7 @@ pub(super) fn group_for(groups: &mut Vec<CommandGroup>, now: Instant, at: Instan
     };
     let found = groups.iter().position(|group| !group.is_full() && (group.deadline == at || near(group)));
     let index = found.unwrap_or_else(|| {
-        groups.push(CommandGroup::new(at, false));
+        groups.push(CommandGroup::new(at, false, cost_max));
         groups.len() - 1
     });
     let group = &mut groups[index];
@@ -116,13 +121,15 @@ mod tests {
 
     use super::*;
 
+    const COST_MAX: usize = 100;
+
     #[test]
     fn near_deadlines_go_together_under_the_earliest() {
         let now = Instant::now();
         let ms = |ms| now + Duration::from_millis(ms);
         let mut groups = Vec::new();
         for at in [100, 101, 99, 5_000, 5_100, 20] {
-            group_for(&mut groups, now, ms(at));
+            group_for(&mut groups, now, ms(at), COST_MAX);
         }
         let deadlines: Vec<_> = groups.iter().map(|group| group.deadline).collect();
         assert_eq!(deadlines, [ms(99), ms(5_000), ms(20)]);
@@ -133,12 +140,12 @@ mod tests {
         let (now, mut groups) = (Instant::now(), Vec::new());
         let id = ReservationId(1);
         let start = Command::Start(Start { id, operation: "op".parse().expect("an id") });
-        let pairs = std::iter::repeat_n([start, Command::Release(Release { id })], ENTRY_COST_MAX + 1);
+        let pairs = std::iter::repeat_n([start, Command::Release(Release { id })], COST_MAX + 1);
         for command in pairs.flatten() {
-            group_for(&mut groups, now, now).add(Head::default(), command, None);
+            group_for(&mut groups, now, now, COST_MAX).add(Head::default(), command, None);
         }
         let sizes: Vec<_> = groups.iter().map(|group| group.commands.len()).collect();
-        assert_eq!(sizes, [2 * ENTRY_COST_MAX, 2]);
+        assert_eq!(sizes, [2 * COST_MAX, 2]);
     }
 
     #[test]
@@ -148,7 +155,7 @@ mod tests {
         // A long chain of slightly later deadlines must not pull the last one into the first group.
         for left in 100..400_u64 {
             let at = now + Duration::from_millis(left);
-            let group = group_for(&mut groups, now, at);
+            let group = group_for(&mut groups, now, at, COST_MAX);
             assert!(group.deadline <= at);
             assert!(at - group.deadline <= Duration::from_millis(left / 8 + 2));
         }

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use holdfast_ledger::limits::ENTRY_COST_MAX;
 use holdfast_ledger::rules::RULES_VERSION_FIRST;
 use openraft_rt::{AsyncRuntime, Instant, Mpsc, MpscReceiver, Select2};
 
@@ -192,11 +191,12 @@ impl<R: AsyncRuntime> Batcher<R> {
 
     fn fill(&mut self, first: QueuedProposal<R>) -> Vec<QueuedProposal<R>> {
         let (mut commands, mut cost, mut bytes) = (0, 0, 0);
+        let cost_max = self.leadership.replica().entry_cost_max();
         let mut waiting = Vec::new();
         let mut next = Some(first);
         while let Some(candidate) = next {
             let full = commands + candidate.count > ENTRY_COMMANDS_MAX
-                || cost + candidate.cost > ENTRY_COST_MAX
+                || cost + candidate.cost > cost_max
                 || bytes + candidate.encoded.len() > ENTRY_BYTES_MAX;
             if full && commands > 0 {
                 self.held = Some(candidate);

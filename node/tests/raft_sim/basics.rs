@@ -3,12 +3,15 @@
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
-use holdfast_ledger::limits::ENTRY_COST_MAX;
+use holdfast_ledger::limits::{ENTRY_COST_MAX, SHORT_ENTRY_COST_MAX, SMALL_BOOK_LINEAGES_MAX};
+use holdfast_ledger::{Command, ReservationId};
 use holdfast_node::propose::ProposeError;
+use holdfast_node::raft::cluster::BEGIN_MS;
 use holdfast_node::raft::{RaftStartMode, ReadError, StartError};
 use openraft_rt::AsyncRuntime;
 use openraft_rt_sim::SimRuntime;
 
+use crate::epochs::{publish, reserve};
 use crate::harness::{SOON, converged, founded, mark, put, put_acked, run, settled, soon, three};
 
 #[test]
@@ -69,16 +72,37 @@ fn waiting_commands_share_entries() {
 }
 
 #[test]
-fn proposals_share_an_entry_only_up_to_the_limit_of_its_cost() {
+fn proposals_share_an_entry_only_up_to_the_cost_that_the_book_allows() {
     run(3, async {
         let (sim, _, leader) = founded(3).await;
-        let (node, half) = (sim.node(leader).unwrap(), ENTRY_COST_MAX as u64 / 2);
-        let index_of = async |part: u64| {
-            let commands: Vec<_> = (part * half..(part + 1) * half).map(mark).collect();
-            node.propose(&commands, soon(SOON)).await.unwrap().index
+        let node = sim.node(leader).unwrap();
+        let two_halves_fill_an_entry = async |cost_max: usize| {
+            let half = cost_max as u64 / 2;
+            let index_of = async |part: u64| {
+                let commands: Vec<_> = (part * half..(part + 1) * half).map(mark).collect();
+                node.propose(&commands, soon(SOON)).await.unwrap().index
+            };
+            let indexes = join_all((0..4).map(index_of)).await;
+            assert_eq!(indexes, [0, 0, 1, 1].map(|later| indexes[0] + later), "cost {cost_max}");
         };
-        let indexes = join_all((0..4).map(index_of)).await;
-        assert_eq!(indexes, [0, 0, 1, 1].map(|later| indexes[0] + later));
+        two_halves_fill_an_entry(ENTRY_COST_MAX).await;
+
+        publish(
+            &sim,
+            "  total: { scope: tenant+user, unit: tokens, period: { limit: 1, every: lifetime } }\n",
+        )
+        .await;
+        let of_user = |user: usize| {
+            let mut command = reserve(ReservationId::from_parts(BEGIN_MS + 1, user as u128), 1, None);
+            if let Command::Reserve(reserve) = &mut command {
+                reserve.request.user = Some(format!("user-{user}").parse().unwrap());
+            }
+            command
+        };
+        for part in Vec::from_iter((0..=SMALL_BOOK_LINEAGES_MAX).map(of_user)).chunks(500) {
+            node.propose(part, soon(SOON)).await.unwrap();
+        }
+        two_halves_fill_an_entry(SHORT_ENTRY_COST_MAX).await;
     });
 }
 

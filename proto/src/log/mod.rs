@@ -90,7 +90,9 @@ fn split(payload: &[u8], index: u64, term: u64) -> Option<(EntryHeader, Vec<Comm
     let head = v1::LogEntry::decode(&payload[..payload.len() - rest.len()]).ok()?;
     let epoch_bounds =
         head.epoch_bounds.into_iter().map(EpochBounds::try_from).collect::<Result<_, _>>().ok()?;
-    let mut commands = Vec::with_capacity((rest.len() / COMMAND_BYTES_USUAL_MIN).min(BATCH_COMMANDS_MAX));
+    // With few sizes, the allocator uses the same memory again, which is still in the processor's cache.
+    let room = (rest.len() / COMMAND_BYTES_USUAL_MIN).next_power_of_two();
+    let mut commands = Vec::with_capacity(room.min(BATCH_COMMANDS_MAX));
     while let Some((&tag, after)) = rest.split_first() {
         if tag != COMMAND_TAG {
             return None;
