@@ -9,6 +9,8 @@
 //!
 //! `cargo run --release -p holdfast-ledger --example entry_times -- 5000000`
 
+#[path = "../../cli/src/allocator.rs"]
+mod allocator;
 mod support;
 
 use std::error::Error;
@@ -228,7 +230,7 @@ fn row(users: u64, lineages: u64, times: &Times) -> String {
 
 fn main() -> Result<(), Box<dyn Error>> {
     let most = count_asked(500_000)?;
-    support::allocator::keep_pauses_short()?;
+    allocator::keep_pauses_short()?;
     println!("| lineages | {} | over 10 ms | all | a new user |", PARTS.join(" | "));
     println!("| ---: |{}", " ---: |".repeat(PARTS.len() + 3));
     let sizes =

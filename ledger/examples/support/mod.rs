@@ -1,8 +1,6 @@
 //! Shared code of the memory measurements. Each of them uses a part of it.
 #![allow(dead_code)]
 
-#[path = "../../../cli/src/allocator.rs"]
-pub mod allocator;
 pub mod live;
 
 use std::error::Error;

@@ -143,9 +143,10 @@ mod tests {
             assert_eq!(crowd.book.digest(), twin.book.digest());
         }
         assert_eq!(crowd.book.plans().count(), PLANS_KEPT_MAX + 3);
-        // Two lineages for each user, and some more.
+        // Two lineages for each user replay all plans. The entries of the last two plans have done a part of that.
         let ticks = crowd.settle_down();
-        assert!((2..=4).contains(&ticks), "{ticks}");
+        let needed = (2 * users as usize * PLANS_KEPT_MAX / crowd.book.entry_work().generations) as u32;
+        assert!((needed - 2..=needed + 1).contains(&ticks), "{ticks}");
         assert_eq!(crowd.book.plans().count(), PLANS_KEPT_MAX);
         for _ in 0..ticks {
             twin.done(&[Command::Tick]);
