@@ -13,6 +13,9 @@ const PAGES_KEPT_MAX: c_long = 64;
 /// How often free memory goes back to the system.
 const RETURN_INTERVAL: Duration = Duration::from_secs(5);
 
+/// The smallest piece of free memory that goes back. By default it is a huge page, and then a few rows keep most of the heap resident.
+const RETURN_KIB_MIN: c_long = 64;
+
 /// After this time, any thread that allocates returns all free memory itself. That happens only if the thread for it is late.
 const RETURN_LATE_MS: c_long = 60_000;
 
@@ -28,6 +31,7 @@ pub fn keep_pauses_short() -> std::io::Result<()> {
         }
     })?;
     option_set(sys::mi_option_page_max_reclaim, PAGES_KEPT_MAX);
+    option_set(sys::mi_option_arena_purge_min_size, RETURN_KIB_MIN);
     option_set(sys::mi_option_purge_delay, RETURN_LATE_MS);
     option_set(sys::mi_option_arena_purge_mult, 1);
     Ok(())
@@ -45,20 +49,21 @@ mod tests {
         line.trim().trim_end_matches(" kB").parse().unwrap()
     }
 
-    /// A node's memory must shrink after the book has forgotten many users.
+    /// A node's memory must shrink after the book has forgotten many users, also if a few rows stay all over the heap.
     #[test]
     #[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
     fn free_memory_goes_back_to_the_system() {
         const BLOCKS: u64 = 256 * 1_024;
         keep_pauses_short().unwrap();
-        let blocks: Vec<Vec<u8>> = (0..BLOCKS).map(|_| vec![1; 1_024]).collect();
+        let mut blocks: Vec<Vec<u8>> = (0..BLOCKS).map(|_| vec![1; 1_024]).collect();
         let with_blocks = resident_kib();
-        drop(std::hint::black_box(blocks));
+        blocks = std::hint::black_box(blocks).into_iter().step_by(1_024).collect();
         // The wait ends before other threads would return the memory.
         let returned = (0..RETURN_LATE_MS / 150).any(|_| {
             std::thread::sleep(Duration::from_millis(100));
             resident_kib() + BLOCKS / 2 < with_blocks
         });
         assert!(returned, "{with_blocks} KiB before, {} KiB after", resident_kib());
+        assert_eq!(blocks.len(), 256);
     }
 }
