@@ -14,7 +14,7 @@ use holdfast_node::points;
 use holdfast_node::storage::RealDisk;
 use holdfast_node::storage::log::{EntryKind, Log, LogConfig, LogEntry};
 
-use crate::common::node::{Node, Site, refused, terminated_at_its_start};
+use crate::common::node::{Node, Site, eventually, refused, terminated_at_its_start};
 use crate::common::{Answer, program, program_at};
 
 const PLAN: &str = "
@@ -325,4 +325,15 @@ fn an_entry_that_cannot_be_applied_ends_the_process_with_its_raft() {
     let answer = refused(command);
     let entry = format!("log entry {} cannot be applied", position.index);
     assert_refused(&answer, &[&entry, "start a program at least as new"]);
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
+fn a_node_has_the_thread_that_returns_free_memory() {
+    let folder = tempfile::tempdir().unwrap();
+    let node = Site::new(folder.path(), "").start(&["--bootstrap"]);
+    eventually("the thread has its name", || {
+        let threads = node.threads();
+        threads.iter().any(|name| name == "free-memory").then_some(()).ok_or(format!("{threads:?}"))
+    });
 }

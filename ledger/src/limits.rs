@@ -346,3 +346,21 @@ const _: () = assert!(USAGE_DEADLINE_MS <= USAGE_DEADLINE_MS_MAX && USAGE_DEADLI
 
 /// Most violations that an audit lists. A wrong book may have millions, and the first ones show the problem.
 pub const VIOLATIONS_SHOWN_MAX: usize = 100;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Members of different releases must do the same work in an entry, or their books differ.
+    #[test]
+    fn the_work_of_an_entry_never_changes_for_a_rules_version() {
+        let work = |rules_version| {
+            let EntryWork { timers, plain_rows, drops, generations } = EntryWork::under(rules_version);
+            [timers, plain_rows, drops, generations]
+        };
+        (1..=6).for_each(|rules_version| assert_eq!(work(rules_version), [4_096, 4_096, 8_192, 131_072]));
+        assert_eq!(work(7), [512, 2_048, 256, 16_384]);
+        assert_eq!(work(8), [256, 2_048, 128, 16_384]);
+        assert_eq!(work(9), [256, 2_048, 128, 8_192]);
+    }
+}

@@ -165,6 +165,14 @@ impl Node {
         assert_eq!(applied.code, 0, "{}", applied.stderr);
     }
 
+    /// The names of the node's threads.
+    pub fn threads(&self) -> Vec<String> {
+        let tasks = std::fs::read_dir(format!("/proc/{}/task", self.child.id())).unwrap();
+        // A thread may end meanwhile.
+        let names = tasks.filter_map(|task| std::fs::read_to_string(task.ok()?.path().join("comm")).ok());
+        names.map(|name| name.trim_end().to_owned()).collect()
+    }
+
     /// Kills the node with SIGKILL.
     pub fn kill(mut self) {
         self.child.kill().unwrap();
