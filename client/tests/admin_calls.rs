@@ -51,11 +51,8 @@ async fn one_member_is_enough_to_learn_them_all() {
     let first = Fake::spawn().await;
     let mut second = Fake::spawn().await;
     first.lists(&[&first.address, &second.address]);
-    let client = Client::builder([nobody().await.as_str(), &first.address])
-        .deadline(PATIENCE)
-        .connect()
-        .await
-        .unwrap();
+    let client =
+        Client::builder([nobody().as_str(), &first.address]).deadline(PATIENCE).connect().await.unwrap();
     assert!(client.known_members().contains(&second.address));
     // `Client::at` chooses a member.
     let pinned = client.at(&second.address);

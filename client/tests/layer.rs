@@ -185,7 +185,7 @@ async fn a_refusal_is_that_of_the_gateway() {
     assert_eq!((&problem["reason"], &problem["limit"]), (&json!("REJECTED"), &json!("month")));
     assert!(member.nothing_came());
 
-    let away = client(&[&nobody().await]).with_deadline(Duration::from_millis(100));
+    let away = client(&[&nobody()]).with_deadline(Duration::from_millis(100));
     let unavailable = ask(&self::service(&away, &Arc::default()), "/told").await.unwrap();
     assert_eq!(
         (unavailable.status().as_u16(), &unavailable.headers()["retry-after"]),

@@ -227,7 +227,7 @@ async fn no_leader_until_the_deadline_is_unavailable() {
 
 #[tokio::test]
 async fn nobody_there_is_unavailable_and_names_the_address() {
-    let address = nobody().await;
+    let address = nobody();
     let client = client(&[&address]).with_deadline(Duration::from_millis(100));
     let error = client.reserve(request()).await.unwrap_err();
     assert!(matches!(&error, CallError::Unavailable(failure) if failure.reason == ErrorReason::Unreachable));

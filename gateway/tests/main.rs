@@ -8,6 +8,8 @@ mod cluster;
 mod config;
 mod door;
 mod envoy;
+#[path = "../../node/tests/api/held_port.rs"]
+mod held_port;
 mod relay;
 mod stand_in;
 mod world;

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 
 use super::certificates::Identities;
-use super::ports::{self, NodePorts, Ports};
+use super::ports::{self, Held, NodePorts, Ports};
 use crate::failure::{Failure, Outcome};
 
 /// Format of the file. Version 2 added the gateway and the upstream.
@@ -66,6 +66,7 @@ pub struct Layout {
     /// Whether the cluster was founded already.
     pub founded: bool,
     ports: Ports,
+    _held: Held,
     /// The nodes, by id.
     pub nodes: Vec<NodePlace>,
     /// The certificates of all parts. `None`: the cluster has no TLS.
@@ -106,7 +107,7 @@ impl Layout {
             }
         };
         let kept = load(&root)?;
-        let ports = match &kept {
+        let (ports, held) = match &kept {
             Some(kept) => reopened(&root, kept, wanted)?,
             None => new_ports(&root, wanted)?,
         };
@@ -116,7 +117,8 @@ impl Layout {
         };
         let nodes = ports.nodes.iter().enumerate().map(place).collect();
         let founded = kept.is_some_and(|kept| kept.founded);
-        let mut layout = Layout { root, _temporary: temporary, founded, ports, nodes, certificates: None };
+        let mut layout =
+            Layout { root, _temporary: temporary, founded, ports, _held: held, nodes, certificates: None };
         layout.save()?;
         if wanted.tls {
             let directory = layout.root.join("certificates");
@@ -171,7 +173,7 @@ fn load(root: &Path) -> Outcome<Option<SavedLayout>> {
 }
 
 /// Checks the options against the kept cluster. Its ports are part of the membership and cannot change.
-fn reopened(root: &Path, kept: &SavedLayout, wanted: &Wanted) -> Outcome<Ports> {
+fn reopened(root: &Path, kept: &SavedLayout, wanted: &Wanted) -> Outcome<(Ports, Held)> {
     let nodes = kept.ports.nodes.len() as u16;
     if wanted.nodes.is_some_and(|wanted| wanted != nodes) {
         return Err(Failure::usage(format!("{} holds a cluster of {nodes} nodes", root.display()))
@@ -183,14 +185,13 @@ fn reopened(root: &Path, kept: &SavedLayout, wanted: &Wanted) -> Outcome<Ports> 
         return Err(Failure::usage(format!("{} holds a cluster with other ports", root.display()))
             .advise("Leave out --port-base, or use another --data directory."));
     }
-    ports::check_free(
-        &kept.ports,
+    ports::hold(
+        kept.ports.clone(),
         "The cluster of this --data directory uses this port. It may already be running.",
-    )?;
-    Ok(kept.ports.clone())
+    )
 }
 
-fn new_ports(root: &Path, wanted: &Wanted) -> Outcome<Ports> {
+fn new_ports(root: &Path, wanted: &Wanted) -> Outcome<(Ports, Held)> {
     let strange = std::fs::read_dir(root).map_err(|e| cannot("read", root, &e))?.next().is_some();
     if strange {
         return Err(Failure::usage(format!(
@@ -202,11 +203,10 @@ fn new_ports(root: &Path, wanted: &Wanted) -> Outcome<Ports> {
     let nodes = wanted.nodes.unwrap_or(NODES_DEFAULT);
     match wanted.port_base {
         None => ports::free(nodes),
-        Some(base) => {
-            let ports = ports::from_base(base, nodes)?;
-            ports::check_free(&ports, "Use another --port-base, or none to take free ports.")?;
-            Ok(ports)
-        }
+        Some(base) => ports::hold(
+            ports::from_base(base, nodes)?,
+            "Use another --port-base, or none to take free ports.",
+        ),
     }
 }
 
@@ -238,6 +238,18 @@ mod tests {
         assert!(load(folder.path()).unwrap_err().problem.contains("format 1"));
         std::fs::write(folder.path().join(FILE), r#"{"format":2}"#).unwrap();
         assert!(load(folder.path()).unwrap_err().problem.contains("damaged"));
+    }
+
+    #[test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "only Linux can hold a port for another socket")]
+    fn the_port_of_a_stopped_node_stays_bound() {
+        let layout = Layout::open(&Wanted::default()).unwrap();
+        let address = layout.nodes[0].peer();
+        for _start in 0..2 {
+            let other = tokio::net::TcpSocket::new_v4().unwrap();
+            assert!(other.bind(address.parse().unwrap()).is_err(), "another program got {address}");
+            std::net::TcpListener::bind(&address).unwrap();
+        }
     }
 
     #[test]

@@ -1,6 +1,8 @@
 //! The loopback ports of a development cluster.
 
-use std::net::{Ipv4Addr, TcpListener};
+use std::net::Ipv4Addr;
+
+use tokio::net::TcpSocket;
 
 use crate::failure::{Failure, Outcome};
 
@@ -51,39 +53,57 @@ pub fn from_base(base: u16, nodes: u16) -> Outcome<Ports> {
     Ok(Ports { gateway: base, upstream: base + UPSTREAM_OFFSET, nodes: (1..=nodes).map(of_node).collect() })
 }
 
-/// Finds free ports. All stay open until the last is found, so that none is found twice.
-pub fn free(nodes: u16) -> Outcome<Ports> {
-    let mut held = Vec::new();
-    let mut draw = || -> std::io::Result<u16> {
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
-        let port = listener.local_addr()?.port();
-        held.push(listener);
+/// Sockets that are bound to the ports, but do not listen. Linux then gives these ports to no other program, for example while a node
+/// is stopped. The parts of the cluster can still listen on them.
+#[derive(Debug, Default)]
+pub struct Held(Vec<TcpSocket>);
+
+impl Held {
+    /// Binds a port, or any free port for 0. Returns its number.
+    fn bind(&mut self, port: u16) -> std::io::Result<u16> {
+        let socket = TcpSocket::new_v4()?;
+        socket.set_reuseaddr(true)?;
+        socket.bind((Ipv4Addr::LOCALHOST, port).into())?;
+        let port = socket.local_addr()?.port();
+        self.0.push(socket);
         Ok(port)
-    };
+    }
+
+    /// Other systems would not let the parts listen, so the sockets are closed there.
+    fn kept_on_linux(self) -> Held {
+        if cfg!(target_os = "linux") { self } else { Held::default() }
+    }
+}
+
+/// Finds free ports, and holds them.
+pub fn free(nodes: u16) -> Outcome<(Ports, Held)> {
+    let mut held = Held::default();
+    let mut draw = || held.bind(0);
     let mut all = || -> std::io::Result<Ports> {
         let nodes = (0..nodes).map(|_| Ok(NodePorts { client: draw()?, peer: draw()?, http: draw()? }));
         let nodes = nodes.collect::<std::io::Result<_>>()?;
         Ok(Ports { gateway: draw()?, upstream: draw()?, nodes })
     };
-    all().map_err(|e| Failure::failed(format!("cannot find free loopback ports: {e}")))
+    let ports = all().map_err(|e| Failure::failed(format!("cannot find free loopback ports: {e}")))?;
+    Ok((ports, held.kept_on_linux()))
 }
 
-/// Fails, and names the port, if one of the ports is in use.
-pub fn check_free(ports: &Ports, advice: &str) -> Outcome {
+/// Holds these ports. Fails, and names the port, if one of them is in use.
+pub fn hold(ports: Ports, advice: &str) -> Outcome<(Ports, Held)> {
+    let mut held = Held::default();
     for port in ports.all() {
-        if let Err(e) = TcpListener::bind((Ipv4Addr::LOCALHOST, port)) {
-            return Err(
-                Failure::failed(format!("port {port} on 127.0.0.1 cannot be used: {e}")).advise(advice)
-            );
-        }
+        let in_use =
+            |e| Failure::failed(format!("port {port} on 127.0.0.1 cannot be used: {e}")).advise(advice);
+        held.bind(port).map_err(in_use)?;
     }
-    Ok(())
+    Ok((ports, held.kept_on_linux()))
 }
 
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
     use std::collections::BTreeSet;
+    use std::net::TcpListener;
 
     use super::*;
 
@@ -98,7 +118,7 @@ mod tests {
 
     #[test]
     fn free_ports_are_all_different() {
-        let distinct: BTreeSet<u16> = free(5).unwrap().all().into_iter().collect();
+        let distinct: BTreeSet<u16> = free(5).unwrap().0.all().into_iter().collect();
         assert_eq!(distinct.len(), 17);
     }
 
@@ -107,7 +127,7 @@ mod tests {
         let taken = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         let port = taken.local_addr().unwrap().port();
         let ports = Ports { gateway: port, upstream: port, nodes: Vec::new() };
-        let failure = check_free(&ports, "advice").unwrap_err();
+        let failure = hold(ports, "advice").unwrap_err();
         assert!(failure.problem.contains(&port.to_string()), "{failure}");
     }
 }

@@ -7,10 +7,10 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use holdfast_client::{Amounts, CallError, Client, ErrorReason, Failure, Request, Unit, v1};
 use holdfast_ledger::ShardId;
 use serde_json::Value;
-use tokio::net::TcpSocket;
 
 use crate::common::node::{Node, Site, eventually};
 use crate::common::{Answer, program};
+use crate::held_port::HeldPort;
 use crate::operate::page;
 
 /// The sections of the page that these tests run.
@@ -31,19 +31,13 @@ const SECRETS: [&str; 2] = ["first-start-first-start-first-start", "second-start
 struct Place {
     config: PathBuf,
     peer: String,
-    _ports: Vec<TcpSocket>,
+    _ports: [HeldPort; 3],
 }
 
 impl Place {
     fn new(folder: &Path, node_id: u64) -> Place {
-        let bind = |_| {
-            let socket = TcpSocket::new_v4().unwrap();
-            socket.set_reuseaddr(true).unwrap();
-            socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
-            socket
-        };
-        let ports: Vec<TcpSocket> = (0..3).map(bind).collect();
-        let at = |port: usize| ports[port].local_addr().unwrap().to_string();
+        let ports = [(); 3].map(|()| HeldPort::any());
+        let at = |port: usize| ports[port].address();
         let data = folder.join(format!("node-{node_id}"));
         let text = format!(
             "cluster_id = \"later\"\nnode_id = {node_id}\ndata_dir = {data:?}\n\

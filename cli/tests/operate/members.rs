@@ -3,10 +3,9 @@
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use tokio::net::TcpSocket;
-
 use crate::common::node::{Node, eventually, refused};
 use crate::common::{Answer, program};
+use crate::held_port::HeldPort;
 use crate::operate::page;
 
 const REPLACE: &str = "Replace a dead node";
@@ -27,22 +26,14 @@ struct Place {
     peer: String,
     http: String,
     folder: PathBuf,
-    /// Nobody listens on these sockets. They keep the ports from other tests.
-    _reserved: [TcpSocket; 3],
-}
-
-fn reserve_port() -> TcpSocket {
-    let socket = TcpSocket::new_v4().unwrap();
-    socket.set_reuseaddr(true).unwrap();
-    socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
-    socket
+    _ports: [HeldPort; 3],
 }
 
 impl Place {
     fn new(folder: &Path, id: u64) -> Place {
-        let reserved = [(); 3].map(|()| reserve_port());
-        let [client, peer, http] = reserved.each_ref().map(|socket| socket.local_addr().unwrap().to_string());
-        Place { id, client, peer, http, folder: folder.to_owned(), _reserved: reserved }
+        let ports = [(); 3].map(|()| HeldPort::any());
+        let [client, peer, http] = ports.each_ref().map(HeldPort::address);
+        Place { id, client, peer, http, folder: folder.to_owned(), _ports: ports }
     }
 
     /// Starts the node with the page's command. Its configuration lists the founding members.

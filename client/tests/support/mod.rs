@@ -17,7 +17,7 @@ use holdfast_client::v1::members_server::{Members, MembersServer};
 use holdfast_client::v1::plans_server::{Plans, PlansServer};
 use holdfast_client::v1::usage_server::UsageServer;
 use holdfast_client::{Client, ErrorReason, Failure, v1};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpSocket};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::{ReceiverStream, TcpListenerStream};
 use tokio_stream::{Stream, StreamExt};
@@ -255,10 +255,11 @@ impl Asked {
     }
 }
 
-/// An address on which no program listens.
-pub async fn nobody() -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    listener.local_addr().unwrap().to_string()
+/// An address on which no program listens. Its port stays bound until the process ends, so that no other test gets it.
+pub fn nobody() -> String {
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+    Box::leak(Box::new(socket)).local_addr().unwrap().to_string()
 }
 
 impl Member {

@@ -1,11 +1,15 @@
-//! Free loopback ports. Another program may take a port before the node starts; the node then refuses to start, and the run reports
-//! it.
+//! Loopback ports that stay with a node while it does not run.
 
-use std::net::{Ipv4Addr, TcpListener};
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr};
 
-/// Finds this number of different free ports.
-pub(super) fn free_ports(count: usize) -> std::io::Result<Vec<u16>> {
-    let listeners: Vec<TcpListener> =
-        (0..count).map(|_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0))).collect::<Result<_, _>>()?;
-    listeners.iter().map(|listener| Ok(listener.local_addr()?.port())).collect()
+use tokio::net::TcpSocket;
+
+/// Finds a free port. Linux gives it to no other program as long as the socket is open, but the node can listen on it. Other systems
+/// would refuse the node, so the socket is closed there.
+pub(super) fn hold_free_port() -> io::Result<(SocketAddr, Option<TcpSocket>)> {
+    let socket = TcpSocket::new_v4()?;
+    socket.set_reuseaddr(true)?;
+    socket.bind((Ipv4Addr::LOCALHOST, 0).into())?;
+    Ok((socket.local_addr()?, cfg!(target_os = "linux").then_some(socket)))
 }

@@ -5,7 +5,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Child;
 
-use super::ports::free_ports;
+use tokio::net::TcpSocket;
+
+use super::ports::hold_free_port;
 use crate::network::{Link, Network};
 
 /// An address at which a node listens.
@@ -28,24 +30,38 @@ pub(super) struct Seat {
     /// Number of starts.
     pub(super) starts: u64,
     links: Vec<Link>,
+    /// They keep the node's ports from other programs.
+    _held: Vec<TcpSocket>,
 }
 
 impl Seat {
     /// Prepares the directories and free ports of these nodes.
     pub(super) fn prepare(directory: &Path, ids: &[u64], joins: bool) -> io::Result<Vec<Seat>> {
-        let ports = free_ports(3 * ids.len())?;
-        let seat = |(id, ports): (&u64, &[u16])| -> io::Result<Seat> {
-            let port = |at: usize| {
-                let address = format!("127.0.0.1:{}", ports[at]);
-                Port { listen: address.clone(), told: address }
+        let seat = |id: &u64| -> io::Result<Seat> {
+            let mut held = Vec::new();
+            let mut port = || -> io::Result<Port> {
+                let (address, socket) = hold_free_port()?;
+                held.extend(socket);
+                Ok(Port { listen: address.to_string(), told: address.to_string() })
             };
+            let (client, peer, http) = (port()?, port()?, port()?.listen);
             let directory = directory.join(format!("node-{id}"));
             fs::create_dir_all(&directory)?;
-            let (client, peer, http) = (port(0), port(1), port(2).listen);
             let links = Vec::new();
-            Ok(Seat { id: *id, directory, client, peer, http, joins, process: None, starts: 0, links })
+            Ok(Seat {
+                id: *id,
+                directory,
+                client,
+                peer,
+                http,
+                joins,
+                process: None,
+                starts: 0,
+                links,
+                _held: held,
+            })
         };
-        ids.iter().zip(ports.chunks(3)).map(seat).collect()
+        ids.iter().map(seat).collect()
     }
 
     /// Puts proxies in front of the ports for clients and peers. The node tells others the addresses of the proxies.

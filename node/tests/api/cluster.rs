@@ -2,11 +2,12 @@
 
 use std::time::{Duration, Instant};
 
-use holdfast_node::config::{Listen, Member, NodeConfig};
+use holdfast_node::config::{Member, NodeConfig};
 use holdfast_node::serve::{Ports, Running, StartMode};
 use holdfast_proto::v1;
-use tokio::net::TcpSocket;
 use tonic::transport::Channel;
+
+use crate::held_port::HeldPort;
 
 /// Longest wait before a test fails: enough for elections on a loaded machine.
 pub const PATIENCE: Duration = Duration::from_secs(30);
@@ -15,8 +16,8 @@ pub const PATIENCE: Duration = Duration::from_secs(30);
 pub struct Cluster {
     pub nodes: Vec<Option<Running>>,
     pub configs: Vec<NodeConfig>,
-    /// The ports of stopped nodes, by node. They are bound, so that no other test can get them.
-    reserved: Vec<Vec<TcpSocket>>,
+    /// The nodes' first ports. No other test gets one of them while its node is stopped.
+    _held: Vec<HeldPort>,
     _directory: tempfile::TempDir,
 }
 
@@ -43,32 +44,31 @@ impl Cluster {
     pub fn found(count: u64, adjust: impl Fn(&mut NodeConfig)) -> Cluster {
         let directory = tempfile::tempdir().unwrap();
         let mut configs: Vec<_> = (1..=count).map(|id| config(id, directory.path())).collect();
+        let held: Vec<_> = (0..3 * count).map(|_| HeldPort::any()).collect();
+        let listens =
+            configs.iter_mut().flat_map(|config| [&mut config.client, &mut config.peer, &mut config.http]);
+        listens.zip(&held).for_each(|(port, held)| port.listen = held.address());
         let ports: Vec<_> = configs.iter().map(|config| Ports::bind(config).unwrap()).collect();
         let member = |(id, ports): (u64, &Ports)| {
             let at = ports.addresses();
             Member { id, peer: at.peer.clone(), client: at.client.clone(), http: at.http.clone() }
         };
         let members: Vec<_> = (1..=count).zip(&ports).map(member).collect();
-        for (config, at) in configs.iter_mut().zip(&members) {
+        for config in &mut configs {
             config.members.clone_from(&members);
-            config.client.listen.clone_from(&at.client);
-            config.peer.listen.clone_from(&at.peer);
-            config.http.listen.clone_from(&at.http);
             adjust(config);
         }
         let start = |(config, ports): (&NodeConfig, Ports)| {
             Some(Running::start(config, ports, StartMode::Bootstrap).unwrap())
         };
         let nodes = apart(|| configs.iter().zip(ports).map(start).collect());
-        let reserved = configs.iter().map(|_| Vec::new()).collect();
-        Cluster { nodes, configs, reserved, _directory: directory }
+        Cluster { nodes, configs, _held: held, _directory: directory }
     }
 
     /// Stops one node and waits until it has stopped.
     pub fn stop(&mut self, i: usize) {
         if let Some(node) = self.nodes[i].take() {
             apart(|| node.stop().unwrap());
-            self.reserved[i] = reserve_ports(&self.configs[i]);
         }
     }
 
@@ -81,16 +81,12 @@ impl Cluster {
                 }
             }
         });
-        for i in which {
-            self.reserved[*i] = reserve_ports(&self.configs[*i]);
-        }
     }
 
     /// Starts a stopped node again on its directory and ports.
     pub fn start(&mut self, i: usize) {
         let config = &self.configs[i];
         let ports = Ports::bind(config).unwrap();
-        self.reserved[i].clear();
         self.nodes[i] = Some(apart(|| Running::start(config, ports, StartMode::Normal).unwrap()));
     }
 
@@ -126,18 +122,6 @@ impl Drop for Cluster {
             }
         });
     }
-}
-
-/// Binds a node's ports without listening on them. Otherwise a connection of another test could get one of them while the
-/// node is stopped, and the node could not start again.
-fn reserve_ports(config: &NodeConfig) -> Vec<TcpSocket> {
-    let reserve = |port: &Listen| {
-        let socket = TcpSocket::new_v4().unwrap();
-        socket.set_reuseaddr(true).unwrap();
-        socket.bind(port.listen.parse().unwrap()).unwrap();
-        socket
-    };
-    [&config.client, &config.peer, &config.http].map(reserve).into()
 }
 
 /// Runs a blocking function on a separate thread, because the test's thread runs an async runtime.

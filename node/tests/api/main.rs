@@ -11,6 +11,7 @@ mod cluster;
 mod credentials;
 mod events;
 mod fast;
+mod held_port;
 mod history;
 mod lifecycle;
 mod limits;

@@ -4,20 +4,11 @@ use holdfast_node::config::NodeConfig;
 use holdfast_node::serve::{Ports, Running, StartMode};
 use holdfast_proto::v1::members_client::MembersClient;
 use holdfast_proto::{ErrorReason, v1};
-use tokio::net::TcpSocket;
 use tonic::{Response, Status};
 
 use crate::client::{PLAN, assert_invalid, failure, publish};
 use crate::cluster::{Cluster, apart, config, eventually};
-
-/// An address where nothing listens. No other test gets its port while the socket is open.
-fn free_address() -> (TcpSocket, String) {
-    let socket = TcpSocket::new_v4().unwrap();
-    socket.set_reuseaddr(true).unwrap();
-    socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
-    let address = socket.local_addr().unwrap().to_string();
-    (socket, address)
-}
+use crate::held_port::HeldPort;
 
 /// Starts a node that waits to be added. Returns it with its peer address.
 fn join(config: &NodeConfig) -> (Running, String) {
@@ -53,7 +44,8 @@ async fn a_wrong_wish_is_refused_and_changes_nothing() {
     for address in ["", "nowhere", "127.0.0.1:0", "0.0.0.0:7421"] {
         assert_invalid(members.add(add(4, address)).await, "peer_address");
     }
-    let (_silent, nobody) = free_address();
+    let silent = HeldPort::any();
+    let nobody = silent.address();
     assert_invalid(members.add(add(4, &nobody)).await, "peer_address");
     let replace = v1::ReplaceMemberRequest { id: 1, new_id: 1, peer_address: own.clone() };
     assert_invalid(members.replace(replace).await, "new_id");
@@ -86,15 +78,12 @@ async fn every_member_can_move_to_a_new_address() {
     for i in 0..3 {
         cluster.stop(i);
         let config = &mut cluster.configs[i];
-        let mut reserved = Vec::new();
-        for port in [&mut config.client, &mut config.peer, &mut config.http] {
-            let (socket, address) = free_address();
-            port.listen = address;
-            reserved.push(socket);
+        let held = [(); 3].map(|()| HeldPort::any());
+        for (port, held) in [&mut config.client, &mut config.peer, &mut config.http].into_iter().zip(&held) {
+            port.listen = held.address();
         }
         let config = config.clone();
         cluster.start(i);
-        drop(reserved);
         let other = cluster.channel((i + 1) % 3);
         eventually("the other members know the new address", async || {
             let list =

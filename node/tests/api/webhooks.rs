@@ -21,6 +21,7 @@ use tonic::transport::Channel;
 
 use crate::client::*;
 use crate::cluster::{Cluster, eventually};
+use crate::held_port::HeldPort;
 use holdfast_proto::{ErrorReason, v1};
 
 const SECRET: [u8; 32] = *b"0123456789abcdef0123456789abcdef";
@@ -246,7 +247,8 @@ async fn what_is_not_taken_comes_again_and_holds_up_nobody_else() {
 async fn a_receiver_that_hangs_or_is_not_there_is_tried_again() {
     let (_cluster, channel) = founded(1).await;
     // Accepts connections, but never answers.
-    let mute = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let port = HeldPort::any();
+    let mute = TcpListener::bind(port.address()).await.unwrap();
     let address = mute.local_addr().unwrap();
     set(&channel, webhook("acme", &format!("http://{address}/"))).await;
     let problem = async |word: &str| {

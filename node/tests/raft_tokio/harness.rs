@@ -18,6 +18,7 @@ use openraft_rt::Instant as _;
 use openraft_rt_tokio::TokioInstant;
 
 use crate::gate::{Gate, GatedTransport};
+use crate::held_port::HeldPort;
 
 /// Longest wait. It is long because the machine may be busy. No test measures times.
 pub const SOON: Duration = Duration::from_secs(60);
@@ -36,11 +37,14 @@ pub struct Cluster {
     settings: RaftSettings,
     gates: Vec<Arc<Gate>>,
     seats: Vec<Option<Running>>,
+    _ports: [HeldPort; 3],
 }
 
 impl Cluster {
     pub async fn found(settings: RaftSettings) -> Cluster {
-        let listeners: Vec<_> = (0..3).map(|_| bind("127.0.0.1:0".parse().unwrap()).unwrap()).collect();
+        let ports = [(); 3].map(|()| HeldPort::any());
+        let listeners: Vec<_> =
+            ports.iter().map(|port| bind(port.address().parse().unwrap()).unwrap()).collect();
         let founder = |(node_id, listener): (u64, &std::net::TcpListener)| FoundingMember {
             node_id,
             peer_address: listener.local_addr().unwrap().to_string(),
@@ -53,6 +57,7 @@ impl Cluster {
             settings,
             gates: (0..3).map(|_| Arc::default()).collect(),
             seats: (0..3).map(|_| None).collect(),
+            _ports: ports,
         };
         for (id, listener) in (1..=3).zip(listeners) {
             cluster.start_on(id, RaftStartMode::Bootstrap(cluster.founders.clone()), listener).await;
@@ -88,7 +93,7 @@ impl Cluster {
         self.start_on(id, RaftStartMode::Normal, listener).await;
     }
 
-    /// Stops a node cleanly and frees its port.
+    /// Stops a node cleanly.
     pub async fn stop(&mut self, id: u64) {
         let Some(running) = self.seats[id as usize - 1].take() else { return };
         tokio::task::spawn_blocking(move || running.thread.stop()).await.unwrap().unwrap();
