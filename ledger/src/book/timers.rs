@@ -101,7 +101,12 @@ impl<P: Copy + Ord> Timers<P> {
             let is_last = placed.iter().all(|(other, _)| *other <= place);
             let kept = if is_last { CHUNK_LEFT } else { CHUNK_MAX / 2 };
             let (first_later, _) = *placed.select_nth_unstable(kept).1;
-            let slots_of = |part: &[(P, u32)]| part.iter().map(|(_, slot)| *slot).collect();
+            // Both chunks get their full size. Otherwise, timers that come all over the book would each copy a chunk to new memory.
+            let slots_of = |part: &[(P, u32)]| {
+                let mut slots = Vec::with_capacity(CHUNK_MAX);
+                slots.extend(part.iter().map(|(_, slot)| *slot));
+                slots
+            };
             *slots = slots_of(&placed[..kept]);
             chunks.later.insert(first_later, slots_of(&placed[kept..]));
         }
@@ -203,7 +208,10 @@ mod tests {
         (0..100_000).for_each(|slot| timers.schedule(5, 2 * slot, 2 * slot, |slot| slot));
         let chunks = timers.instants[&5].later.len();
         assert!(chunks <= 100_000 / CHUNK_LEFT, "{chunks}");
+        let capacities =
+            |timers: &Timers<u32>| Vec::from_iter(timers.instants[&5].later.values().map(Vec::capacity));
+        let before = capacities(&timers);
         (1..200_000).step_by(1_000).for_each(|slot| timers.schedule(5, slot, slot, |slot| slot));
-        assert_eq!(timers.instants[&5].later.len(), chunks);
+        assert_eq!(capacities(&timers), before, "no chunk was split or moved");
     }
 }
