@@ -19,6 +19,7 @@
 //! | 7 | an entry does less timer work, and more only for the rows that its commands add |
 //! | 8 | an entry serves half as many timers, and checks half as many unused lineages |
 //! | 9 | an entry replays half as many old plans; its first timer work counts toward the work for its new rows |
+//! | 10 | reports; disputed usage; a gateway's own reservations; a tenant's share of each ceiling; unknown usage ends |
 
 use std::borrow::Cow;
 use std::fmt;
@@ -33,7 +34,7 @@ use crate::shard::ShardSubject;
 pub const RULES_VERSION_FIRST: u32 = 1;
 
 /// The newest version that this ledger knows.
-pub const RULES_VERSION_MAX: u32 = PACED_ENTRIES;
+pub const RULES_VERSION_MAX: u32 = NEIGHBOURS;
 
 /// The version that brought the plan key `statements_kept`.
 pub const STATEMENTS_KEPT: u32 = 2;
@@ -70,6 +71,9 @@ pub const SHORTER_ENTRIES: u32 = 8;
 
 /// The version since which the timer work at the beginning of an entry counts toward the work for the entry's new rows.
 pub const PACED_ENTRIES: u32 = 9;
+
+/// The version that keeps tenants apart: reports, disputed usage, a share of each ceiling, and an end for unknown usage.
+pub const NEIGHBOURS: u32 = 10;
 
 /// The version that the commands of emergency shards need.
 static SHARDS_NEED: Need =
