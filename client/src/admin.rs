@@ -172,7 +172,8 @@ impl Client {
     /// Returns the credential that a secret belongs to. Only the hash of the secret is sent.
     ///
     /// # Errors
-    /// *Rejected* with NOT_FOUND if no credential has this secret, or the credential was removed.
+    /// *Rejected* with NOT_FOUND if no credential has this secret, or the credential was removed. If it has expired, the fact
+    /// `expired_at_ms` says when.
     pub async fn find_credential(&self, secret: &str) -> Result<v1::CredentialEntry, CallError> {
         let secret_hash = SecretHash::of(secret).0.to_vec().into();
         let request = v1::FindCredentialRequest { secret_hash, stale: self.options.stale };

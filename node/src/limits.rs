@@ -120,6 +120,10 @@ pub const CLIENT_KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a follower waits for a credential that it does not know: longer than a log entry takes from the leader to it.
 pub const CREDENTIAL_WAIT: Duration = Duration::from_millis(500);
 
+/// How long a node keeps its list of the ends of credentials, for each credential that it had to read for it. For the most
+/// credentials that a book can have, this is 1.3 s.
+pub const EXPIRIES_PAUSE_PER_CREDENTIAL: Duration = Duration::from_micros(20);
+
 /// How often a node checks that the credential of an open stream is still valid.
 pub const CREDENTIAL_CHECK: Duration = Duration::from_secs(2);
 

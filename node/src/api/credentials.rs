@@ -7,7 +7,7 @@ use holdfast_ledger::rules::ACCESS_ROLES;
 use holdfast_proto::answers::encode_credential_set;
 use holdfast_proto::credentials::decode_secret_hash;
 use holdfast_proto::upgrades::RULES_METADATA;
-use holdfast_proto::{Failure, v1};
+use holdfast_proto::{ErrorReason, Failure, v1};
 use tonic::Request;
 
 use super::plans::PlansService;
@@ -67,7 +67,14 @@ impl PlansService {
         });
         // A gateway of an earlier release would treat every holder without a tenant as an operator.
         let found = found.filter(|found| found.role == 0 || supports_roles);
-        let credential = found.ok_or_else(|| failures::not_found("credential with that secret"))?;
+        let credential = found.ok_or_else(|| match self.cx.expired_at_ms(&hash) {
+            // Gateways of earlier releases refuse the caller only for this reason.
+            Some(end_ms) => {
+                Failure::new(ErrorReason::NotFound, "the credential with that secret has expired")
+                    .with_metadata("expired_at_ms", end_ms)
+            }
+            None => failures::not_found("credential with that secret"),
+        })?;
         Ok(v1::FindCredentialResponse { revision, credential: Some(credential) })
     }
 }

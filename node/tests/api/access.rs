@@ -241,3 +241,31 @@ async fn a_stream_without_a_credential_counts_as_long_as_it_is_used() {
     ask().await;
     assert!(unproven().await > before);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn case_210_an_expired_key_is_told_so() {
+    let cluster = Cluster::found(1, closed);
+    let admin = with(&cluster, ADMIN).await;
+    eventually("the cluster has a leader", async || admin.plans().await.ok()).await;
+    let mut brief = set("brief", Holder::Gateway);
+    brief.credential.expires_at_ms = Some(admin.ledger_ms() + 4_000);
+    admin.set_credential(&brief).await.unwrap();
+    let client = with(&cluster, "hf_brief_secret").await;
+    let id = || ReservationId::from_parts(admin.ledger_ms(), rand::random());
+    client.release(id()).await.unwrap();
+    let mut events = client.new_events(None).await.unwrap();
+    let of_stream = loop {
+        if let Err(error) = events.next().await {
+            break error;
+        }
+    };
+    for error in [of_stream, client.release(id()).await.unwrap_err(), client.plans().await.unwrap_err()] {
+        assert_eq!(error.reason(), Some(ErrorReason::Unauthenticated), "{error}");
+        assert!(error.to_string().contains("has expired;"), "{error}");
+    }
+    let found = admin.find_credential("hf_brief_secret").await.unwrap_err();
+    assert_eq!(found.reason(), Some(ErrorReason::NotFound));
+    assert!(found.to_string().contains("expired"), "{found}");
+    let other = admin.find_credential("hf_other_secret").await.unwrap_err();
+    assert!(!other.to_string().contains("expired"), "{other}");
+}

@@ -23,8 +23,10 @@ pub(in crate::api) struct Caller {
 pub(super) enum Unproven {
     /// The request has neither a credential nor a certificate.
     Nothing,
-    /// The credential is not known, or it has expired.
+    /// The credential is not known.
     Unknown,
+    /// The credential has expired.
+    Expired,
     /// The certificate is not one for this cluster.
     Certificate(String),
 }
@@ -136,8 +138,9 @@ impl From<Unproven> for Failure {
                     .to_owned()
             }
             Unproven::Unknown => {
-                "the credential is not valid: it does not exist, has expired, or was removed or replaced".to_owned()
+                "the credential is not valid: it does not exist, or was removed or replaced".to_owned()
             }
+            Unproven::Expired => "the credential has expired; ask for a new one".to_owned(),
             Unproven::Certificate(why) => why,
         };
         Failure::new(ErrorReason::Unauthenticated, message)

@@ -1,5 +1,5 @@
-//! The answer to a call that may last long, such as a stream of events. The answer ends soon after the caller's credential
-//! becomes invalid.
+//! The answer to a call that may last long, such as a stream of events. The answer ends when the caller's credential
+//! expires, and soon after it is removed or replaced.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -14,7 +14,6 @@ use tonic::body::Body;
 
 use super::Caller;
 use crate::api::Context;
-use crate::limits::CREDENTIAL_CHECK;
 
 /// The body of an answer, for as long as the caller's credential is valid.
 pub(in crate::api) struct Lasting {
@@ -28,7 +27,7 @@ pub(in crate::api) struct Lasting {
 
 impl Lasting {
     pub(in crate::api) fn body(body: Body, cx: Arc<Context>, caller: Arc<Caller>) -> Body {
-        let check = Box::pin(sleep(CREDENTIAL_CHECK));
+        let check = Box::pin(sleep(cx.check_pause(&caller)));
         Body::new(Lasting { body, cx, caller, check, has_ended: false })
     }
 }
@@ -54,7 +53,7 @@ impl HttpBody for Lasting {
                     Err(status) => Err(status),
                 }));
             }
-            this.check.as_mut().reset(Instant::now() + CREDENTIAL_CHECK);
+            this.check.as_mut().reset(Instant::now() + this.cx.check_pause(&this.caller));
         }
         Pin::new(&mut this.body).poll_frame(task)
     }

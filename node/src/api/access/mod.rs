@@ -10,6 +10,7 @@
 mod attempts;
 mod caller;
 mod commands;
+mod expired;
 mod lasting;
 
 use std::net::{IpAddr, Ipv4Addr};
@@ -32,10 +33,11 @@ use self::attempts::Attempts;
 pub(super) use self::caller::Caller;
 use self::caller::Unproven;
 pub(super) use self::commands::Hidden;
+use self::expired::Expiries;
 pub(super) use self::lasting::Lasting;
 use super::{Context, deadline, failures};
 use crate::config::{AccessMode, AccessPolicy};
-use crate::limits::CREDENTIAL_WAIT;
+use crate::limits::{CREDENTIAL_CHECK, CREDENTIAL_WAIT};
 use crate::metrics::Metrics;
 use crate::raft::ReadError;
 
@@ -52,6 +54,7 @@ pub(crate) struct Access {
     /// The secret of `access.admin_hash`, with its name.
     first_admin: Option<(SecretHash, ActorName)>,
     attempts: Attempts,
+    expiries: Expiries,
 }
 
 /// What a request says about its caller.
@@ -92,7 +95,7 @@ impl Access {
         metrics.access_open.set((!is_closed).into());
         // The configuration was checked, so the hash is right.
         let first_admin = policy.admin_hash().ok().flatten().zip(ActorName::new(FIRST_ADMIN).ok());
-        Access { is_closed, first_admin, attempts: Attempts::new() }
+        Access { is_closed, first_admin, attempts: Attempts::new(), expiries: Expiries::default() }
     }
 }
 
@@ -150,7 +153,7 @@ impl Context {
             }
             return Ok(Admitted { caller: None, lacks_role });
         }
-        if matches!(found, Err(Unproven::Unknown)) {
+        if matches!(found, Err(Unproven::Unknown | Unproven::Expired)) {
             found = self.recognize_soon(claim).await?;
         }
         let failure = match found {
@@ -195,10 +198,20 @@ impl Context {
         if let Some((_, name)) = self.access.first_admin.as_ref().filter(|(hash, _)| *hash == secret) {
             return Ok(Caller { role: Role::Admin, name: name.clone(), subject: None, secret: Some(secret) });
         }
+        self.holder_of(&secret)
+    }
+
+    fn holder_of(&self, secret: &SecretHash) -> Result<Caller, Unproven> {
         let now_ms = self.now_ms();
         let caller =
-            self.replica().read(|book| book.find_credential(&secret, now_ms).and_then(Caller::of_credential));
-        caller.ok_or(Unproven::Unknown)
+            self.replica().read(|book| book.find_credential(secret, now_ms).and_then(Caller::of_credential));
+        caller.ok_or_else(|| self.expired_at_ms(secret).map_or(Unproven::Unknown, |_| Unproven::Expired))
+    }
+
+    /// When the credential with this secret has expired, ms. Ask only about secrets that the book does not find.
+    pub(super) fn expired_at_ms(&self, secret: &SecretHash) -> Option<u64> {
+        let now_ms = self.now_ms();
+        self.replica().read(|book| self.access.expiries.ended_at_ms(book, secret, now_ms))
     }
 
     /// As [`Context::recognize`], but waits a little for a credential that was just set.
@@ -229,7 +242,7 @@ impl Context {
             let message = "this member has not applied the latest log entries yet; call another member";
             return Err(Failure::new(ErrorReason::NoLeader, message));
         }
-        Ok(Err(Unproven::Unknown))
+        Ok(self.recognize(claim))
     }
 
     /// Why the credential of a caller is no longer valid. `None`: the credential is still valid.
@@ -238,10 +251,19 @@ impl Context {
         if self.access.first_admin.as_ref().is_some_and(|(hash, _)| *hash == secret) {
             return None;
         }
+        match self.holder_of(&secret) {
+            Ok(still) => (still != *caller).then(|| Unproven::Unknown.into()),
+            Err(unproven) => Some(unproven.into()),
+        }
+    }
+
+    /// The time until the credential of an open stream is checked again: at its end at the latest.
+    fn check_pause(&self, caller: &Caller) -> Duration {
         let now_ms = self.now_ms();
-        let still =
-            self.replica().read(|book| book.find_credential(&secret, now_ms).and_then(Caller::of_credential));
-        (still.as_ref() != Some(caller)).then(|| Unproven::Unknown.into())
+        let end_ms = caller.secret.and_then(|secret| {
+            self.replica().read(|book| book.find_credential(&secret, now_ms)?.credential.expires_at_ms)
+        });
+        end_ms.map_or(CREDENTIAL_CHECK, |end_ms| Duration::from_millis(end_ms - now_ms).min(CREDENTIAL_CHECK))
     }
 
     /// Counts and logs a refused call. Returns the pause that its source gets.
