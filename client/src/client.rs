@@ -109,6 +109,20 @@ impl Client {
         client
     }
 
+    /// Returns a handle whose calls end before their deadline if [all members refuse connections](Client::all_members_refuse). For
+    /// callers that have another way to go on. While any member runs, calls wait for an election as usual.
+    #[must_use]
+    pub fn with_fast_failure(&self) -> Client {
+        let mut client = self.clone();
+        client.options.fails_fast = true;
+        client
+    }
+
+    /// Whether every known member has refused a connection, and none has answered since.
+    pub fn all_members_refuse(&self) -> bool {
+        self.core().router.all_refuse()
+    }
+
     /// Returns a handle that asks for the digest of the book with every answer.
     #[must_use]
     pub fn with_digests(&self) -> Client {
@@ -347,7 +361,8 @@ impl Core {
                         if !matches!(reply, Reply::Done) {
                             (at, random) = (Instant::now(), rand::random());
                         }
-                        call.on_reply_of(self.ms_at(at), reply, told, random)
+                        let now_ms = if self.is_futile(options, &reply) { u64::MAX } else { self.ms_at(at) };
+                        call.on_reply_of(now_ms, reply, told, random)
                     }
                 };
                 match next {
@@ -386,6 +401,11 @@ impl Core {
         };
         let queued = asked.peer.submit(Submission { command, want, start: ask.start.clone(), time, reply });
         SentAttempt::To { asked, ending: queued.map(|()| ending), is_release }
+    }
+
+    /// Whether a call should make no further attempt after this reply, although it has time left.
+    pub(crate) fn is_futile(&self, options: &CallOptions, reply: &Reply) -> bool {
+        options.fails_fast && matches!(reply, Reply::NotSent(_)) && self.router.all_refuse()
     }
 
     /// Updates the routes by what a reply says about the member that gave it.

@@ -10,6 +10,7 @@ use holdfast_proto::v1::members_client::MembersClient;
 use holdfast_proto::{Failure, v1};
 use holdfast_tls::{Connector, grpc};
 use tokio::sync::mpsc;
+use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::client::Grpc;
 use tonic::codegen::http::uri::PathAndQuery;
@@ -19,6 +20,7 @@ use tonic::{Code, Request, Status};
 
 use crate::limits::{HEADER_BYTES_MAX, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT};
 use crate::link::{OpenError, Stream, Wire, status_text};
+use crate::refusals::Refusals;
 
 /// The metadata with the credential.
 pub(crate) const AUTHORIZATION: &str = "authorization";
@@ -40,6 +42,7 @@ pub(crate) struct Connecting {
     pub(crate) only_batch: bool,
     /// How often the client asks who the members are.
     pub(crate) members_interval: Duration,
+    pub(crate) refusals: Arc<Refusals>,
 }
 
 impl Connecting {
@@ -105,7 +108,16 @@ impl Dial {
             .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
             .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
             .keep_alive_while_idle(true);
+        let began = Instant::now();
         let channel = grpc::connect(endpoint, self.connecting.tls.clone()).await;
+        match &channel {
+            Ok(_) => self.connecting.refusals.clear(),
+            // A name that is gone counts too. A member that does not answer in time may only be slow.
+            Err(_) if began.elapsed() < self.connecting.timeout => {
+                self.connecting.refusals.add(&self.address)
+            }
+            Err(_) => {}
+        }
         let channel = channel.map_err(|error| self.unreachable(&error))?;
         // If two callers connect at the same time, the first connection is kept.
         Ok(lock(&self.channel).get_or_insert(channel).clone())

@@ -78,6 +78,7 @@ mod lists;
 mod members;
 mod options;
 mod peer;
+mod refusals;
 mod request;
 mod reservation;
 mod reserving;

@@ -24,6 +24,8 @@ pub(crate) struct CallOptions {
     pub(crate) want_quota: bool,
     /// Whether reads and operators' calls make one attempt only.
     pub(crate) once: bool,
+    /// Whether a call ends as soon as every member refuses connections.
+    pub(crate) fails_fast: bool,
     /// How far this machine's clock seems to be ahead, ms. Not 0 only in tests.
     pub(crate) clock_skew_ms: i64,
 }
@@ -63,6 +65,7 @@ impl ClientBuilder {
                 want_digest: false,
                 want_quota: false,
                 once: false,
+                fails_fast: false,
                 clock_skew_ms: 0,
             },
             connect_timeout: CONNECT_TIMEOUT,
@@ -190,6 +193,7 @@ impl ClientBuilder {
                 batch_max: self.batch_max,
                 only_batch: self.only_batch,
                 members_interval: self.members_interval,
+                refusals: std::sync::Arc::default(),
             },
             self.options,
         ))

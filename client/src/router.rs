@@ -101,6 +101,9 @@ impl Router {
 
     /// Records what a call learned about the member that it asked.
     pub(crate) fn advise(&self, asked: &Peer, advice: Advice) {
+        if advice != Advice::Leave {
+            self.connecting.refusals.clear();
+        }
         let mut state = self.lock();
         match advice {
             Advice::Keep => {
@@ -117,6 +120,7 @@ impl Router {
 
     /// Records a list of members that a member sent.
     pub(crate) fn learn(&self, list: v1::ListMembersResponse) {
+        self.connecting.refusals.clear();
         let addresses = list.members.into_iter().map(|member| member.client_address);
         let mut state = self.lock();
         state.routes.learn(addresses.filter(|address| !address.is_empty()));
@@ -133,6 +137,11 @@ impl Router {
     /// Every member that is known.
     pub(crate) fn members(&self) -> Vec<String> {
         self.lock().routes.members().to_vec()
+    }
+
+    /// Whether every known member has refused a connection, and none has answered since.
+    pub(crate) fn all_refuse(&self) -> bool {
+        self.connecting.refusals.has_all(self.lock().routes.members())
     }
 
     pub(crate) fn is_closed(&self) -> bool {

@@ -157,7 +157,8 @@ impl Client {
                 core.tell(&asked, &reply);
             }
             // `u64::MAX` is after every deadline, so the call then makes no further attempt.
-            let now_ms = if self.options.once { u64::MAX } else { core.now_ms() };
+            let is_last = self.options.once || core.is_futile(&self.options, &reply);
+            let now_ms = if is_last { u64::MAX } else { core.now_ms() };
             step = call.on_reply(now_ms, reply, rand::random());
         }
     }
