@@ -18,8 +18,8 @@ mod watched;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use holdfast_proto::ledger::Amounts;
 use holdfast_proto::ledger::ids::RouteName;
+use holdfast_proto::ledger::{Amounts, Unit};
 
 pub use self::place::Place;
 use self::place::ShortPlaces;
@@ -136,6 +136,21 @@ impl Keeper {
         }
     }
 
+    /// Whether requests of this route count for shards.
+    pub fn has_route(&self, route: &RouteName) -> bool {
+        self.plan.routes.contains_key(route)
+    }
+
+    /// Adds the routes of `more` to the plan, so that their requests count before the next [`Keeper::set_plan`].
+    pub fn add_routes(&mut self, mut more: ShardPlan) {
+        if self.plan.routes.is_empty() {
+            self.set_plan(more);
+        } else if self.plan.routes.len() < SUBJECTS_WATCHED_MAX {
+            more.routes.values_mut().for_each(|caps| caps.ttl_ms = caps.ttl_ms.max(1));
+            self.plan.routes.extend(more.routes);
+        }
+    }
+
     /// Counts a request that was admitted, by the ledger or from a shard. `amounts` are what it holds.
     pub fn admitted(&mut self, subject: &ShardSubject, amounts: &Amounts, at_ms: u64) {
         let Some(caps) = self.plan.routes.get(&subject.route).filter(|_| !self.stopped) else { return };
@@ -148,6 +163,30 @@ impl Keeper {
             self.make_room(at_ms);
         }
         self.subjects.entry(subject.clone()).or_default().traffic.add(amounts, at_ms, ttl_ms);
+    }
+
+    /// Notes how many slots the requests of a subject use at this moment. Its shard gets the largest of these numbers. Without them,
+    /// it gets the slots of all requests of a minute.
+    pub fn slots_in_use(&mut self, subject: &ShardSubject, slots: u64, at_ms: u64) {
+        if let Some(watched) = self.subjects.get_mut(subject) {
+            watched.traffic.note_slots(slots, at_ms);
+        }
+    }
+
+    /// Makes room for another gateway: the next round replaces the shard by one with half of `unit`, which does not grow for one `ttl`.
+    pub fn give_way(&mut self, subject: &ShardSubject, id: ShardId, unit: Unit, now_ms: u64) {
+        if let (Some(watched), Some(caps)) =
+            (self.subjects.get_mut(subject), self.plan.routes.get(&subject.route))
+        {
+            watched.give_way(id, unit, now_ms.saturating_add(caps.ttl_ms));
+        }
+    }
+
+    /// Notes that the ledger may have more for a subject now. The next round asks for what is missing.
+    pub fn ask_again(&mut self, subject: &ShardSubject) {
+        if let Some(watched) = self.subjects.get_mut(subject) {
+            watched.ask_again();
+        }
     }
 
     /// Notes that a total or a cap, global or of a tenant, refused a request or crossed the threshold at which requests are
@@ -223,7 +262,9 @@ impl Keeper {
             let sizes: Vec<Size> = ranks.iter().map(size).collect();
             let scaled = scale(&sizes, &caps.per_gateway_max);
             for ((rank, size), amounts) in ranks.into_iter().zip(sizes).zip(scaled) {
-                let subject = busiest[rank].0.clone();
+                let (subject, watched) = (busiest[rank].0.clone(), busiest[rank].1);
+                let amounts =
+                    amounts.and_then(|amounts| watched.within_ceilings(amounts, &size.least, now_ms));
                 wanted[rank] = amounts.map(|amounts| Wanted { subject, amounts, least: size.least });
             }
         }

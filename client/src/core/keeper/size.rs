@@ -19,13 +19,13 @@ pub(super) struct Size {
 
 impl Size {
     /// A size that lasts for one `ttl` at the rate of the busiest minute. Slots are not used up over time, so the shard gets as
-    /// many slots as the requests of that minute took.
+    /// many as were in use at one time, or else as the requests of that minute took.
     pub(super) fn of(traffic: &Traffic, now_ms: u64, ttl_ms: u64) -> Size {
         let (peak, least) = (traffic.peak(now_ms), traffic.average());
         let whole = amounts(|unit| {
             let minute = u128::from(peak.get(unit).unwrap_or(0));
             let lasting = match unit {
-                Unit::Slots => minute,
+                Unit::Slots => traffic.slots_peak(now_ms).map_or(minute, u128::from),
                 Unit::Requests | Unit::Tokens | Unit::Micros => {
                     (minute * u128::from(ttl_ms)).div_ceil(60_000)
                 }

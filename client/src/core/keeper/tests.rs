@@ -499,3 +499,21 @@ fn a_subject_that_needs_other_units_gets_a_new_shard_at_once() {
         assert_eq!(world.round(), Round::default());
     }
 }
+
+#[test]
+fn case_214_a_shard_that_gave_way_stays_smaller_for_one_ttl() {
+    // Columns: what the ledger gave. Expected: what is asked for in its place.
+    for (has, half) in [(50, Some(25)), (1, None)] {
+        let mut world = World::new(1, Amounts::NONE);
+        world.admit("acme", 10);
+        let ask = &world.ask().asks[0];
+        let granted = AskAnswer::Granted { allocated: requests(has), lives_ms: TTL_MS };
+        world.keeper.answered(ask, granted, world.now_ms);
+        world.keeper.give_way(&subject("acme"), ask.id, Unit::Requests, world.now_ms);
+        let round = world.round();
+        assert_eq!((&round.closes[..], asked(&round).first().map(|ask| ask.2)), (&[ask.id][..], half));
+        let rounds = world.rounds(2 * TTL_MS, 2);
+        let grown = rounds.iter().find(|(_, round)| asked(round).iter().any(|ask| ask.2 > 25));
+        assert!(grown.unwrap().0 >= TTL_MS, "{has}: {rounds:?}");
+    }
+}

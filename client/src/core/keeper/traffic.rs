@@ -13,6 +13,8 @@ struct Minute {
     requests: u64,
     /// Amounts by unit.
     sums: [u64; 4],
+    /// The most slots that were in use at one time. 0: they were not measured.
+    slots_peak: u64,
 }
 
 /// Sums per minute, for the size of a shard, and a count over one `ttl`, for how busy the subject is.
@@ -31,11 +33,7 @@ impl Traffic {
     pub(super) fn add(&mut self, amounts: &Amounts, at_ms: u64, ttl_ms: u64) {
         // Calls may arrive out of time order.
         let at_ms = at_ms.max(self.last_at_ms);
-        let number = at_ms / MINUTE_MS;
-        let minute = &mut self.minutes[(number % MINUTES as u64) as usize];
-        if minute.number != number {
-            *minute = Minute { number, ..Minute::default() };
-        }
+        let minute = self.minute(at_ms);
         minute.requests += 1;
         for (unit, amount) in amounts.iter() {
             let sum = &mut minute.sums[unit as usize];
@@ -45,6 +43,20 @@ impl Traffic {
         (self.requests, self.requests_before) = (requests + 1, requests_before);
         self.window = at_ms / ttl_ms;
         self.last_at_ms = at_ms;
+    }
+
+    pub(super) fn note_slots(&mut self, in_use: u64, at_ms: u64) {
+        let minute = self.minute(at_ms.max(self.last_at_ms));
+        minute.slots_peak = minute.slots_peak.max(in_use);
+    }
+
+    fn minute(&mut self, at_ms: u64) -> &mut Minute {
+        let number = at_ms / MINUTE_MS;
+        let minute = &mut self.minutes[(number % MINUTES as u64) as usize];
+        if minute.number != number {
+            *minute = Minute { number, ..Minute::default() };
+        }
+        minute
     }
 
     pub(super) fn last_at_ms(&self) -> u64 {
@@ -72,11 +84,20 @@ impl Traffic {
         amounts(|unit| u128::div_ceil(sum(unit), requests.max(1).into()))
     }
 
-    /// The usage of the busiest minute, for each unit. Considers the current minute and the five minutes before it.
+    /// The usage of the busiest minute, for each unit.
     pub(super) fn peak(&self, now_ms: u64) -> Amounts {
+        amounts(|unit| self.recent(now_ms).map(|minute| minute.sums[unit as usize]).max().unwrap_or(0).into())
+    }
+
+    /// The most slots that were in use at one time. `None` if they were not measured.
+    pub(super) fn slots_peak(&self, now_ms: u64) -> Option<u64> {
+        self.recent(now_ms).map(|minute| minute.slots_peak).max().filter(|slots| *slots > 0)
+    }
+
+    /// The current minute and the five minutes before it.
+    fn recent(&self, now_ms: u64) -> impl Iterator<Item = &Minute> {
         let oldest = (now_ms / MINUTE_MS).saturating_sub(MINUTES as u64 - 1);
-        let recent = || self.minutes.iter().filter(|minute| minute.number >= oldest);
-        amounts(|unit| recent().map(|minute| minute.sums[unit as usize]).max().unwrap_or(0).into())
+        self.minutes.iter().filter(move |minute| minute.number >= oldest)
     }
 
     /// Requests in the window that contains `at_ms`, and in the one before.

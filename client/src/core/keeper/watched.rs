@@ -1,6 +1,6 @@
 //! One subject: its traffic, and the shard that the gateway has asked for.
 
-use holdfast_proto::ledger::Amounts;
+use holdfast_proto::ledger::{Amounts, Unit};
 
 use super::traffic::Traffic;
 use super::{Ask, AskAnswer};
@@ -13,6 +13,8 @@ pub(super) struct Watched {
     shard: Option<AskedShard>,
     /// A new shard may be asked for from this time on.
     ask_again_at_ms: u64,
+    /// By unit: the most to ask for, and until when. The rest is left to other gateways.
+    ceilings: [(u64, u64); Unit::ALL.len()],
 }
 
 /// A shard that the ledger has issued, or may have issued.
@@ -82,6 +84,40 @@ impl Watched {
         }
     }
 
+    pub(super) fn give_way(&mut self, id: ShardId, unit: Unit, until_ms: u64) {
+        let shard = self.shard.as_ref().filter(|shard| shard.id == id);
+        if let Some(has) = shard.and_then(|shard| shard.allocated?.get(unit)) {
+            self.ceilings[unit as usize] = (has / 2, until_ms);
+            self.give_up(id);
+        }
+    }
+
+    /// Lowers `amounts` to the ceilings. `None` if less than `least` is left.
+    pub(super) fn within_ceilings(
+        &self,
+        mut amounts: Amounts,
+        least: &Amounts,
+        now_ms: u64,
+    ) -> Option<Amounts> {
+        for unit in Unit::ALL {
+            let (most, until_ms) = self.ceilings[unit as usize];
+            if now_ms < until_ms && amounts.get(unit).is_some_and(|amount| amount > most) {
+                if most < least.get(unit).unwrap_or(1) {
+                    return None;
+                }
+                amounts.set(unit, Some(most));
+            }
+        }
+        Some(amounts)
+    }
+
+    pub(super) fn ask_again(&mut self) {
+        self.ask_again_at_ms = 0;
+        if let Some(shard) = &mut self.shard {
+            shard.is_filling = true;
+        }
+    }
+
     /// Closes the shard if it has expired or was given up, or if `is_over` is set.
     pub(super) fn close_ended(&mut self, is_over: bool, now_ms: u64) -> Option<ShardId> {
         self.close_if(|shard| {
@@ -128,8 +164,11 @@ impl Watched {
             return Some(AskReason::Extend);
         }
         // If the ledger gives no more, or the subject needs only a little more than before, the next extension is soon enough.
+        // Measured slots have no margin, so each one is asked for.
+        let is_exact = |unit| unit == Unit::Slots && self.traffic.slots_peak(now_ms).is_some();
         let lacks = |(unit, amount): (_, u64)| match shard.is_filling {
             true => allocated.get(unit).unwrap_or(0) < amount,
+            false if is_exact(unit) => shard.wanted.get(unit).unwrap_or(0) < amount,
             false => shard.wanted.get(unit).unwrap_or(0) < amount / 2,
         };
         amounts.iter().any(lacks).then_some(AskReason::Fill)
