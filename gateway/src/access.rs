@@ -22,7 +22,7 @@ use crate::answer::{ErrorAnswer, Style};
 use crate::api::of_identity;
 use crate::app::App;
 use crate::config::AccessMode;
-use crate::identity::Caller;
+use crate::identity::{Caller, EXPIRED};
 
 /// Paths that need no credential while access is open. People and Prometheus read them, and they have no figures of tenants.
 const PAGES: [&str; 3] = ["/metrics", "/openapi.json", "/usage"];
@@ -117,6 +117,7 @@ pub(crate) async fn check_envoy(
         Err(problem) if problem.code() == "limiter_unavailable" => {
             Err(Status::unavailable("the ledger did not answer, so the credential could not be checked"))
         }
+        Err(problem) if problem.detail() == EXPIRED => Err(Status::unauthenticated(EXPIRED)),
         Err(_) => {
             let why = "send a gateway's credential as `authorization: Bearer …` (initial_metadata of the grpc_service), or show \
                        a gateway's certificate";

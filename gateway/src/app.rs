@@ -98,7 +98,7 @@ impl App {
         let client = client.map_err(|error| wrong("endpoints", error.to_string()))?;
         let upstreams = Upstreams::open(&config).map_err(|problem| ServeError::Config(vec![problem]))?;
         let (metrics, tasks) = (Arc::new(Metrics::new()), TaskTracker::new());
-        let reach = Reach::new(&config.ledger, Arc::clone(&metrics));
+        let reach = Reach::probing(&config.ledger, &client, Arc::clone(&metrics));
         let (journal, left) = Journal::open(&config.data_dir.join("journal"))?;
         let journal = Arc::new(journal);
         let operations = Operations::new(

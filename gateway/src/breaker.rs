@@ -53,6 +53,12 @@ impl Breaker {
         was_closed && self.state != BreakerState::Closed
     }
 
+    /// Reports that the other side is certainly away. Returns true if that opens the breaker.
+    pub fn trip(&mut self, now_ms: u64) -> bool {
+        self.failures = self.failures_max;
+        self.failed(now_ms)
+    }
+
     /// Whether the breaker blocks calls.
     pub fn is_open(&self) -> bool {
         self.state != BreakerState::Closed

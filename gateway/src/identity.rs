@@ -62,14 +62,26 @@ pub(crate) struct Credentials {
     cluster: Option<String>,
 }
 
-/// The ledger's answer about a secret. `found` is `None` if no credential has it.
+/// The ledger's answer about a secret.
 #[derive(Clone)]
 struct CachedCaller {
     until: Instant,
     /// The value of [`Credentials::doubted`] when the ledger was asked.
     doubted: u64,
-    found: Option<Arc<Caller>>,
+    found: Found,
 }
+
+/// Whose a secret is.
+#[derive(Clone)]
+enum Found {
+    /// A caller, and the ledger's time at which its credential expires, ms.
+    Caller(Arc<Caller>, Option<u64>),
+    Expired,
+    Nobody,
+}
+
+/// The detail of the answer to an expired credential.
+pub(crate) const EXPIRED: &str = "the credential has expired; ask for a new one";
 
 impl Credentials {
     pub(crate) fn new(
@@ -78,7 +90,7 @@ impl Credentials {
         dev_identity: bool,
         cluster: Option<String>,
     ) -> Self {
-        let client = client.with_deadline(reach.deadline);
+        let client = client.with_deadline(reach.deadline).with_fast_failure();
         Credentials {
             client,
             reach,
@@ -166,27 +178,32 @@ impl Credentials {
         let doubted = self.doubted.load(Ordering::Relaxed);
         let found = match self.known.get(&hash) {
             Some(known) if Instant::now() < known.until && known.doubted == doubted => known.found,
-            known => {
-                let found = match (self.find(secret).await, known) {
-                    // While the ledger does not answer, the last answer stays valid.
-                    (Err(_), Some(CachedCaller { found: Some(last), .. })) => return Ok(last),
-                    (found, _) => found?,
-                };
-                // A new credential may not be known on every member yet, so a refusal is remembered only briefly.
-                let ttl = if found.is_some() { CREDENTIAL_TTL } else { UNKNOWN_CREDENTIAL_TTL };
-                self.known.insert(
-                    hash,
-                    CachedCaller { until: Instant::now() + ttl, doubted, found: found.clone() },
-                );
-                found
-            }
+            known => match (self.find(secret).await, known.map(|known| known.found)) {
+                (Ok(found), _) => {
+                    // A new credential may not be known on every member yet, so a refusal is remembered only briefly.
+                    let is_valid = matches!(found, Found::Caller(..));
+                    let until =
+                        Instant::now() + if is_valid { CREDENTIAL_TTL } else { UNKNOWN_CREDENTIAL_TTL };
+                    self.known.insert(hash, CachedCaller { until, doubted, found: found.clone() });
+                    found
+                }
+                (Err(problem), None | Some(Found::Nobody)) => return Err(problem),
+                // While the ledger does not answer, the last answer stays valid.
+                (Err(_), Some(last)) => last,
+            },
         };
-        found.ok_or_else(|| {
-            ErrorAnswer::unauthenticated("the credential is not valid: it does not exist or was removed")
-        })
+        match found {
+            Found::Caller(caller, end_ms) if end_ms.is_none_or(|end_ms| self.client.ledger_ms() < end_ms) => {
+                Ok(caller)
+            }
+            Found::Caller(..) | Found::Expired => Err(ErrorAnswer::unauthenticated(EXPIRED)),
+            Found::Nobody => Err(ErrorAnswer::unauthenticated(
+                "the credential is not valid: it does not exist or was removed",
+            )),
+        }
     }
 
-    async fn find(&self, secret: &str) -> Result<Option<Arc<Caller>>, ErrorAnswer> {
+    async fn find(&self, secret: &str) -> Result<Found, ErrorAnswer> {
         let _place = self.reach.enter().map_err(|why| ErrorAnswer::ledger_unavailable(why.as_str()))?;
         let found = self.client.find_credential(secret).await.map_err(CallError::without_access);
         match &found {
@@ -194,9 +211,15 @@ impl Credentials {
             Err(error) => self.reach.failed(&error.to_string()),
         }
         match found {
-            Ok(found) => caller_of(&found).map(|caller| Some(Arc::new(caller))),
-            Err(CallError::Rejected(failure)) if failure.reason == ErrorReason::NotFound => Ok(None),
-            Err(CallError::Invalid(_)) => Ok(None),
+            Ok(found) => caller_of(&found).map(|caller| Found::Caller(Arc::new(caller), found.expires_at_ms)),
+            Err(CallError::Rejected(failure)) if failure.reason == ErrorReason::NotFound => {
+                Ok(if failure.facts.metadata.contains_key("expired_at_ms") {
+                    Found::Expired
+                } else {
+                    Found::Nobody
+                })
+            }
+            Err(CallError::Invalid(_)) => Ok(Found::Nobody),
             Err(error) => Err(ErrorAnswer::ledger_unavailable(&error.to_string())),
         }
     }
@@ -315,7 +338,8 @@ mod tests {
         let reach = Reach::new(&bounds, Arc::new(Metrics::new()));
         let credentials = Credentials::new(&client, reach, false, None);
         let remember = |secret: &str, caller: Option<Caller>| {
-            let known = CachedCaller { until: Instant::now(), doubted: 0, found: caller.map(Arc::new) };
+            let found = caller.map_or(Found::Nobody, |caller| Found::Caller(Arc::new(caller), None));
+            let known = CachedCaller { until: Instant::now(), doubted: 0, found };
             credentials.known.insert(Sha256::digest(secret).into(), known);
         };
         let operator = Caller::Operator("ops".parse().unwrap());

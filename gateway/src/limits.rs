@@ -295,7 +295,28 @@ const _: () = assert!(REPLAY_ANSWER_BYTES_MAX as u64 <= REPLAY_BYTES_MAX / 16);
 const _: () = assert!(JOURNAL_KEY_BYTES_MAX <= u8::MAX as usize);
 const _: () = assert!(JOURNAL_FRAME_BYTES + JOURNAL_VALUE_BYTES_MAX < u32::MAX as usize / 2);
 
-/// Longest time between two checks whether the ledger answers again.
+/// The pause before a probe of the ledger. It is shorter during an outage if `ledger.breaker_ms` is.
+pub(crate) const PROBE_PAUSE: Duration = Duration::from_secs(1);
+
+/// The same while all members refuse connections. Such a probe costs them nothing, and callers get the ledger back sooner.
+pub(crate) const PROBE_PAUSE_REFUSED: Duration = Duration::from_millis(100);
+
+/// How long a probe waits for the ledger at least: the detection of a dead leader, and an election.
+pub(crate) const PROBE_DEADLINE_MIN: Duration = Duration::from_secs(3);
+
+/// How long the slots of a caller's own reservation count as in use, if nothing tells the gateway that they still are, ms.
+pub(crate) const SLOTS_UNSEEN_MS: u64 = 60_000;
+
+/// Shards that are missing or too small, and that one round compares with the shards of all other gateways.
+pub(crate) const SHARD_LACKS_PER_ROUND: usize = 8;
+
+/// The log names a subject whose shard was refused once in this time, ms.
+pub(crate) const SHARD_NOTICE_PAUSE_MS: u64 = 600_000;
+
+/// The most subjects that the log names in that time.
+pub(crate) const SHARD_NOTICES_MAX: usize = 32;
+
+/// Longest time between two checks whether a round of the shards is due.
 pub(crate) const SHARD_TICK_MAX: Duration = Duration::from_secs(1);
 
 /// Reservations of callers that the gateway keeps because emergency shards have admitted them. Each has less than a kilobyte.

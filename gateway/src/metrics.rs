@@ -37,6 +37,8 @@ pub(crate) struct Metrics {
     pub(crate) shard_admissions: Counter,
     /// Requests that no emergency shard could admit.
     pub(crate) shard_refusals: Counter,
+    /// Emergency shards that the ledger refused to issue or extend.
+    pub(crate) shard_asks_refused: Counter,
     /// Usable emergency shards.
     pub(crate) shards: Gauge,
     /// 1 if another process was registered under this gateway's name.
@@ -117,6 +119,7 @@ impl Metrics {
             uncounted: Counter::default(),
             shard_admissions: Counter::default(),
             shard_refusals: Counter::default(),
+            shard_asks_refused: Counter::default(),
             shards: Gauge::default(),
             shards_fenced: Gauge::default(),
             plan_unreadable: Gauge::default(),
@@ -163,6 +166,8 @@ impl Metrics {
         r.register("shard_admissions", admitted, self.shard_admissions.clone());
         let refused = "Requests that no emergency shard could admit while the ledger did not answer";
         r.register("shard_refusals", refused, self.shard_refusals.clone());
+        let refused = "Emergency shards that the ledger refused to issue or extend";
+        r.register("shard_asks_refused", refused, self.shard_asks_refused.clone());
         r.register("shards", "Usable emergency shards", self.shards.clone());
         let fenced =
             "1 if another process was registered under this gateway's name; give each gateway its own name";

@@ -1,14 +1,18 @@
-//! Tracks whether the ledger answers, from all calls that a caller waits for.
+//! Tracks whether the ledger answers, from all calls that a caller waits for, and from probes of its own.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use holdfast_client::{CallError, Client, ErrorReason};
 use parking_lot::{Mutex, MutexGuard};
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::sync::{Notify, Semaphore, SemaphorePermit};
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
 
 use crate::breaker::Breaker;
 use crate::config::Ledger;
+use crate::limits::{PROBE_DEADLINE_MIN, PROBE_PAUSE, PROBE_PAUSE_REFUSED};
 use crate::metrics::Metrics;
 
 /// The limits within which one port of the gateway asks the ledger.
@@ -19,8 +23,14 @@ pub(crate) struct Reach {
     waiting: Semaphore,
     breaker: Mutex<Breaker>,
     started: Instant,
-    /// True if a background task reports when the ledger answers again. Then no caller has to try.
-    is_watched: AtomicBool,
+    /// When the ledger last answered a caller, ms after `started`.
+    answered_ms: AtomicU64,
+    /// The client for probes. `None` if this port makes none.
+    prober: Option<Client>,
+    /// The pause between two probes while the breaker is open.
+    pause: Duration,
+    /// Tells [`Reach::watch`] that the breaker has opened.
+    opened: Notify,
     metrics: Arc<Metrics>,
 }
 
@@ -43,13 +53,27 @@ impl NotAsked {
 }
 
 impl Reach {
+    /// Without probes. Only an answer to a running call closes its breaker.
     pub(crate) fn new(bounds: &Ledger, metrics: Arc<Metrics>) -> Arc<Self> {
+        Self::with(bounds, None, metrics)
+    }
+
+    /// With probes. [`Reach::watch`] must run.
+    pub(crate) fn probing(bounds: &Ledger, client: &Client, metrics: Arc<Metrics>) -> Arc<Self> {
+        let deadline = Duration::from_millis(bounds.deadline_ms).max(PROBE_DEADLINE_MIN);
+        Self::with(bounds, Some(client.with_deadline(deadline).with_fast_failure()), metrics)
+    }
+
+    fn with(bounds: &Ledger, prober: Option<Client>, metrics: Arc<Metrics>) -> Arc<Self> {
         Arc::new(Reach {
             deadline: Duration::from_millis(bounds.deadline_ms),
             waiting: Semaphore::new(bounds.waiting_max as usize),
             breaker: Mutex::new(Breaker::new(bounds.breaker_failures, bounds.breaker_ms)),
             started: Instant::now(),
-            is_watched: AtomicBool::new(false),
+            answered_ms: AtomicU64::new(0),
+            prober,
+            pause: Duration::from_millis(bounds.breaker_ms).min(PROBE_PAUSE),
+            opened: Notify::new(),
             metrics,
         })
     }
@@ -60,21 +84,51 @@ impl Reach {
     /// Says why the call must not be made now.
     pub(crate) fn enter(&self) -> Result<SemaphorePermit<'_>, NotAsked> {
         let place = self.waiting.try_acquire().map_err(|_| NotAsked::Busy)?;
-        let may = match self.is_watched() {
-            true => self.is_reachable(),
-            false => self.breaker().lets_through(self.now_ms()),
+        self.is_reachable().then_some(place).ok_or(NotAsked::Away)
+    }
+
+    /// Probes the ledger until `stop` is cancelled: while it is away, and while no caller gets an answer from it. A load balancer
+    /// sends no requests to a gateway that is not ready, so requests cannot be what finds the ledger again.
+    pub(crate) async fn watch(self: Arc<Self>, stop: CancellationToken) {
+        let probing = async {
+            loop {
+                let answered_ms = self.answered_ms.load(Ordering::Relaxed);
+                let pause = match self.is_reachable() {
+                    true => PROBE_PAUSE,
+                    false if self.all_refuse() => self.pause.min(PROBE_PAUSE_REFUSED),
+                    false => self.pause,
+                };
+                let _ = timeout(pause, self.opened.notified()).await;
+                if !self.is_reachable() || self.answered_ms.load(Ordering::Relaxed) == answered_ms {
+                    self.probe().await;
+                }
+            }
         };
-        may.then_some(place).ok_or(NotAsked::Away)
+        stop.run_until_cancelled(probing).await;
     }
 
-    /// From now on a background task reports when the ledger answers again.
-    pub(crate) fn watched(&self) {
-        self.is_watched.store(true, Ordering::Relaxed);
-    }
-
-    /// Whether a background task reports when the ledger answers again.
-    pub(crate) fn is_watched(&self) -> bool {
-        self.is_watched.load(Ordering::Relaxed)
+    /// Whether the ledger answers now. Waits longer than an election takes, so one failure opens the breaker.
+    pub(crate) async fn probe(&self) -> bool {
+        let Some(client) = &self.prober else { return self.is_reachable() };
+        let answered_ms = self.answered_ms.load(Ordering::Relaxed);
+        // A short answer that only a leader with a quorum gives.
+        let why = match client.plans().await.map_err(CallError::without_access) {
+            Err(CallError::Unavailable(failure)) if failure.reason != ErrorReason::Overloaded => {
+                failure.to_string()
+            }
+            Err(CallError::Unknown(unknown)) => unknown.why,
+            _ => {
+                // The failures of callers go on counting: a ledger may answer reads and no writes.
+                if !self.is_reachable() {
+                    self.answered();
+                }
+                return true;
+            }
+        };
+        if self.answered_ms.load(Ordering::Relaxed) == answered_ms {
+            self.note_failure(&why, true);
+        }
+        false
     }
 
     /// Whether the ledger answered lately.
@@ -82,13 +136,9 @@ impl Reach {
         !self.breaker().is_open()
     }
 
-    /// Whether the ledger did not answer lately, and a background task reports when it answers again.
-    pub(crate) fn is_known_away(&self) -> bool {
-        self.is_watched() && !self.is_reachable()
-    }
-
     /// Reports that the ledger answered, also if it refused.
     pub(crate) fn answered(&self) {
+        self.answered_ms.store(self.now_ms(), Ordering::Relaxed);
         if self.breaker().answered() {
             tracing::info!("the ledger answers again");
         }
@@ -97,10 +147,21 @@ impl Reach {
     /// Reports that the ledger did not answer in time.
     pub(crate) fn failed(&self, why: &str) {
         self.metrics.ledger_unavailable.inc();
-        if self.breaker().failed(self.now_ms()) {
+        self.note_failure(why, self.all_refuse());
+    }
+
+    fn all_refuse(&self) -> bool {
+        self.prober.as_ref().is_some_and(Client::all_members_refuse)
+    }
+
+    /// `is_certain`: no further failure is needed to know that the ledger is away.
+    fn note_failure(&self, why: &str, is_certain: bool) {
+        let note = if is_certain { Breaker::trip } else { Breaker::failed };
+        if note(&mut self.breaker(), self.now_ms()) {
+            self.opened.notify_one();
             tracing::warn!(
                 why,
-                "the ledger does not answer; the gateway stops asking it for a while and follows the plan's on_unavailable"
+                "the ledger does not answer; until it does, requests follow the plan's on_unavailable"
             );
         }
     }

@@ -148,6 +148,7 @@ impl Gateway {
             stop.clone(),
         );
         begin(following.boxed());
+        begin(Arc::clone(&app.reach).watch(stop.clone()).boxed());
         proxy::resume(&app);
         begin(Arc::clone(&app.operations).reconcile(stop.clone()).boxed());
         begin(Arc::clone(&app.shards).keep(stop.clone()).boxed());

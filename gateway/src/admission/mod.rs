@@ -95,7 +95,7 @@ impl Admission {
         metrics: Arc<Metrics>,
         traffic: Arc<Traffic>,
     ) -> Self {
-        let client = client.with_quotas();
+        let client = client.with_quotas().with_fast_failure();
         Admission { client, policy, reach, shards, metrics, traffic, refused: RefusedCallers::new() }
     }
 
@@ -105,10 +105,13 @@ impl Admission {
     }
 
     /// Like [`Admission::policy`], but waits for it as long as an admission may take, since a gateway that has just started will
-    /// know it soon.
+    /// know it soon, unless the ledger is away.
     pub(crate) async fn awaited_policy(&self) -> Option<Arc<Policy>> {
         if let Some(policy) = self.policy() {
             return Some(policy);
+        }
+        if !self.reach.is_reachable() {
+            return None;
         }
         let mut latest = self.policy.clone();
         let known = tokio::time::timeout(self.reach.deadline, latest.wait_for(Option::is_some)).await;

@@ -165,6 +165,11 @@ impl ErrorAnswer {
         self.should_retry.or(is_long.then_some(false))
     }
 
+    /// The sentence for people.
+    pub(crate) fn detail(&self) -> &str {
+        &self.detail
+    }
+
     /// The error code for programs.
     pub fn code(&self) -> &'static str {
         self.code

@@ -6,29 +6,36 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
+use holdfast_proto::ledger::plan::OnUnavailable;
 use holdfast_tls::Certificates;
 
 use crate::app::App;
 use crate::limits::CLOCK_OFF_MAX;
 use crate::metrics::ByCertificate;
+use crate::policy::Policy;
 
 /// Says that the process works. Checks nothing else, since a restart would not repair what the gateway depends on.
 pub(super) async fn live() -> &'static str {
     "ok\n"
 }
 
-/// Says whether requests should be sent to this gateway.
+/// Says whether requests should be sent to this gateway: whether it can serve any route.
 pub(super) async fn ready(State(app): State<Arc<App>>) -> Response {
-    let why = if app.tasks.is_closed() {
-        "the gateway is stopping"
-    } else if app.admission.policy().is_none() {
-        "the gateway has not read the plan yet"
-    } else if !app.reach.is_reachable() {
-        "the ledger is out of reach"
-    } else {
-        return format!("ok\n{}", clock_note(&app)).into_response();
+    let why = match app.admission.policy() {
+        _ if app.tasks.is_closed() => "the gateway is stopping",
+        None => "the gateway has not read the plan yet",
+        Some(_) if app.reach.is_reachable() => return format!("ok\n{}", clock_note(&app)).into_response(),
+        Some(policy) if has_open_route(&policy) || app.shards.can_admit() => {
+            let away = "the ledger is out of reach; only open routes and emergency shards admit requests";
+            return format!("ok\n{away}\n{}", clock_note(&app)).into_response();
+        }
+        Some(_) => "the ledger is out of reach",
     };
     (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")).into_response()
+}
+
+fn has_open_route(policy: &Policy) -> bool {
+    policy.plan().routes.iter().any(|route| route.on_unavailable == OnUnavailable::Open)
 }
 
 /// A line about a wrong clock. Empty if the clock is right, or if the ledger has not told its time yet.

@@ -60,7 +60,7 @@ pub(super) async fn document(
     user: Option<&UserId>,
 ) -> Result<Map<String, Value>, ErrorAnswer> {
     let user = user.map(UserId::as_str);
-    let quota = app.client.quota(tenant.as_str(), user).await.map_err(of_call)?;
+    let quota = app.client.with_fast_failure().quota(tenant.as_str(), user).await.map_err(of_call)?;
     let mut document = quota_document(tenant.as_str(), user, &quota);
     let worst = quota.lines.iter().filter_map(|line| Tier::of_number(line.tier)).max().unwrap_or_default();
     document.insert("tier".into(), worst.as_str().into());

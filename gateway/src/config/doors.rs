@@ -22,9 +22,9 @@ pub struct Ledger {
     pub deadline_ms: u64,
     /// Admissions that may wait for the ledger; one more is refused at once.
     pub waiting_max: u32,
-    /// Failures in a row after which the gateway stops asking the ledger for a while.
+    /// Failures in a row after which requests stop waiting for the ledger, until it answers a probe.
     pub breaker_failures: u32,
-    /// How long the gateway then does not ask, ms.
+    /// The pause between these probes, ms. Values over 1000 count as 1000.
     pub breaker_ms: u64,
     /// Emergency shards that the gateway keeps at most, for the busiest tenants; 0: none.
     pub shards: u32,

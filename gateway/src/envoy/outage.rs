@@ -30,14 +30,14 @@ pub(super) struct Outage {
 
 impl Outage {
     pub(super) fn new(client: &Client, reach: Arc<Reach>) -> Self {
-        let client = client.with_deadline(ENVOY_SILENCE);
+        let client = client.with_deadline(ENVOY_SILENCE).with_fast_failure();
         let (is_on, began_ms) = (AtomicBool::new(false), AtomicU64::new(0));
         Outage { client, reach, is_on, started: Instant::now(), began_ms, suspected: Notify::new() }
     }
 
     /// The time since a request first saw the current outage. `None`: the ledger answers.
     pub(super) fn lasts(&self) -> Option<Duration> {
-        if !self.is_on.load(Ordering::Relaxed) && !self.reach.is_known_away() {
+        if !self.is_on.load(Ordering::Relaxed) && self.reach.is_reachable() {
             // Most requests change nothing. Not writing then keeps the cache line shared.
             if self.began_ms.load(Ordering::Relaxed) != 0 {
                 self.began_ms.store(0, Ordering::Relaxed);
@@ -51,7 +51,18 @@ impl Outage {
 
     /// Notes that the ledger has not answered in time.
     pub(super) fn suspect(&self) {
+        if self.client.all_members_refuse() {
+            self.begin();
+        }
         self.suspected.notify_one();
+    }
+
+    fn begin(&self) {
+        if !self.is_on.swap(true, Ordering::Relaxed) {
+            tracing::warn!(
+                "the ledger is out of reach for Envoy's requests; the plan's on_unavailable decides about them"
+            );
+        }
     }
 
     /// Checks the ledger when an answer was late, and during an outage until it answers.
@@ -59,11 +70,7 @@ impl Outage {
         loop {
             self.suspected.notified().await;
             while !self.ledger_answers().await {
-                if !self.is_on.swap(true, Ordering::Relaxed) {
-                    tracing::warn!(
-                        "the ledger is out of reach for Envoy's requests; the plan's on_unavailable decides about them"
-                    );
-                }
+                self.begin();
                 sleep(ENVOY_CHECK_PAUSE).await;
             }
             if self.is_on.swap(false, Ordering::Relaxed) {

@@ -77,6 +77,8 @@ impl Decisions {
         if !asked.reported.is_empty() {
             return self.report(asked, until, place).await;
         }
+        let _slots =
+            self.admission.policy().and_then(|policy| self.app.shards.running(&asked.request, &policy));
         if self.outage.lasts().is_some() {
             return self.without_ledger(&asked, until, place).await;
         }
@@ -102,7 +104,10 @@ impl Decisions {
             },
             Err(Refusal::Unavailable(why)) => {
                 self.outage.suspect();
-                self.without_decision(&asked, why)
+                match self.outage.lasts() {
+                    Some(_) if Instant::now() < until => self.without_ledger(&asked, until, place).await,
+                    _ => self.without_decision(&asked, why),
+                }
             }
             Err(Refusal::Busy(why)) => self.without_decision(&asked, why),
             Err(Refusal::KeyConflict) => {

@@ -136,7 +136,7 @@ impl Operations {
         let left = records::left(entries);
         metrics.journal_operations.set(left.len() as i64);
         Arc::new(Operations {
-            starts: client.with_deadline(deadline),
+            starts: client.with_deadline(deadline).with_fast_failure(),
             client: client.with_deadline(END_DEADLINE).with_quotas(),
             journal: Records(journal),
             left: Arc::new(Mutex::new(left)),

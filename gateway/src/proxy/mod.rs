@@ -33,6 +33,7 @@ use axum::http::header::CONTENT_ENCODING;
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::Response;
 use bytes::{Bytes, BytesMut};
+use futures_util::FutureExt;
 use holdfast_client::{Amounts, Reservation, State, Unit};
 use holdfast_proto::ledger::command;
 use holdfast_proto::ledger::plan::{Price, Route};
@@ -153,6 +154,7 @@ async fn handle(
         Some(room) => problem.with_help(&asked.size_help(room, price.as_deref())),
         None => problem,
     })?;
+    let slots = app.shards.running(&request, &policy);
     let exchange = Box::new(Exchange {
         app: Arc::clone(app),
         head,
@@ -171,7 +173,7 @@ async fn handle(
     });
     // The exchange continues if the caller hangs up, since what runs has to be settled.
     let (answer, answered) = oneshot::channel();
-    app.tasks.spawn(Box::pin(exchange.run(answer)).in_current_span());
+    app.tasks.spawn(Box::pin(exchange.run(answer)).map(|()| drop(slots)).in_current_span());
     let gone = |_| {
         ErrorAnswer::new(
             StatusCode::INTERNAL_SERVER_ERROR,

@@ -11,16 +11,18 @@ use holdfast_proto::certificate::Certificate;
 use holdfast_proto::ledger::ids::ShardId;
 use tokio_util::sync::CancellationToken;
 
-use super::Shards;
+use super::share::Sharing;
+use super::{Shards, plan_of};
 use crate::limits::SHARD_TICK_MAX;
 use crate::policy::Policy;
 
-/// The identity of this gateway process.
+/// This gateway process, as the rounds know it.
 struct Start {
     /// A random secret that only the ledger gets.
     secret: String,
     /// Whether a newer gateway process is registered under the same name.
     is_fenced: bool,
+    sharing: Sharing,
 }
 
 impl Shards {
@@ -28,7 +30,7 @@ impl Shards {
     pub(crate) async fn keep(self: Arc<Self>, stop: CancellationToken) {
         let random: [u8; 32] = rand::random();
         let secret = random.iter().map(|byte| format!("{byte:02x}")).collect();
-        let mut start = Start { secret, is_fenced: false };
+        let mut start = Start { secret, is_fenced: false, sharing: Sharing::new(&self.name) };
         let tick = Duration::from_millis(self.round_ms).min(SHARD_TICK_MAX);
         let mut due_ms = 0;
         self.write_ends().await;
@@ -39,77 +41,54 @@ impl Shards {
                 () = tokio::time::sleep(tick) => {}
             }
             let now_ms = self.clock.now_ms();
-            let is_due = now_ms >= due_ms;
-            if !is_due && self.reach.is_reachable() {
-                continue;
-            }
-            let answers = self.ledger_answers().await;
-            if is_due || !answers {
-                // Also waits a whole round after an outage, so that a bad connection does not make the gateway close and ask
-                // for shards all the time.
+            if !self.reach.is_reachable() {
+                // Waits a whole round after an outage, so that a bad connection does not make the gateway close and ask for shards
+                // all the time.
                 due_ms = now_ms.saturating_add(self.round_ms);
-            }
-            if is_due && answers {
-                self.round(&mut start).await;
+            } else if now_ms >= due_ms {
+                due_ms = now_ms.saturating_add(self.round_ms);
+                if stop.run_until_cancelled(self.may_close()).await == Some(true) {
+                    self.round(&mut start).await;
+                }
             }
         }
+        self.drop_claims(&mut start.sharing);
         self.give_back(&start.secret).await;
     }
 
-    /// Checks whether the ledger answers, so that no caller has to wait to find out. Runs before each round, because the breaker
-    /// opens only after several failures. Otherwise, during an unnoticed outage, the gateway could close shards that callers are
-    /// about to need.
-    pub(super) async fn ledger_answers(&self) -> bool {
-        let has_nothing_to_ask_for = {
-            let book = self.book();
-            book.wallet.is_none() && book.untold.is_empty()
-        };
-        if has_nothing_to_ask_for && !self.reach.is_watched() {
-            // The callers' own requests show whether the ledger answers.
-            return self.reach.is_reachable();
-        }
-        let asked = match self.client.members().await {
-            // A short answer that only the leader gives.
-            Ok(members) if members.leader.is_some() => self.client.plans().await.map(drop),
-            Ok(_) => {
-                self.reach.failed("the cluster has no leader");
-                return false;
-            }
-            Err(error) => Err(error),
-        };
-        match asked.map_err(CallError::without_access) {
-            Err(error @ (CallError::Unavailable(_) | CallError::Unknown(_))) => {
-                self.reach.failed(&error.to_string());
-                false
-            }
-            // Any answer counts.
-            Ok(()) | Err(CallError::Rejected(_) | CallError::Invalid(_)) => {
-                self.reach.answered();
-                true
-            }
-        }
+    /// Whether a round may close shards. During an outage that nobody has noticed yet, callers are about to need them.
+    async fn may_close(&self) -> bool {
+        let has_none = self.book().wallet.is_none();
+        has_none || self.reach.probe().await
     }
 
     async fn round(&self, start: &mut Start) {
         // Shards of earlier starts are closed first, since they take capacity from new ones.
         self.tell_ends().await;
         let Some(policy) = self.policy.borrow().clone() else { return };
-        let plan = self.plan(&policy);
-        let is_registered = {
+        let (is_registered, has_routes) = {
             let now_ms = self.clock.now_ms();
             let mut book = self.book();
-            if plan.routes.is_empty() && book.wallet.is_none() {
+            book.slots.forget(now_ms);
+            let plan = plan_of(self.routes.iter().chain(book.routes()), &policy);
+            let has_routes = !plan.routes.is_empty();
+            if !has_routes && book.wallet.is_none() {
                 return;
             }
             book.keeper.set_plan(plan);
             if let Some(wallet) = book.wallet.as_mut() {
                 wallet.expire(now_ms);
             }
-            book.wallet.is_some()
+            (book.wallet.is_some(), has_routes)
         };
         // A fenced process still closes its shards. Its keeper requests no new shards.
         if !(start.is_fenced || is_registered || self.register(start).await) {
             return;
+        }
+        let shares = has_routes && !start.is_fenced;
+        match shares {
+            true => self.look_around(&mut start.sharing).await,
+            false => self.drop_claims(&mut start.sharing),
         }
         let now_ms = self.clock.now_ms();
         let ledger_ms = self.client.ledger_ms();
@@ -128,6 +107,9 @@ impl Shards {
             wallet.shards(now_ms).filter(|shard| shard.state == ShardState::Usable).count()
         });
         self.metrics.shards.set(usable.unwrap_or(0) as i64);
+        if shares {
+            self.claim(&mut start.sharing, &start.secret, &policy).await;
+        }
     }
 
     /// Registers this process. The ledger refuses the first attempt if an earlier process was registered. The refusal names the
@@ -142,7 +124,6 @@ impl Shards {
                         "the gateway is registered for emergency shards"
                     );
                     self.book().wallet = Some(Wallet::new(entry.boot_epoch));
-                    self.reach.watched();
                     return true;
                 }
                 Err(CallError::Rejected(failure)) if failure.reason == ErrorReason::WrongIdentity => {
@@ -188,8 +169,9 @@ impl Shards {
         for (ask, answer) in asks.iter().zip(answers) {
             let answer = match answer {
                 Ok(certificate) => self.take(ask, &certificate, asked_at_ms, policy),
-                Err(failure) => self.refused_ask(start, &failure),
+                Err(failure) => self.refused_ask(start, ask, &failure),
             };
+            self.note_granted(&mut start.sharing, ask, answer, policy);
             self.book().keeper.answered(ask, answer, now_ms);
         }
     }
@@ -227,7 +209,7 @@ impl Shards {
         }
     }
 
-    fn refused_ask(&self, start: &mut Start, failure: &Failure) -> AskAnswer {
+    fn refused_ask(&self, start: &mut Start, ask: &Ask, failure: &Failure) -> AskAnswer {
         match failure.reason {
             // All shard requests of one call are refused together, so one log line is enough.
             ErrorReason::WrongIdentity if start.is_fenced => AskAnswer::Refused,
@@ -249,7 +231,10 @@ impl Shards {
                 AskAnswer::Refused
             }
             ErrorReason::EpochClosed => AskAnswer::EpochClosed,
-            _ => AskAnswer::Refused,
+            _ => {
+                self.note_refused(&mut start.sharing, ask, failure);
+                AskAnswer::Refused
+            }
         }
     }
 }

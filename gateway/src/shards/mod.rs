@@ -3,12 +3,15 @@
 //!
 //! The decisions are made in the client crate, without I/O: [`Wallet`] admits requests, [`Keeper`] decides what to ask for.
 
+mod claims;
 mod clock;
 mod close;
 mod earlier;
 mod journal;
 mod keep;
 mod run;
+mod share;
+mod slots;
 #[cfg(test)]
 mod tests;
 
@@ -16,8 +19,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use holdfast_client::core::keeper::{Keeper, Place, ShardCaps, ShardPlan};
-use holdfast_client::core::wallet::Wallet;
-use holdfast_client::{Client, Rejection};
+use holdfast_client::core::wallet::{ShardFigures, ShardState, Wallet};
+use holdfast_client::{Client, Rejection, Unit};
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::{RouteName, ShardId};
 use holdfast_proto::ledger::plan::{Emergency, Level, OnUnavailable, Shape};
@@ -27,6 +30,7 @@ use self::clock::Clock;
 use self::close::ClosedShard;
 pub(crate) use self::journal::ShardJournal;
 pub(crate) use self::run::{NotStarted, ShardRun};
+use self::slots::Slots;
 use crate::config::GatewayConfig;
 use crate::journal::Entry;
 use crate::limits::SHARD_ROUTES_MAX;
@@ -55,6 +59,7 @@ struct ShardsState {
     /// `None` until this process is registered.
     wallet: Option<Wallet>,
     keeper: Keeper,
+    slots: Slots,
     /// Further routes, which requests of Envoy or of the JSON API name.
     named_routes: BTreeSet<RouteName>,
     /// The routes that `named_routes` had when it was last full.
@@ -89,7 +94,7 @@ impl Shards {
             routes.extend(config.envoy.default_route.parse::<RouteName>().ok());
         }
         Arc::new(Shards {
-            client: client.with_deadline(reach.deadline),
+            client: client.with_deadline(reach.deadline).with_fast_failure(),
             name: config.name.clone(),
             routes,
             round_ms: config.shard_round_ms,
@@ -101,6 +106,7 @@ impl Shards {
             book: Mutex::new(ShardsState {
                 wallet: None,
                 keeper: Keeper::new(config.ledger.shards as usize),
+                slots: Slots::default(),
                 named_routes: BTreeSet::new(),
                 earlier_routes: BTreeSet::new(),
                 closing: BTreeSet::new(),
@@ -118,8 +124,24 @@ impl Shards {
             if !self.routes.contains(&subject.route) {
                 book.note_route(&subject.route);
             }
+            if !book.keeper.has_route(&subject.route) {
+                book.keeper.add_routes(plan_of([&subject.route], policy));
+            }
             book.keeper.admitted(&subject, &request.amounts_asked(), now_ms);
         }
+    }
+
+    /// Whether any shard has something left to admit requests with.
+    pub(crate) fn can_admit(&self) -> bool {
+        let has_room = |shard: ShardFigures<'_>| {
+            // What running requests hold may come back, and slots always do.
+            let is_left = |(unit, _): (Unit, u64)| {
+                let columns = shard.columns[unit as usize];
+                unit == Unit::Slots || columns.over == 0 && columns.available + columns.reserved > 0
+            };
+            shard.state == ShardState::Usable && shard.terms.allocated.iter().all(is_left)
+        };
+        self.with_wallet(|wallet, now_ms| wallet.shards(now_ms).any(has_room)).unwrap_or(false)
     }
 
     /// Notes that a limit refused a request. Requests take precedence: where a total or a cap is used up, no shard may hold any
@@ -173,21 +195,20 @@ impl Shards {
     fn book(&self) -> MutexGuard<'_, ShardsState> {
         self.book.lock()
     }
+}
 
-    /// What the plan says about this gateway's shards.
-    fn plan(&self, policy: &Policy) -> ShardPlan {
-        let mut routes = BTreeMap::new();
-        let named: Vec<RouteName> = self.book().routes().cloned().collect();
-        for route in self.routes.iter().chain(&named) {
-            // If the plan chooses the route by model or region, any match stands for all.
-            if let Some(emergency) = policy.emergency_of_route(route) {
-                let caps = ShardCaps { ttl_ms: emergency.ttl_ms, per_gateway_max: emergency.per_gateway_max };
-                routes.insert(route.clone(), caps);
-            }
+/// What the plan says about the shards of these routes.
+fn plan_of<'a>(named: impl IntoIterator<Item = &'a RouteName>, policy: &Policy) -> ShardPlan {
+    let mut routes = BTreeMap::new();
+    for route in named {
+        // If the plan chooses the route by model or region, any match stands for all.
+        if let Some(emergency) = policy.emergency_of_route(route) {
+            let caps = ShardCaps { ttl_ms: emergency.ttl_ms, per_gateway_max: emergency.per_gateway_max };
+            routes.insert(route.clone(), caps);
         }
-        let (by_model, by_region) = policy.shards_look_at();
-        ShardPlan { routes, by_model, by_region }
     }
+    let (by_model, by_region) = policy.shards_look_at();
+    ShardPlan { routes, by_model, by_region }
 }
 
 impl ShardsState {

@@ -172,19 +172,6 @@ async fn a_busy_route_stays_known_in_a_flood_of_others() {
     assert!(book.routes().count() <= 2 * SHARD_ROUTES_MAX);
 }
 
-/// Callers no longer probe the ledger. If this process did not probe it either, it would refuse callers for ever.
-#[tokio::test]
-async fn a_start_that_was_registered_asks_the_ledger_also_without_shards() {
-    let dir = tempfile::tempdir().unwrap();
-    let (shards, _, _) = start(dir.path());
-    assert!(shards.ledger_answers().await, "nobody has asked yet");
-    // The ledger has forgotten this start.
-    shards.reach.watched();
-    let before = shards.metrics.ledger_unavailable.get();
-    assert!(!shards.ledger_answers().await);
-    assert_eq!(shards.metrics.ledger_unavailable.get(), before + 1);
-}
-
 #[tokio::test]
 async fn what_cannot_be_written_down_does_not_start() {
     let dir = tempfile::tempdir().unwrap();

@@ -2,6 +2,7 @@
 
 mod access;
 mod at_once;
+mod away;
 mod background;
 mod callers;
 mod check_list;
@@ -19,6 +20,7 @@ mod reservations;
 mod restarts;
 mod schemas;
 mod shards;
+mod sharing;
 mod stored;
 mod streams;
 mod tls;

@@ -31,7 +31,6 @@ async fn warm(world: &World, door: &Door) -> u64 {
     .await;
     let made = Cell::new(0);
     eventually("the gateway has a shard", async || {
-        // The first ones do not count for its size: the gateway learns the route from them.
         if made.get() < 40 {
             made.set(made.get() + 1);
             let id = new_id(world);

@@ -293,7 +293,7 @@ async fn keys_are_believed_while_the_ledger_is_away() {
         );
     }
     assert!(began.elapsed() < Duration::from_secs(30), "{:?}", began.elapsed());
-    assert_eq!(door.get("/readyz", &[]).await.status, 503);
+    assert!(door.get("/readyz", &[]).await.text.starts_with("ok\nthe ledger is out of reach"));
     let told = ask("Bearer hf_k9_nothing").await.text;
     assert!(!told.contains("127.0.0.1"), "the answer does not name any node: {told}");
 }

@@ -28,12 +28,6 @@ pub fn requests(amounts: &Option<v1::Amounts>) -> Option<u64> {
 
 /// Sends requests until the gateway has a shard. Returns how many it has sent.
 pub async fn warm(world: &World, door: &Door, name: &str) -> u64 {
-    // Requests before the first round of the gateway do not count for the size of its shards.
-    eventually("the gateway is registered", async || {
-        let known = world.ledger.shard_keys().await.ok()?.gateways;
-        known.iter().any(|gateway| gateway.name == name).then_some(())
-    })
-    .await;
     let asked = Cell::new(0);
     eventually("the gateway has a shard of 10", async || {
         // With more requests, the pool would not give two full shards, and a tenant with one request would get no shard.

@@ -123,3 +123,14 @@ async fn what_was_let_through_is_booked_when_the_ledger_is_back() {
     .await;
     world.audit().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn case_213_envoy_does_not_wait_for_members_that_refuse_connections() {
+    let mut world = World::new(&format!("{ROUTES}limits:\n{LIMITS}")).await;
+    let envoy = Asked::new(&world, |config| config.envoy.deadline_ms = 60_000).await;
+    world.cluster.stop(0);
+    let asked = envoy.ask(&[&[("tenant", "acme"), ("route", "open")]], 1);
+    let answer =
+        tokio::time::timeout(crate::cluster::PATIENCE / 2, asked).await.expect("it waits for its deadline");
+    assert_eq!(answer.unwrap().overall_code(), Code::Ok);
+}

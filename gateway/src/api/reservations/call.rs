@@ -102,7 +102,7 @@ async fn arrive(patience: Duration, headers: &HeaderMap, mut body: Body) -> Resu
 impl Call {
     /// The client for calls that the caller waits for.
     pub(super) fn client(&self) -> Client {
-        let client = self.app.client.with_deadline(self.app.reach.deadline);
+        let client = self.app.client.with_deadline(self.app.reach.deadline).with_fast_failure();
         if self.wants_quota { client.with_quotas() } else { client }
     }
 
@@ -132,6 +132,7 @@ impl Call {
 
     /// The answer to a call that the ledger has decided.
     pub(super) fn answer(&self, decided: &Decided) -> Response {
+        self.app.shards.heard(decided);
         let document = match &decided.done {
             Done::Receipt(receipt) => receipt_document(decided.revision, &v1::Receipt::from(&**receipt)),
             Done::Tombstone(id) => tombstone_document(decided.revision, *id),

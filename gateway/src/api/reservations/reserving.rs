@@ -60,7 +60,7 @@ pub(super) async fn reserve(Id(id): Id, call: Call) -> Result<Response, ErrorAns
         Ok(decided) => {
             // The gateway keeps emergency shards for its busiest tenants.
             if let Some(policy) = call.app.admission.policy() {
-                call.app.shards.admitted(&asked.request, &policy);
+                call.app.shards.reserved(&asked.request, &decided, &policy);
             }
             call.note(&decided, asked.request.model);
             Ok(call.answer(&decided))

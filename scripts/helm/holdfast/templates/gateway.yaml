@@ -70,6 +70,7 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
+          # Without the ledger, a gateway stays ready while an open route or an emergency shard can admit requests.
           readinessProbe:
             httpGet: { path: /readyz, port: http, scheme: {{ $scheme }} }
             periodSeconds: 2
