@@ -44,7 +44,7 @@ impl Peer {
             match running.queue.try_send(submission) {
                 Ok(()) => return Ok(()),
                 Err(mpsc::error::TrySendError::Full(_)) => {
-                    return Err(Failure::overloaded("QUEUE_COMMANDS_MAX"));
+                    return Err(Failure::overloaded("client_queue"));
                 }
                 // The stream was lost, and its task has ended all its commands.
                 Err(mpsc::error::TrySendError::Closed(back)) => submission = back,
@@ -54,7 +54,7 @@ impl Peer {
         let task = tokio::spawn(Link::new(Arc::clone(&self.dial), commands).run());
         let sent = queue.try_send(submission);
         *link = Some(RunningLink { queue, task });
-        sent.map_err(|_| Failure::overloaded("QUEUE_COMMANDS_MAX"))
+        sent.map_err(|_| Failure::overloaded("client_queue"))
     }
 
     /// Closes the queue and waits until all queued commands have ended.

@@ -415,7 +415,7 @@ async fn when_the_queue_is_full_the_client_says_so_and_later_everybody_is_told()
         }
     };
     let failure = tokio::time::timeout(PATIENCE, filling).await.expect("the queue should be full by now");
-    assert_eq!(failure.facts.metadata["ceiling"], "QUEUE_COMMANDS_MAX");
+    assert_eq!(failure.facts.metadata["ceiling"], "client_queue");
     // When the stream is lost, all callers get an answer, including the queued ones.
     member.refuses_streams(Failure::new(ErrorReason::Denied, "no more").to_status());
     member.next().await.end_stream().await;

@@ -22,6 +22,7 @@ use crate::answer::{ErrorAnswer, Style};
 use crate::api::of_identity;
 use crate::app::App;
 use crate::config::AccessMode;
+use crate::door;
 use crate::identity::{Caller, EXPIRED};
 
 /// Paths that need no credential while access is open. People and Prometheus read them, and they have no figures of tenants.
@@ -47,6 +48,9 @@ pub(crate) async fn check(State(app): State<Arc<App>>, request: Request, next: N
     };
     match caller {
         Ok(caller) if may.admits(caller.role()) => {
+            if let Err(problem) = door::seat(&mut head.extensions, &caller) {
+                return problem.respond(Style::Problem);
+            }
             head.extensions.insert(caller);
             next.run(Request::from_parts(head, body)).await
         }

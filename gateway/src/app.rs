@@ -2,19 +2,20 @@
 
 use std::sync::Arc;
 
+use holdfast_ceiling::{Ceiling, Ceilings};
 use holdfast_client::{Client, ClientBuilder};
 use holdfast_proto::ledger::ids::RegionName;
 use holdfast_tls::{Certificates, ServerSettings};
-use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::admission::Admission;
 use crate::api::{Known, OnShards};
-use crate::config::{ConfigProblem, GatewayConfig, blocks};
+use crate::config::{ConfigProblem, GatewayConfig};
 use crate::envoy::{Charges, Source};
 use crate::identity::Credentials;
 use crate::journal::Journal;
+use crate::limits::QUOTA_READS_MAX;
 use crate::metrics::Metrics;
 use crate::openai::estimator_digest;
 use crate::operations::{OperationReceipts, Operations};
@@ -56,7 +57,9 @@ pub(crate) struct App {
     pub(crate) upstreams: Upstreams,
     pub(crate) background: Background,
     /// Memory for request bodies that are not forwarded yet.
-    pub(crate) room: Arc<Semaphore>,
+    pub(crate) room: Ceiling,
+    /// Calls of `/api/quota` that are being answered.
+    pub(crate) quota_reads: Ceiling,
     pub(crate) replays: Replays,
     pub(crate) metrics: Arc<Metrics>,
     /// What was answered and refused, for the ledger.
@@ -97,7 +100,8 @@ impl App {
         let client = token.into_iter().fold(client, ClientBuilder::token).connect_lazy();
         let client = client.map_err(|error| wrong("endpoints", error.to_string()))?;
         let upstreams = Upstreams::open(&config).map_err(|problem| ServeError::Config(vec![problem]))?;
-        let (metrics, tasks) = (Arc::new(Metrics::new()), TaskTracker::new());
+        let metrics = Arc::new(Metrics::of(Ceilings::new(config.requests.tenant_share_percent)));
+        let (ceilings, tasks) = (Arc::clone(&metrics.ceilings), TaskTracker::new());
         let reach = Reach::probing(&config.ledger, &client, Arc::clone(&metrics));
         let (journal, left) = Journal::open(&config.data_dir.join("journal"))?;
         let journal = Arc::new(journal);
@@ -122,7 +126,7 @@ impl App {
         let charges =
             |source: Source| Charges::new(Arc::clone(&journal), &left, &client, Arc::clone(&metrics), source);
         let (charges, reports) = (charges(Source::ENVOY), charges(Source::API));
-        let traffic = Arc::new(Traffic::default());
+        let traffic = Arc::new(Traffic::new(&ceilings));
         let admission = Admission::new(
             &client,
             policy,
@@ -147,14 +151,15 @@ impl App {
             charges,
             reports,
             known: Known::new(),
-            on_shards: OnShards::default(),
+            on_shards: OnShards::new(&ceilings),
             reach,
             journal,
             operations,
             upstreams,
-            background: Background::new(),
-            room: Arc::new(Semaphore::new(blocks(config.requests.bodies_bytes_max) as usize)),
-            replays: Replays::new(),
+            background: Background::new(&ceilings),
+            room: ceilings.add("body_bytes", config.requests.bodies_bytes_max),
+            quota_reads: ceilings.add("quota_reads", QUOTA_READS_MAX),
+            replays: Replays::new(&ceilings),
             metrics,
             traffic,
             estimator: estimator_digest(),

@@ -17,7 +17,7 @@ use sha2::{Digest, Sha256};
 
 use crate::answer::ErrorAnswer;
 use crate::limits::{CREDENTIAL_TTL, CREDENTIALS_CACHED_MAX, UNKNOWN_CREDENTIAL_TTL};
-use crate::reach::Reach;
+use crate::reach::{NotAsked, Reach};
 
 /// An identified caller.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,6 +38,14 @@ pub enum Caller {
 }
 
 impl Caller {
+    /// The tenant whose shares the caller uses. `None` for the platform's own callers.
+    pub(crate) fn tenant(&self) -> Option<&TenantId> {
+        match self {
+            Caller::Tenant { tenant, .. } => Some(tenant),
+            Caller::Operator(_) | Caller::Gateway(_) | Caller::Observer(_) => None,
+        }
+    }
+
     /// The role in the table of routes.
     pub(crate) fn role(&self) -> Role {
         match self {
@@ -204,7 +212,10 @@ impl Credentials {
     }
 
     async fn find(&self, secret: &str) -> Result<Found, ErrorAnswer> {
-        let _place = self.reach.enter().map_err(|why| ErrorAnswer::ledger_unavailable(why.as_str()))?;
+        let _place = self.reach.enter_unnamed().map_err(|why| match why {
+            NotAsked::Busy(full) => ErrorAnswer::limiter_busy(&full.into()),
+            NotAsked::Away => ErrorAnswer::ledger_unavailable(why.as_str()),
+        })?;
         let found = self.client.find_credential(secret).await.map_err(CallError::without_access);
         match &found {
             Ok(_) | Err(CallError::Rejected(_) | CallError::Invalid(_)) => self.reach.answered(),

@@ -10,8 +10,11 @@ pub const EVENT_BYTES_MAX: usize = 8 << 20;
 /// than its text.
 pub const BODY_FIELDS_MAX: usize = 1_000;
 
-/// Memory for bodies is given out in blocks of this size, bytes. So a 32-bit number of blocks covers 4 TiB.
-pub const BODY_BLOCK_BYTES: u64 = 1 << 10;
+/// While all connections are taken, the gateway checks this often whether one has been silent for too long.
+pub const SEAT_PAUSE: Duration = Duration::from_millis(100);
+
+/// Calls of `/api/quota` at the same time. An answer has up to a thousand lines.
+pub const QUOTA_READS_MAX: u64 = 512;
 
 /// The first release's journal counts as damaged after the gateway dies this many times in a row while opening it.
 pub const JOURNAL_OPENINGS_MAX: u32 = 3;
@@ -139,7 +142,7 @@ pub const REPLAY_BYTES_MAX: u64 = 64 << 20;
 /// Largest answer that is kept for repeated requests, bytes.
 pub const REPLAY_ANSWER_BYTES_MAX: usize = 1 << 20;
 
-/// Requests without an answer that the gateway remembers, so that it charges them once. An entry takes some 50 bytes.
+/// Requests without an answer that the gateway remembers, so that it charges them once. An entry takes some 200 bytes.
 pub const UNANSWERED_MAX: usize = 100_000;
 
 /// How long an answer is kept for repeated requests. By default the ledger remembers the reservation for the same time.
@@ -181,6 +184,9 @@ pub const RESPONSE_PAUSE_MAX: Duration = Duration::from_secs(15);
 
 /// How long the provider may take to answer.
 pub const RESPONSE_PATIENCE: Duration = Duration::from_secs(30);
+
+/// Background responses that the gateway follows at the same time. Each has a task, and takes some kilobytes.
+pub const RESPONSES_MAX: u64 = 100_000;
 
 /// The maximum number of concurrent polls to one upstream.
 pub const RESPONSE_QUESTIONS_MAX: usize = 32;
@@ -267,9 +273,9 @@ pub const TRAFFIC_REPORT_ROWS: usize = 1_000;
 /// Parts of the counted traffic, each with its own lock.
 pub const TRAFFIC_PARTS: usize = 8;
 
-/// The maximum number of rows per part that name a model or a limit. The same number of further rows may name only a tenant. A
-/// row has about 150 bytes, and up to 700 with the longest names.
-pub const TRAFFIC_PART_ROWS: usize = 500;
+/// The maximum number of rows that name a model or a limit. The same number of further rows may name only a tenant. A row has
+/// about 150 bytes, and up to 700 with the longest names.
+pub const TRAFFIC_ROWS_MAX: u64 = 4_000;
 
 /// How long the gateway waits for the ledger to take the last traffic report when it stops.
 pub const TRAFFIC_LAST_PATIENCE: Duration = Duration::from_secs(2);

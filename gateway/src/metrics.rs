@@ -1,8 +1,10 @@
 //! The metrics of the gateway, shown at `/metrics`. Every label has a fixed set of values, so the number of series does not
 //! depend on tenants, users or limits. Only in [`GenAi`] a label names models, of which it shows a bounded number.
 
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
+use holdfast_ceiling::Ceilings;
 use prometheus_client::encoding::{EncodeLabelSet, prometheus_text};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -15,6 +17,8 @@ use crate::gen_ai::GenAi;
 /// The metrics of one gateway.
 pub(crate) struct Metrics {
     registry: Registry,
+    /// What tenants can use up. Each part of the gateway adds its own ceilings.
+    pub(crate) ceilings: Arc<Ceilings>,
     /// Requests for forwarded paths, by outcome.
     pub(crate) requests: Family<Outcome, Counter>,
     /// Attempts at each of several upstreams, by outcome.
@@ -102,12 +106,18 @@ pub(crate) struct Reason {
 }
 
 impl Metrics {
+    #[cfg(test)]
     pub(crate) fn new() -> Self {
+        Metrics::of(Ceilings::new(holdfast_ceiling::limits::SHARE_PERCENT))
+    }
+
+    pub(crate) fn of(ceilings: Ceilings) -> Self {
         // 100 µs to 13 s, doubling. The first byte of a model's answer may take longer: 1 ms to 4 min.
         let fast = || Histogram::new(exponential_buckets(0.000_1, 2.0, 18));
         let slow = || Histogram::new(exponential_buckets(0.001, 2.0, 19));
         let mut metrics = Metrics {
             registry: Registry::with_prefix("holdfast_gateway"),
+            ceilings: Arc::new(ceilings),
             requests: Family::default(),
             attempts: Family::default(),
             decisions: Family::default(),
@@ -196,6 +206,7 @@ impl Metrics {
         r.register_with_unit("unknown_age", age, Unit::Seconds, self.unknown_age_seconds.clone());
         let open = "1 if the gateway's own pages and Envoy's port need no credential (access.mode)";
         r.register("access_open", open, self.access_open.clone());
+        r.register_collector(Box::new(Arc::clone(&self.ceilings)));
     }
 
     /// Counts a request by its outcome.

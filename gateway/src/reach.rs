@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use holdfast_client::{CallError, Client, ErrorReason};
+use holdfast_ceiling::{Ceiling, Full, Permit};
+use holdfast_client::{CallError, Client, ErrorReason, TenantId};
 use parking_lot::{Mutex, MutexGuard};
-use tokio::sync::{Notify, Semaphore, SemaphorePermit};
+use tokio::sync::Notify;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
@@ -20,7 +21,9 @@ pub(crate) struct Reach {
     /// How long one call may take.
     pub(crate) deadline: Duration,
     /// Permits for calls that wait for the ledger.
-    waiting: Semaphore,
+    waiting: Ceiling,
+    /// The same for calls that find out who a caller is. Anybody can cause these, so they have their own ceiling.
+    unnamed: Ceiling,
     breaker: Mutex<Breaker>,
     started: Instant,
     /// When the ledger last answered a caller, ms after `started`.
@@ -38,7 +41,7 @@ pub(crate) struct Reach {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum NotAsked {
     /// The ledger answers, but too many calls wait for it.
-    Busy,
+    Busy(Full),
     /// The ledger did not answer lately.
     Away,
 }
@@ -46,7 +49,7 @@ pub(crate) enum NotAsked {
 impl NotAsked {
     pub(crate) fn as_str(self) -> &'static str {
         match self {
-            NotAsked::Busy => "too many requests wait for the ledger",
+            NotAsked::Busy(_) => "too many requests wait for the ledger",
             NotAsked::Away => "the ledger did not answer lately",
         }
     }
@@ -54,6 +57,7 @@ impl NotAsked {
 
 impl Reach {
     /// Without probes. Only an answer to a running call closes its breaker.
+    #[cfg(test)]
     pub(crate) fn new(bounds: &Ledger, metrics: Arc<Metrics>) -> Arc<Self> {
         Self::with(bounds, None, metrics)
     }
@@ -65,9 +69,28 @@ impl Reach {
     }
 
     fn with(bounds: &Ledger, prober: Option<Client>, metrics: Arc<Metrics>) -> Arc<Self> {
+        let ceiling = |name| metrics.ceilings.add(name, bounds.waiting_max.into());
+        let (waiting, unnamed) = (ceiling("ledger_waiting"), ceiling("credential_lookups"));
+        Reach::within(bounds, waiting, unnamed, prober, metrics)
+    }
+
+    /// For another port, whose calls wait under their own ceiling. It makes no probes.
+    pub(crate) fn of_port(&self, bounds: &Ledger, ceiling: &'static str) -> Arc<Self> {
+        let waiting = self.metrics.ceilings.add(ceiling, bounds.waiting_max.into());
+        Reach::within(bounds, waiting, self.unnamed.clone(), None, Arc::clone(&self.metrics))
+    }
+
+    fn within(
+        bounds: &Ledger,
+        waiting: Ceiling,
+        unnamed: Ceiling,
+        prober: Option<Client>,
+        metrics: Arc<Metrics>,
+    ) -> Arc<Self> {
         Arc::new(Reach {
             deadline: Duration::from_millis(bounds.deadline_ms),
-            waiting: Semaphore::new(bounds.waiting_max as usize),
+            waiting,
+            unnamed,
             breaker: Mutex::new(Breaker::new(bounds.breaker_failures, bounds.breaker_ms)),
             started: Instant::now(),
             answered_ms: AtomicU64::new(0),
@@ -82,9 +105,21 @@ impl Reach {
     ///
     /// # Errors
     /// Says why the call must not be made now.
-    pub(crate) fn enter(&self) -> Result<SemaphorePermit<'_>, NotAsked> {
-        let place = self.waiting.try_acquire().map_err(|_| NotAsked::Busy)?;
-        self.is_reachable().then_some(place).ok_or(NotAsked::Away)
+    pub(crate) fn enter(&self, tenant: Option<&TenantId>) -> Result<Permit, NotAsked> {
+        self.enter_by(&self.waiting, tenant)
+    }
+
+    /// As [`Reach::enter`], for a caller who is not identified yet.
+    pub(crate) fn enter_unnamed(&self) -> Result<Permit, NotAsked> {
+        self.enter_by(&self.unnamed, None)
+    }
+
+    fn enter_by(&self, ceiling: &Ceiling, tenant: Option<&TenantId>) -> Result<Permit, NotAsked> {
+        // In an outage the plan decides, however many earlier calls still wait.
+        if !self.is_reachable() {
+            return Err(NotAsked::Away);
+        }
+        ceiling.take(tenant, 1).map_err(NotAsked::Busy)
     }
 
     /// Probes the ledger until `stop` is cancelled: while it is away, and while no caller gets an answer from it. A load balancer

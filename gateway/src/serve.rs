@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use holdfast_ceiling::Seats;
 use holdfast_config::Configuration;
 use holdfast_tls::{Acceptor, Callers, Protocol, report_permissions};
 use hyper_util::server::graceful::GracefulShutdown;
@@ -187,7 +188,8 @@ impl Gateway {
             closed.cancel();
         };
         let bounds = app.config.requests.clone();
-        let door = Door { bounds, acceptor: http, paths: Arc::new(api::Paths::new(Arc::clone(&app))) };
+        let seats = Seats::new(app.metrics.ceilings.add("connections", bounds.connections_max.into()));
+        let door = Door { bounds, seats, acceptor: http, paths: Arc::new(api::Paths::new(Arc::clone(&app))) };
         let failed = tokio::select! {
             connections = door.serve(listener, shutdown) => {
                 drain(&app, connections).await;

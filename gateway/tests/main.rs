@@ -11,5 +11,6 @@ mod envoy;
 #[path = "../../node/tests/api/held_port.rs"]
 mod held_port;
 mod relay;
+mod shares;
 mod stand_in;
 mod world;

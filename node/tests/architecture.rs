@@ -21,6 +21,7 @@ struct Rule {
 const EVERYWHERE: &[&str] = &[
     "ledger/src",
     "proto/src",
+    "ceiling/src",
     "client/src",
     "client/tests",
     "config/src",

@@ -16,6 +16,7 @@ use crate::app::App;
 use crate::config::operation_id;
 use crate::limits::{JOURNAL_SHARE_OF_DEADLINE, REFUSED_CALLERS, TWO_STEPS_AFTER_REFUSAL};
 use crate::operations::Announced;
+use crate::reach::NotAsked;
 
 /// A reservation whose operation is in the journal already.
 pub(crate) struct AtOnce {
@@ -86,7 +87,11 @@ impl Admission {
     ) -> Option<Result<Admitted, Refusal>> {
         let patience = deadline / JOURNAL_SHARE_OF_DEADLINE;
         let policy = self.policy().filter(|_| app.operations.can_announce(patience))?;
-        let _place = self.reach.enter().ok()?;
+        let _place = match self.reach.enter(Some(&request.tenant)) {
+            Ok(place) => place,
+            Err(NotAsked::Busy(full)) => return Some(Err(Refusal::Full(full))),
+            Err(NotAsked::Away) => return None,
+        };
         let id = ReservationId::from_parts(self.client.ledger_ms(), rand::random());
         let name = operation_id(&app.config.name, id).ok()?;
         let mut operation = timeout(patience, app.operations.announce(id, name.clone())).await.ok()?.ok()?;

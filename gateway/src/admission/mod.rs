@@ -6,6 +6,7 @@ mod at_once;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use holdfast_ceiling::Full;
 use holdfast_client::core::Asked;
 use holdfast_client::{Amounts, Client, ErrorReason, Failure, Request, Reservation, Tier};
 use holdfast_proto::ledger::command;
@@ -32,8 +33,10 @@ pub(crate) enum Refusal {
     /// The ledger did not answer in time, or was not asked because it did not answer lately. If the request holds anything, the
     /// client releases it.
     Unavailable(String),
-    /// The ledger answers, but too many requests wait for it.
-    Busy(String),
+    /// The ledger answers, but has no room for the request.
+    Busy(Failure),
+    /// Too many requests wait for the ledger, of this tenant or of all.
+    Full(Full),
 }
 
 /// An admitted request. If it has neither a reservation nor a shard, it is not counted.
@@ -147,8 +150,8 @@ impl Admission {
     ) -> Result<Admitted, Refusal> {
         let policy =
             self.policy().ok_or_else(|| Refusal::Unavailable("the plan was not read yet".to_owned()))?;
-        let _place = self.reach.enter().map_err(|why| match why {
-            NotAsked::Busy => Refusal::Busy(why.as_str().to_owned()),
+        let _place = self.reach.enter(Some(&request.tenant)).map_err(|why| match why {
+            NotAsked::Busy(full) => Refusal::Full(full),
             NotAsked::Away => Refusal::Unavailable(why.as_str().to_owned()),
         })?;
         let (began, asked) =
@@ -234,7 +237,7 @@ impl Admission {
                 Refusal::Limit(failure)
             }
             Asked::Refused(failure) | Asked::Invalid(failure) => Refusal::Invalid(failure),
-            Asked::Busy(failure) => Refusal::Busy(failure.to_string()),
+            Asked::Busy(failure) => Refusal::Busy(failure),
             Asked::OutOfReach { why, .. } => Refusal::Unavailable(why),
         })
     }

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use axum::http::StatusCode;
 use axum::http::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, RETRY_AFTER};
 use axum::response::{IntoResponse, Response};
-use holdfast_client::{Failure, ReservationId};
+use holdfast_ceiling::Full;
+use holdfast_client::{ErrorReason, Failure, ReservationId};
 use holdfast_proto::json::instant;
 use holdfast_proto::ledger::answer::{Reason, Rejection};
 use holdfast_proto::ledger::command::Request;
@@ -104,6 +105,26 @@ impl ErrorAnswer {
             .with_retry_after(1_000)
     }
 
+    /// A ceiling of the gateway has refused the request.
+    pub(crate) fn gateway_busy(full: Full) -> Self {
+        ErrorAnswer::overloaded("gateway_busy", "the gateway", &full.into())
+    }
+
+    /// A ceiling of the ledger, or one on the way to it, has refused the request.
+    pub(crate) fn limiter_busy(failure: &Failure) -> Self {
+        ErrorAnswer::overloaded("limiter_unavailable", "the rate limiter", failure)
+    }
+
+    fn overloaded(code: &'static str, who: &str, failure: &Failure) -> Self {
+        let detail = format!("{who} is busy: {}; try again later", failure.message);
+        let ceiling = failure.facts.metadata.get("ceiling").map(|name| ("ceiling", name.as_str()));
+        let members =
+            [("reason", ErrorReason::Overloaded.as_str()), ("effect", "none")].into_iter().chain(ceiling);
+        ErrorAnswer::new(StatusCode::SERVICE_UNAVAILABLE, code, detail)
+            .with_retry_after(1_000)
+            .with_members(members.map(|(name, value)| (name.to_owned(), value.into())).collect())
+    }
+
     /// Sets the time after which another try may succeed, ms.
     #[must_use]
     pub fn with_retry_after(mut self, retry_after_ms: u64) -> Self {
@@ -179,7 +200,9 @@ impl ErrorAnswer {
     pub(crate) fn of_refusal(refusal: Refusal, request: &Request, policy: Option<Arc<Policy>>) -> Self {
         match refusal {
             Refusal::Limit(failure) => ErrorAnswer::of_limit(failure, request, policy),
-            Refusal::Unavailable(why) | Refusal::Busy(why) => ErrorAnswer::ledger_unavailable(&why),
+            Refusal::Unavailable(why) => ErrorAnswer::ledger_unavailable(&why),
+            Refusal::Busy(failure) => ErrorAnswer::limiter_busy(&failure),
+            Refusal::Full(full) => ErrorAnswer::limiter_busy(&full.into()),
             Refusal::KeyConflict => ErrorAnswer::key_conflict(),
             Refusal::Invalid(failure) => ErrorAnswer::invalid(&failure.message),
         }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
 use axum::{Extension, Json};
-use holdfast_client::{CallError, Tier, v1};
+use holdfast_client::{CallError, ErrorReason, Tier, v1};
 use holdfast_proto::figures::main_line;
 use holdfast_proto::json::{instant, put_u64, quota_document};
 use holdfast_proto::ledger::ids::{TenantId, UserId};
@@ -40,6 +40,7 @@ pub(super) async fn get(
     if !may_see(&caller, &tenant, user.as_ref()) {
         return Err(ErrorAnswer::not_found());
     }
+    let _place = app.quota_reads.take(caller.tenant(), 1).map_err(ErrorAnswer::gateway_busy)?;
     Ok(Json(document(&app, &tenant, user.as_ref()).await?.into()))
 }
 
@@ -90,6 +91,9 @@ pub(super) fn of_call(error: CallError) -> ErrorAnswer {
         CallError::Rejected(failure) => {
             ErrorAnswer::new(axum::http::StatusCode::CONFLICT, "refused", failure.to_string())
         }
+        CallError::Unavailable(failure) if failure.reason == ErrorReason::Overloaded => {
+            ErrorAnswer::limiter_busy(&failure)
+        }
         CallError::Unavailable(failure) => ErrorAnswer::ledger_unavailable(&failure.to_string()),
         CallError::Unknown(unknown) => outcome_unknown(format!(
             "the change may have been made ({}); check before you repeat it",
@@ -110,7 +114,7 @@ mod tests {
 
     #[test]
     fn a_gateway_without_access_does_not_blame_its_caller() {
-        use holdfast_client::{ErrorReason, Failure};
+        use holdfast_client::Failure;
         let refused = CallError::Rejected(Failure::new(ErrorReason::Unauthenticated, "no credential"));
         assert_eq!(of_call(refused).code(), "limiter_unavailable");
     }

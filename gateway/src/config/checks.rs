@@ -135,7 +135,11 @@ impl GatewayConfig {
         if shards as usize > SHARDS_MAX {
             findings.say("ledger.shards", format!("is {shards}; must be at most {SHARDS_MAX}"));
         }
-        let Requests { body_bytes_max, bodies_bytes_max, .. } = self.requests;
+        let Requests { body_bytes_max, bodies_bytes_max, tenant_share_percent, .. } = self.requests;
+        if !(1..=100).contains(&tenant_share_percent) {
+            findings
+                .say("requests.tenant_share_percent", format!("is {tenant_share_percent}; must be 1 to 100"));
+        }
         if bodies_bytes_max < body_bytes_max && findings.is_usable("requests.body_bytes_max") {
             let problem = format!(
                 "is {bodies_bytes_max}; must be at least requests.body_bytes_max, {body_bytes_max}: one body must fit"

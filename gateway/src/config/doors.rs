@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use holdfast_ceiling::limits::SHARE_PERCENT;
 use holdfast_client::limits::SHARDS;
 use holdfast_tls::ServerSettings;
 use serde::{Deserialize, Serialize};
@@ -98,6 +99,8 @@ pub struct Requests {
     pub completion_tokens: u64,
     /// How long running requests may continue when the gateway stops, ms. Then their streams are cut and settled.
     pub drain_ms: u64,
+    /// A tenant's share of each ceiling of the gateway, percent. It binds while more than half of the ceiling is used. 100: no shares.
+    pub tenant_share_percent: u64,
 }
 
 impl Default for Ledger {
@@ -131,6 +134,7 @@ impl Default for Requests {
             unread_ms: 30_000,
             completion_tokens: 4_096,
             drain_ms: 30_000,
+            tenant_share_percent: SHARE_PERCENT,
         }
     }
 }

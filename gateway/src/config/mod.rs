@@ -19,7 +19,7 @@ use holdfast_proto::ledger::ids::{IdError, OperationId};
 use holdfast_proto::ledger::rules::RULES_VERSION_MAX;
 use serde::{Deserialize, Serialize};
 
-use crate::limits::{BODY_BLOCK_BYTES, RESPONSE_PAUSE_MS, TRAFFIC_ROUND_MS};
+use crate::limits::{RESPONSE_PAUSE_MS, TRAFFIC_ROUND_MS};
 
 pub use doors::{Access, AccessMode, Ledger, Requests};
 pub use envoy::{Envoy, EnvoyCount, EnvoyUnit};
@@ -183,9 +183,4 @@ impl GatewayConfig {
 /// The operation id of a reservation that this gateway runs.
 pub(crate) fn operation_id(gateway: &str, id: ReservationId) -> Result<OperationId, IdError> {
     format!("{gateway}/{id}").parse()
-}
-
-/// Bytes as a number of blocks, rounded up. A block has `BODY_BLOCK_BYTES`.
-pub(crate) fn blocks(bytes: u64) -> u32 {
-    u32::try_from(bytes.div_ceil(BODY_BLOCK_BYTES)).unwrap_or(u32::MAX)
 }

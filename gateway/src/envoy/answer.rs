@@ -70,7 +70,12 @@ pub(super) fn invalid(descriptors: usize, detail: &str) -> RateLimitResponse {
 /// The answer if nobody could decide about a request. Envoy's caller is told that the ledger is out of reach. No limit has refused,
 /// so the statuses have no code.
 pub(super) fn unavailable(descriptors: usize, why: &str) -> RateLimitResponse {
-    let (headers, body) = ErrorAnswer::ledger_unavailable(why).told(Style::Problem);
+    undecided(descriptors, &ErrorAnswer::ledger_unavailable(why))
+}
+
+/// Refuses a request that no limit has refused.
+pub(super) fn undecided(descriptors: usize, problem: &ErrorAnswer) -> RateLimitResponse {
+    let (headers, body) = problem.told(Style::Problem);
     RateLimitResponse {
         overall_code: Code::OverLimit.into(),
         response_headers_to_add: added(&headers),

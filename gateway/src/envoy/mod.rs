@@ -32,7 +32,6 @@ use crate::app::App;
 use crate::config::Ledger;
 use crate::limits::{ENVOY_CLOSING, ENVOY_MESSAGE_BYTES_MAX, ENVOY_STREAMS_MAX, HANDSHAKES_MAX};
 use crate::policy::Latest;
-use crate::reach::Reach;
 use outage::Outage;
 use service::Decisions;
 
@@ -55,7 +54,7 @@ pub(crate) async fn serve(
     // `Outage` detects real outages.
     let deadline_ms = app.config.envoy.deadline_ms;
     let bounds = Ledger { deadline_ms, breaker_failures: u32::MAX, ..app.config.ledger.clone() };
-    let reach = Reach::new(&bounds, Arc::clone(&app.metrics));
+    let reach = app.reach.of_port(&bounds, "envoy_waiting");
     let (metrics, traffic) = (Arc::clone(&app.metrics), Arc::clone(&app.traffic));
     let (shards, mut plan) = (Some(Arc::clone(&app.shards)), policy.clone());
     let admission = Admission::new(&app.client, policy, reach, shards, metrics, traffic);

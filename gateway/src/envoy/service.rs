@@ -5,17 +5,18 @@
 
 use std::sync::Arc;
 
+use holdfast_ceiling::{Ceiling, Full, Permit};
 use holdfast_client::core::OperationEnd;
 use holdfast_client::{Amounts, ErrorReason, Reservation};
 use holdfast_proto::ledger::command;
 use holdfast_proto::ledger::plan::OnUnavailable;
 use holdfast_proto::ledger::record::Lane;
 use holdfast_tls::Caller;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
+use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 use tonic::{Request, Response, Status};
 
-use super::answer::{admitted, invalid, refused, unavailable, without_numbers};
+use super::answer::{admitted, invalid, refused, unavailable, undecided, without_numbers};
 use super::api::service::ratelimit::v3::rate_limit_response::Code;
 use super::api::service::ratelimit::v3::rate_limit_service_server::RateLimitService;
 use super::api::service::ratelimit::v3::{RateLimitRequest, RateLimitResponse};
@@ -26,6 +27,7 @@ use super::patience::patience;
 use super::reports::{self, Lost};
 use crate::access::check_envoy;
 use crate::admission::{Admission, Admitted, AtOnce, Refusal};
+use crate::answer::ErrorAnswer;
 use crate::app::App;
 use crate::config::operation_id;
 use crate::limits::ENVOY_BOOKING_MAX;
@@ -39,7 +41,7 @@ pub(super) struct Decisions {
     admission: Admission,
     outage: Arc<Outage>,
     /// Permits for admitted requests. A request holds its permit until it is settled.
-    booking: Arc<Semaphore>,
+    booking: Ceiling,
     questions: Questions,
     notices: Arc<Notices>,
 }
@@ -54,7 +56,7 @@ pub(super) enum Undecided {
 
 impl Decisions {
     pub(super) fn new(app: Arc<App>, admission: Admission, outage: Arc<Outage>) -> Self {
-        let booking = Arc::new(Semaphore::new(ENVOY_BOOKING_MAX));
+        let booking = app.metrics.ceilings.add("envoy_bookings", ENVOY_BOOKING_MAX as u64);
         Decisions { app, admission, outage, booking, questions: Questions::new(), notices: Arc::default() }
     }
 
@@ -66,13 +68,15 @@ impl Decisions {
         let region = self.app.region.clone();
         let mut asked = Asked::read(&self.app.config.envoy, region, &self.questions, request)
             .map_err(Undecided::Invalid)?;
-        let Ok(place) = Arc::clone(&self.booking).try_acquire_owned() else {
-            let why = "too many admitted requests wait to be settled";
-            if !asked.reported.is_empty() {
-                let lost = Lost::whole(self.admission.policy().as_deref(), &asked, why);
-                note_lost(&self.app, &self.notices, &lost);
+        let place = match self.booking.take(Some(&asked.request.tenant), 1) {
+            Ok(place) => place,
+            Err(full) => {
+                if !asked.reported.is_empty() {
+                    let lost = Lost::whole(self.admission.policy().as_deref(), &asked, &full.to_string());
+                    note_lost(&self.app, &self.notices, &lost);
+                }
+                return self.at_ceiling(&asked, full);
             }
-            return self.without_decision(&asked, why.to_owned());
         };
         if !asked.reported.is_empty() {
             return self.report(asked, until, place).await;
@@ -109,7 +113,8 @@ impl Decisions {
                     _ => self.without_decision(&asked, why),
                 }
             }
-            Err(Refusal::Busy(why)) => self.without_decision(&asked, why),
+            Err(Refusal::Busy(failure)) => self.without_decision(&asked, failure.to_string()),
+            Err(Refusal::Full(full)) => self.at_ceiling(&asked, full),
             Err(Refusal::KeyConflict) => {
                 let why = "the ledger reported a key conflict for a request without a key";
                 self.without_decision(&asked, why.to_owned())
@@ -141,7 +146,7 @@ impl Decisions {
         &self,
         asked: &Asked,
         until: Instant,
-        place: OwnedSemaphorePermit,
+        place: Permit,
     ) -> Result<RateLimitResponse, Undecided> {
         let why = "the ledger is out of reach".to_owned();
         let Some(policy) = self.admission.policy() else { return Err(Undecided::Unavailable(why)) };
@@ -157,6 +162,16 @@ impl Decisions {
         }
         self.app.traffic.counted(&asked.request, asked.used);
         Ok(answer)
+    }
+
+    /// Refuses a tenant that has its share, also on an `open` route. Otherwise its own flood would make its requests free. In an
+    /// outage and in the shadow lane, the plan decides.
+    fn at_ceiling(&self, asked: &Asked, full: Full) -> Result<RateLimitResponse, Undecided> {
+        let lane = self.admission.policy().and_then(|policy| policy.lane(&asked.request));
+        match full.is_share && lane != Some(Lane::Shadow) && self.outage.lasts().is_none() {
+            true => Ok(undecided(asked.shown.len(), &ErrorAnswer::limiter_busy(&full.into()))),
+            false => self.without_decision(asked, full.to_string()),
+        }
     }
 
     /// Follows the plan for a request that the ledger has not decided about in time. Uses no shard, since the ledger may still answer
@@ -183,7 +198,7 @@ impl Decisions {
         &self,
         mut reservation: Reservation,
         used: Option<Amounts>,
-        place: OwnedSemaphorePermit,
+        place: Permit,
     ) -> Result<(), Undecided> {
         // On an error, dropping the reservation releases it.
         let operation = operation_id(&self.app.config.name, reservation.id())
@@ -209,7 +224,7 @@ impl Decisions {
         mut run: ShardRun,
         used: Amounts,
         until: Instant,
-        place: OwnedSemaphorePermit,
+        place: Permit,
     ) -> Result<(), Undecided> {
         let (tell, mut started) = oneshot::channel();
         self.app.tasks.spawn(async move {
@@ -247,7 +262,7 @@ impl Decisions {
         &self,
         asked: Asked,
         until: Instant,
-        place: OwnedSemaphorePermit,
+        place: Permit,
     ) -> Result<RateLimitResponse, Undecided> {
         let policy = self.admission.policy();
         let passes = policy.is_some_and(|policy| passes(&policy, &asked.request));
@@ -265,7 +280,7 @@ impl Decisions {
             Some(Ok(code)) => Ok(without_numbers(code, descriptors)),
             Some(Err(Undecided::Invalid(wrong))) => Err(Undecided::Invalid(wrong)),
             _ if passes => Ok(without_numbers(Code::Ok, descriptors)),
-            Some(Err(undecided)) => Err(undecided),
+            Some(Err(why)) => Err(why),
             None => Err(Undecided::Unavailable("usage that Envoy reported will be booked later".to_owned())),
         }
     }

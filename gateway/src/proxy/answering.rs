@@ -9,7 +9,7 @@ use axum::http::header::{CONTENT_ENCODING, HeaderMap, HeaderName, HeaderValue};
 use axum::response::Response;
 use bytes::{Bytes, BytesMut};
 use futures_util::stream;
-use holdfast_client::ReservationId;
+use holdfast_client::{ReservationId, TenantId};
 use holdfast_https::{PooledBody, with_causes};
 use holdfast_proto::ledger::ids::ShardId;
 use holdfast_proto::v1::QuotaLine;
@@ -106,7 +106,7 @@ impl Last {
     }
 
     /// Sends the rest of the answer to the caller, who may have disconnected.
-    pub(super) async fn deliver(self, answering: &Answering, replays: &Replays) {
+    pub(super) async fn deliver(self, answering: &Answering, replays: &Replays, tenant: &TenantId) {
         match self {
             Last::Nobody => {}
             Last::Problem(caller, problem) => {
@@ -118,7 +118,7 @@ impl Last {
                 // The answer is kept for repeated requests, also if the provider refused. Failed requests end as
                 // `Last::Problem` and may be tried again.
                 if let Some(key) = answering.key {
-                    replays.keep(key, status, &headers, &body);
+                    replays.keep(tenant, key, status, &headers, &body);
                 }
                 drop(caller.send(Ok(respond(status, headers, Body::from(body)))));
             }

@@ -80,12 +80,12 @@ impl Job {
             app.replays.has_answer(self.question);
             // Write the response to the journal before the caller learns its id.
             Box::pin(background::follow(&app, counted, self.tally.clone(), runs_at)).await;
-            return last.deliver(&self.answering, &app.replays).await;
+            return last.deliver(&self.answering, &app.replays, &self.tenant).await;
         }
         if !last.is_unanswered() {
             app.replays.has_answer(self.question);
         } else if ending.estimated
-            && app.replays.left_unanswered(self.question, began, is_retry(&self.head.headers))
+            && app.replays.left_unanswered(&self.tenant, self.question, began, is_retry(&self.head.headers))
         {
             // This request was already charged with the amounts that an earlier attempt held.
             ending = OperationEnd::guessed(self.tally.zero_tokens());
@@ -101,7 +101,7 @@ impl Job {
             Counted::Not => None,
         };
         self.answering.renew(&quota.unwrap_or_default());
-        last.deliver(&self.answering, &app.replays).await;
+        last.deliver(&self.answering, &app.replays, &self.tenant).await;
     }
 
     /// The model that answers, or an empty text.

@@ -34,19 +34,21 @@ use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::Response;
 use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt;
-use holdfast_client::{Amounts, Reservation, State, Unit};
+use holdfast_ceiling::Permit;
+use holdfast_client::{Amounts, Reservation, State, TenantId, Unit};
 use holdfast_proto::ledger::command;
 use holdfast_proto::ledger::plan::{Price, Route};
 use http_body_util::BodyExt;
 use hyper::body::Body as _;
-use tokio::sync::{OwnedSemaphorePermit, oneshot};
+use tokio::sync::oneshot;
 use tokio::time::Instant;
 use tracing::Instrument;
 
 use crate::admission::Admitted;
 use crate::answer::{ErrorAnswer, Style};
 use crate::app::App;
-use crate::config::{Dialect, PathRule, Requests, blocks};
+use crate::config::{Dialect, PathRule, Requests};
+use crate::door;
 use crate::identity::Caller;
 use crate::limits::KEY_TRIES_MAX;
 use crate::openai::Form;
@@ -96,6 +98,7 @@ async fn handle(
         let detail = "the credential is not a tenant's; use a tenant's credential (in dev mode: X-Tenant)";
         return Err(ErrorAnswer::new(StatusCode::FORBIDDEN, "no_tenant", detail));
     };
+    door::seat(&mut head.extensions, &caller)?;
     let mut ids = app.upstreams.stored_ids.of(tenant, rule.form, head.uri.path());
     if let Some(ids) = &mut ids {
         head.uri = ids.address(&head.uri)?;
@@ -103,7 +106,7 @@ async fn handle(
     if rule.form != Form::Plain || ids.is_some() {
         check_encoding(&head.headers)?;
     }
-    let (bytes, room) = arrive(app, body).await?;
+    let (bytes, room) = arrive(app, tenant, body).await?;
     let bytes = azure::with_model(&head, bytes);
     let user_name = user.as_ref().map_or("", |user| user.as_str());
     let whose = [tenant.as_str(), user_name, rule.path.as_str()];
@@ -141,6 +144,9 @@ async fn handle(
         Some(Begun::Now(in_progress)) => Some(in_progress),
         Some(Begun::Answered(response)) => return Ok(response),
     };
+    if asked.is_background {
+        app.background.check_room(tenant).map_err(ErrorAnswer::gateway_busy)?;
+    }
     let first = upstreams.first().filter(|_| may_start_at_once(app, &policy, &request, key));
     let free = first.and_then(FreeSlot::at);
     let admitted = match free {
@@ -169,7 +175,7 @@ async fn handle(
         question,
         ids,
         in_progress,
-        room,
+        room: Some(room),
     });
     // The exchange continues if the caller hangs up, since what runs has to be settled.
     let (answer, answered) = oneshot::channel();
@@ -230,10 +236,10 @@ fn price_of(
 }
 
 /// The memory that a body takes until it is forwarded.
-type Room = OwnedSemaphorePermit;
+type Room = Permit;
 
 /// Reads the whole body, within its limits. Takes memory for the bytes that have arrived, not for the announced length.
-async fn arrive(app: &App, mut body: Body) -> Result<(Bytes, Option<Room>), ErrorAnswer> {
+async fn arrive(app: &App, tenant: &TenantId, mut body: Body) -> Result<(Bytes, Room), ErrorAnswer> {
     let Requests { body_bytes_max, arrival_ms, .. } = app.config.requests;
     let too_large = || {
         let detail = format!("the body is too large: it has more than {body_bytes_max} bytes");
@@ -243,7 +249,7 @@ async fn arrive(app: &App, mut body: Body) -> Result<(Bytes, Option<Room>), Erro
         return Err(too_large());
     }
     let until = Instant::now() + Duration::from_millis(arrival_ms);
-    let (mut whole, mut room) = (BytesMut::new(), None::<Room>);
+    let (mut whole, mut room) = (BytesMut::new(), app.room.nothing(Some(tenant)));
     loop {
         let frame = within(until - Instant::now(), body.frame()).await.map_err(|_| {
             ErrorAnswer::new(StatusCode::REQUEST_TIMEOUT, "body_too_slow", "the body did not arrive in time")
@@ -255,17 +261,8 @@ async fn arrive(app: &App, mut body: Body) -> Result<(Bytes, Option<Room>), Erro
         if length > body_bytes_max {
             return Err(too_large());
         }
-        let has = room.as_ref().map_or(0, |room| room.num_permits() as u32);
-        let wanted = Arc::clone(&app.room).acquire_many_owned(blocks(length).saturating_sub(has));
-        let Ok(Ok(more)) = within(until - Instant::now(), wanted).await else {
-            let detail = "the gateway has no memory for another request body; try again";
-            let problem = ErrorAnswer::new(StatusCode::SERVICE_UNAVAILABLE, "gateway_busy", detail);
-            return Err(problem.with_retry_after(1_000));
-        };
-        match &mut room {
-            None => room = Some(more),
-            Some(room) => room.merge(more),
-        }
+        let grown = within(until - Instant::now(), room.grow(data.len() as u64)).await;
+        grown.unwrap_or_else(|_| Err(app.room.no_room())).map_err(ErrorAnswer::gateway_busy)?;
         whole.extend_from_slice(&data);
         if body.is_end_stream() {
             return Ok((whole.freeze(), room));

@@ -8,9 +8,9 @@ use axum::body::Body;
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::Response;
 use bytes::Bytes;
+use holdfast_ceiling::{Ceilings, Recent};
+use holdfast_client::TenantId;
 use parking_lot::Mutex;
-use quick_cache::Weighter;
-use quick_cache::sync::Cache;
 
 use super::asked::Key;
 use crate::answer::ErrorAnswer;
@@ -20,29 +20,18 @@ use crate::limits::{REPLAY_ANSWER_BYTES_MAX, REPLAY_BYTES_MAX, REPLAY_TTL, UNANS
 #[derive(Clone)]
 struct StoredAnswer {
     content: [u8; 16],
-    until: Instant,
     status: StatusCode,
     headers: Arc<HeaderMap>,
     body: Bytes,
-}
-
-#[derive(Clone)]
-struct Bytewise;
-
-impl Weighter<[u8; 16], StoredAnswer> for Bytewise {
-    fn weight(&self, _: &[u8; 16], kept: &StoredAnswer) -> u64 {
-        // Headers and the entry take about a kilobyte.
-        kept.body.len() as u64 + 1_024
-    }
 }
 
 /// Running requests and kept answers, by key.
 pub(crate) struct Replays {
     /// The content digest of each running request, by name of its key.
     running: Arc<Mutex<HashMap<[u8; 16], [u8; 16]>>>,
-    answered: Cache<[u8; 16], StoredAnswer, Bytewise>,
+    answered: Mutex<Recent<[u8; 16], StoredAnswer>>,
     /// Requests that were charged without an answer. Maps the digest of a request to the end of its last attempt.
-    unanswered: Cache<u128, Instant>,
+    unanswered: Mutex<Recent<u128, Instant>>,
 }
 
 /// Keeps a key in use for as long as it lives.
@@ -61,12 +50,13 @@ pub(super) enum Begun {
 }
 
 impl Replays {
-    pub(crate) fn new() -> Self {
-        let entries = (REPLAY_BYTES_MAX / 4_096) as usize;
+    pub(crate) fn new(ceilings: &Ceilings) -> Self {
+        let unanswered = ceilings.add("replay_unanswered", UNANSWERED_MAX as u64);
         Replays {
             running: Arc::default(),
-            answered: Cache::with_weighter(entries, REPLAY_BYTES_MAX, Bytewise),
-            unanswered: Cache::new(UNANSWERED_MAX),
+            answered: Mutex::new(Recent::new(ceilings.add("replay_bytes", REPLAY_BYTES_MAX), REPLAY_TTL)),
+            // An attempt ends long after it began, and `left_unanswered` checks the time from its beginning.
+            unanswered: Mutex::new(Recent::new(unanswered, 4 * REPLAY_TTL)),
         }
     }
 
@@ -75,9 +65,16 @@ impl Replays {
     ///
     /// An attempt is a repetition only if it began after the earlier attempt ended, or if its SDK marks it as a retry. Other
     /// concurrent requests with equal content count separately.
-    pub(super) fn left_unanswered(&self, question: u128, began: Instant, is_retry: bool) -> bool {
-        let earlier = self.unanswered.get(&question);
-        self.unanswered.insert(question, Instant::now());
+    pub(super) fn left_unanswered(
+        &self,
+        tenant: &TenantId,
+        question: u128,
+        began: Instant,
+        is_retry: bool,
+    ) -> bool {
+        let (mut unanswered, now) = (self.unanswered.lock(), Instant::now());
+        let earlier = unanswered.get(question, now).copied();
+        unanswered.insert(tenant, question, now, 1, now);
         let is_repeated =
             |ended: Instant| (is_retry || ended <= began) && began.duration_since(ended) < REPLAY_TTL;
         earlier.is_some_and(is_repeated)
@@ -85,7 +82,7 @@ impl Replays {
 
     /// Records that a request was answered. The next equal request counts as a new request.
     pub(super) fn has_answer(&self, question: u128) {
-        self.unanswered.remove(&question);
+        self.unanswered.lock().remove(question);
     }
 
     /// Begins a request with a key, unless the same request is running or was answered.
@@ -98,7 +95,7 @@ impl Replays {
             same(*content)?;
             return Err(in_progress());
         }
-        if let Some(kept) = self.answered.get(&key.name).filter(|kept| Instant::now() < kept.until) {
+        if let Some(kept) = self.answered.lock().get(key.name, Instant::now()) {
             same(kept.content)?;
             return Ok(Begun::Answered(kept.respond()));
         }
@@ -107,12 +104,19 @@ impl Replays {
     }
 
     /// Keeps an answer, if it is not too large.
-    pub(super) fn keep(&self, key: Key, status: StatusCode, headers: &HeaderMap, body: &Bytes) {
+    pub(super) fn keep(
+        &self,
+        tenant: &TenantId,
+        key: Key,
+        status: StatusCode,
+        headers: &HeaderMap,
+        body: &Bytes,
+    ) {
         if body.len() <= REPLAY_ANSWER_BYTES_MAX {
             let headers = Arc::new(headers.clone());
-            let until = Instant::now() + REPLAY_TTL;
-            let kept = StoredAnswer { content: key.content, until, status, headers, body: body.clone() };
-            self.answered.insert(key.name, kept);
+            let kept = StoredAnswer { content: key.content, status, headers, body: body.clone() };
+            // Headers and the entry take about a kilobyte.
+            self.answered.lock().insert(tenant, key.name, kept, body.len() as u64 + 1_024, Instant::now());
         }
     }
 }
@@ -146,26 +150,26 @@ mod tests {
 
     #[test]
     fn case_134_a_question_is_charged_once_until_it_has_an_answer() {
-        let replays = Replays::new();
-        let first = Instant::now();
-        assert!(!replays.left_unanswered(1, first, false));
+        let replays = Replays::new(&Ceilings::new(10));
+        let (acme, first) = (&"acme".parse().unwrap(), Instant::now());
+        assert!(!replays.left_unanswered(acme, 1, first, false));
         assert!(
-            !replays.left_unanswered(1, first, false),
+            !replays.left_unanswered(acme, 1, first, false),
             "it ran at the same time, so it is another question"
         );
-        assert!(replays.left_unanswered(1, first, true), "its SDK says that it is a retry");
+        assert!(replays.left_unanswered(acme, 1, first, true), "its SDK says that it is a retry");
         for _ in 0..25 {
-            assert!(replays.left_unanswered(1, Instant::now(), false));
+            assert!(replays.left_unanswered(acme, 1, Instant::now(), false));
         }
-        assert!(!replays.left_unanswered(2, Instant::now(), true));
+        assert!(!replays.left_unanswered(acme, 2, Instant::now(), true));
         replays.has_answer(1);
-        assert!(!replays.left_unanswered(1, Instant::now(), false));
-        assert!(!replays.left_unanswered(1, Instant::now() + REPLAY_TTL, true), "it was forgotten");
+        assert!(!replays.left_unanswered(acme, 1, Instant::now(), false));
+        assert!(!replays.left_unanswered(acme, 1, Instant::now() + REPLAY_TTL, true), "it was forgotten");
     }
 
     #[test]
     fn a_key_answers_once_and_then_again_the_same() {
-        let replays = Replays::new();
+        let replays = Replays::new(&Ceilings::new(10));
         let key = Key { name: [1; 16], content: [2; 16] };
         let other = Key { content: [3; 16], ..key };
         let code = |begun: Result<Begun, ErrorAnswer>| begun.err().map(|problem| problem.code());
@@ -176,7 +180,13 @@ mod tests {
         // The request had no effect, so the key is free, also for another request.
         drop(replays.begin(other).unwrap());
 
-        replays.keep(key, StatusCode::OK, &HeaderMap::new(), &Bytes::from_static(b"x"));
+        replays.keep(
+            &"acme".parse().unwrap(),
+            key,
+            StatusCode::OK,
+            &HeaderMap::new(),
+            &Bytes::from_static(b"x"),
+        );
         let Begun::Answered(again) = replays.begin(key).unwrap() else { panic!("it was answered") };
         assert_eq!(again.headers().get("idempotent-replayed").unwrap(), "true");
         assert_eq!(code(replays.begin(other)), Some("idempotency_key_reused"));

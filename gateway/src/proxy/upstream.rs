@@ -16,7 +16,6 @@ use holdfast_proto::ledger::plan::Match;
 use http_body_util::Full;
 use parking_lot::{Mutex, MutexGuard};
 use quick_cache::sync::Cache;
-use tokio::sync::Semaphore;
 
 use super::headers::{address, for_upstream};
 use super::outgoing::Takes;
@@ -40,7 +39,7 @@ pub(crate) struct Upstream {
     /// The provider's name in metrics, if its host is known.
     pub(super) provider: Option<&'static str>,
     /// Permits for polls of background responses.
-    pub(super) questions: Semaphore,
+    pub(super) questions: Scheduler,
     pool: Pool,
     url: Uri,
     takes: Match,
@@ -80,7 +79,7 @@ impl Upstream {
         Ok(Upstream {
             place,
             provider: url.host().and_then(provider_at),
-            questions: Semaphore::new(RESPONSE_QUESTIONS_MAX),
+            questions: Scheduler::new(RESPONSE_QUESTIONS_MAX, usize::MAX),
             scheduler: Scheduler::new(config.slots as usize, config.waiting_max as usize),
             pool: Pool::new(url.clone(), Duration::from_millis(config.connect_ms)),
             url,

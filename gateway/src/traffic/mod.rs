@@ -8,6 +8,7 @@ mod reports;
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
 
+use holdfast_ceiling::{Ceiling, Ceilings, Permit};
 use holdfast_proto::ledger::answer::{Reason, Rejection};
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::{LimitId, ModelName, TenantId};
@@ -16,19 +17,24 @@ use holdfast_proto::ledger::{Amounts, Unit};
 use holdfast_proto::v1::{AnsweredTraffic, RefusedTraffic};
 use parking_lot::{Mutex, MutexGuard};
 
-use crate::limits::{TRAFFIC_PART_ROWS, TRAFFIC_PARTS};
+use crate::limits::{TRAFFIC_PARTS, TRAFFIC_ROWS_MAX};
 
 pub(crate) use reports::report;
 
 /// What this gateway has counted and not reported yet.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Traffic {
     /// The hash of a tenant selects its part. If another thread has locked that part, the next free part counts the request.
     parts: [Mutex<Rows>; TRAFFIC_PARTS],
     hasher: RandomState,
+    /// Rows that name a model or a limit.
+    named: Ceiling,
+    /// Rows that name only a tenant. A tenant has only a few of them.
+    plain: Ceiling,
 }
 
-type Rows = HashMap<Row, Sum>;
+/// The few rows without a tenant need no permit.
+type Rows = HashMap<Row, (Sum, Option<Permit>)>;
 
 /// What requests are counted by.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -63,7 +69,23 @@ impl Sum {
     }
 }
 
+#[cfg(test)]
+impl Default for Traffic {
+    fn default() -> Self {
+        Traffic::new(&Ceilings::new(holdfast_ceiling::limits::SHARE_PERCENT))
+    }
+}
+
 impl Traffic {
+    pub(crate) fn new(ceilings: &Ceilings) -> Traffic {
+        Traffic {
+            parts: Default::default(),
+            hasher: RandomState::new(),
+            named: ceilings.add("traffic_rows", TRAFFIC_ROWS_MAX),
+            plain: ceilings.add("traffic_tenants", TRAFFIC_ROWS_MAX),
+        }
+    }
+
     /// Counts a request that was answered. `model`: the one that answered.
     pub(crate) fn answered(&self, tenant: &TenantId, model: Option<&str>, tokens: TokenClasses, micros: u64) {
         // The ledger takes only valid names. A plan may have replaced the model by any text.
@@ -103,20 +125,22 @@ impl Traffic {
     fn add(&self, tenant: &TenantId, kind: RowKind, sum: Sum) {
         let mut rows = self.free_part(tenant);
         let mut row = Row { tenant: Some(tenant.clone()), kind };
-        if let Some(known) = rows.get_mut(&row) {
+        if let Some((known, _)) = rows.get_mut(&row) {
             return known.add(sum);
         }
         // When the rows are full, drop the model and the limit from the key first, then the tenant. The ledger does the same.
-        if rows.len() >= TRAFFIC_PART_ROWS {
+        let mut place = self.named.take(Some(tenant), 1).ok();
+        if place.is_none() {
             row.kind = match row.kind {
                 RowKind::Answered(_) => RowKind::Answered(None),
                 RowKind::Refused(_, reason) => RowKind::Refused(None, reason),
             };
+            if !rows.contains_key(&row) {
+                place = self.plain.take(None, 1).ok();
+                row.tenant = row.tenant.filter(|_| place.is_some());
+            }
         }
-        if rows.len() >= 2 * TRAFFIC_PART_ROWS && !rows.contains_key(&row) {
-            row.tenant = None;
-        }
-        rows.entry(row).or_default().add(sum);
+        rows.entry(row).or_insert((Sum::default(), place)).0.add(sum);
     }
 
     /// The part of a tenant, or the next one that nobody uses now.
@@ -134,13 +158,13 @@ impl Traffic {
 
     /// Takes out rows, at most `most` of them.
     fn take(&self, most: usize) -> (Vec<AnsweredTraffic>, Vec<RefusedTraffic>) {
-        let mut taken = Rows::new();
+        let mut taken = HashMap::<Row, Sum>::new();
         for part in &self.parts {
             let mut rows = part.lock();
             // Equal rows of two parts become one, which leaves room for others.
             while taken.len() < most && !rows.is_empty() {
                 let room = most - taken.len();
-                for (row, sum) in rows.extract_if(|_, _| true).take(room) {
+                for (row, (sum, _)) in rows.extract_if(|_, _| true).take(room) {
                     taken.entry(row).or_default().add(sum);
                 }
             }
@@ -239,6 +263,19 @@ mod tests {
         assert_eq!(traffic.take(1).0[0].model, "");
     }
 
+    #[test]
+    fn a_tenant_with_many_models_leaves_rows_for_others() {
+        let traffic = Traffic::default();
+        for model in 0..10_000 {
+            traffic.answered(&tenant("loud"), Some(&format!("m{model}")), TokenClasses::default(), 0);
+        }
+        // Some of them are in the part of the loud tenant.
+        for quiet in 0..100 {
+            traffic.answered(&tenant(&format!("t{quiet}")), Some("large"), TokenClasses::default(), 0);
+        }
+        assert_eq!(traffic.take(usize::MAX).0.iter().filter(|row| row.model == "large").count(), 100);
+    }
+
     /// Whatever arrives, memory is bounded, no report is too long, and no request is lost.
     #[test]
     fn random_requests_are_all_reported() {
@@ -258,7 +295,7 @@ mod tests {
                 }
             }
             let rows: usize = traffic.parts.iter().map(|part| part.lock().len()).sum();
-            assert!(rows <= TRAFFIC_PARTS * (2 * TRAFFIC_PART_ROWS + 6), "seed {seed}: {rows}");
+            assert!(rows <= 2 * TRAFFIC_ROWS_MAX as usize + 6 * TRAFFIC_PARTS, "seed {seed}: {rows}");
             let mut told = (0, 0);
             loop {
                 let (answered, refused) = traffic.take(1_000);

@@ -112,12 +112,11 @@ impl Call {
         call: impl Future<Output = Result<T, CallError>>,
     ) -> Result<T, CallError> {
         let reach = &self.app.reach;
-        let _place = reach.enter().map_err(|why| {
-            let reason = match why {
-                NotAsked::Busy => ErrorReason::Overloaded,
-                NotAsked::Away => ErrorReason::Unreachable,
-            };
-            CallError::Unavailable(Failure::new(reason, why.as_str()))
+        let _place = reach.enter(self.caller.tenant()).map_err(|why| {
+            CallError::Unavailable(match why {
+                NotAsked::Busy(full) => full.into(),
+                NotAsked::Away => Failure::new(ErrorReason::Unreachable, why.as_str()),
+            })
         })?;
         let outcome = call.await.map_err(CallError::without_access);
         match &outcome {

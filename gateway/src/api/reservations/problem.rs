@@ -86,6 +86,9 @@ pub(crate) fn of_identity(problem: ErrorAnswer) -> ErrorAnswer {
 pub(super) fn of_call(error: CallError) -> ErrorAnswer {
     match error {
         CallError::Rejected(failure) | CallError::Invalid(failure) => of_failure(&failure),
+        CallError::Unavailable(failure) if failure.reason == ErrorReason::Overloaded => {
+            ErrorAnswer::limiter_busy(&failure)
+        }
         CallError::Unavailable(failure) => unavailable(failure.reason, &failure.to_string()),
         CallError::Unknown(unknown_call) => unknown(&unknown_call.why),
     }

@@ -13,6 +13,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use axum::http::Uri;
+use holdfast_ceiling::{Ceiling, Ceilings, Full, Permit};
+use holdfast_client::TenantId;
 use parking_lot::{Mutex, MutexGuard};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
@@ -24,7 +26,7 @@ use super::stored::is_about_stored;
 use super::tally::UsageTally;
 use super::upstream::Upstream;
 use crate::app::App;
-use crate::limits::{RESPONSE_AGE_MAX, RESPONSE_ASKED_MIN, RESPONSE_ON_SHARD_MAX};
+use crate::limits::{RESPONSE_AGE_MAX, RESPONSE_ASKED_MIN, RESPONSE_ON_SHARD_MAX, RESPONSES_MAX};
 use crate::openai::{ResponseState, Seen};
 use question::Question;
 use record::Record;
@@ -32,6 +34,7 @@ use record::Record;
 /// The responses on which providers still work.
 pub(crate) struct Background {
     running: Mutex<BTreeMap<Key, Response>>,
+    ceiling: Ceiling,
     last_number: AtomicU64,
     tasks: TaskTracker,
     stop: CancellationToken,
@@ -56,6 +59,7 @@ struct Response {
     tally: UsageTally,
     /// Dropping this guard ends the task that polls the response.
     watched: DropGuard,
+    _place: Permit,
 }
 
 /// What is known of a response that has ended.
@@ -86,13 +90,19 @@ impl RunsAt {
 }
 
 impl Background {
-    pub(crate) fn new() -> Background {
+    pub(crate) fn new(ceilings: &Ceilings) -> Background {
         Background {
             running: Mutex::default(),
+            ceiling: ceilings.add("background_responses", RESPONSES_MAX),
             last_number: AtomicU64::new(0),
             tasks: TaskTracker::new(),
             stop: CancellationToken::new(),
         }
+    }
+
+    /// Whether a tenant may begin another response. Once the provider has it, it must be followed, and counts in any case.
+    pub(super) fn check_room(&self, tenant: &TenantId) -> Result<(), Full> {
+        self.ceiling.take(Some(tenant), 1).map(drop)
     }
 
     /// Stops polling. After a restart, the gateway resumes the responses that still run.
@@ -212,7 +222,9 @@ fn watch(app: &Arc<App>, counted: Counted, tally: UsageTally, runs_at: RunsAt) {
     let is_taken = CancellationToken::new();
     let watched = is_taken.clone().drop_guard();
     let number = app.background.last_number.fetch_add(1, Ordering::Relaxed);
-    app.background.running().insert((place, id.clone(), number), Response { counted, tally, watched });
+    let response =
+        Response { _place: app.background.ceiling.count(Some(&tally.tenant), 1), counted, tally, watched };
+    app.background.running().insert((place, id.clone(), number), response);
     app.metrics.background.inc();
     let shared = Arc::clone(app);
     let task = async move {
@@ -241,7 +253,7 @@ fn watch(app: &Arc<App>, counted: Counted, tally: UsageTally, runs_at: RunsAt) {
 
 impl Response {
     async fn settle(self, app: &App, ended: Ended<'_>) {
-        let Response { counted, mut tally, watched } = self;
+        let Response { counted, mut tally, watched, _place } = self;
         drop(watched);
         app.metrics.background.dec();
         let end = match ended {

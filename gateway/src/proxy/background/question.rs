@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use axum::http::{Request, StatusCode, Uri};
 use bytes::Bytes;
+use holdfast_client::Turn;
 use holdfast_proto::ledger::ids::TenantId;
 use tokio::time::{sleep, timeout};
 
@@ -60,7 +61,9 @@ impl Question {
         loop {
             sleep(pause).await;
             pause = (pause * 2).min(RESPONSE_PAUSE_MAX);
-            let place = self.upstream.questions.acquire().await;
+            // Tenants take turns, so that one with many responses does not delay the settlements of others.
+            let turn = Turn { tenant: self.tenant.clone(), weight: 1, priority: 0, cost: 1 };
+            let Ok(place) = self.upstream.questions.turn(turn).await else { continue };
             let told = timeout(RESPONSE_PATIENCE, self.ask()).await;
             drop(place);
             match told.unwrap_or_else(|_| Told::Nothing("it took too long".to_owned())) {

@@ -10,6 +10,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use axum::response::Response;
+use holdfast_ceiling::{Ceiling, Ceilings, Permit};
 use holdfast_client::{ReservationId, TenantId, Unit};
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::{IdempotencyKey, OperationId};
@@ -29,12 +30,14 @@ use crate::limits::ON_SHARDS_MAX;
 type Entry = Arc<tokio::sync::Mutex<OnShard>>;
 
 /// All reservations that emergency shards have admitted.
-#[derive(Default)]
-pub(crate) struct OnShards(Mutex<ShardReservations>);
+pub(crate) struct OnShards {
+    book: Mutex<ShardReservations>,
+    ceiling: Ceiling,
+}
 
 #[derive(Default)]
 struct ShardReservations {
-    by_id: HashMap<ReservationId, Entry>,
+    by_id: HashMap<ReservationId, (Entry, Permit)>,
     /// The ids of the reservations that have an idempotency key.
     by_key: HashMap<(TenantId, IdempotencyKey), ReservationId>,
 }
@@ -51,8 +54,12 @@ pub(super) struct Asked {
 }
 
 impl OnShards {
+    pub(crate) fn new(ceilings: &Ceilings) -> OnShards {
+        OnShards { book: Mutex::default(), ceiling: ceilings.add("shard_reservations", ON_SHARDS_MAX as u64) }
+    }
+
     fn book(&self) -> MutexGuard<'_, ShardReservations> {
-        self.0.lock()
+        self.book.lock()
     }
 
     /// The reservation with this id, else the one with this key.
@@ -65,7 +72,7 @@ impl OnShards {
             let (tenant, key) = key?;
             book.by_id.get(book.by_key.get(&(tenant.clone(), key.clone()))?)
         };
-        book.by_id.get(&id).or_else(of_key).cloned()
+        book.by_id.get(&id).or_else(of_key).map(|(entry, _)| Arc::clone(entry))
     }
 
     /// Ends expired reservations, and removes those that no caller asks about any more. Returns the reservations that must be
@@ -74,7 +81,7 @@ impl OnShards {
         let mut book = self.book();
         let ShardReservations { by_id, by_key } = &mut *book;
         let mut news = Vec::new();
-        by_id.retain(|_, entry| {
+        by_id.retain(|_, (entry, _)| {
             // A locked entry is in use by a call, so keep it.
             let Ok(mut found) = entry.try_lock() else { return true };
             found.expire(now_ms);
@@ -133,12 +140,10 @@ impl Call {
         }
         let mut book = app.on_shards.book();
         // Another attempt may have been faster.
-        if let Some(entry) = book.by_id.get(id) {
+        if let Some((entry, _)) = book.by_id.get(id) {
             return Some(Arc::clone(entry));
         }
-        if book.by_id.len() >= ON_SHARDS_MAX {
-            return None;
-        }
+        let place = app.on_shards.ceiling.take(Some(&request.tenant), 1).ok()?;
         let run = match app.shards.admit(request, &policy) {
             Ok(run) => run,
             Err(why) => {
@@ -147,7 +152,7 @@ impl Call {
             }
         };
         let entry = Arc::new(tokio::sync::Mutex::new(OnShard::new(asked, run, route, now_ms)));
-        book.by_id.insert(*id, Arc::clone(&entry));
+        book.by_id.insert(*id, (Arc::clone(&entry), place));
         if let Some(key) = key {
             book.by_key.insert((request.tenant.clone(), key.clone()), *id);
         }
