@@ -42,7 +42,8 @@ impl Client {
         }
     }
 
-    /// The limits of a tenant, and of one of its users if `user` is set, with what is used and left.
+    /// The limits of a tenant, and of one of its users if `user` is set, with what is used and left. Joins all
+    /// [pages](Client::quota_page).
     pub async fn quota(&self, tenant: &str, user: Option<&str>) -> Result<v1::GetQuotaResponse, CallError> {
         self.quota_of_lane(tenant, user, false).await
     }
@@ -62,14 +63,7 @@ impl Client {
         user: Option<&str>,
         shadow: bool,
     ) -> Result<v1::GetQuotaResponse, CallError> {
-        let request = v1::GetQuotaRequest {
-            tenant: tenant.to_owned(),
-            user: user.map(ToOwned::to_owned),
-            stale: self.options.stale,
-            shadow,
-            global: false,
-        };
-        self.unary(Kind::Read, request, methods::QUOTAS_GET_QUOTA).await
+        self.whole_quota(v1::GetQuotaRequest { shadow, ..self.quota_request(tenant, user) }).await
     }
 
     pub(crate) async fn watch_events(

@@ -5,6 +5,8 @@
 //! revision and the generation are those of the first page.
 
 use holdfast_proto::ErrorReason;
+use holdfast_proto::figures::line_order;
+use holdfast_proto::ledger::ReservationId;
 use holdfast_proto::v1::{self, methods};
 
 use crate::client::Client;
@@ -77,6 +79,51 @@ impl Client {
         }
     }
 
+    /// A page of [`Client::quota`]. `after`: `next` of the page before; empty: the first page. It has all limits that are not
+    /// keyed by route, model or region.
+    pub async fn quota_page(
+        &self,
+        tenant: &str,
+        user: Option<&str>,
+        after: &str,
+    ) -> Result<v1::GetQuotaResponse, CallError> {
+        let request = v1::GetQuotaRequest { page: page(after), ..self.quota_request(tenant, user) };
+        self.unary(Kind::Read, request, methods::QUOTAS_GET_QUOTA).await
+    }
+
+    /// As [`Client::quota`], without the lines of other routes, models and regions than those of a reservation. `tenant` and
+    /// `user` must be those of the reservation.
+    pub async fn quota_of_reservation(
+        &self,
+        tenant: &str,
+        user: Option<&str>,
+        id: ReservationId,
+    ) -> Result<v1::GetQuotaResponse, CallError> {
+        let request =
+            v1::GetQuotaRequest { reservation: Some(id.to_string()), ..self.quota_request(tenant, user) };
+        self.unary(Kind::Read, request, methods::QUOTAS_GET_QUOTA).await
+    }
+
+    pub(crate) fn quota_request(&self, tenant: &str, user: Option<&str>) -> v1::GetQuotaRequest {
+        let (tenant, user) = (tenant.to_owned(), user.map(str::to_owned));
+        v1::GetQuotaRequest { tenant, user, stale: self.options.stale, ..Default::default() }
+    }
+
+    pub(crate) async fn whole_quota(
+        &self,
+        request: v1::GetQuotaRequest,
+    ) -> Result<v1::GetQuotaResponse, CallError> {
+        let ask = |after: String| {
+            let request = v1::GetQuotaRequest { page: page(&after), ..request.clone() };
+            self.unary(Kind::Read, request, methods::QUOTAS_GET_QUOTA)
+        };
+        let mut all: v1::GetQuotaResponse = all_pages(ask).await?;
+        // Each page is sorted only within itself.
+        all.lines.sort_by(|one, other| line_order(one).cmp(&line_order(other)));
+        all.lines.dedup_by(|one, other| line_order(one) == line_order(other));
+        Ok(all)
+    }
+
     /// The public keys that verify certificates of shards, and the registered gateways. See [`ShardKeys`](crate::ShardKeys).
     pub async fn shard_keys(&self) -> Result<v1::ListShardKeysResponse, CallError> {
         all_pages(|after| async move { self.shard_keys_page(&after).await }).await
@@ -130,6 +177,17 @@ paged!(
     ListStatementsResponse: statements by entry => place_of(entry), max complete_from_ms;
     ListShardKeysResponse: gateways by entry => entry.name.as_str();
 );
+
+impl Paged for v1::GetQuotaResponse {
+    fn next(&self) -> &str {
+        &self.next
+    }
+
+    fn join(&mut self, later: Self) {
+        self.lines.extend(later.lines);
+        self.next = later.next;
+    }
+}
 
 /// What the statements of a tenant are sorted by: the limit, what it counts besides the tenant, and the start of the epoch.
 fn place_of(statement: &v1::EpochStatement) -> (Option<[Option<&str>; 5]>, u64) {

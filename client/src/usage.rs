@@ -28,7 +28,7 @@ impl Client {
     /// The limits of the global level, which all tenants share, with what is used and left.
     pub async fn quota_global(&self) -> Result<v1::GetQuotaResponse, CallError> {
         let request = v1::GetQuotaRequest { global: true, stale: self.options.stale, ..Default::default() };
-        self.unary(Kind::Read, request, methods::QUOTAS_GET_QUOTA).await.map_err(of_global)
+        self.whole_quota(request).await.map_err(of_global)
     }
 
     /// Adds what a gateway has counted since its last report. Repeating the call counts nothing twice.

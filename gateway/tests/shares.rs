@@ -14,8 +14,8 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use crate::client::read;
-use crate::cluster::PATIENCE;
-use crate::relay::{Relay, Way};
+use crate::cluster::{Cluster, PATIENCE, eventually};
+use crate::envoy::asking::Asked;
 use crate::world::{Door, World, plan};
 
 const TOKENS: &str = "  tokens: { scope: tenant, unit: tokens, period: { limit: 1_000_000, every: day } }\n";
@@ -44,6 +44,14 @@ async fn served(door: &Door, tenant: &str) {
     let answer = timeout(PATIENCE, door.chat(tenant, json!({"max_tokens": 5}))).await;
     let answer = answer.expect("a neighbour waits");
     assert_eq!(answer.status, 200, "{}", answer.text);
+}
+
+/// A world whose leader keeps leading for a while without the others. Returns these others: without them, commands wait.
+async fn with_followers(plan: &str) -> (World, [usize; 2]) {
+    let cluster =
+        Cluster::found(3, |node| (node.raft.election_ms_min, node.raft.election_ms_max) = (8_000, 9_000));
+    let leader = cluster.leader().await;
+    (World::with(cluster, plan).await, [(leader + 1) % 3, (leader + 2) % 3])
 }
 
 async fn metric(door: &Door, name: &str, ceiling: &str) -> u64 {
@@ -126,18 +134,15 @@ async fn connections_that_name_nobody_keep_no_tenant_out() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_tenant_cannot_take_all_places_of_those_who_wait_for_the_ledger() {
-    let (world, relay) = Relay::world(&plan("", TOKENS)).await;
-    let adjust = |config: &mut GatewayConfig| {
-        config.endpoints = vec![relay.address.clone()];
-        config.ledger.waiting_max = 10;
-    };
-    let door = world.door("a", adjust).await;
+    let (mut world, followers) = with_followers(&plan("", TOKENS)).await;
+    let door = world.door("a", |config| config.ledger.waiting_max = 10).await;
+    served(&door, "acme").await;
+    world.cluster.stop_all(&followers);
     let reserve = async |tenant: &str| {
         let id = ReservationId::from_parts(world.ledger.ledger_ms(), rand::random());
         let body = json!({"route": "chat", "amounts": {"tokens": 1}}).to_string();
         read(door.send("PUT", &format!("/v1/reservations/{id}"), &[("x-tenant", tenant)], body).await).await
     };
-    relay.delay(Way::Answers);
     let mut flood: FuturesUnordered<_> = (0..12).map(|_| reserve("acme")).collect();
     for _ in 0..6 {
         let refused = flood.next().await.unwrap();
@@ -147,11 +152,27 @@ async fn a_tenant_cannot_take_all_places_of_those_who_wait_for_the_ledger() {
     }
     let chat = door.chat("acme", json!({"max_tokens": 5})).await;
     assert!(chat.status == 503 && chat.text.contains("ledger_waiting"), "{}", chat.text);
-    let (neighbour, ()) = tokio::join!(reserve("neighbour"), async {
-        relay.wait_for("neighbour").await;
-        relay.resume();
-    });
-    assert_eq!(neighbour.status, 200, "{}", neighbour.text);
+    let has_a_place = async || (metric(&door, "used", "ledger_waiting").await == 7).then_some(());
+    tokio::select! {
+        // The gateway may have noticed by now that the ledger does not answer.
+        answer = reserve("beta") => assert!(!answer.text.contains("ledger_waiting"), "{}", answer.text),
+        () = eventually("a neighbour waits too", has_a_place) => {}
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_flood_through_envoy_does_not_make_requests_of_an_open_route_free() {
+    let (mut world, followers) = with_followers(&plan("    on_unavailable: open\n", TOKENS)).await;
+    let adjust =
+        |config: &mut GatewayConfig| (config.ledger.waiting_max, config.envoy.deadline_ms) = (10, 30_000);
+    let envoy = Asked::new(&world, adjust).await;
+    world.cluster.stop_all(&followers);
+    let mut flood: FuturesUnordered<_> = (0..12).map(|_| envoy.ask(&[&[("tenant", "acme")]], 1)).collect();
+    for _ in 0..6 {
+        let refused = String::from_utf8(flood.next().await.unwrap().unwrap().raw_body).unwrap();
+        assert!(refused.contains("its share of envoy_waiting"), "{refused}");
+    }
+    assert_eq!(envoy.metric("holdfast_gateway_uncounted_total").await, 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -62,6 +62,30 @@ pub const TOP_LINES_MAX: usize = 1_000;
 /// Most freezes in an answer with quotas. With the longest names and reasons, they take a third of a message.
 pub const QUOTA_FREEZES_MAX: usize = 500;
 
+/// Accounts that a read of quotas looks at under one lock: less than a search for top users reads.
+pub const QUOTA_ACCOUNTS_PER_LOOK: usize = 256;
+
+/// The most that the lines of these accounts take in a message: each has five names of up to 256 bytes, numbers and 16 boosts.
+pub const QUOTA_LOOK_BYTES_MAX: usize = QUOTA_ACCOUNTS_PER_LOOK * 2_560;
+
+/// Most accounts in an answer with quotas if the caller asks for no page, as programs of earlier releases do.
+pub const QUOTA_ACCOUNTS_MAX: usize = 65_536;
+
+/// Most bytes of the quota lines that come with the answer to a command. Only a plan with thousands of limits has more.
+pub const ANSWER_QUOTA_BYTES_MAX: usize = 1 << 20;
+
+/// Calls of `GetQuota` that keys of tenants have at a time. An answer may take megabytes until its caller has read it.
+pub const TENANT_QUOTA_READS_MAX: u64 = 512;
+
+/// Batched streams that keys of tenants have at a time: two for each connection, by default. Each may buffer a message.
+pub const TENANT_STREAMS_MAX: u64 = 1_024;
+
+/// Other calls that keys of tenants have at a time: far fewer than the reads that may wait for a quorum.
+pub const TENANT_CALLS_MAX: u64 = 16_384;
+
+/// Largest request of such a call. The largest command of a tenant has less than 2 KiB.
+pub const TENANT_REQUEST_BYTES_MAX: usize = 32 << 10;
+
 /// Most emergency shards requested in one call: the default number of subjects for which a gateway keeps shards.
 pub const SHARD_ASKS_MAX: usize = 128;
 

@@ -7,6 +7,11 @@ use holdfast_ledger::unit::Unit;
 use crate::v1;
 use crate::words::Word;
 
+/// What the quota lines of one subject are sorted by.
+pub fn line_order(line: &v1::QuotaLine) -> (&str, [Option<&str>; 3]) {
+    (&line.limit_id, [line.route.as_deref(), line.model.as_deref(), line.region.as_deref()])
+}
+
 /// The unit of a main limit: its total of tokens, else of money, else of requests.
 pub const MAIN_UNITS: [Unit; 3] = [Unit::Tokens, Unit::Micros, Unit::Requests];
 

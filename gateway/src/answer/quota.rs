@@ -73,7 +73,7 @@ fn rate_of(amount: u64, per_ms: u64, burst: u64) -> (u64, u64) {
 }
 
 impl Standing {
-    /// The remaining quotas after an admission. `lines` are all lines of the tenant and the user.
+    /// The remaining quotas after an admission. `lines` are lines of the tenant and the user.
     pub(crate) fn of_admission(
         lines: &[QuotaLine],
         tier: Tier,

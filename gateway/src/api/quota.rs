@@ -23,6 +23,9 @@ use crate::identity::Caller;
 pub(super) struct Options {
     /// Adds the limits of this user.
     user: Option<String>,
+    /// `next` of the page before.
+    #[serde(default)]
+    after: String,
 }
 
 /// A tenant sees only its own quota. A user sees their own quota and their tenant's. An operator sees all quotas.
@@ -41,7 +44,7 @@ pub(super) async fn get(
         return Err(ErrorAnswer::not_found());
     }
     let _place = app.quota_reads.take(caller.tenant(), 1).map_err(ErrorAnswer::gateway_busy)?;
-    Ok(Json(document(&app, &tenant, user.as_ref()).await?.into()))
+    Ok(Json(document(&app, &tenant, user.as_ref(), &options.after).await?.into()))
 }
 
 /// If this is false, the answer is the same as for a tenant that does not exist.
@@ -54,15 +57,20 @@ fn may_see(caller: &Caller, tenant: &TenantId, user: Option<&UserId>) -> bool {
     }
 }
 
-/// All limits, and before them the figures of the tenant's main limit.
+/// A page of the limits, and before them the figures of the tenant's main limit.
 pub(super) async fn document(
     app: &App,
     tenant: &TenantId,
     user: Option<&UserId>,
+    after: &str,
 ) -> Result<Map<String, Value>, ErrorAnswer> {
     let user = user.map(UserId::as_str);
-    let quota = app.client.with_fast_failure().quota(tenant.as_str(), user).await.map_err(of_call)?;
+    let quota =
+        app.client.with_fast_failure().quota_page(tenant.as_str(), user, after).await.map_err(of_call)?;
     let mut document = quota_document(tenant.as_str(), user, &quota);
+    if !quota.next.is_empty() {
+        document.insert("next".into(), quota.next.as_str().into());
+    }
     let worst = quota.lines.iter().filter_map(|line| Tier::of_number(line.tier)).max().unwrap_or_default();
     document.insert("tier".into(), worst.as_str().into());
     if let Some(line) = main_line(quota.lines.iter()) {

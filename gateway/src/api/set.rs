@@ -108,7 +108,7 @@ pub(super) async fn post(
         })?;
     }
     let has_changed = new_limit.is_some() || set.used.is_some();
-    let quota = document(&app, &tenant, None).await.map_err(|problem| match has_changed {
+    let quota = document(&app, &tenant, None, "").await.map_err(|problem| match has_changed {
         true => outcome_unknown("everything is set, but the new figures cannot be read".to_owned()),
         false => problem,
     })?;

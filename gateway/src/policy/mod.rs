@@ -62,7 +62,7 @@ impl Policy {
         Some(route.rollout.lane(&route.name, &request.tenant, request.user.as_ref()))
     }
 
-    /// The limits that count a request. `lines` are all lines of the tenant and the user; the global level has none.
+    /// The limits that count a request. `lines` are lines of the tenant and the user; the global level has none.
     pub(crate) fn counting<'a>(
         &'a self,
         request: &'a Request,

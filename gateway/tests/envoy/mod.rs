@@ -1,6 +1,6 @@
 //! Tests of the gateway's port for Envoy, with a real node.
 
-mod asking;
+pub mod asking;
 mod at_once;
 mod limits;
 mod outages;

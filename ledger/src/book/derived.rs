@@ -192,15 +192,22 @@ impl Derived {
         }
     }
 
-    /// A limit's lineages for the subject of `base` that are keyed by route, model or region, in both lanes.
+    /// A limit's lineages for the subject of `base` that are keyed by route, model or region, in both lanes, with their
+    /// slots, from slot `first` on.
     pub(crate) fn split_lineages<'a>(
         &'a self,
         lineages: &'a Lineages,
         base: &'a LineageKey,
-    ) -> impl Iterator<Item = &'a Arc<LineageKey>> {
+        first: u32,
+    ) -> impl Iterator<Item = (u32, &'a Arc<LineageKey>)> {
         let hash = hash_subject(base);
-        let keys = self.split.range((hash, 0)..=(hash, u32::MAX)).map(|(_, slot)| &lineages.get(*slot).key);
-        keys.filter(|key| (&key.limit, &key.tenant, &key.user) == (&base.limit, &base.tenant, &base.user))
+        let keys = self
+            .split
+            .range((hash, first)..=(hash, u32::MAX))
+            .map(|(_, slot)| (*slot, &lineages.get(*slot).key));
+        keys.filter(|(_, key)| {
+            (&key.limit, &key.tenant, &key.user) == (&base.limit, &base.tenant, &base.user)
+        })
     }
 
     pub(crate) fn remove_lineage(&mut self, key: &LineageKey, slot: u32) {

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
-use crate::answer::Tier;
+use crate::answer::{Hold, Tier};
 use crate::book::Book;
 use crate::book::judge::{accrued_at, ratio, tier_with};
-use crate::ids::{RouteName, TenantId, UserId};
+use crate::command::Request;
+use crate::ids::{LimitId, ModelName, RegionName, RouteName, TenantId, UserId};
 use crate::plan::{Level, Limit, Rule};
 use crate::query::QuotaLine;
 use crate::record::{Freeze, FreezeScope, Lane, LimitKind, Lineage, LineageKey};
@@ -14,21 +15,27 @@ use crate::unit::saturate;
 /// The ratio that is shown for a limit of 0, in parts per million.
 const FULL_PPM: u64 = 1_000_000;
 
+/// Freezes that a line reads from one place on. Breaches can freeze a subject once for each of thousands of models.
+const FREEZES_PER_LOOK: usize = 8;
+
+/// The route, model and region of a request.
+type Labels<'a> = (Option<&'a RouteName>, Option<&'a ModelName>, Option<&'a RegionName>);
+
 impl Book {
     /// Every tenant-level quota of a tenant, and the user-level ones of a user, by limit id, at max(book time,
     /// `at_ms`). The global level is not shown: it would show what other tenants use.
     pub fn quota(&self, tenant: &TenantId, user: Option<&UserId>, at_ms: u64) -> Vec<QuotaLine> {
-        self.quota_lines(Some(tenant), user, Lane::Enforced, at_ms)
+        self.quota_part(Some(tenant), user, Lane::Enforced, at_ms, None, usize::MAX).0
     }
 
     /// Like [`Book::quota`], for the shadow lane: only limits on which something was booked there.
     pub fn quota_in_shadow(&self, tenant: &TenantId, user: Option<&UserId>, at_ms: u64) -> Vec<QuotaLine> {
-        self.quota_lines(Some(tenant), user, Lane::Shadow, at_ms)
+        self.quota_part(Some(tenant), user, Lane::Shadow, at_ms, None, usize::MAX).0
     }
 
     /// The quotas of the global level in a lane, for operators, at max(book time, `at_ms`).
     pub fn quota_global(&self, lane: Lane, at_ms: u64) -> Vec<QuotaLine> {
-        self.quota_lines(None, None, lane, at_ms)
+        self.quota_part(None, None, lane, at_ms, None, usize::MAX).0
     }
 
     /// The freezes of a tenant, and of a user if one is named. Freezes of other users are left out.
@@ -45,72 +52,127 @@ impl Book {
         later.take_while(move |Freeze { scope, .. }| scope.tenant == *tenant && scope.user.as_ref() == user)
     }
 
-    fn quota_lines(
+    /// A part of the quotas of a subject; without a tenant, of the global level. Reads at most `most` accounts that are keyed by
+    /// route, model or region, beginning at `from`. The first part also has the lines of all other accounts. Also returns where
+    /// the next part begins, if there is one.
+    pub fn quota_part(
         &self,
         tenant: Option<&TenantId>,
         user: Option<&UserId>,
         lane: Lane,
         at_ms: u64,
+        from: Option<&(LimitId, u32)>,
+        mut most: usize,
+    ) -> (Vec<QuotaLine>, Option<(LimitId, u32)>) {
+        let now_ms = at_ms.max(self.header.clock_ms);
+        let (mut lines, mut next) = (Vec::new(), None);
+        for (limit, base) in self.bases(tenant, user, lane) {
+            // If the limit is split, this is the lineage of requests without model and region.
+            if from.is_none() {
+                lines.extend(self.line_of(limit, &base, now_ms));
+            }
+            if !is_split(limit) || next.is_some() || from.is_some_and(|(first, _)| limit.id < *first) {
+                continue;
+            }
+            let first = from.filter(|(first, _)| *first == limit.id).map_or(0, |(_, slot)| *slot);
+            let mut split = self.derived.split_lineages(&self.lineages, &base, first);
+            let mut keys: Vec<_> = split.by_ref().take(most).map(|(_, key)| key).collect();
+            next = split.next().map(|(slot, _)| (limit.id.clone(), slot));
+            most -= keys.len();
+            keys.retain(|key| key.lane == lane);
+            keys.sort();
+            lines.extend(keys.into_iter().filter_map(|key| self.line_of(limit, key, now_ms)));
+        }
+        (lines, next)
+    }
+
+    /// Like [`Book::quota`] for the subject of a request, but with at most one line for each limit: the one for the request's
+    /// route, model and region. So the work does not depend on how many accounts the subject has.
+    pub fn quota_of_request(&self, request: &Request, at_ms: u64) -> Vec<QuotaLine> {
+        let route = self.plan().and_then(|published| published.plan.route_for(request));
+        let labels = (route.map(|route| &route.name), request.model.as_ref(), request.region.as_ref());
+        self.quota_of_labels(&request.tenant, request.user.as_ref(), labels, at_ms)
+    }
+
+    /// Like [`Book::quota_of_request`], for a reservation of this book.
+    pub fn quota_of_hold(&self, hold: &Hold, at_ms: u64) -> Vec<QuotaLine> {
+        let subject = &hold.subject;
+        let (mut model, mut region) = (None, None);
+        for (place, leg) in hold.places.iter().zip(&hold.legs) {
+            let Some(Lineage { key, .. }) = self.lineages.find(place.lineage) else { continue };
+            // After the reservation has ended, the slot may belong to another lineage.
+            if key.limit == leg.limit && key.tenant.as_ref() == Some(&subject.tenant) {
+                (model, region) = (model.or(key.model.as_ref()), region.or(key.region.as_ref()));
+            }
+        }
+        self.quota_of_labels(
+            &subject.tenant,
+            subject.user.as_ref(),
+            (Some(&subject.route), model, region),
+            at_ms,
+        )
+    }
+
+    fn quota_of_labels(
+        &self,
+        tenant: &TenantId,
+        user: Option<&UserId>,
+        (route, model, region): Labels<'_>,
+        at_ms: u64,
     ) -> Vec<QuotaLine> {
         let now_ms = at_ms.max(self.header.clock_ms);
-        let Some(published) = self.plan() else { return Vec::new() };
-        let shown = |limit: &&Limit| match limit.scope.level {
+        let line = |(limit, mut key): (&Limit, LineageKey)| {
+            key.route = route.filter(|_| limit.scope.route).cloned();
+            key.model = model.filter(|_| limit.scope.model).cloned();
+            key.region = region.filter(|_| limit.scope.region).cloned();
+            self.line_of(limit, &key, now_ms)
+        };
+        self.bases(Some(tenant), user, Lane::Enforced).filter_map(line).collect()
+    }
+
+    /// The limits of a subject by id, each with the subject's lineage without route, model and region.
+    fn bases<'a>(
+        &'a self,
+        tenant: Option<&'a TenantId>,
+        user: Option<&'a UserId>,
+        lane: Lane,
+    ) -> impl Iterator<Item = (&'a Limit, LineageKey)> {
+        let limits = self.plan().into_iter().flat_map(|published| &published.plan.limits);
+        let shown = limits.filter(move |limit| match limit.scope.level {
             Level::Global => tenant.is_none(),
             Level::Tenant => tenant.is_some(),
             Level::User => tenant.is_some() && user.is_some(),
-        };
-        let mut lines = Vec::with_capacity(published.plan.limits.iter().filter(shown).count());
-        for limit in published.plan.limits.iter().filter(shown) {
+        });
+        shown.map(move |limit| {
             let base = LineageKey {
                 limit: limit.id.clone(),
                 tenant: tenant.cloned(),
-                user: user.cloned().filter(|_| limit.scope.level == Level::User),
+                user: user.filter(|_| limit.scope.level == Level::User).cloned(),
                 route: None,
                 model: None,
                 region: None,
                 lane,
             };
-            if let Some(line) = self.line_as_stored(limit, &base, now_ms) {
-                lines.push(line);
-                continue;
-            }
-            for key in self.keys_of(limit, base) {
-                // Without the needed epoch bounds the line is left out. A reserve would be refused then, too.
-                if let Ok(Some((lineage, held_before))) = self.project(&key, limit.unit, now_ms) {
-                    lines.push(self.quota_line(&lineage, held_before, now_ms));
+            (limit, base)
+        })
+    }
+
+    /// The line of a lineage. A split limit and the shadow lane have lines only for lineages that exist in the book.
+    fn line_of(&self, limit: &Limit, key: &LineageKey, now_ms: u64) -> Option<QuotaLine> {
+        match self.derived.find_lineage(&self.lineages, key.into()) {
+            Some(slot) => {
+                let row = self.lineages.get(slot);
+                // This is usual right after a command, and needs no copy.
+                if !row.is_behind(now_ms, self.header.generation) {
+                    return Some(self.quota_line(row, self.held_before(slot, row), now_ms));
                 }
             }
+            None if is_split(limit) || key.lane == Lane::Shadow => return None,
+            None => {}
         }
-        lines
-    }
-
-    /// The only line of a limit, if its lineage is up to date. This is usual right after a command, and needs no copy.
-    fn line_as_stored(&self, limit: &Limit, key: &LineageKey, now_ms: u64) -> Option<QuotaLine> {
-        if is_split(limit) {
-            return None;
-        }
-        let slot = self.derived.find_lineage(&self.lineages, key.into())?;
-        let row = self.lineages.get(slot);
-        (!row.is_behind(now_ms, self.header.generation))
-            .then(|| self.quota_line(row, self.held_before(slot, row), now_ms))
-    }
-
-    /// The lineages of a limit for a subject, sorted. If the limit is keyed by route, model or region, only those that exist in
-    /// the book.
-    fn keys_of(&self, limit: &Limit, base: LineageKey) -> Vec<Arc<LineageKey>> {
-        let is_split = is_split(limit);
-        let is_known = || self.derived.find_lineage(&self.lineages, (&base).into()).is_some();
-        let mut keys = Vec::new();
-        if is_split {
-            let split = self.derived.split_lineages(&self.lineages, &base);
-            keys.extend(split.filter(|key| key.lane == base.lane).cloned());
-        }
-        // Requests without model and region have a lineage of their own.
-        if (!is_split && base.lane == Lane::Enforced) || is_known() {
-            keys.push(Arc::new(base));
-        }
-        keys.sort();
-        keys
+        // Without the needed epoch bounds the line is left out. A reserve would be refused then, too.
+        let (lineage, held_before) = self.project(&Arc::new(key.clone()), limit.unit, now_ms).ok()??;
+        Some(self.quota_line(&lineage, held_before, now_ms))
     }
 
     pub(super) fn quota_line(&self, lineage: &Lineage, held_before: u128, now_ms: u64) -> QuotaLine {
@@ -146,11 +208,28 @@ impl Book {
     /// Whether a freeze covers some of the requests that the lineage counts, even if only on one route or for one model.
     fn is_frozen(&self, key: &LineageKey) -> bool {
         let Some(tenant) = key.tenant.as_ref().filter(|_| !self.freezes.is_empty()) else { return false };
-        self.freezes_of(tenant, key.user.as_ref()).any(|Freeze { scope, .. }| {
+        let covers = |scope: &FreezeScope| {
             key.route.as_ref().is_none_or(|route| *route == scope.route)
                 && (scope.model.is_none() || key.model.is_none() || scope.model == key.model)
                 && (scope.region.is_none() || key.region.is_none() || scope.region == key.region)
-        })
+        };
+        let is_frozen = |user: Option<&UserId>| {
+            let mut own = self.freezes_on(tenant, user);
+            if own.by_ref().take(FREEZES_PER_LOOK).any(|freeze| covers(&freeze.scope)) {
+                return true;
+            }
+            // The subject has many freezes. Those of a route, and those of a model on it, stand together.
+            let is_on = |route: &RouteName, model: Option<&ModelName>| {
+                let of_route = FreezeScope::of_route(tenant.clone(), user.cloned(), route.clone());
+                let near = self.freezes.from(FreezeScope { model: model.cloned(), ..of_route });
+                let mut near = near.take(FREEZES_PER_LOOK).map(|(_, freeze)| &freeze.scope);
+                near.any(|scope| scope.tenant == *tenant && scope.user.as_ref() == user && covers(scope))
+            };
+            let mut routes = self.plan().into_iter().flat_map(|published| &published.plan.routes);
+            own.next().is_some()
+                && routes.any(|route| is_on(&route.name, None) || is_on(&route.name, key.model.as_ref()))
+        };
+        is_frozen(None) || (key.user.is_some() && is_frozen(key.user.as_ref()))
     }
 }
 

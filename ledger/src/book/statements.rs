@@ -144,7 +144,7 @@ impl Book {
                 region: None,
                 lane: Lane::Enforced,
             };
-            let split = self.derived.split_lineages(&self.lineages, &base);
+            let split = self.derived.split_lineages(&self.lineages, &base, 0).map(|(_, key)| key);
             keys.extend(split.filter(|key| key.lane == Lane::Enforced).cloned());
             keys.insert(Arc::new(base));
         }

@@ -44,7 +44,7 @@ impl BackupsService {
         let place = self.cx.backups.place().ok_or_else(|| {
             let message =
                 "this member already sends a backup; take this one from another member, or try again later";
-            Failure::new(ErrorReason::Overloaded, message).with_metadata("ceiling", "BACKUPS_AT_ONCE_MAX")
+            Failure::new(ErrorReason::Overloaded, message).with_metadata("ceiling", "backups")
         })?;
         self.reach_point(at).await?;
         let members = self.settled_members(at).await?;

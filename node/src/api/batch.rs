@@ -5,6 +5,7 @@
 //! becomes one proposal, or a few if it is large or the deadlines of its commands differ much. The answers to all
 //! proposals in one log entry go back together.
 
+use std::collections::VecDeque;
 use std::marker::PhantomData;
 use std::sync::Arc;
 
@@ -12,12 +13,12 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, Stream, StreamExt, unfold};
+use holdfast_ceiling::Permit;
 use holdfast_ledger::cache::prefetch_shared;
 use holdfast_ledger::{Answer, Command};
 use holdfast_proto::fast::{self, Asked, Detail, Reply};
-use holdfast_proto::limits::{BATCH_COMMANDS_MAX, MESSAGE_BYTES_MAX};
+use holdfast_proto::limits::BATCH_COMMANDS_MAX;
 use holdfast_proto::{Failure, FieldError};
-use prost::Message;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tonic::codegen::BoxStream;
@@ -26,24 +27,24 @@ use tonic::{Request, Response, Status, Streaming};
 use super::access::{Admitted, Caller, Hidden};
 use super::connections::{CommandPermit, Connection};
 use super::groups::{AnswerSlot, CommandGroup, group_for};
-use super::wire::Wire;
+use super::wire::{Wire, messages};
 use super::{Context, deadline, failures, starts};
 use crate::propose::{Decision, ProposeError, Refused};
 use crate::replica::AppliedCommands;
 
-/// Most bytes of quota lines in one message, unless a single answer has more. The rest of the message is for the receipts.
-const QUOTA_BYTES_PER_MESSAGE: usize = MESSAGE_BYTES_MAX / 4;
+/// Counts commands for their connection, and for their tenant.
+type Permits = (CommandPermit, Permit);
 
 /// A group whose commands are counted against the limits on commands under way.
 struct AdmittedGroup {
     group: CommandGroup,
-    permit: CommandPermit,
+    permit: Permits,
 }
 
 struct GroupOutcome {
     slots: Vec<AnswerSlot>,
     /// Dropped when the answers are sent.
-    _permit: CommandPermit,
+    _permit: Permits,
     began: Instant,
     /// Commands refused without a log entry.
     refused: Vec<(AnswerSlot, Refused)>,
@@ -59,8 +60,8 @@ struct Batch<W: Wire> {
     incoming: Option<Streaming<Bytes>>,
     stop: watch::Receiver<bool>,
     under_way: FuturesUnordered<BoxFuture<'static, GroupOutcome>>,
-    /// Answers that did not fit in the last message.
-    ready: Vec<Reply>,
+    /// Messages that the client has not taken yet.
+    ready: VecDeque<Bytes>,
     unanswered: usize,
     deadline: Option<Instant>,
     /// The status that ends the stream after the last answer.
@@ -107,7 +108,7 @@ fn answers<W: Wire>(
         admitted,
         incoming: Some(incoming),
         under_way: FuturesUnordered::new(),
-        ready: Vec::new(),
+        ready: VecDeque::new(),
         unanswered: 0,
         deadline,
         end: None,
@@ -121,14 +122,14 @@ fn answers<W: Wire>(
 
 impl<W: Wire> Batch<W> {
     async fn next(&mut self) -> Option<Result<Bytes, Status>> {
-        if !self.ready.is_empty() {
-            return Some(Ok(self.next_message()));
-        }
         loop {
+            if let Some(message) = self.ready.pop_front() {
+                return Some(Ok(message));
+            }
             match self.step().await {
                 StreamStep::Message(Ok(Some(request))) => match self.take_in(&request) {
                     Ok(refused) if refused.is_empty() => {}
-                    Ok(refused) => return Some(Ok(W::write(refused))),
+                    Ok(refused) => self.ready.extend(messages::<W>(refused)),
                     Err(unreadable) => {
                         self.incoming = None;
                         self.end = Some(Failure::from(unreadable).to_status());
@@ -144,7 +145,7 @@ impl<W: Wire> Batch<W> {
                     self.incoming = None;
                     self.end = Some(failures::shutting_down().to_status());
                 }
-                StreamStep::Answered(outcome) => return Some(Ok(self.respond(outcome))),
+                StreamStep::Answered(outcome) => self.respond(outcome),
                 StreamStep::Ended => return self.end.take().map(Err),
             }
         }
@@ -206,16 +207,21 @@ impl<W: Wire> Batch<W> {
             }
         }
         for group in groups.into_iter().flat_map(|group| group.split(&self.cx)) {
-            match self.connection.take(group.slots.len()) {
+            match self.take(group.slots.len()) {
                 Ok(permit) => {
                     self.unanswered += group.slots.len();
                     let admitted = AdmittedGroup { group, permit };
                     self.under_way.push(propose(Arc::clone(&self.cx), admitted, now).boxed());
                 }
-                Err(ceiling) => self.refuse(group.slots, &Failure::overloaded(ceiling), &mut refused),
+                Err(failure) => self.refuse(group.slots, &failure, &mut refused),
             }
         }
         Ok(refused)
+    }
+
+    fn take(&self, commands: usize) -> Result<Permits, Failure> {
+        let of_connection = self.connection.take(commands).map_err(Failure::overloaded)?;
+        Ok((of_connection, self.cx.shares.take_commands(self.caller().and_then(Caller::tenant), commands)?))
     }
 
     /// `None`: access is open.
@@ -232,8 +238,8 @@ impl<W: Wire> Batch<W> {
         }
     }
 
-    /// The answers of `first`, and of all other groups that are ready.
-    fn respond(&mut self, first: GroupOutcome) -> Bytes {
+    /// Writes the answers of `first`, and of all other groups that are ready.
+    fn respond(&mut self, first: GroupOutcome) {
         let mut answers = Vec::with_capacity(first.slots.len().next_power_of_two());
         self.answer(first, &mut answers);
         while answers.len() < BATCH_COMMANDS_MAX
@@ -241,21 +247,7 @@ impl<W: Wire> Batch<W> {
         {
             self.answer(outcome, &mut answers);
         }
-        self.ready = answers;
-        self.next_message()
-    }
-
-    /// As many of the answers as fit in a message. Only quota lines can be long: a tenant has one for each model that it uses if a
-    /// limit is by model.
-    fn next_message(&mut self) -> Bytes {
-        let mut bytes = 0;
-        let is_past = |answer: &Reply| {
-            bytes += answer.quota.iter().map(Message::encoded_len).sum::<usize>();
-            bytes > QUOTA_BYTES_PER_MESSAGE
-        };
-        let fitting = self.ready.iter().position(is_past).map_or(self.ready.len(), |place| place.max(1));
-        let rest = self.ready.split_off(fitting);
-        W::write(std::mem::replace(&mut self.ready, rest))
+        self.ready.extend(messages::<W>(answers));
     }
 
     fn answer(&mut self, outcome: GroupOutcome, answers: &mut Vec<Reply>) {

@@ -6,16 +6,18 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Instant;
 
+use holdfast_ceiling::{Ceiling, Full, Seat, Seats};
+use holdfast_ledger::ids::TenantId;
 use holdfast_tls::{Caller, Peer};
+use tokio::sync::Notify;
 
-use crate::limits::{OPERATOR_CONNECTIONS, TURNED_AWAY_MAX};
+use crate::limits::{OPERATOR_CONNECTIONS, TURNED_AWAY_LIFE, TURNED_AWAY_MAX};
 use crate::metrics::Metrics;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ConnectionBounds {
-    /// Most connections that the node serves.
-    pub(crate) connections_max: usize,
     /// Most commands under way on the streams of one connection.
     pub(crate) connection_commands_max: usize,
     /// Most commands under way on all streams.
@@ -25,7 +27,11 @@ pub(crate) struct ConnectionBounds {
 /// All client connections, and their commands under way.
 pub(crate) struct Connections {
     bounds: ConnectionBounds,
-    open: AtomicUsize,
+    seats: Seats,
+    /// Whether calls name their callers. If not, no connection loses its seat.
+    is_closed: bool,
+    /// Connections of operators past the seats.
+    spare: AtomicUsize,
     turned_away: AtomicUsize,
     commands: AtomicUsize,
     metrics: Arc<Metrics>,
@@ -35,15 +41,22 @@ pub(crate) struct Connections {
 pub(crate) struct Connection {
     commands: Arc<AtomicUsize>,
     all: Arc<Connections>,
-    is_turned_away: bool,
+    place: Arc<Place>,
+    /// Notified if the caller's tenant has its share of the connections.
+    refused: Arc<Notify>,
     caller: Arc<Caller>,
 }
 
-/// Counts a connection until it is closed.
-pub(crate) struct ConnectionPermit {
-    all: Arc<Connections>,
-    is_turned_away: bool,
+enum Place {
+    Seat(Seat),
+    /// One of the further places for operators.
+    Spare,
+    /// Past the limit: calls only get an error.
+    TurnedAway,
 }
+
+/// Counts a connection until it is closed.
+pub(crate) struct ConnectionPermit(Connection);
 
 /// Counts commands as under way until it is dropped.
 pub(super) struct CommandPermit {
@@ -52,10 +65,17 @@ pub(super) struct CommandPermit {
 }
 
 impl Connections {
-    pub(crate) fn new(bounds: ConnectionBounds, metrics: Arc<Metrics>) -> Arc<Self> {
+    pub(crate) fn new(
+        bounds: ConnectionBounds,
+        seats: Ceiling,
+        is_closed: bool,
+        metrics: Arc<Metrics>,
+    ) -> Arc<Self> {
         Arc::new(Connections {
             bounds,
-            open: AtomicUsize::new(0),
+            seats: Seats::new(seats),
+            is_closed,
+            spare: AtomicUsize::new(0),
             turned_away: AtomicUsize::new(0),
             commands: AtomicUsize::new(0),
             metrics,
@@ -67,35 +87,86 @@ impl Connections {
     /// `None` if too many are being turned away already: the node closes the connection without an answer.
     pub(crate) fn admit(self: &Arc<Self>, caller: Caller) -> Option<(Connection, ConnectionPermit)> {
         let keeps_a_place = caller.peer.as_ref().is_some_and(Peer::keeps_a_place);
-        let places = self.bounds.connections_max + if keeps_a_place { OPERATOR_CONNECTIONS } else { 0 };
-        let is_turned_away = !take(&self.open, 1, places);
-        if is_turned_away {
-            self.metrics.connections_refused.inc();
-            if !take(&self.turned_away, 1, TURNED_AWAY_MAX) {
-                return None;
+        let place = match self.seats.take(Instant::now()) {
+            Some(seat) => Place::Seat(seat),
+            None if keeps_a_place && take(&self.spare, 1, OPERATOR_CONNECTIONS) => Place::Spare,
+            None => {
+                self.seats.ceiling().no_room();
+                self.metrics.connections_refused.inc();
+                take(&self.turned_away, 1, TURNED_AWAY_MAX).then_some(Place::TurnedAway)?
             }
-        } else {
+        };
+        let connection = Connection {
+            commands: Arc::default(),
+            all: Arc::clone(self),
+            place: Arc::new(place),
+            refused: Arc::default(),
+            caller: Arc::new(caller),
+        };
+        if !connection.is_turned_away() {
             self.metrics.connections.inc();
         }
-        let caller = Arc::new(caller);
-        let connection =
-            Connection { commands: Arc::default(), all: Arc::clone(self), is_turned_away, caller };
-        Some((connection, ConnectionPermit { all: Arc::clone(self), is_turned_away }))
+        if !self.is_closed || keeps_a_place {
+            // Without a tenant there is no share that could refuse.
+            let _ = connection.name(None);
+        }
+        Some((connection.clone(), ConnectionPermit(connection)))
     }
 }
 
 impl Drop for ConnectionPermit {
     fn drop(&mut self) {
-        if self.is_turned_away {
-            self.all.turned_away.fetch_sub(1, Ordering::AcqRel);
-        } else {
-            self.all.open.fetch_sub(1, Ordering::AcqRel);
-            self.all.metrics.connections.dec();
+        let Connection { all, place, .. } = &self.0;
+        match **place {
+            Place::Seat(_) => {}
+            Place::Spare => _ = all.spare.fetch_sub(1, Ordering::AcqRel),
+            Place::TurnedAway => _ = all.turned_away.fetch_sub(1, Ordering::AcqRel),
+        }
+        if !self.0.is_turned_away() {
+            all.metrics.connections.dec();
         }
     }
 }
 
 impl Connection {
+    /// Counts the connection for its first caller. Later calls with other credentials must not end a connection that works.
+    ///
+    /// # Errors
+    /// The tenant has its share of the connections. This one ends soon.
+    pub(super) fn name(&self, tenant: Option<&TenantId>) -> Result<(), Full> {
+        match &*self.place {
+            Place::Seat(seat) if !seat.is_named() => {
+                seat.name(tenant).inspect_err(|_| self.refused.notify_one())
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Completes when the node has to close the connection. A refused caller gets the time to read its error.
+    pub(crate) async fn ended(self) {
+        let told = async || tokio::time::sleep(TURNED_AWAY_LIFE).await;
+        match &*self.place {
+            Place::Seat(seat) => {
+                let refused = async {
+                    loop {
+                        self.refused.notified().await;
+                        told().await;
+                        // A later call may have found room.
+                        if !seat.is_named() {
+                            return;
+                        }
+                    }
+                };
+                tokio::select! {
+                    () = seat.lost() => {}
+                    () = refused => {}
+                }
+            }
+            Place::Spare => std::future::pending().await,
+            Place::TurnedAway => told().await,
+        }
+    }
+
     /// The caller's address.
     pub(super) fn address(&self) -> IpAddr {
         self.caller.address.ip()
@@ -108,7 +179,7 @@ impl Connection {
 
     /// Whether this connection is past the limit, so that its calls only get an error.
     pub(crate) fn is_turned_away(&self) -> bool {
-        self.is_turned_away
+        matches!(*self.place, Place::TurnedAway)
     }
 
     /// Counts `commands` more commands as under way.
@@ -156,8 +227,8 @@ mod tests {
     }
 
     fn connections() -> Arc<Connections> {
-        let bounds = ConnectionBounds { connections_max: 2, connection_commands_max: 10, commands_max: 15 };
-        Connections::new(bounds, Arc::new(Metrics::new()))
+        let bounds = ConnectionBounds { connection_commands_max: 10, commands_max: 15 };
+        Connections::new(bounds, Ceiling::new("connections", 2, 10), false, Arc::new(Metrics::new()))
     }
 
     #[test]

@@ -6,11 +6,12 @@
 use std::sync::Arc;
 
 use futures_util::stream::{Stream, unfold};
+use holdfast_ceiling::Permit;
 use holdfast_ledger::event::Event;
 use holdfast_ledger::ids::TenantId;
 use holdfast_proto::events::{encode_event, tenant_of};
 use holdfast_proto::{ErrorReason, Failure, FieldError, v1};
-use tokio::sync::{OwnedSemaphorePermit, watch};
+use tokio::sync::watch;
 use tonic::{Request, Status};
 
 use super::gateways::Following;
@@ -30,7 +31,7 @@ struct Watch {
     stop: watch::Receiver<bool>,
     ended: bool,
     /// Its place among the streams of this node.
-    _place: OwnedSemaphorePermit,
+    _place: Permit,
     /// Set if the caller is a gateway.
     _gateway: Option<Following>,
 }
@@ -57,11 +58,9 @@ pub(super) fn watch_events(
     if request.new_only && request.from != 0 {
         return Err(FieldError::new("from", "must be 0 if new_only is set").into());
     }
-    let place = Arc::clone(&cx.event_streams).try_acquire_owned();
-    let place = place.map_err(|_| {
-        let ceiling = Failure::overloaded("EVENT_STREAMS_MAX");
-        ceiling.with_metadata("event_streams_max", EVENT_STREAMS_MAX)
-    })?;
+    let place = cx.shares.event_streams.take(None, 1);
+    let place =
+        place.map_err(|full| Failure::from(full).with_metadata("event_streams_max", EVENT_STREAMS_MAX))?;
     // Subscribes before it reads the book, so that it misses no event.
     let watch = Watch {
         news: cx.events.listen(),

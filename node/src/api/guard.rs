@@ -2,6 +2,7 @@
 //!
 //! - Every call on a connection past the limit gets an error.
 //! - The caller must have a role that the call takes ([`access`](super::access)).
+//! - A tenant must have room in its shares of the connections and of the calls.
 //! - The gRPC library refuses a message that is too large before any service is called. Its status has no reason, so
 //!   a caller could not know whether anything was done. This layer replaces it with a status that has one.
 
@@ -11,7 +12,10 @@ use std::task::Poll;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use holdfast_proto::Failure;
+use holdfast_ceiling::Permit;
+use holdfast_proto::{Failure, FieldError};
+use http_body_util::{BodyExt, LengthLimitError, Limited};
+use hyper::body::Body as _;
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::Service;
@@ -19,9 +23,10 @@ use tonic::codegen::http::header::CONTENT_TYPE;
 use tonic::codegen::http::{HeaderMap, Request, Response};
 use tonic::server::NamedService;
 
-use super::access::{Admitted, Claim, Lasting, Served};
+use super::access::{Admitted, Caller, Claim, Lasting, Served};
 use super::connections::Connection;
 use super::{Context, failures, fast};
+use crate::limits::TENANT_REQUEST_BYTES_MAX;
 
 /// A gRPC service with these checks.
 #[derive(Clone)]
@@ -92,7 +97,21 @@ fn answer(
         };
         request.extensions_mut().insert(admitted.clone());
         let Admitted { caller, .. } = admitted;
-        let response = Served::new(caller.clone(), claim).run(serve(request)).await?;
+        let place = match caller.as_deref().map(|caller| take_place(&cx, caller, &path, &mut request)) {
+            Some(Err(refusal)) => return Ok(refusal.to_status().into_http()),
+            Some(Ok(place)) => place,
+            None => None,
+        };
+        let mut response = Served::new(caller.clone(), claim).run(serve(request)).await?;
+        if let Some(place) = place.filter(|_| !response.body().is_end_stream()) {
+            // The call counts until its caller has taken the answer: the body owns the permit.
+            response = response.map(|body| {
+                Body::new(body.map_frame(move |frame| {
+                    let _place = &place;
+                    frame
+                }))
+            });
+        }
         match (Status::from_header_map(response.headers()), caller) {
             (Some(status), _) if is_bare_oversize(&status) => {
                 Ok(failures::too_large(cx.bounds.message_bytes_max).to_status().into_http())
@@ -105,6 +124,31 @@ fn answer(
         }
     }
     .boxed()
+}
+
+/// Counts the connection for its caller. For a tenant also counts the call, and bounds the memory of its request.
+fn take_place(
+    cx: &Context,
+    caller: &Caller,
+    path: &str,
+    request: &mut Request<Body>,
+) -> Result<Option<Permit>, Failure> {
+    if let Some(connection) = request.extensions().get::<Connection>() {
+        connection.name(caller.tenant())?;
+    }
+    let Some(tenant) = caller.tenant() else { return Ok(None) };
+    let place = cx.shares.take_call(tenant, path)?;
+    if !fast::is_stream(path) {
+        let body = Limited::new(std::mem::take(request.body_mut()), TENANT_REQUEST_BYTES_MAX);
+        *request.body_mut() = Body::new(body.map_err(|error| match error.is::<LengthLimitError>() {
+            true => {
+                let problem = format!("is larger than {TENANT_REQUEST_BYTES_MAX} bytes");
+                Failure::from(FieldError::new("message", problem)).to_status()
+            }
+            false => Status::from_error(error),
+        }));
+    }
+    Ok(Some(place))
 }
 
 /// Whether a program made the call. A browser also presents its user's certificate with cross-site requests, but such requests

@@ -48,7 +48,7 @@ use holdfast_ledger::{Answer, Command};
 use holdfast_proto::answers::DigestAt;
 use holdfast_proto::{ErrorReason, FILE_DESCRIPTOR_SET, Failure, v1};
 use holdfast_tls::{Certificates, Connector, grpc};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 use tokio::time::Instant;
 use tonic::service::Routes;
 use tonic::transport::{Channel, Endpoint};
@@ -67,7 +67,7 @@ use crate::signer::Signer;
 use crate::storage::history::HistoryReader;
 use crate::webhooks::Deliveries;
 
-pub(crate) use access::{Access, Claim};
+pub(crate) use access::{Access, Claim, Shares};
 pub(crate) use connections::{Connection, ConnectionBounds, ConnectionPermit, Connections};
 pub(crate) use deadline::on_raft;
 pub(crate) use gateways::Gateways;
@@ -90,8 +90,7 @@ pub(crate) struct Context {
     pub(crate) history: Option<HistoryReader>,
     /// Creates receivers that watch the number of the last event.
     pub(crate) events: EventEar,
-    /// Limits the number of event streams.
-    pub(crate) event_streams: Arc<Semaphore>,
+    pub(crate) shares: Shares,
     /// Gateways that follow events.
     pub(crate) gateways: Arc<Gateways>,
     /// Counts and problems of deliveries to webhooks.
@@ -124,7 +123,6 @@ impl From<&QueueBounds> for Bounds {
             stream_commands_max: size(queue.stream_commands_max),
             message_bytes_max: size(queue.message_bytes_max),
             connections: ConnectionBounds {
-                connections_max: size(queue.connections_max),
                 connection_commands_max: size(queue.connection_commands_max),
                 commands_max: size(queue.commands_max.saturating_mul(STREAM_COMMANDS_PER_QUEUED)),
             },
@@ -171,6 +169,14 @@ impl Context {
             None => None,
         };
         let kind = Kind::of(&command);
+        let caller = access::caller();
+        let _place = self
+            .shares
+            .take_commands(caller.as_deref().and_then(access::Caller::tenant), 1)
+            .map_err(|full| {
+                self.metrics.count_failed(kind, ErrorReason::Overloaded);
+                Failure::from(full)
+            })?;
         let began = Instant::now();
         let Decision { refused, proposed } = self.node.decide(&[command], deadline::on_raft(at)).await;
         if let Some((_, refused)) = refused.into_iter().next() {

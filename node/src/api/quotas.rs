@@ -4,15 +4,20 @@ use std::sync::Arc;
 
 use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
-use holdfast_ledger::ids::{LimitId, TenantId, UserId};
+use holdfast_ledger::ids::{LimitId, ReservationId, TenantId, UserId};
 use holdfast_ledger::record::Lane;
+use holdfast_proto::figures::line_order;
 use holdfast_proto::{Failure, FieldError, v1};
+use prost::Message;
 use tonic::{Request, Response, Status};
 
 use super::events::watch_events;
+use super::pages::ENTRIES_BYTES_MAX;
 use super::statements::StatementPlace;
 use super::{Context, access, deadline, fields};
-use crate::limits::QUOTA_FREEZES_MAX;
+use crate::limits::{
+    PAGE_BYTES_MAX, QUOTA_ACCOUNTS_MAX, QUOTA_ACCOUNTS_PER_LOOK, QUOTA_FREEZES_MAX, QUOTA_LOOK_BYTES_MAX,
+};
 
 pub(super) struct QuotasService {
     pub(super) cx: Arc<Context>,
@@ -101,29 +106,68 @@ impl QuotasService {
             }
         }
         let lane = if wire.shadow { Lane::Shadow } else { Lane::Enforced };
+        let from = place_of(wire.page.as_ref())?;
+        let reservation = wire.reservation.as_deref().map(str::parse::<ReservationId>).transpose();
+        let reservation = reservation.map_err(|error| FieldError::new("reservation", error.to_string()))?;
+        let (tenant, user) =
+            subject.as_ref().map_or((None, None), |(tenant, user)| (Some(tenant), user.as_ref()));
         self.cx.point(wire.stale, at).await?;
         let now_ms = self.cx.now_ms();
-        Ok(self.cx.replica().read(|book| {
-            let (lines, freezes) = match &subject {
-                None => (book.quota_global(lane, now_ms), Vec::new()),
-                Some((tenant, user)) => {
-                    let lines = match lane {
-                        Lane::Enforced => book.quota(tenant, user.as_ref(), now_ms),
-                        Lane::Shadow => book.quota_in_shadow(tenant, user.as_ref(), now_ms),
-                    };
-                    let freezes = book.freezes_of(tenant, user.as_ref()).take(QUOTA_FREEZES_MAX);
-                    (lines, freezes.map(v1::FreezeInForce::from).collect())
+        let (mut accounts_left, bytes_max) = match &wire.page {
+            Some(page) => (self.cx.entries_max(page.entries_max), PAGE_BYTES_MAX),
+            None => (QUOTA_ACCOUNTS_MAX, ENTRIES_BYTES_MAX - QUOTA_LOOK_BYTES_MAX),
+        };
+        let mut most = accounts_left.min(QUOTA_ACCOUNTS_PER_LOOK);
+        let (mut answer, (mut lines, mut next)) = self.cx.replica().read(|book| {
+            // Another subject's reservation is treated like an unknown one, so that the answer tells nothing about it.
+            let receipt = reservation.and_then(|id| book.reservation(id, now_ms)).filter(|receipt| {
+                let subject = &receipt.hold.subject;
+                lane == Lane::Enforced && Some(&subject.tenant) == tenant && subject.user.as_ref() == user
+            });
+            let part = match receipt {
+                Some(receipt) => (book.quota_of_hold(&receipt.hold, now_ms), None),
+                None if reservation.is_some() => {
+                    (book.quota_part(tenant, user, lane, now_ms, None, 0).0, None)
                 }
+                None => book.quota_part(tenant, user, lane, now_ms, from.as_ref(), most),
             };
-            v1::GetQuotaResponse {
+            let freezes = tenant.into_iter().flat_map(|tenant| book.freezes_of(tenant, user));
+            let answer = v1::GetQuotaResponse {
                 revision: book.revision(),
                 at_ms: now_ms.max(book.clock_ms()),
                 generation: book.generation(),
-                lines: lines.iter().map(v1::QuotaLine::from).collect(),
-                freezes,
-            }
-        }))
+                freezes: freezes.take(QUOTA_FREEZES_MAX).map(v1::FreezeInForce::from).collect(),
+                ..Default::default()
+            };
+            (answer, part)
+        });
+        let mut bytes = answer.encoded_len();
+        loop {
+            let known = answer.lines.len();
+            answer.lines.extend(lines.iter().map(v1::QuotaLine::from));
+            // The key and the length of a line take up to three bytes.
+            bytes += answer.lines[known..].iter().map(|line| line.encoded_len() + 3).sum::<usize>();
+            accounts_left -= most;
+            most = accounts_left.min(QUOTA_ACCOUNTS_PER_LOOK);
+            let Some(from) = next.as_ref().filter(|_| most > 0 && bytes < bytes_max) else { break };
+            // Entries are applied meanwhile, and other calls get the thread.
+            tokio::task::yield_now().await;
+            (lines, next) =
+                self.cx.replica().read(|book| book.quota_part(tenant, user, lane, now_ms, Some(from), most));
+        }
+        answer.lines.sort_by(|one, other| line_order(one).cmp(&line_order(other)));
+        answer.next = next.map(|(limit, slot)| format!("{slot}.{limit}")).unwrap_or_default();
+        Ok(answer)
     }
+}
+
+/// Where a page of quota lines begins. `None`: at the start.
+fn place_of(page: Option<&v1::Page>) -> Result<Option<(LimitId, u32)>, FieldError> {
+    let Some(after) = page.map(|page| page.after.as_str()).filter(|after| !after.is_empty()) else {
+        return Ok(None);
+    };
+    let place = after.split_once('.').and_then(|(slot, limit)| limit.parse().ok().zip(slot.parse().ok()));
+    place.map(Some).ok_or_else(|| FieldError::new("page.after", "must be `next` of the page before"))
 }
 
 /// The tenant and the user whose limits are asked for. `None`: the global ones.

@@ -3,9 +3,11 @@
 use bytes::Bytes;
 use holdfast_proto::answers::{encode_answer, encode_batched_answer};
 use holdfast_proto::commands::decode_batched;
-use holdfast_proto::fast::{self, Asked, Decision, Head, Reply, Want};
-use holdfast_proto::{FieldError, v1};
+use holdfast_proto::fast::{self, Asked, Decision, Detail, Head, Reply, Want};
+use holdfast_proto::limits::MESSAGE_BYTES_MAX;
+use holdfast_proto::{ErrorReason, Failure, FieldError, v1};
 use prost::Message;
+use prost::encoding::decode_varint;
 
 /// How a stream reads and writes its messages.
 pub(super) trait Wire: 'static {
@@ -14,8 +16,46 @@ pub(super) trait Wire: 'static {
     /// message cannot take much memory.
     fn read(request: &Bytes) -> Result<impl ExactSizeIterator<Item = Result<Asked, FieldError>>, FieldError>;
 
-    /// The message with these answers.
+    /// The message with these answers. It has one repeated field, and nothing else.
     fn write(replies: Vec<Reply>) -> Bytes;
+}
+
+/// Writes answers as messages that a client accepts. A larger message would end the stream, which many tenants share.
+pub(super) fn messages<W: Wire>(replies: Vec<Reply>) -> Vec<Bytes> {
+    let correlations: Vec<u64> = replies.iter().map(|reply| reply.correlation).collect();
+    let mut rest = W::write(replies);
+    if rest.len() <= MESSAGE_BYTES_MAX {
+        return vec![rest];
+    }
+    // The first `taken` bytes of `rest` are the answers for the next message.
+    let (mut messages, mut taken) = (Vec::new(), 0);
+    for correlation in correlations {
+        let bytes = field_bytes(&rest[taken..]);
+        if taken > 0 && taken + bytes > MESSAGE_BYTES_MAX {
+            messages.push(rest.split_to(std::mem::take(&mut taken)));
+        }
+        if bytes > MESSAGE_BYTES_MAX {
+            drop(rest.split_to(bytes));
+            messages.push(W::write(vec![too_large(correlation)]));
+        } else {
+            taken += bytes;
+        }
+    }
+    messages.extend((taken > 0).then_some(rest));
+    messages
+}
+
+/// The bytes of the first field: its key of one byte, its length, and its content.
+fn field_bytes(message: &[u8]) -> usize {
+    let mut content = &message[1..];
+    let length = decode_varint(&mut content).expect("the node has just written this length");
+    message.len() - content.len() + length as usize
+}
+
+/// The command may have been applied, so the failure must not say that it had no effect.
+fn too_large(correlation: u64) -> Reply {
+    let failure = Failure::new(ErrorReason::OutcomeUnknown, "the answer is too large for a message");
+    Reply { correlation, detail: Detail::Whole, outcome: Err(failure), quota: Vec::new() }
 }
 
 /// `Ledger.Batch`.
@@ -54,5 +94,30 @@ impl Wire for FastWire {
 
     fn write(replies: Vec<Reply>) -> Bytes {
         fast::write_answers(replies)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn an_answer_that_is_too_large_fails_alone_and_may_have_had_an_effect() {
+        let reply = |(mebibytes, correlation): (usize, u64)| {
+            let line = v1::QuotaLine { limit_id: "x".repeat(mebibytes << 20), ..Default::default() };
+            Reply { outcome: Err(Failure::overloaded("x")), quota: vec![line], ..too_large(correlation) }
+        };
+        let replies = || [1, 2, 1, 5, 0, 3, 5].into_iter().zip(0..).map(reply).collect();
+        let read = |message: Bytes| v1::BatchResponse::decode(message).unwrap().answers;
+        let sent: Vec<_> = messages::<BatchWire>(replies()).into_iter().map(read).collect();
+        let numbers = sent.iter().map(|answers| answers.iter().map(|answer| answer.correlation).collect());
+        assert_eq!(numbers.collect::<Vec<Vec<_>>>(), [&[0, 1][..], &[2], &[3], &[4, 5], &[6]]);
+        let Some(v1::batch_answer::Outcome::Failure(failure)) = sent[2][0].outcome.clone() else { panic!() };
+        assert!(!Failure::try_from(failure).unwrap().reason.has_no_side_effects());
+
+        let fast = messages::<FastWire>(replies());
+        let counts = fast.into_iter().map(|message| v1::FastResponse::decode(message).unwrap().answers.len());
+        assert_eq!(counts.collect::<Vec<_>>(), [2, 1, 1, 2, 1]);
     }
 }

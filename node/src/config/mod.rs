@@ -162,6 +162,8 @@ pub struct QueueBounds {
     pub message_bytes_max: u64,
     /// Deadline of a call that names none, ms.
     pub deadline_ms: u64,
+    /// A tenant's share of each ceiling of the node, percent. It binds while more than half of the ceiling is used. 100: no shares.
+    pub tenant_share_percent: u64,
 }
 
 /// The settings of the history index, which `holdfast history` reads.
@@ -252,6 +254,7 @@ impl Default for QueueBounds {
             connection_commands_max: 32_768,
             message_bytes_max: 4 << 20,
             deadline_ms: 5_000,
+            tenant_share_percent: holdfast_ceiling::limits::SHARE_PERCENT,
         }
     }
 }

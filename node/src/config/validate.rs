@@ -213,6 +213,7 @@ impl Check<'_> {
             MESSAGE_BYTES_CEILING,
         );
         self.within("queue.deadline_ms", queue.deadline_ms, 1, 600_000);
+        self.within("queue.tenant_share_percent", queue.tenant_share_percent, 1, 100);
         self.within("history.retention_ms", config.history.retention_ms, 60_000, 10 * 366 * 24 * 3_600_000);
         let deadline = config.webhooks.deadline_ms;
         self.within("webhooks.deadline_ms", deadline, 100, WEBHOOK_DEADLINE_MS_CEILING);

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use holdfast_ceiling::Figure;
 use holdfast_ledger::answer::State;
 use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
@@ -37,6 +38,8 @@ pub struct Sample {
     pub generation: u64,
     /// Commands that wait to be proposed.
     pub queue_depth: u64,
+    /// What is bounded, and how much of it is used.
+    pub ceilings: Vec<Figure>,
     /// Open reservations by state.
     pub open: Vec<(State, u64)>,
     /// Ended reservations and tombstones that the book remembers.
@@ -116,6 +119,7 @@ impl Collector for LatestSample {
         let sample = self.0.lock().clone();
         let mut page = Page { encoder };
         page.gauges(&sample)?;
+        holdfast_ceiling::encode(&sample.ceilings, &mut page.encoder)?;
         page.counters(&sample)?;
         page.histograms(&sample.counters)
     }

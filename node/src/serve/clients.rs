@@ -61,7 +61,12 @@ impl Clients {
         let (wanted, still_wanted) = watch::channel(true);
         let face = Arc::new(NodeFace { cx: Arc::clone(&cx), wanted: still_wanted.clone() });
         let mut stopped = stop.subscribe();
-        let connections = Connections::new(cx.bounds.connections, Arc::clone(&cx.metrics));
+        let connections = Connections::new(
+            cx.bounds.connections,
+            cx.shares.connections.clone(),
+            cx.access.is_closed,
+            Arc::clone(&cx.metrics),
+        );
         let grpc = server().add_routes(routes).serve_with_incoming_shutdown(
             incoming(client, connections),
             async move {

@@ -86,6 +86,7 @@ impl Face for NodeFace {
             snapshot_index: status.snapshot_index.unwrap_or(0),
             revision: status.revision,
             generation: status.generation,
+            ceilings: self.cx.shares.all.figures(),
             queue_depth: status.queued_commands as u64,
             open: vec![
                 (State::Reserved, counts.reserved),

@@ -5,21 +5,21 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use futures_util::stream::{Stream, unfold};
 use holdfast_tls::Incoming;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::time::Sleep;
 use tonic::transport::server::Connected;
 
 use crate::api::{Connection, ConnectionPermit, Connections};
-use crate::limits::TURNED_AWAY_LIFE;
 
 pub(super) struct Client {
     io: holdfast_tls::Connection,
     connection: Connection,
     _permit: ConnectionPermit,
-    /// Ends a connection past the limit. `None` for connections that the node serves.
-    ends: Option<Pin<Box<Sleep>>>,
+    /// Completes when the node closes the connection. `None` after that.
+    ends: Option<BoxFuture<'static, ()>>,
 }
 
 /// The stream of accepted connections. Never ends.
@@ -31,7 +31,7 @@ pub(super) fn incoming(
         let client = loop {
             let io = incoming.next().await;
             let Some((connection, permit)) = connections.admit(io.connect_info()) else { continue };
-            let ends = connection.is_turned_away().then(|| Box::pin(tokio::time::sleep(TURNED_AWAY_LIFE)));
+            let ends = Some(connection.clone().ended().boxed());
             break Client { io, connection, _permit: permit, ends };
         };
         Some((Ok(client), (incoming, connections)))
@@ -52,7 +52,8 @@ impl AsyncRead for Client {
         cx: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        if self.ends.as_mut().is_some_and(|ends| ends.as_mut().poll(cx).is_ready()) {
+        if self.ends.as_mut().is_none_or(|ends| ends.as_mut().poll(cx).is_ready()) {
+            self.ends = None;
             // Looks as if the client had closed the connection.
             return Poll::Ready(Ok(()));
         }

@@ -40,16 +40,16 @@ use futures_util::future::BoxFuture;
 use holdfast_tls::{Callers, Protocol, report_permissions};
 use openraft_rt::watch::WatchReceiver;
 use tokio::runtime::Runtime;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 
 use self::clients::Clients;
 use self::data::DataDirectory;
 use self::history::History;
-use crate::api::{Access, Context};
+use crate::api::{Access, Context, Shares};
 use crate::backup::Backups;
 use crate::config::NodeConfig;
 use crate::events::EventBell;
-use crate::limits::{CLIENT_THREADS_MAX, DRAIN_TIMEOUT, EVENT_STREAMS_MAX, RUNTIME_STOP_TIMEOUT};
+use crate::limits::{CLIENT_THREADS_MAX, DRAIN_TIMEOUT, RUNTIME_STOP_TIMEOUT};
 use crate::metrics::Metrics;
 use crate::raft::grpc::GrpcTransport;
 use crate::raft::host::{RaftThread, TokioNode};
@@ -154,7 +154,7 @@ impl Running {
             page_entries_max: config.page_entries_max.max(1),
             history: history.reader.clone(),
             events,
-            event_streams: Arc::new(Semaphore::new(EVENT_STREAMS_MAX)),
+            shares: Shares::new(&config.queue),
             gateways: Arc::default(),
             deliveries: Arc::default(),
             signer: Signer::new(shard_key_path(config)),

@@ -1,6 +1,8 @@
 //! Closed nodes: who may do what, and what those see who may not.
 
+use futures_util::StreamExt;
 use futures_util::future::join_all;
+use futures_util::stream::FuturesUnordered;
 use holdfast_client::{CallError, Client, Command, Done, ErrorReason, Request, ReservationId, State, v1};
 use holdfast_node::config::{AccessMode, NodeConfig};
 use holdfast_proto::access::{May, of_rpc};
@@ -268,4 +270,111 @@ async fn case_210_an_expired_key_is_told_so() {
     assert!(found.to_string().contains("expired"), "{found}");
     let other = admin.find_credential("hf_other_secret").await.unwrap_err();
     assert!(!other.to_string().contains("expired"), "{other}");
+}
+
+/// A closed node with a plan, and the keys `acme` and `beta` of these tenants.
+async fn with_two_tenants(nodes: u64, adjust: fn(&mut NodeConfig)) -> Cluster {
+    let cluster = Cluster::found(nodes, |config| {
+        closed(config);
+        adjust(config);
+    });
+    let admin = with(&cluster, ADMIN).await;
+    eventually("the plan is in force", async || admin.publish_plan(PLAN, None, false, "test").await.ok())
+        .await;
+    for name in ["acme", "beta"] {
+        admin.set_credential(&set(name, tenant(name))).await.unwrap();
+    }
+    admin.close().await;
+    cluster
+}
+
+fn by<T>(tenant: &str, message: T) -> tonic::Request<T> {
+    let mut request = tonic::Request::new(message);
+    request.metadata_mut().insert("authorization", format!("Bearer hf_{tenant}_secret").parse().unwrap());
+    request
+}
+
+async fn read_quota(channel: &Channel, tenant: &str) -> Result<(), Status> {
+    let ask = v1::GetQuotaRequest { tenant: tenant.into(), ..Default::default() };
+    v1::quotas_client::QuotasClient::new(channel.clone()).get_quota(by(tenant, ask)).await.map(drop)
+}
+
+fn assert_past_share(status: &Status, ceiling: &str) {
+    let refused = failure(status);
+    assert_eq!(refused.reason, ErrorReason::Overloaded, "{refused}");
+    assert!(refused.facts.metadata["ceiling"] == ceiling && refused.message.contains("share"), "{refused}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn neither_a_tenant_nor_a_silent_caller_can_take_all_connections() {
+    let cluster = with_two_tenants(1, |config| config.queue.connections_max = 20).await;
+    let mut kept = Vec::new();
+    let refused = loop {
+        assert!(kept.len() <= 10, "the tenant has more than half of the connections");
+        let channel = cluster.channel(0);
+        match read_quota(&channel, "acme").await {
+            Ok(()) => kept.push(channel),
+            Err(refused) => break refused,
+        }
+    };
+    assert_past_share(&refused, "queue.connections_max");
+    let _silent = join_all((0..20).map(|_| TcpStream::connect(&cluster.configs[0].client.listen))).await;
+    eventually("another tenant is served", async || read_quota(&cluster.channel(0), "beta").await.ok()).await;
+    read_quota(&kept[0], "acme").await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_tenant_can_open_only_its_share_of_the_streams() {
+    let cluster = with_two_tenants(1, |_| {}).await;
+    let channel = cluster.channel(0);
+    let open = async |tenant: &str| {
+        // The stream stays open for as long as its sender lives.
+        let (sender, silent) = tokio::sync::mpsc::channel::<v1::BatchRequest>(1);
+        let silent = by(tenant, tokio_stream::wrappers::ReceiverStream::new(silent));
+        v1::ledger_client::LedgerClient::new(channel.clone())
+            .batch(silent)
+            .await
+            .map(|answers| (sender, answers))
+    };
+    let mut kept = Vec::new();
+    let refused = loop {
+        assert!(kept.len() < 600, "the tenant has more than half of the streams");
+        match open("acme").await {
+            Ok(stream) => kept.push(stream),
+            Err(refused) => break refused,
+        }
+    };
+    assert_past_share(&refused, "tenant_streams");
+    open("beta").await.unwrap();
+    let large = v1::GetQuotaRequest { tenant: "x".repeat(100_000), ..Default::default() };
+    let large = v1::quotas_client::QuotasClient::new(channel.clone()).get_quota(by("beta", large)).await;
+    let refused = failure(&large.unwrap_err());
+    assert!(refused.reason == ErrorReason::Invalid && refused.message.contains("32768 bytes"), "{refused}");
+    kept.clear();
+    eventually("closed streams no longer count", async || open("acme").await.ok()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_tenant_cannot_fill_the_queue_of_commands() {
+    // The leader keeps leading for a while without the others, so commands stay under way.
+    let mut cluster = with_two_tenants(3, |config| {
+        (config.queue.commands_max, config.queue.entries_under_way_max) = (10, 1);
+        (config.raft.election_ms_min, config.raft.election_ms_max) = (8_000, 9_000);
+    })
+    .await;
+    // Only the leader answers a read.
+    let reads = join_all((0..3).map(async |node| read_quota(&cluster.channel(node), "beta").await)).await;
+    let leader = reads.iter().position(Result::is_ok).unwrap();
+    let channel = cluster.channel(leader);
+    cluster.stop_all(&[(leader + 1) % 3, (leader + 2) % 3]);
+    let release = async |tenant: &str| {
+        let release = by(tenant, v1::ReleaseRequest { id: crate::client::id() });
+        v1::ledger_client::LedgerClient::new(channel.clone()).release(release).await.unwrap_err()
+    };
+    let mut flood: FuturesUnordered<_> = (0..20).map(|_| release("acme")).collect();
+    for _ in 0..10 {
+        assert_past_share(&flood.next().await.unwrap(), "queue.commands_max");
+    }
+    let neighbour = failure(&release("beta").await);
+    assert_ne!(neighbour.reason, ErrorReason::Overloaded, "{neighbour}");
 }

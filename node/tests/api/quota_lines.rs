@@ -1,5 +1,6 @@
 //! Quota lines in answers, with a real node and a real client.
 
+use futures_util::{StreamExt, stream};
 use holdfast_client::{CallError, Client, Failure, Request, v1};
 
 use crate::client::publish;
@@ -71,4 +72,44 @@ async fn an_answer_brings_what_is_left_after_it_if_that_is_wanted() {
     assert_eq!(held.quota(), []);
     held.release().await.unwrap();
     plain.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn case_206_an_answer_has_its_own_lines_however_many_models_its_tenant_has() {
+    const PLAN: &str = "
+schema: admissionBudget.v1
+routes:
+  - { name: chat.generate, hold_ttl: 1h }
+limits:
+  a: { scope: tenant+model, unit: tokens, period: { limit: 1000, every: lifetime } }
+  b: { scope: tenant+model, unit: tokens, period: { limit: 1000, every: lifetime } }
+  c: { scope: tenant+model, unit: tokens, period: { limit: 1000, every: lifetime } }
+";
+    let cluster = Cluster::found(1, |_| {});
+    let leader = cluster.leader().await;
+    publish(cluster.channel(leader), PLAN).await;
+    let plain = Client::connect([&cluster.configs[leader].client.listen]).await.unwrap();
+    let name = |model: u32| format!("{model:0250}");
+    let on =
+        |model: u32, tokens: u64| Request::new("acme", "chat.generate").model(name(model)).tokens(tokens);
+    let reserve = async |model: u32| plain.reserve(on(model, 1)).await.unwrap().detach();
+    stream::iter(0..8_000).map(reserve).buffer_unordered(200).count().await;
+
+    let client = plain.with_quotas();
+    let is_own = |lines: &[v1::QuotaLine]| lines.iter().all(|line| line.model == Some(name(7)));
+    let mut held = client.reserve(on(7, 10)).await.unwrap();
+    assert_eq!((held.quota().len(), is_own(held.quota())), (3, true));
+    held.start("op").await.unwrap();
+    held.settle(holdfast_client::Amounts::NONE.with(holdfast_client::Unit::Tokens, 4)).await.unwrap();
+    assert_eq!(figures(held.quota()), ["a", "b", "c"].map(|limit| (limit, 4, 1, Some(995))));
+    let Err(CallError::Rejected(refused)) = client.reserve(on(7, 999)).await else { panic!("it fits") };
+    assert_eq!((refused.facts.quota.len(), is_own(&refused.facts.quota)), (3, true));
+
+    let all = plain.quota("acme", None).await.unwrap().lines;
+    let places: Vec<_> = all.iter().map(|line| (&line.limit_id, &line.model)).collect();
+    assert!(places.len() == 24_000 && places.is_sorted_by(|one, next| one < next), "{}", places.len());
+    // A program of an earlier release asks for no page. It gets what fits in a message.
+    let ask = v1::GetQuotaRequest { tenant: "acme".into(), ..Default::default() };
+    let mut quotas = v1::quotas_client::QuotasClient::new(cluster.channel(leader));
+    assert!(quotas.get_quota(ask).await.unwrap().into_inner().lines.len() > 8_000);
 }

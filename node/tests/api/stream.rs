@@ -88,30 +88,31 @@ async fn a_messages_commands_are_answered_together_each_by_its_number() {
     assert!(stream.answers.message().await.unwrap().is_none(), "it ends when the client has said all");
 }
 
-/// Each answer has a quota line for each model, so that all answers together are larger than the largest message.
+/// Each receipt has 32 legs with long names, so that all answers together are larger than the largest message.
 #[tokio::test(flavor = "multi_thread")]
-async fn answers_with_many_quota_lines_come_in_several_messages() {
-    const PLAN: &str = "
-schema: admissionBudget.v1
-routes:
-  - name: chat.generate
-limits:
-  by-model: { scope: tenant+model, unit: tokens, period: { limit: 1_000_000, every: lifetime } }
-";
+async fn large_answers_come_in_several_messages() {
+    let limit = |n| {
+        format!("  l{n:0127}: {{ scope: tenant, unit: tokens, period: {{ limit: 9999, every: day }} }}\n")
+    };
+    let limits: String = (0..32).map(limit).collect();
+    let plan = format!("schema: admissionBudget.v1\nroutes:\n  - name: chat.generate\nlimits:\n{limits}");
     let cluster = Cluster::found(1, |_| {});
     let channel = cluster.channel(cluster.leader().await);
-    publish(channel.clone(), PLAN).await;
+    publish(channel.clone(), &plan).await;
     let mut stream = Stream::open(channel).await;
-    let on_model = |correlation: u64| {
-        let mut reserve = reserve(&id(), "acme", 1);
-        let request = reserve.request.as_mut().unwrap();
-        request.model = Some(format!("{:0250}", correlation % 20));
-        v1::BatchCommand { want_quota: true, ..command(correlation, Command::Reserve(reserve)) }
+    let ids: Vec<_> = (0..1_024).map(|_| id()).collect();
+    let say = async |stream: &Stream, want_quota: bool, what: &dyn Fn(&str) -> Command| {
+        let batched = |(id, n): (&String, u64)| v1::BatchCommand { want_quota, ..command(n, what(id)) };
+        let commands = ids.iter().zip(0..).map(batched);
+        stream.say(commands.map(|one| v1::BatchCommand { deadline_ms: 60_000, ..one }).collect()).await;
     };
-    stream.say((0..1_000).map(on_model).collect()).await;
-    let (heard, messages) = stream.hear(1_000).await;
-    heard.values().for_each(|outcome| drop(receipt(answered(outcome).clone())));
-    assert!((2..20).contains(&messages), "{messages} messages");
+    say(&stream, true, &|id| Command::Reserve(reserve(id, "acme", 1))).await;
+    let (reserved, _) = stream.hear(1_024).await;
+    // Starts cost little, so one log entry has them all.
+    say(&stream, false, &|id| Command::Start(start(id, "op"))).await;
+    let (started, messages) = stream.hear(1_024).await;
+    reserved.values().chain(started.values()).for_each(|outcome| drop(receipt(answered(outcome).clone())));
+    assert!(messages >= 2, "{messages} messages");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -912,6 +912,13 @@ pub struct GetQuotaRequest {
     /// True: return the limits of the global level. `tenant` and `user` must be empty.
     #[prost(bool, tag = "11")]
     pub global: bool,
+    /// A limit that is keyed by route, model or region can have more lines than fit in a message. The first page has the lines of
+    /// all other limits. Absent: as many lines as fit.
+    #[prost(message, optional, tag = "12")]
+    pub page: ::core::option::Option<Page>,
+    /// Of such limits, only the lines that count this reservation of the tenant and the user. They need no pages.
+    #[prost(string, optional, tag = "13")]
+    pub reservation: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GetQuotaResponse {
@@ -929,6 +936,9 @@ pub struct GetQuotaResponse {
     /// What is frozen for the tenant and the user.
     #[prost(message, repeated, tag = "5")]
     pub freezes: ::prost::alloc::vec::Vec<FreezeInForce>,
+    /// Where the next page begins, for `page.after`. Empty: there are no more lines.
+    #[prost(string, tag = "6")]
+    pub next: ::prost::alloc::string::String,
 }
 /// A freeze: requests that it covers are refused until an operator lifts it.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1600,7 +1610,8 @@ pub struct BatchAnswer {
     #[prost(uint64, tag = "1")]
     pub correlation: u64,
     /// If `want_quota` was set: the lines that GetQuota returns for the reservation's tenant and user, right after the decision or a
-    /// little later. A refused reserve has them too. Other refused commands and commands without a decision have none.
+    /// little later. A limit that is keyed by route, model or region has only the line of this reservation.
+    /// A refused reserve has them too. Other refused commands and commands without a decision have none.
     #[prost(message, repeated, tag = "4")]
     pub quota: ::prost::alloc::vec::Vec<QuotaLine>,
     #[prost(oneof = "batch_answer::Outcome", tags = "2, 3")]

@@ -118,7 +118,7 @@ async fn show(Id(id): Id, call: Call) -> Result<Response, ErrorAnswer> {
     if !call.may_see(&subject) {
         return Err(problem::absent());
     }
-    decided.quota = call.quota(&subject.tenant, subject.user.as_ref()).await.map_err(of_call)?;
+    decided.quota = call.quota(&subject.tenant, subject.user.as_ref(), id).await.map_err(of_call)?;
     Ok(call.answer(&decided))
 }
 
@@ -246,13 +246,18 @@ impl Call {
         policy.ok_or_else(|| problem::unavailable(ErrorReason::Unreachable, why))
     }
 
-    /// The quota lines of a tenant and a user, if the caller wants them.
-    async fn quota(&self, tenant: &TenantId, user: Option<&UserId>) -> Result<Vec<v1::QuotaLine>, CallError> {
+    /// The quota lines of a tenant and a user for one of their reservations, if the caller wants them.
+    async fn quota(
+        &self,
+        tenant: &TenantId,
+        user: Option<&UserId>,
+        id: holdfast_client::ReservationId,
+    ) -> Result<Vec<v1::QuotaLine>, CallError> {
         if !self.wants_quota {
             return Ok(Vec::new());
         }
         let user = user.map(|user| user.as_str());
-        Ok(self.ask(self.client().quota(tenant.as_str(), user)).await?.lines)
+        Ok(self.ask(self.client().quota_of_reservation(tenant.as_str(), user, id)).await?.lines)
     }
 
     /// Caches the owner of the reservation in an answer.

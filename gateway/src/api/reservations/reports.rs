@@ -221,7 +221,7 @@ async fn confirm(call: &Call, report: &Report) -> Result<Response, ErrorAnswer> 
     let Marks { same, any } = report.marks();
     client.release(same).await.map_err(unconfirmed)?;
     let closed = client.release(any).await.map_err(unconfirmed)?;
-    let quota = call.quota(&request.tenant, request.user.as_ref()).await.map_err(unconfirmed)?;
+    let quota = call.quota(&request.tenant, request.user.as_ref(), *id).await.map_err(unconfirmed)?;
     let at_ms = id.time_ms();
     let receipt = v1::Receipt {
         id: id.to_string(),

@@ -80,6 +80,11 @@ impl Caller {
         Ok(Caller { role, name, subject, secret: None })
     }
 
+    /// The tenant whose shares the caller uses. `None` for the platform's own callers.
+    pub(in crate::api) fn tenant(&self) -> Option<&TenantId> {
+        self.subject.as_ref().map(|(tenant, _)| tenant)
+    }
+
     /// Whether the caller may see and change what belongs to this subject.
     pub(in crate::api) fn may_see(&self, tenant: &TenantId, user: Option<&UserId>) -> bool {
         match &self.subject {

@@ -12,6 +12,7 @@ mod caller;
 mod commands;
 mod expired;
 mod lasting;
+mod shares;
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
@@ -35,6 +36,7 @@ use self::caller::Unproven;
 pub(super) use self::commands::Hidden;
 use self::expired::Expiries;
 pub(super) use self::lasting::Lasting;
+pub(crate) use self::shares::Shares;
 use super::{Context, deadline, failures};
 use crate::config::{AccessMode, AccessPolicy};
 use crate::limits::{CREDENTIAL_CHECK, CREDENTIAL_WAIT};
