@@ -101,6 +101,20 @@ groups:
         annotations:
           summary: "{{ $labels.job }} refuses {{ $value | humanize }} commands a second, because too many wait"
           description: "Compare holdfast_queue_depth and holdfast_commit_seconds: is the leader's disk or processor the limit?"
+      - alert: HoldfastCeiling
+        expr: holdfast_ceiling_used / holdfast_ceiling_max >= 0.8
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }}: {{ $labels.ceiling }} is {{ $value | humanizePercentage }} full"
+          description: "When it is full, all tenants are refused. docs/limits.md says who can fill it."
+      - alert: HoldfastCeilingRefuses
+        expr: rate(holdfast_ceiling_refusals_total[2m]) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} keeps refusing because of {{ $labels.ceiling }}"
+          description: "It is full, or a tenant has its share of it (docs/limits.md)."
       - alert: HoldfastCertificateEnds
         expr: holdfast_certificate_expires_seconds < 14 * 24 * 3600 or holdfast_gateway_certificate_expires_seconds < 14 * 24 * 3600
         labels: { severity: warning }
@@ -182,6 +196,21 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: an operation has ended for {{ $value | humanizeDuration }}, and the ledger does not know"
           description: "If it lasts longer than the route's usage_deadline, the usage becomes unknown."
+      # The ceilings of caches and of traffic reports refuse no request.
+      - alert: HoldfastGatewayCeiling
+        expr: holdfast_gateway_ceiling_used{ceiling!~"replay_.*|traffic_.*"} / holdfast_gateway_ceiling_max >= 0.8
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }}: {{ $labels.ceiling }} is {{ $value | humanizePercentage }} full"
+          description: "When it is full, all tenants wait or are refused. docs/limits.md says who can fill it."
+      - alert: HoldfastGatewayCeilingRefuses
+        expr: rate(holdfast_gateway_ceiling_refusals_total{ceiling!~"replay_.*|traffic_.*"}[2m]) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} keeps refusing because of {{ $labels.ceiling }}"
+          description: "It is full, or a tenant has its share of it (docs/limits.md)."
       - alert: HoldfastGatewaySameName
         expr: holdfast_gateway_shards_fenced == 1
         labels: { severity: warning }

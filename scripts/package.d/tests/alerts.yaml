@@ -20,6 +20,15 @@ tests:
       - { series: 'holdfast_rejections_total{job="holdfast", instance="a", level="user", unit="requests", reason="spent"}', values: "0+15x300" }
       - { series: 'holdfast_usage_unknown_age_seconds{job="holdfast", instance="a"}', values: "0x300" }
       - { series: 'holdfast_gateway_ledger_unavailable_total{job="holdfast-gateway", instance="g"}', values: "3x300" }
+      - { series: 'holdfast_ceiling_used{job="holdfast", instance="a", ceiling="tenant_calls"}', values: "79x300" }
+      - { series: 'holdfast_ceiling_max{job="holdfast", instance="a", ceiling="tenant_calls"}', values: "100x300" }
+      - { series: 'holdfast_ceiling_refusals_total{job="holdfast", instance="a", ceiling="tenant_calls"}', values: "3x300" }
+      - { series: 'holdfast_gateway_ceiling_used{job="holdfast-gateway", instance="g", ceiling="body_bytes"}', values: "79x300" }
+      - { series: 'holdfast_gateway_ceiling_max{job="holdfast-gateway", instance="g", ceiling="body_bytes"}', values: "100x300" }
+      - { series: 'holdfast_gateway_ceiling_refusals_total{job="holdfast-gateway", instance="g", ceiling="body_bytes"}', values: "3x300" }
+      - { series: 'holdfast_gateway_ceiling_used{job="holdfast-gateway", instance="g", ceiling="traffic_rows"}', values: "100x300" }
+      - { series: 'holdfast_gateway_ceiling_max{job="holdfast-gateway", instance="g", ceiling="traffic_rows"}', values: "100x300" }
+      - { series: 'holdfast_gateway_ceiling_refusals_total{job="holdfast-gateway", instance="g", ceiling="traffic_rows"}', values: "0+5x300" }
     promql_expr_test:
       - { eval_time: 30m, expr: 'ALERTS{alertstate="firing"}', exp_samples: [] }
       - { eval_time: 70m, expr: 'ALERTS{alertstate="firing"}', exp_samples: [] }
@@ -65,6 +74,12 @@ tests:
       - { series: 'holdfast_frozen{job="holdfast", instance="a"}', values: "1x300" }
       - { series: 'holdfast_commands_total{job="holdfast", instance="a", command="reserve", outcome="refused"}', values: "0+100x300" }
       - { series: 'holdfast_rejections_total{job="holdfast", instance="a", level="global", unit="tokens", reason="spent"}', values: "0+50x300" }
+      - { series: 'holdfast_ceiling_used{job="holdfast", instance="a", ceiling="tenant_calls"}', values: "80x300" }
+      - { series: 'holdfast_ceiling_max{job="holdfast", instance="a", ceiling="tenant_calls"}', values: "100x300" }
+      - { series: 'holdfast_ceiling_refusals_total{job="holdfast", instance="a", ceiling="tenant_calls"}', values: "0+5x300" }
+      - { series: 'holdfast_gateway_ceiling_used{job="holdfast-gateway", instance="g", ceiling="body_bytes"}', values: "80x300" }
+      - { series: 'holdfast_gateway_ceiling_max{job="holdfast-gateway", instance="g", ceiling="body_bytes"}', values: "100x300" }
+      - { series: 'holdfast_gateway_ceiling_refusals_total{job="holdfast-gateway", instance="g", ceiling="body_bytes"}', values: "0+5x300" }
       - { series: 'holdfast_webhook_wait_seconds{job="holdfast", instance="a"}', values: "0+15x300" }
       - { series: 'holdfast_gateway_ledger_unavailable_total{job="holdfast-gateway", instance="g"}', values: "0+3x300" }
       - { series: 'holdfast_gateway_uncounted_total{job="holdfast-gateway", instance="g"}', values: "0+3x300" }
@@ -76,6 +91,8 @@ tests:
       - eval_time: 70m
         expr: count by (alertname) (ALERTS{alertstate="firing"})
         exp_samples:
+          - { labels: '{alertname="HoldfastCeiling"}', value: 1 }
+          - { labels: '{alertname="HoldfastCeilingRefuses"}', value: 1 }
           - { labels: '{alertname="HoldfastCertificateEnds"}', value: 2 }
           - { labels: '{alertname="HoldfastClock"}', value: 1 }
           - { labels: '{alertname="HoldfastClockStopsCommands"}', value: 1 }
@@ -84,6 +101,8 @@ tests:
           - { labels: '{alertname="HoldfastDiskFillsUp"}', value: 1 }
           - { labels: '{alertname="HoldfastDiskLow"}', value: 1 }
           - { labels: '{alertname="HoldfastFrozen"}', value: 1 }
+          - { labels: '{alertname="HoldfastGatewayCeiling"}', value: 1 }
+          - { labels: '{alertname="HoldfastGatewayCeilingRefuses"}', value: 1 }
           - { labels: '{alertname="HoldfastGatewayClock"}', value: 1 }
           - { labels: '{alertname="HoldfastGatewaySameName"}', value: 1 }
           - { labels: '{alertname="HoldfastGatewayTooOld"}', value: 1 }
