@@ -154,6 +154,15 @@ impl Client {
         self.unary(Kind::Once, request, methods::PLANS_SET_CREDENTIAL).await
     }
 
+    /// As [`Client::set_credential`], for a tenant's key that is for forwarded requests only: its holder can neither reserve nor
+    /// report. [`Client::set_credential`] keeps this restriction.
+    pub async fn set_forwarding_credential(
+        &self,
+        set: &SetCredential,
+    ) -> Result<v1::SetCredentialResponse, CallError> {
+        self.later_unary(Kind::Once, set.into(), methods::PLANS_SET_FORWARDING_CREDENTIAL).await
+    }
+
     /// Removes a credential. Its secret no longer works.
     pub async fn remove_credential(
         &self,
@@ -220,6 +229,18 @@ impl Client {
         let tenant = tenant.map(ToOwned::to_owned);
         let request = v1::ListUnknownRequest { tenant, after, entries_max: 0, stale: self.options.stale };
         self.unary(Kind::Read, request, methods::OPERATIONS_LIST_UNKNOWN).await
+    }
+
+    /// A page of the open reservations, in no useful order. `after`: `next` of the page before; empty: the first page. A page may
+    /// be empty and still have a next one.
+    pub async fn open_reservations_page(
+        &self,
+        tenant: Option<&str>,
+        after: &str,
+    ) -> Result<v1::ListOpenResponse, CallError> {
+        let (tenant, page) = (tenant.map(str::to_owned), crate::lists::page(after));
+        let request = v1::ListOpenRequest { tenant, page, stale: self.options.stale };
+        self.later_unary(Kind::Read, request, methods::OPERATIONS_LIST_OPEN).await
     }
 
     /// Ends a reservation in state USAGE_UNKNOWN with the usage that an operator gives. Repeating the call with the same

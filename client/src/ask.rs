@@ -3,6 +3,7 @@
 use holdfast_proto::answers::Decided;
 use holdfast_proto::fast::{FastAnswer, FastDone, Heard, read_answer};
 use holdfast_proto::ledger::ReservationId;
+use holdfast_proto::ledger::command::Sender;
 use holdfast_proto::ledger::ids::OperationId;
 use tokio::sync::oneshot::error::RecvError;
 
@@ -16,6 +17,8 @@ pub(crate) struct Ask<T> {
     pub(crate) receipt: bool,
     /// For a reserve: also start the reservation, with this operation.
     pub(crate) start: Option<OperationId>,
+    /// Who sends the command.
+    pub(crate) by: Option<Sender>,
     /// Reads an answer about the reservation. `None` if the answer lacks something.
     take: fn(FastAnswer, ReservationId) -> Option<T>,
 }
@@ -23,25 +26,29 @@ pub(crate) struct Ask<T> {
 impl Ask<Decided> {
     /// Asks for the whole receipt.
     pub(crate) fn whole(start: Option<&OperationId>) -> Self {
-        Ask { receipt: true, start: start.cloned(), take: FastAnswer::into_decided }
+        Ask { receipt: true, start: start.cloned(), by: None, take: FastAnswer::into_decided }
     }
 }
 
 impl Ask<FastAnswer> {
     /// Asks only for the fields that the caller cannot know. A member of an earlier release still sends the whole receipt.
     pub(crate) fn changes() -> Self {
-        Ask { receipt: false, start: None, take: |answer, _| Some(answer) }
+        Ask { receipt: false, start: None, by: None, take: |answer, _| Some(answer) }
     }
 }
 
 impl Ask<Brief> {
     /// As [`Ask::changes`], for callers without an earlier receipt.
     pub(crate) fn brief(start: Option<OperationId>) -> Self {
-        Ask { receipt: false, start, take: |answer, id| Some(Brief::new(id, answer)) }
+        Ask { receipt: false, start, by: None, take: |answer, id| Some(Brief::new(id, answer)) }
     }
 }
 
 impl<T> Ask<T> {
+    pub(crate) fn by(self, sender: Option<&Sender>) -> Self {
+        Ask { by: sender.cloned(), ..self }
+    }
+
     /// The reply to an attempt, with the payload of [`Reply::Done`].
     pub(crate) fn read(
         &self,

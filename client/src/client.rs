@@ -9,8 +9,8 @@ use holdfast_proto::answers::{Decided, Done};
 use holdfast_proto::fast::Want;
 use holdfast_proto::ledger::ReservationId;
 use holdfast_proto::ledger::cache::prefetch;
-use holdfast_proto::ledger::command::Release;
-use holdfast_proto::ledger::ids::OperationId;
+use holdfast_proto::ledger::command::{Release, Sender};
+use holdfast_proto::ledger::ids::{OperationId, TenantId};
 use holdfast_proto::{Failure, FieldError};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -39,6 +39,8 @@ pub struct Client {
     pinned: Option<Arc<Peer>>,
     /// If set, calls outside of the stream have this credential.
     pub(crate) token: Option<MetadataValue<Ascii>>,
+    /// If set, commands on reservations say who sends them.
+    pub(crate) sender: Option<Sender>,
 }
 
 /// The state that the handles of a client share. The background task holds only the [`Core`], so the task ends when the last
@@ -80,7 +82,7 @@ impl Client {
         let core = Arc::new(Core { router, clock: LedgerClock::default(), started: Instant::now() });
         let abandoned = Abandoned::spawn(Arc::clone(&core), options);
         let shared = Arc::new(SharedClient { core, abandoned: Mutex::new(Some(abandoned)) });
-        Client { shared, options, pinned: None, token: None }
+        Client { shared, options, pinned: None, token: None, sender: None }
     }
 
     /// Returns a handle whose calls have another deadline, retries included.
@@ -139,6 +141,21 @@ impl Client {
         let mut client = self.clone();
         client.options.want_quota = true;
         client
+    }
+
+    /// Returns a handle for requests that this program runs or measures itself, on behalf of callers. No caller can change the
+    /// reservations and reports that it makes, and their usage is never disputed on the tenant's own limits. It needs the role
+    /// of a gateway. Before rules version 10 it changes nothing.
+    #[must_use]
+    pub fn as_gateway(&self) -> Client {
+        Client { sender: Some(Sender::Gateway), ..self.clone() }
+    }
+
+    /// Returns a handle that passes on the commands of a caller of `tenant`. The ledger refuses them with DENIED on a reservation
+    /// that was made [as a gateway](Client::as_gateway).
+    #[must_use]
+    pub fn for_caller(&self, tenant: &TenantId) -> Client {
+        Client { sender: Some(Sender::Caller(tenant.clone())), ..self.clone() }
     }
 
     /// Returns a handle that asks only the member at `address` and follows no redirection to the leader. For stale reads,
@@ -242,6 +259,7 @@ impl Client {
             Command::Reserve(reserve) => Some(Undo::new(self, reserve.id, ask.start.clone())),
             _ => None,
         };
+        let ask = ask.by(self.sender.as_ref());
         let mut call = pin!(self.core().run(&self.options, self.pinned(), command, attempts, ask));
         // Thousands of other calls may have run since the last poll, so the state of this one has left the processor's cache.
         let ended = poll_fn(move |context| {
@@ -399,7 +417,8 @@ impl Core {
             quota: options.want_quota,
             digest: options.want_digest && ask.receipt,
         };
-        let queued = asked.peer.submit(Submission { command, want, start: ask.start.clone(), time, reply });
+        let (start, by) = (ask.start.clone(), ask.by.clone());
+        let queued = asked.peer.submit(Submission { command, want, start, by, time, reply });
         SentAttempt::To { asked, ending: queued.map(|()| ending), is_release }
     }
 

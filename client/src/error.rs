@@ -48,7 +48,8 @@ impl CallError {
     pub fn without_access(self) -> CallError {
         match self {
             CallError::Rejected(failure)
-                if matches!(failure.reason, ErrorReason::Unauthenticated | ErrorReason::Denied) =>
+                if matches!(failure.reason, ErrorReason::Unauthenticated | ErrorReason::Denied)
+                    && !failure.is_run_by_gateway() =>
             {
                 CallError::Unavailable(failure)
             }

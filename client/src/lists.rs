@@ -136,7 +136,7 @@ impl Client {
     }
 }
 
-fn page(after: &str) -> Option<v1::Page> {
+pub(crate) fn page(after: &str) -> Option<v1::Page> {
     Some(v1::Page { after: after.to_owned(), entries_max: 0 })
 }
 

@@ -10,7 +10,8 @@ use holdfast_client::{
     ReservationId, ReserveLayer, Reserving, Scheduler, Slot, State, TenantId, Tier, Turn, Unit, Unknown,
     Used, Waited, Waiting, operation_of, v1,
 };
-use holdfast_proto::ledger::command::Reserve;
+use holdfast_proto::ledger::command::{Report, Reserve, SetCredential};
+use holdfast_proto::ledger::dispute::ResolveDispute;
 use holdfast_proto::ledger::ids::OperationId;
 use tower::Layer;
 
@@ -110,6 +111,19 @@ async fn calls_by_id(client: Client, reserve: Reserve) -> Result<(), CallError> 
 
 /// The layer for services.
 #[expect(dead_code, reason = "that it compiles is the test")]
+async fn neighbours(
+    client: Client,
+    tenant: &TenantId,
+    commands: (&Report, &ResolveDispute, &SetCredential),
+) -> Result<(), CallError> {
+    let _: Decided = client.as_gateway().for_caller(tenant).report(commands.0).await?;
+    let _: v1::ResolveDisputeResponse = client.resolve_dispute(commands.1).await?;
+    let _: v1::SetCredentialResponse = client.set_forwarding_credential(commands.2).await?;
+    let _: v1::ListDisputesResponse = client.disputes_page("").await?;
+    let _: v1::ListOpenResponse = client.open_reservations_page(None, "").await?;
+    Ok(())
+}
+
 fn layered<S>(client: &Client, inner: S) -> Reserving<S> {
     let layer = ReserveLayer::new(client, |_| Some(Request::new("t", "r")));
     layer.settle_with(|response| response.extensions.get::<Used>().map(|used| used.0)).layer(inner)

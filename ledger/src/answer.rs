@@ -5,6 +5,7 @@ use std::sync::Arc;
 use smallvec::SmallVec;
 
 use crate::adjust::AdjustmentReceipt;
+use crate::dispute::Excess;
 use crate::ids::{ActorName, IdempotencyKey, LimitId, OperationId, ReservationId};
 use crate::loss::LimitLoss;
 use crate::plan::Level;
@@ -43,6 +44,8 @@ pub enum Answer {
     },
     /// An adjustment was booked, now or when its id was first used.
     Adjusted(Arc<AdjustmentReceipt>),
+    /// Disputed usage was confirmed or voided.
+    DisputeResolved,
     /// A webhook was set, removed or advanced (or was so already).
     Webhook {
         /// Whether anything changed.
@@ -144,6 +147,16 @@ pub struct Extras {
     pub estimate: Option<Estimate>,
     /// The operator who reported the usage; `None`: the executor reported it.
     pub resolved_by: Option<ActorName>,
+    /// A gateway runs or has measured it itself. No caller can change it.
+    pub by_gateway: bool,
+    /// It is a [report](crate::command::Report): it held nothing.
+    pub reported: bool,
+    /// Its usage was unknown for so long that its slots have returned.
+    pub slots_returned: bool,
+    /// Its usage was unknown for so long that it was settled as held. The executor's settlement counts as the correction.
+    pub settled_as_held: bool,
+    /// What shared limits have booked as disputed and not as spent; `None`: nothing, or an operator has confirmed it.
+    pub disputed: Option<Box<Excess>>,
 }
 
 /// An estimated settlement.
@@ -317,6 +330,15 @@ pub enum Refusal {
     },
     /// No such reservation (never made, or ended and forgotten).
     NotFound,
+    /// A caller wants to change a reservation that a gateway runs itself.
+    RunByGateway,
+    /// No disputed usage with this id waits for an operator.
+    NoDispute,
+    /// The dispute has another number of bookings than the operator has seen.
+    DisputeGrew {
+        /// The number that it has.
+        bookings: u64,
+    },
     /// The id is unknown, and its timestamp is before the book's id floor.
     IdTooOld {
         /// The floor, ms.
@@ -369,7 +391,12 @@ pub enum Refusal {
     },
     /// A configured ceiling of the book is reached; nothing is evicted for it.
     Overloaded {
-        /// The constant's name.
+        /// The ceiling's name in docs/limits.md.
+        ceiling: &'static str,
+    },
+    /// More than half of a ceiling is used, and the tenant has its share of it.
+    OverShare {
+        /// The ceiling's name in docs/limits.md.
         ceiling: &'static str,
     },
     /// A limit refused.

@@ -7,6 +7,7 @@ use smallvec::SmallVec;
 
 use crate::adjust::Adjust;
 use crate::credential::Credential;
+use crate::dispute::ResolveDispute;
 use crate::ids::{
     ActorName, CredentialId, IdempotencyKey, ModelName, OperationId, RegionName, ReservationId, RouteName,
     TenantId, UserId,
@@ -65,6 +66,18 @@ pub enum Command {
     ReportUnknown(ReportUnknown),
     /// An operator says what an operation with unknown usage used: USAGE_UNKNOWN ends.
     ResolveUnknown(ResolveUnknown),
+    /// Book usage that happened without a hold, whatever is left.
+    Report(Box<Report>),
+    /// An operator confirms or voids disputed usage.
+    ResolveDispute(ResolveDispute),
+    /// A command on a reservation, with who sends it: see [`Command::sent_by`]. Before [`crate::rules::NEIGHBOURS`], the sender has
+    /// no effect.
+    Sent {
+        /// Who sends it.
+        by: Sender,
+        /// The command.
+        command: Box<Command>,
+    },
     /// Publish a plan.
     PublishPlan(PublishPlan),
     /// A publish in the log whose document is not a valid plan under the rules in force. Never proposed.
@@ -85,6 +98,8 @@ pub enum Command {
     AdvanceWebhook(AdvanceWebhook),
     /// Set a credential, or give it another secret.
     SetCredential(SetCredential),
+    /// As [`Command::SetCredential`], for a tenant's key that can neither reserve nor report by itself.
+    SetForwardingCredential(SetCredential),
     /// Remove a credential. Its secret no longer works.
     RemoveCredential(RemoveCredential),
     /// A gateway has started and may take shards.
@@ -111,11 +126,35 @@ pub enum Command {
 }
 
 impl Command {
+    /// The command with its sender, if the sender makes a difference to it.
+    #[inline]
+    #[must_use]
+    pub fn sent_by(self, sender: Option<&Sender>) -> Command {
+        let makes_a_row = matches!(self, Command::Reserve(_) | Command::Report(_));
+        let matters = |sender: &&Sender| match sender {
+            Sender::Gateway => makes_a_row,
+            Sender::Caller(_) => !makes_a_row && self.reservation().is_some(),
+        };
+        match sender.filter(matters) {
+            Some(by) => Command::Sent { by: by.clone(), command: Box::new(self) },
+            None => self,
+        }
+    }
+
+    /// The command without its sender.
+    pub fn plain(&self) -> &Command {
+        match self {
+            Command::Sent { command, .. } => command,
+            command => command,
+        }
+    }
+
     /// The work of applying the command, roughly. A reserve may have to open lineages, and a start uses none.
     pub fn cost(&self) -> usize {
-        match self {
+        match self.plain() {
             Command::Start(_) => 0,
             Command::Reserve(_) => 2,
+            Command::Report(_) => 3,
             _ => 1,
         }
     }
@@ -131,7 +170,11 @@ impl Command {
             Command::Renew(renew) => Some(renew.id),
             Command::ReportUnknown(report) => Some(report.id),
             Command::ResolveUnknown(resolve) => Some(resolve.id),
-            Command::PublishPlan(_)
+            Command::Report(report) => Some(report.id),
+            Command::Sent { command, .. } => command.reservation(),
+            Command::ResolveDispute(_)
+            | Command::SetForwardingCredential(_)
+            | Command::PublishPlan(_)
             | Command::UnreadablePlan(_)
             | Command::RollBack(_)
             | Command::SetTenant(_)
@@ -152,6 +195,15 @@ impl Command {
             | Command::RaiseRules { .. } => None,
         }
     }
+}
+
+/// Who sends a command on a reservation. Commands without a sender are an operator's, or a gateway's on its own reservations.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Sender {
+    /// A gateway, for a request that it runs or measures itself. No caller can change such a reservation.
+    Gateway,
+    /// A caller of this tenant, directly or through a gateway's JSON API.
+    Caller(TenantId),
 }
 
 /// What a reservation is for. Its canonical bytes give the request digest.
@@ -201,8 +253,13 @@ impl Request {
     /// different requests have different bytes. Defaults are filled in first. So leaving out `requests` equals asking for 1, and
     /// a minimum of the full amount equals no minimum.
     pub fn digest(&self) -> [u8; 32] {
+        self.digest_as(b"holdfast.request.v1")
+    }
+
+    #[inline]
+    fn digest_as(&self, kind: &[u8]) -> [u8; 32] {
         let mut bytes = SmallVec::<[u8; 256]>::new();
-        bytes.extend_from_slice(b"holdfast.request.v1");
+        bytes.extend_from_slice(kind);
         let names = [
             Some(self.tenant.as_str()),
             self.user.as_ref().map(UserId::as_str),
@@ -259,6 +316,36 @@ pub struct Reserve {
     /// The tenant's own name for the reservation. While the first reservation with this key is remembered, a repeated request
     /// gets its receipt. Not part of the request.
     pub key: Option<IdempotencyKey>,
+}
+
+/// See [`Command::Report`]. The book remembers it as a settled reservation that held nothing.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Report {
+    /// The id that the sender chose. It must be as fresh as that of a reservation.
+    pub id: ReservationId,
+    /// Who used what. Its `amounts` are the usage; `requests` defaults to 1. `slots`, minimum and hold TTL have no effect.
+    pub request: Request,
+    /// As in [`Reserve`]: while the first report with this key is remembered, the same report under another id gets its receipt.
+    pub key: Option<IdempotencyKey>,
+}
+
+impl Report {
+    /// The usage that is booked: the units of which something was used.
+    pub fn used(&self) -> Amounts {
+        let mut used = self.request.amounts_asked();
+        for unit in Unit::ALL {
+            used.set(unit, used.get(unit).filter(|amount| *amount > 0 && unit != Unit::Slots));
+        }
+        used
+    }
+
+    /// SHA-256 over the canonical report. It differs from the digest of every request for a reservation.
+    pub fn digest(&self) -> [u8; 32] {
+        let used = self.used();
+        let amounts = used.with(Unit::Requests, used.get(Unit::Requests).unwrap_or(0));
+        let request = Request { amounts, minimum: Amounts::NONE, hold_ttl_ms: None, ..self.request.clone() };
+        request.digest_as(b"holdfast.report.v1")
+    }
 }
 
 /// See [`Command::Start`].

@@ -79,6 +79,8 @@ pub struct CredentialRow {
     pub id: CredentialId,
     /// What was set.
     pub credential: Credential,
+    /// Whether it is for forwarded requests only: its holder can neither reserve nor report. A new secret keeps this.
+    pub forward_only: bool,
     /// Book time at which the id was first set, ms.
     pub created_at_ms: u64,
     /// Book time of the last change, ms: of a new secret, for example.

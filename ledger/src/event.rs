@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use crate::adjust::AdjustmentReceipt;
 use crate::answer::{Receipt, Tier};
+use crate::dispute::DisputeEvent;
 use crate::ids::{
     ActorName, AdjustmentId, CredentialId, GatewayName, LimitId, ReservationId, RouteName, TenantId, UserId,
 };
@@ -80,6 +81,8 @@ pub enum EventKind {
         /// The level that was frozen; `Global`: nothing was frozen, because a breach never freezes the global level.
         frozen: Level,
     },
+    /// Usage was disputed, confirmed or voided.
+    Dispute(Box<DisputeEvent>),
     /// An operator lifted a freeze.
     Unfrozen {
         /// The scope of the freeze.
@@ -191,6 +194,35 @@ pub enum EventKind {
         /// Who did it.
         actor: ActorName,
     },
+}
+
+impl EventKind {
+    /// The tenant that the event is about, if there is one.
+    pub fn tenant(&self) -> Option<&TenantId> {
+        match self {
+            EventKind::Crossed { lineage, .. }
+            | EventKind::Indebted { lineage, .. }
+            | EventKind::Repaid { lineage }
+            | EventKind::BoostEnded { lineage, .. }
+            | EventKind::Forgiven { lineage, .. } => lineage.tenant.as_ref(),
+            EventKind::Adjusted(receipt) => receipt.command.lineage.tenant.as_ref(),
+            EventKind::Breached { scope, .. }
+            | EventKind::Unfrozen { scope, .. }
+            | EventKind::Frozen { scope, .. } => Some(&scope.tenant),
+            EventKind::UnknownResolved { tenant, .. }
+            | EventKind::WebhookSet { tenant, .. }
+            | EventKind::TenantSet { tenant, .. } => Some(tenant),
+            EventKind::CredentialSet { tenant, .. } => tenant.as_ref(),
+            EventKind::Dispute(event) => Some(&event.tenant),
+            EventKind::Shard(event) => Some(&event.tenant),
+            EventKind::ShardRunTwice(twice) => Some(&twice.tenant),
+            EventKind::GatewayRegistered { .. }
+            | EventKind::ShardKeySet { .. }
+            | EventKind::PlanPublished { .. }
+            | EventKind::RolledBack { .. }
+            | EventKind::RulesRaised { .. } => None,
+        }
+    }
 }
 
 /// A record for the node's history index. Drained after each entry; never part of the book.

@@ -191,7 +191,7 @@ pub const CREDENTIAL_LABEL_BYTES_MAX: usize = 256;
 /// The suggested wait for a free slot. Concurrency has no reset, and operations take seconds.
 pub const SLOT_RETRY_MS: u64 = 1_000;
 
-/// Most legs of one reservation: 3 levels × 4 units × 2 kinds of limit, with room for route, model and region scopes.
+/// Most legs of one reservation before [`crate::rules::NEIGHBOURS`]. Since then, every limit of a plan may apply to one request.
 pub const LEGS_MAX: usize = 32;
 
 /// Most limits of one plan.
@@ -329,6 +329,26 @@ pub const ACCOUNTS_MAX: usize = 16_000_000;
 
 /// Most accounts of the shadow lane, besides [`ACCOUNTS_MAX`]. The shadow lane then decides nothing.
 pub const SHADOW_ACCOUNTS_MAX: usize = 4_000_000;
+
+/// The default part of a ceiling that one tenant may have while more than half of the ceiling is used, percent. So at least five
+/// tenants are needed to fill the second half.
+pub const TENANT_SHARE_PERCENT: u8 = 10;
+
+/// The lowest value that a plan may give a ceiling. A quarter of it still has room for some rows.
+pub const CEILING_MIN: usize = 16;
+
+/// Most disputes of a tenant that are about one booking each. Further bookings are added up: nobody decides on more one by one.
+pub const DISPUTES_PER_TENANT_MAX: usize = 64;
+
+/// Once a tenant has this many freezes, a breach freezes the whole tenant on the route. Its key can name any number of users.
+pub const FREEZES_PER_TENANT_MAX: usize = 1_024;
+
+/// The suggested wait for a tenant that has its share of a ceiling, ms. Rows go by time, so a faster retry rarely helps.
+pub const SHARE_RETRY_MS: u64 = 1_000;
+
+/// Of how many epochs the book keeps the last plan, for a total with `carry_over`. What an idle subject carries depends on earlier
+/// epochs only if `carry_over` is more than this many times the total.
+pub const CARRY_PLANS_KEPT_MAX: usize = 64;
 
 const _: () = assert!(RESERVATIONS_OPEN_MAX <= RESERVATIONS_KEPT_MAX_EARLIER);
 const _: () = assert!(70_000 * (ID_WINDOW_MS + ID_AHEAD_MS) / 1_000 + 500_000 < RESERVATIONS_KEPT_MAX as u64);

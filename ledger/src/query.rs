@@ -118,6 +118,8 @@ pub struct QuotaLine {
     pub held: u64,
     /// What open emergency shards hold; 0 for a bucket, where this counts as used.
     pub in_shards: u64,
+    /// Disputed usage of all epochs that waits for an operator. It is not part of `used`.
+    pub disputed: u64,
     /// The total of the epoch (with what was carried in), the burst, or the cap; `None`: unlimited.
     pub limit_amount: Option<u64>,
     /// Available now; `None`: unlimited.
@@ -192,8 +194,21 @@ pub struct Counts {
     pub indebted: u64,
     /// Freezes in force.
     pub frozen: u64,
+    /// Disputes that wait for an operator.
+    pub disputes: u64,
     /// When the oldest reservation in USAGE_UNKNOWN entered that state, ms; `None`: there is none.
     pub oldest_unknown_ms: Option<u64>,
+}
+
+/// How much of a ceiling of the book is used. docs/limits.md explains each.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CeilingUse {
+    /// Its name.
+    pub name: &'static str,
+    /// What the book has.
+    pub used: u64,
+    /// The most that it takes.
+    pub max: u64,
 }
 
 /// The result of a full audit.
@@ -226,7 +241,7 @@ pub struct Violation {
     pub detail: String,
 }
 
-/// The rules that can be violated. `docs/invariants.md` explains C1 to C10.
+/// The rules that can be violated. `docs/invariants.md` explains them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ViolatedRule {
     /// The equation.
@@ -249,6 +264,8 @@ pub enum ViolatedRule {
     C8,
     /// A successor's opening is not what its predecessor carried forward.
     C9,
+    /// The open part of `disputed` is not the sum of the disputes' amounts.
+    C13,
     /// A derived index or sum disagrees with the rows.
     Index,
     /// The incremental digest disagrees with the rows.

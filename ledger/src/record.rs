@@ -1,7 +1,7 @@
 //! Everything the book stores, as plain rows: what a snapshot is made of.
 //!
 //! The order in a snapshot is: one header, then plans, tenants, calendars, lineages, closed accounts, reservations, tombstones,
-//! freezes, shadow counts, adjustments, webhooks, credentials, gateways, shard keys, shards, hours of traffic, traffic reporters,
+//! freezes, disputes, shadow counts, adjustments, webhooks, credentials, gateways, shard keys, shards, hours of traffic, traffic reporters,
 //! removed members, statements, events. Within a kind, records are ordered by slot, generation, time, name, disk or sequence.
 
 use std::fmt;
@@ -11,6 +11,7 @@ use crate::adjust::{AdjustmentRow, Operated};
 use crate::answer::{Extras, State, Tier};
 use crate::command::Request;
 use crate::credential::CredentialRow;
+use crate::dispute::Dispute;
 use crate::event::{Event, Statement};
 use crate::ids::{
     ActorName, LimitId, ModelName, OperationId, Quoted, RegionName, ReservationId, RouteName, TenantId,
@@ -46,6 +47,8 @@ pub enum Record {
     Tombstone(u32, Tombstone),
     /// A freeze.
     Freeze(Freeze),
+    /// Disputed usage that waits for an operator.
+    Dispute(Dispute),
     /// Counts of what the shadow lane of a route decided.
     Shadow(ShadowCounts),
     /// An adjustment that is remembered.
@@ -237,6 +240,12 @@ pub struct Columns {
     pub forfeited: u128,
     /// Debt repaid here.
     pub overdraft_repaid: u128,
+    /// The excess of breaches on a shared limit. It stands on both sides of the equation, and is no usage.
+    pub disputed: u128,
+    /// The part of `disputed` that operators have confirmed. It is in `spent` too.
+    pub confirmed: u128,
+    /// The part of `disputed` that operators have voided or corrections have taken back.
+    pub voided: u128,
 }
 
 /// One row of the book: a lineage under one generation in one accounting epoch.
@@ -250,7 +259,7 @@ pub struct Account {
     pub epoch_start_ms: Option<u64>,
     /// The columns.
     pub columns: Columns,
-    /// Number of legs on it, of reservations and shards that are open or remembered.
+    /// Number of legs on it, of reservations, shards and disputes that are open or remembered.
     pub legs: u32,
     /// The part of `to_shards` that belongs to shards that the book has forgotten.
     pub shards_past: u128,
@@ -302,7 +311,7 @@ pub struct Lineage {
     pub archived_debt: i128,
     /// Usage of the running epoch on archived accounts. Negative if one of them holds the correction of another's usage.
     pub archived_used: i128,
-    /// Number of legs on all its accounts, of reservations and shards that are open or remembered.
+    /// Number of legs on all its accounts, of reservations, shards and disputes that are open or remembered.
     pub legs: u32,
     /// When it may be dropped if nothing touches it before, ms; `None`: not while it has legs.
     pub drop_at_ms: Option<u64>,
@@ -405,10 +414,12 @@ pub struct ReservationEnd {
 pub type Ended = ReservationEnd;
 
 /// An id that was released before its reserve arrived.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tombstone {
     /// The id.
     pub id: ReservationId,
+    /// The tenant of the caller that released it, for the tenant's share; `None`: not known.
+    pub tenant: Option<TenantId>,
     /// Book time of the release, ms.
     pub at_ms: u64,
     /// When it may be forgotten, ms.
@@ -479,6 +490,8 @@ pub enum FreezeCause {
         level: Level,
         /// The unit that was breached.
         unit: Unit,
+        /// The whole usage of the booking in this unit. 0: the freeze is older than [`crate::rules::NEIGHBOURS`].
+        used: u64,
     },
     /// An operator.
     Operator {

@@ -89,6 +89,14 @@ static ROLES_NEED: Need = Need {
     what: Cow::Borrowed("the credential of a gateway, an observer or an admin"),
 };
 
+static USAGE_REPORTS_NEED: Need =
+    Need { rules_version: NEIGHBOURS, what: Cow::Borrowed("a report of usage") };
+
+static DISPUTES_NEED: Need = Need { rules_version: NEIGHBOURS, what: Cow::Borrowed("disputed usage") };
+
+static FORWARDING_NEED: Need =
+    Need { rules_version: NEIGHBOURS, what: Cow::Borrowed("a key for forwarded requests only") };
+
 /// A feature, with the rules version that it needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Need {
@@ -177,6 +185,7 @@ impl Command {
     fn need_for_names(&self) -> Option<Need> {
         match self {
             Command::Reserve(reserve) => reserve.request.need(),
+Command::Sent { command, .. } => command.need_for_names(),
             Command::SetTenant(set) => {
                 let users = set.record.iter().flat_map(|record| record.users.keys());
                 need_of_names(Some(&set.tenant), None, None, None, None)
@@ -215,7 +224,8 @@ impl Command {
             | Command::RegisterGateway(_)
             | Command::CloseShard(_)
             | Command::SetShardKey(_)
-            // This kind of command needs a later version than any of its names does.
+            // These kinds of command need a later version than any of their names does.
+| Command::Report(_) | Command::ResolveDispute(_) | Command::SetForwardingCredential(_)
             | Command::ReportTraffic(_)
             | Command::RetireMember(_)
             | Command::Tick
@@ -234,6 +244,10 @@ impl Command {
             | Command::CloseShard(_)
             | Command::SetShardKey(_) => Some(&SHARDS_NEED),
             Command::ReportTraffic(_) => Some(&REPORTS_NEED),
+            Command::Sent { command, .. } => command.need_for_kind(),
+            Command::Report(_) => Some(&USAGE_REPORTS_NEED),
+            Command::ResolveDispute(_) => Some(&DISPUTES_NEED),
+            Command::SetForwardingCredential(_) => Some(&FORWARDING_NEED),
             Command::RetireMember(_) => Some(&RETIREMENTS_NEED),
             Command::SetCredential(set) => match set.credential.holder {
                 Holder::Tenant { .. } | Holder::Operator => None,

@@ -37,8 +37,8 @@ impl Undecided {
     pub fn as_str(self) -> &'static str {
         match self {
             Undecided::ReservationMax => "reservation_max",
-            Undecided::LegsMax => "LEGS_MAX",
-            Undecided::AccountsMax => "SHADOW_ACCOUNTS_MAX",
+            Undecided::LegsMax => "legs",
+            Undecided::AccountsMax => "shadow_accounts",
             Undecided::EpochBounds => "epoch_bounds",
         }
     }

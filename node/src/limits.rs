@@ -53,6 +53,12 @@ pub const AUDIT_SLOTS_PER_LOOK: u32 = 8_192;
 /// the limit.
 pub const TOP_SLOTS_PER_LOOK: u32 = 1_024;
 
+/// Slots of the book that a search for open reservations reads under one lock.
+pub const OPEN_SLOTS_PER_LOOK: u32 = 1_024;
+
+/// Most such looks for one page of the list. A book with ten million reservations takes 40 pages.
+pub const OPEN_LOOKS_PER_PAGE: u32 = 256;
+
 /// Subjects in a list of top users if the caller does not say how many.
 pub const TOP_LINES: usize = 20;
 

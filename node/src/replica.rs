@@ -216,7 +216,9 @@ impl Replica {
         }
         let ends = commands
             .iter()
-            .filter(|command| matches!(command, Command::Settle(_) | Command::Release(_)))
+            .filter(|command| {
+                matches!(command.plain(), Command::Settle(_) | Command::Release(_) | Command::Report(_))
+            })
             .count();
         let (applied, effects) = {
             let mut book = self.book.write();

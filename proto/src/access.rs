@@ -117,6 +117,7 @@ const RPCS: &[(&str, &[(&str, May)])] = &[
             ("Renew", Only(&[Caller])),
             ("Release", Only(&[Caller])),
             ("ReportUnknown", Only(&[Caller])),
+            ("Report", Only(&[Caller])),
             ("GetReservation", Only(&[Caller, Observer])),
             ("Batch", Only(&[Caller])),
         ],
@@ -147,6 +148,7 @@ const RPCS: &[(&str, &[(&str, May)])] = &[
             // The address of a webhook can be a secret.
             ("ListWebhooks", Only(&[Operator])),
             ("SetCredential", Only(&[Operator])),
+            ("SetForwardingCredential", Only(&[Operator])),
             ("RemoveCredential", Only(&[Operator])),
             ("ListCredentials", Only(&[Observer])),
             ("FindCredential", Only(&[Gateway])),
@@ -160,6 +162,9 @@ const RPCS: &[(&str, &[(&str, May)])] = &[
             ("Unfreeze", Only(&[Operator])),
             ("ListUnknown", Only(&[Observer])),
             ("ResolveUnknown", Only(&[Operator])),
+            ("ListOpen", Only(&[Observer])),
+            ("ListDisputes", Only(&[Observer])),
+            ("ResolveDispute", Only(&[Operator])),
             // Gateways may only charge usage that was reported to them.
             ("Adjust", Only(&[Gateway])),
         ],

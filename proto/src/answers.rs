@@ -56,6 +56,7 @@ pub fn encode_answer(
         | Answer::Frozen { .. }
         | Answer::Unfrozen { .. }
         | Answer::Adjusted(_)
+        | Answer::DisputeResolved
         | Answer::Webhook { .. }
         | Answer::Credential { .. }
         | Answer::Gateway(_)

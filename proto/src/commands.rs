@@ -1,7 +1,9 @@
 //! The commands of the public `Ledger` service.
 
 use holdfast_ledger::Command;
-use holdfast_ledger::command::{Correct, Release, Renew, ReportUnknown, Request, Reserve, Settle, Start};
+use holdfast_ledger::command::{
+    Correct, Release, Renew, Report, ReportUnknown, Request, Reserve, Sender, Settle, Start,
+};
 
 use crate::amounts::{amounts_or_none, check_nonzero, none_if_empty};
 use crate::field::{FieldError, InField, name, optional_name, required};
@@ -48,6 +50,54 @@ impl From<&Reserve> for v1::ReserveRequest {
             attempt: *attempt,
             request: Some(request.into()),
             idempotency_key: key.as_ref().map(|key| key.as_str().to_owned()),
+        }
+    }
+}
+
+/// The sender that the two fields of a message name.
+pub fn decode_sender(by_gateway: bool, caller_tenant: Option<&str>) -> Result<Option<Sender>, FieldError> {
+    match optional_name("caller_tenant", caller_tenant)? {
+        Some(_) if by_gateway => {
+            Err(FieldError::new("caller_tenant", "cannot be set together with by_gateway"))
+        }
+        Some(tenant) => Ok(Some(Sender::Caller(tenant))),
+        None => Ok(by_gateway.then_some(Sender::Gateway)),
+    }
+}
+
+/// The fields `by_gateway` and `caller_tenant` of a message.
+pub fn encode_sender(sender: Option<&Sender>) -> (bool, Option<&str>) {
+    match sender {
+        Some(Sender::Gateway) => (true, None),
+        Some(Sender::Caller(tenant)) => (false, Some(tenant.as_str())),
+        None => (false, None),
+    }
+}
+
+impl TryFrom<&v1::ReportRequest> for Report {
+    type Error = FieldError;
+
+    fn try_from(wire: &v1::ReportRequest) -> Result<Self, FieldError> {
+        let id = name("id", &wire.id)?;
+        let request: Request = required("request", wire.request.as_ref())?.try_into().in_field("request")?;
+        if !request.minimum.is_empty() || request.hold_ttl_ms.is_some() {
+            return Err(FieldError::new(
+                "request",
+                "has a minimum or a hold TTL, but a report holds nothing",
+            ));
+        }
+        Ok(Report { id, request, key: optional_name("idempotency_key", wire.idempotency_key.as_deref())? })
+    }
+}
+
+impl From<&Report> for v1::ReportRequest {
+    fn from(Report { id, request, key }: &Report) -> Self {
+        let idempotency_key = key.as_ref().map(|key| key.as_str().to_owned());
+        v1::ReportRequest {
+            id: id.to_string(),
+            request: Some(request.into()),
+            idempotency_key,
+            by_gateway: false,
         }
     }
 }

@@ -134,9 +134,12 @@ impl TryFrom<&v1::RemoveCredentialRequest> for RemoveCredential {
 }
 
 impl From<&CredentialRow> for v1::StoredCredential {
-    fn from(CredentialRow { id, credential, created_at_ms, set_at_ms, actor }: &CredentialRow) -> Self {
+    fn from(
+        CredentialRow { id, credential, forward_only, created_at_ms, set_at_ms, actor }: &CredentialRow,
+    ) -> Self {
         v1::StoredCredential {
             id: id.to_string(),
+            forward_only: *forward_only,
             credential: Some(credential.into()),
             created_at_ms: *created_at_ms,
             set_at_ms: *set_at_ms,
@@ -153,6 +156,7 @@ impl TryFrom<v1::StoredCredential> for CredentialRow {
         Ok(CredentialRow {
             id: name("id", &wire.id)?,
             credential: credential.try_into().in_field("credential")?,
+            forward_only: wire.forward_only,
             created_at_ms: wire.created_at_ms,
             set_at_ms: wire.set_at_ms,
             actor: name("actor", &wire.actor)?,
@@ -162,7 +166,9 @@ impl TryFrom<v1::StoredCredential> for CredentialRow {
 
 /// A credential without its secret's hash.
 impl From<&CredentialRow> for v1::CredentialEntry {
-    fn from(CredentialRow { id, credential, created_at_ms, set_at_ms, actor }: &CredentialRow) -> Self {
+    fn from(
+        CredentialRow { id, credential, forward_only, created_at_ms, set_at_ms, actor }: &CredentialRow,
+    ) -> Self {
         let Credential { secret_hash: _, holder, label, expires_at_ms } = credential;
         let WireHolder { tenant, user, operator, role } = holder.into();
         v1::CredentialEntry {
@@ -176,6 +182,7 @@ impl From<&CredentialRow> for v1::CredentialEntry {
             set_at_ms: *set_at_ms,
             actor: actor.to_string(),
             role,
+            forward_only: *forward_only,
         }
     }
 }

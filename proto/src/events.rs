@@ -24,27 +24,7 @@ pub fn encode_event(event: &Event) -> v1::Event {
 
 /// The tenant of an event, if it has one.
 pub fn tenant_of(kind: &EventKind) -> Option<&TenantId> {
-    match kind {
-        EventKind::Crossed { lineage, .. }
-        | EventKind::Indebted { lineage, .. }
-        | EventKind::Repaid { lineage }
-        | EventKind::BoostEnded { lineage, .. }
-        | EventKind::Forgiven { lineage, .. } => lineage.tenant.as_ref(),
-        EventKind::Adjusted(receipt) => receipt.command.lineage.tenant.as_ref(),
-        EventKind::Breached { scope, .. }
-        | EventKind::Unfrozen { scope, .. }
-        | EventKind::Frozen { scope, .. } => Some(&scope.tenant),
-        EventKind::UnknownResolved { tenant, .. }
-        | EventKind::WebhookSet { tenant, .. }
-        | EventKind::TenantSet { tenant, .. } => Some(tenant),
-        EventKind::CredentialSet { tenant, .. } => tenant.as_ref(),
-        EventKind::Shard(event) => Some(&event.tenant),
-        EventKind::ShardRunTwice(twice) => Some(&twice.tenant),
-        EventKind::GatewayRegistered { .. } | EventKind::ShardKeySet { .. } => None,
-        EventKind::PlanPublished { .. } | EventKind::RolledBack { .. } | EventKind::RulesRaised { .. } => {
-            None
-        }
-    }
+    kind.tenant()
 }
 
 /// All fields except the sequence number, revision and time.
@@ -168,6 +148,7 @@ fn described(kind: &EventKind) -> v1::Event {
             ..Default::default()
         },
         EventKind::Shard(event) => shard(event),
+        EventKind::Dispute(event) => crate::disputes::described(event),
         EventKind::ShardRunTwice(twice) => v1::Event {
             kind: "SHARD_RUN_TWICE".into(),
             tenant: Some(twice.tenant.to_string()),
@@ -232,7 +213,7 @@ fn shard(event: &ShardEvent) -> v1::Event {
 }
 
 /// Amounts as text.
-fn told(amounts: &Amounts) -> String {
+pub(crate) fn told(amounts: &Amounts) -> String {
     let amounts: Vec<_> = amounts.iter().map(|(unit, amount)| format!("{amount} {unit}")).collect();
     if amounts.is_empty() { "nothing".to_owned() } else { amounts.join(", ") }
 }

@@ -13,7 +13,7 @@ use serde_json::{Map, Value};
 use crate::v1;
 use crate::words::Word;
 
-pub use receipt::{receipt_document, tombstone_document};
+pub use receipt::{RECEIPT_SCHEMA, receipt_document, tombstone_document};
 pub use refusal::refusal_members;
 
 /// Adds a number under `name`. Over 2^53 it also adds the text under `name_str`, since JavaScript would round the number.
@@ -78,6 +78,9 @@ pub fn event_document(event: &v1::Event) -> Value {
     if let Some(rules_version) = event.rules_version {
         object.insert("rules_version".into(), rules_version.into());
     }
+    if let Some(disputed) = &event.disputed {
+        object.insert("disputed".into(), receipt::amounts_document(Some(disputed)));
+    }
     if event.shadow {
         object.insert("lane".into(), "shadow".into());
     }
@@ -110,7 +113,11 @@ pub fn quota_document(tenant: &str, user: Option<&str>, quota: &v1::GetQuotaResp
 /// A freeze. Without `actor`, the ledger did it, since a settlement exceeded `limit` beyond what the plan allows.
 fn freeze_document(freeze: &v1::FreezeInForce) -> Value {
     let mut object = Map::new();
-    let v1::FreezeInForce { scope, at_ms, actor, reason, limit } = freeze;
+    let v1::FreezeInForce { scope, at_ms, actor, reason, limit, reservation, unit, used } = freeze;
+    if *used > 0 {
+        put_u64(&mut object, "used", *used);
+        object.insert("unit".into(), words::unit(*unit).into());
+    }
     object.insert("at".into(), instant(*at_ms).into());
     let of_scope = |part: fn(&v1::FreezeScope) -> Option<&String>| scope.as_ref().and_then(part);
     let names = [
@@ -122,6 +129,7 @@ fn freeze_document(freeze: &v1::FreezeInForce) -> Value {
         ("actor", actor.as_ref()),
         ("reason", Some(reason).filter(|reason| !reason.is_empty())),
         ("limit", limit.as_ref()),
+        ("reservation", reservation.as_ref()),
     ];
     for (name, value) in names {
         if let Some(value) = value {
@@ -165,6 +173,7 @@ pub fn quota_line_document(line: &v1::QuotaLine) -> Value {
         ("limit", line.limit),
         ("remaining", line.remaining),
         ("debt", Some(line.debt)),
+        ("disputed", Some(line.disputed)),
         ("generation", Some(line.generation)),
     ] {
         match value {

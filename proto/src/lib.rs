@@ -17,6 +17,7 @@ mod by_hand;
 pub mod certificate;
 pub mod commands;
 pub mod credentials;
+pub mod disputes;
 pub mod events;
 pub mod failure;
 pub mod fast;

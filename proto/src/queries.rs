@@ -31,6 +31,7 @@ impl From<&QuotaLine> for v1::QuotaLine {
             used,
             held,
             in_shards,
+            disputed,
             limit_amount,
             remaining,
             ratio_ppm,
@@ -65,6 +66,7 @@ impl From<&QuotaLine> for v1::QuotaLine {
             region: region.as_ref().map(|name| name.as_str().to_owned()),
             shadow: *lane == Lane::Shadow,
             in_shards: *in_shards,
+            disputed: *disputed,
             boosts: boosts.iter().map(v1::RunningBoost::from).collect(),
         }
     }
@@ -86,11 +88,19 @@ impl TryFrom<&v1::RunningBoost> for Boost {
 
 impl From<&Freeze> for v1::FreezeInForce {
     fn from(Freeze { scope, at_ms, cause }: &Freeze) -> Self {
-        let (actor, reason, limit) = match cause {
-            FreezeCause::Operator { actor, reason } => (Some(actor.to_string()), reason.clone(), None),
-            FreezeCause::Breach { limit, .. } => (None, String::new(), Some(limit.to_string())),
-        };
-        v1::FreezeInForce { scope: Some(scope.into()), at_ms: *at_ms, actor, reason, limit }
+        let head = v1::FreezeInForce { scope: Some(scope.into()), at_ms: *at_ms, ..Default::default() };
+        match cause {
+            FreezeCause::Operator { actor, reason } => {
+                v1::FreezeInForce { actor: Some(actor.to_string()), reason: reason.clone(), ..head }
+            }
+            FreezeCause::Breach { reservation, limit, level: _, unit, used } => v1::FreezeInForce {
+                limit: Some(limit.to_string()),
+                reservation: Some(reservation.to_string()),
+                unit: unit.number(),
+                used: *used,
+                ..head
+            },
+        }
     }
 }
 
@@ -145,6 +155,7 @@ impl TryFrom<&v1::QuotaLine> for QuotaLine {
             used: wire.used,
             held: wire.held,
             in_shards: wire.in_shards,
+            disputed: wire.disputed,
             limit_amount: wire.limit,
             remaining: wire.remaining,
             ratio_ppm: wire.ratio_ppm,

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use holdfast_ledger::answer::{Correction, Estimate, Extras, Hold, LegReceipt, Receipt, Rejection};
+use holdfast_ledger::dispute::Excess;
 use holdfast_ledger::ids::LimitId;
 use holdfast_ledger::record::Subject;
 
@@ -110,13 +111,31 @@ impl TryFrom<v1::Receipt> for Receipt {
 }
 
 impl From<&Extras> for v1::ReceiptExtras {
-    fn from(Extras { asked, key, estimate, resolved_by }: &Extras) -> Self {
+    fn from(extras: &Extras) -> Self {
+        let Extras {
+            asked,
+            key,
+            estimate,
+            resolved_by,
+            by_gateway,
+            reported,
+            slots_returned,
+            settled_as_held,
+            disputed,
+        } = extras;
+        let Excess { global, tenant } = disputed.as_deref().copied().unwrap_or_default();
         v1::ReceiptExtras {
             asked: none_if_empty(*asked),
             idempotency_key: key.as_ref().map(|key| text(key.as_str())),
             resolved_by: resolved_by.as_ref().map(|actor| text(actor.as_str())),
             estimated: estimate.is_some(),
             correction: estimate.and_then(|estimate| estimate.correction).map(v1::Correction::from),
+            by_gateway: *by_gateway,
+            reported: *reported,
+            slots_returned: *slots_returned,
+            settled_as_held: *settled_as_held,
+            disputed_global: none_if_empty(global),
+            disputed_tenant: none_if_empty(tenant),
         }
     }
 }
@@ -130,11 +149,20 @@ impl TryFrom<&v1::ReceiptExtras> for Extras {
     type Error = FieldError;
 
     fn try_from(wire: &v1::ReceiptExtras) -> Result<Self, FieldError> {
+        let excess = Excess {
+            global: amounts_or_none(wire.disputed_global.as_ref()).in_field("disputed_global")?,
+            tenant: amounts_or_none(wire.disputed_tenant.as_ref()).in_field("disputed_tenant")?,
+        };
         Ok(Extras {
             asked: amounts_or_none(wire.asked.as_ref()).in_field("asked")?,
             key: optional_name("idempotency_key", wire.idempotency_key.as_deref())?,
             estimate: read_estimate(wire)?,
             resolved_by: optional_name("resolved_by", wire.resolved_by.as_deref())?,
+            by_gateway: wire.by_gateway,
+            reported: wire.reported,
+            slots_returned: wire.slots_returned,
+            settled_as_held: wire.settled_as_held,
+            disputed: (excess != Excess::NONE).then(|| Box::new(excess)),
         })
     }
 }

@@ -1,6 +1,7 @@
 //! Conversions of enums: units, levels, states, tiers, reasons of a rejection.
 
 use holdfast_ledger::answer::{Reason, State, Tier};
+use holdfast_ledger::dispute::DisputeStep;
 use holdfast_ledger::plan::Level;
 use holdfast_ledger::record::LimitKind;
 use holdfast_ledger::shadow::Undecided;
@@ -50,6 +51,7 @@ words!(Tier, v1::Tier, { Normal, DegradedLight, DegradedHeavy, });
 words!(Reason, v1::RejectionReason, { Frozen, NeverFits, Debt, Held, Spent, });
 words!(Undecided, v1::ShadowUndecided, { ReservationMax, LegsMax, AccountsMax, EpochBounds, });
 words!(ShardState, v1::ShardState, { Issued, Expired, Closed, Lost, Corrected, });
+words!(DisputeStep, v1::event_dispute::Step, { Opened, Confirmed, Voided, });
 words!(ShardStep, v1::event_shard::Step, { Issued, Closed, Lost, Corrected, });
 words!(State, v1::ReservationState, {
     Reserved, Started, Expiring, Expired, Released, UsageUnknown, Settled, SettledWithDebt,

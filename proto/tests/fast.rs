@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use holdfast_ledger::answer::{Answer, Receipt, State};
-use holdfast_ledger::command::{Correct, Reserve, Settle};
+use holdfast_ledger::command::{Correct, Reserve, Sender, Settle};
 use holdfast_ledger::{Amounts, Command, ReservationId};
 use holdfast_proto::answers::DigestAt;
 use holdfast_proto::fast::{
@@ -22,7 +22,13 @@ fn head(random: &mut Random, command: &Command) -> Head {
         Command::Reserve(_) => random.maybe(Random::name),
         _ => None,
     };
-    Head { correlation: random.number(), deadline_ms: random.number(), want, start }
+    Head {
+        correlation: random.number(),
+        deadline_ms: random.number(),
+        want,
+        start,
+        by: random.maybe(Random::sender),
+    }
 }
 
 fn by_ref(command: &Command) -> CommandRef<'_> {
@@ -49,6 +55,11 @@ fn generated(head: &Head, command: &Command) -> v1::FastCommand {
         want_receipt: head.want.receipt,
         want_quota: head.want.quota,
         want_digest: head.want.digest,
+        by_gateway: head.by == Some(Sender::Gateway),
+        caller_tenant: match &head.by {
+            Some(Sender::Caller(tenant)) => Some(tenant.to_string()),
+            _ => None,
+        },
         ..Default::default()
     };
     match batched(command) {

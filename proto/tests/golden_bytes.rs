@@ -6,11 +6,12 @@ use std::sync::Arc;
 
 use holdfast_ledger::answer::Reason;
 use holdfast_ledger::command::{
-    AdvanceWebhook, Correct, EpochBounds, Freeze, PublishPlan, Release, RemoveCredential, Renew,
-    ReportUnknown, Request, Reserve, ResolveUnknown, RollBack, SetCredential, SetTenant, SetWebhook, Settle,
-    Start, Unfreeze,
+    AdvanceWebhook, Correct, EpochBounds, Freeze, PublishPlan, Release, RemoveCredential, Renew, Report,
+    ReportUnknown, Request, Reserve, ResolveUnknown, RollBack, Sender, SetCredential, SetTenant, SetWebhook,
+    Settle, Start, Unfreeze,
 };
 use holdfast_ledger::credential::{Credential, Holder, SecretHash};
+use holdfast_ledger::dispute::{ResolveDispute, Verdict};
 use holdfast_ledger::ids::{ActorName, CredentialId, TenantId};
 use holdfast_ledger::member::RetireMember;
 use holdfast_ledger::plan::{Calendar, Override, Overrides, Period, Plan, TenantRecord};
@@ -369,4 +370,32 @@ fn epoch_bounds() {
     let (header, commands) = decode_entry(payload, 1, 1).unwrap();
     assert_eq!(header.stamp_ms, 1_800_000_000_000);
     assert_eq!((header.epoch_bounds.as_slice(), commands.len()), (bounds.as_slice(), 0));
+}
+
+#[test]
+fn report_with_its_sender() {
+    let request = Request { hold_ttl_ms: None, ..request() };
+    let report = Command::Report(Box::new(Report { id: ID, request, key: Some("k".parse().unwrap()) }));
+    check(
+        report.clone(),
+        "08011a48e203450a100123456789abcdef0011223344556677122e0a0461636d65120275311a046368617422056c617267652a02657532110a04080110010a05080210d8040a0208041a016b",
+    );
+    check(
+        report.sent_by(Some(&Sender::Gateway)),
+        "08011a4b800101e203450a100123456789abcdef0011223344556677122e0a0461636d65120275311a046368617422056c617267652a02657532110a04080110010a05080210d8040a0208041a016b",
+    );
+}
+
+#[test]
+fn resolve_dispute() {
+    let (actor, reason) = ("ops".parse().unwrap(), "why".to_owned());
+    check(
+        Command::ResolveDispute(ResolveDispute {
+            id: ID,
+            verdict: Verdict::Confirm { bookings: 2 },
+            actor,
+            reason,
+        }),
+        "08011a21ea031e0a100123456789abcdef001122334455667710021a036f70732203776879",
+    );
 }

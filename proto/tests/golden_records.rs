@@ -7,6 +7,7 @@ use std::sync::Arc;
 use holdfast_ledger::adjust::{AdjustmentReceipt, AdjustmentRow, Boost, Operated, Standing};
 use holdfast_ledger::answer::{Correction, Estimate, Extras, Reason, State, Tier};
 use holdfast_ledger::credential::{Credential, CredentialRow, Holder, SecretHash};
+use holdfast_ledger::dispute::{Dispute, DisputedLeg};
 use holdfast_ledger::event::{Event, EventKind, Statement};
 use holdfast_ledger::ids::TenantId;
 use holdfast_ledger::member::RetiredMember;
@@ -78,6 +79,7 @@ fn account() -> Account {
             carried_forward: 14,
             forfeited: 15,
             overdraft_repaid: 16,
+            ..Columns::default()
         },
         legs: 4,
         shards_past: 0,
@@ -281,6 +283,7 @@ fn reservation_with_extras() {
                     debt: Amounts::NONE.with(Unit::Tokens, 1),
                 }),
             }),
+            ..Extras::default()
         })),
     };
     check(
@@ -291,7 +294,7 @@ fn reservation_with_extras() {
 
 #[test]
 fn tombstone() {
-    let tombstone = Tombstone { id: ID, at_ms: 1, forget_at_ms: 2 };
+    let tombstone = Tombstone { id: ID, tenant: None, at_ms: 1, forget_at_ms: 2 };
     check(Record::Tombstone(4, tombstone), "4218080412100123456789abcdef001122334455667718012002");
 }
 
@@ -315,6 +318,7 @@ fn freeze() {
             limit: "tokens".parse().unwrap(),
             level: Level::User,
             unit: Unit::Tokens,
+            used: 0,
         },
     };
     check(
@@ -325,6 +329,25 @@ fn freeze() {
     check(
         Record::Freeze(Freeze { cause, ..freeze }),
         "4a290a1b0a0461636d65120275311a046368617422056c617267652a02657528013a036f70734203776879",
+    );
+}
+
+#[test]
+fn dispute() {
+    let (tenant, legs) = ("acme".parse().unwrap(), vec![DisputedLeg { lineage: 3, account: 4, amount: 0 }]);
+    let dispute = Dispute {
+        id: ID,
+        tenant,
+        user: None,
+        route: Some("chat".parse().unwrap()),
+        at_ms: 1,
+        bookings: 2,
+        is_sum: true,
+        legs,
+    };
+    check(
+        Record::Dispute(dispute),
+        "e2032a0a100123456789abcdef0011223344556677120461636d65220463686174280130023801420408031004",
     );
 }
 
@@ -352,7 +375,14 @@ fn credential() {
     };
     let (id, actor) = ("gw1".parse().unwrap(), "ops".parse().unwrap());
     check(
-        Record::Credential(CredentialRow { id, credential, created_at_ms: 1, set_at_ms: 2, actor }),
+        Record::Credential(CredentialRow {
+            id,
+            credential,
+            created_at_ms: 1,
+            set_at_ms: 2,
+            actor,
+            forward_only: false,
+        }),
         "f201410a0367773112310a200707070707070707070707070707070707070707070707070707070707070707120461636d652a046368617430ac02180120022a036f7073",
     );
 }

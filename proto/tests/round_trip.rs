@@ -245,7 +245,7 @@ fn what_is_missing_or_malformed_is_named() {
 
 #[test]
 fn a_payload_that_cannot_be_read_is_an_error() {
-    let unknown = v1::LogEntry { commands: vec![v1::LogCommand { command: None }], ..Default::default() };
+    let unknown = v1::LogEntry { commands: vec![v1::LogCommand::default()], ..Default::default() };
     let error = decode_entry(unknown.encode_to_vec().into(), 1, 1).unwrap_err().to_string();
     assert_eq!(error, "commands[0].command: is missing");
     assert!(decode_entry(vec![0xff, 0xff].into(), 1, 1).is_err());

@@ -151,6 +151,9 @@ impl Call {
             Reply::Failed(failure) if !failure.reason.has_no_side_effects() => {
                 self.on_lost(now_ms, failure.to_string(), random)
             }
+            // A share does not come back within a deadline, and retries would take the time of other tenants. `u64::MAX` is after
+            // every deadline.
+            Reply::Failed(failure) if failure.is_over_share() => self.try_again(u64::MAX, failure, random),
             Reply::Failed(failure) if failure.reason.is_retryable() => {
                 self.try_again(now_ms, failure, random)
             }

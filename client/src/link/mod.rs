@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use holdfast_proto::fast::{FastAnswer, Head, Want};
+use holdfast_proto::ledger::command::Sender;
 use holdfast_proto::ledger::ids::OperationId;
 use holdfast_proto::ledger::limits::COMMANDS_PER_ENTRY_MAX;
 use holdfast_proto::{ErrorReason, Failure, FieldError};
@@ -40,6 +41,7 @@ pub(crate) struct Submission {
     pub(crate) want: Want,
     /// For a reserve: also start the reservation, with this operation.
     pub(crate) start: Option<OperationId>,
+    pub(crate) by: Option<Sender>,
     pub(crate) time: Time,
     pub(crate) reply: oneshot::Sender<Ending>,
 }
@@ -244,7 +246,7 @@ impl Link {
         let count = self.window.take(fitting.count());
         let now = Instant::now();
         let mut message = NextMessage::new(wire, count);
-        for Submission { command, want, start, time, reply } in self.waiting.drain(..count) {
+        for Submission { command, want, start, by, time, reply } in self.waiting.drain(..count) {
             if time.deadline <= now {
                 let _ = reply.send(Ending::NotSent(too_late()));
                 continue;
@@ -261,6 +263,7 @@ impl Link {
                 deadline_ms: left.as_millis() as u64 + 1,
                 want,
                 start,
+                by,
             };
             message.push(&head, command);
         }

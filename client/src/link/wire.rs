@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use holdfast_proto::answers::decode_batched_answer;
+use holdfast_proto::commands::encode_sender;
 use holdfast_proto::fast::{self, CommandRef, FastAnswer, Head};
 use holdfast_proto::{Failure, FieldError, v1};
 use prost::Message;
@@ -87,13 +88,18 @@ impl NextMessage {
     pub(super) fn push(&mut self, head: &Head, command: CommandRef<'_>) {
         match self {
             NextMessage::Fast(bytes) => fast::put_command(bytes, head, command),
-            NextMessage::Batch(commands) => commands.push(v1::BatchCommand {
-                correlation: head.correlation,
-                deadline_ms: head.deadline_ms,
-                want_digest: head.want.digest,
-                want_quota: head.want.quota,
-                command: Some(command.into()),
-            }),
+            NextMessage::Batch(commands) => {
+                let (by_gateway, caller_tenant) = encode_sender(head.by.as_ref());
+                commands.push(v1::BatchCommand {
+                    correlation: head.correlation,
+                    deadline_ms: head.deadline_ms,
+                    want_digest: head.want.digest,
+                    want_quota: head.want.quota,
+                    command: Some(command.into()),
+                    by_gateway,
+                    caller_tenant: caller_tenant.map(str::to_owned),
+                });
+            }
         }
     }
 

@@ -59,6 +59,8 @@ fn batched(command: v1::FastCommand) -> (v1::BatchCommand, String) {
         want_digest: command.want_digest,
         want_quota: command.want_quota,
         command: Some(content),
+        by_gateway: command.by_gateway,
+        caller_tenant: command.caller_tenant,
     };
     (batched, start)
 }

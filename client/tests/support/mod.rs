@@ -326,6 +326,9 @@ impl Ledger for Member {
     async fn release(&self, _: Request<v1::ReleaseRequest>) -> Answered {
         Err(unscripted())
     }
+    async fn report(&self, _: Request<v1::ReportRequest>) -> Answered {
+        Err(unscripted())
+    }
     async fn report_unknown(&self, _: Request<v1::ReportUnknownRequest>) -> Answered {
         Err(unscripted())
     }
@@ -461,6 +464,12 @@ impl Plans for Member {
         Ok(Response::new(v1::ListTenantsResponse { revision: 0, generation: at as u64 + 1, tenants, next }))
     }
     async fn set_credential(
+        &self,
+        _: Request<v1::SetCredentialRequest>,
+    ) -> Result<Response<v1::SetCredentialResponse>, Status> {
+        Err(unscripted())
+    }
+    async fn set_forwarding_credential(
         &self,
         _: Request<v1::SetCredentialRequest>,
     ) -> Result<Response<v1::SetCredentialResponse>, Status> {

@@ -72,7 +72,7 @@ impl Decisions {
             Ok(place) => place,
             Err(full) => {
                 if !asked.reported.is_empty() {
-                    let lost = Lost::whole(self.admission.policy().as_deref(), &asked, &full.to_string());
+                    let lost = Lost::whole(self.admission.policy().as_deref(), &asked, full.to_string());
                     note_lost(&self.app, &self.notices, &lost);
                 }
                 return self.at_ceiling(&asked, full);

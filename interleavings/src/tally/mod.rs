@@ -206,8 +206,12 @@ impl Tally {
             Command::IssueShard(issue) => self.on_issue_shard(issue, answer),
             Command::CloseShard(close) => self.on_close_shard(close, answer),
             Command::SetShardKey(set) => self.on_set_shard_key(set, answer),
+            Command::Sent { .. } | Command::Report(_) | Command::ResolveDispute(_) => {
+                unreachable!("no actor sends it")
+            }
             // These commands do not change balances.
-            Command::SetWebhook(_)
+            Command::SetForwardingCredential(_)
+            | Command::SetWebhook(_)
             | Command::AdvanceWebhook(_)
             | Command::SetCredential(_)
             | Command::RemoveCredential(_)

@@ -202,6 +202,7 @@ impl Tally {
             EventKind::ShardRunTwice(twice) => News::RunTwice(twice.shard, twice.reservation),
             EventKind::Crossed { .. }
             | EventKind::WebhookSet { .. }
+            | EventKind::Dispute(_)
             | EventKind::CredentialSet { .. }
             | EventKind::RulesRaised { .. } => return None,
         })

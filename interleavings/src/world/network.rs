@@ -302,6 +302,10 @@ pub fn words(command: &Command) -> String {
                 reserve.attempt
             )
         }
+        Command::Sent { .. }
+        | Command::Report(_)
+        | Command::ResolveDispute(_)
+        | Command::SetForwardingCredential(_) => format!("{command:?}"),
         Command::Start(start) => format!("start {} as {}", start.id, start.operation),
         Command::Settle(settle) => {
             let amounts: Vec<_> =

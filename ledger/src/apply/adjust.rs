@@ -7,7 +7,7 @@ use crate::answer::{Answer, Refusal};
 use crate::apply::invalid;
 use crate::apply::reserve::no_plan;
 use crate::book::lineage::Sink;
-use crate::book::{Book, fits};
+use crate::book::{Book, Counted, fits};
 use crate::event::EventKind;
 use crate::limits::ADJUSTMENTS_KEPT_MAX;
 use crate::record::{Lane, Lineage};
@@ -22,7 +22,7 @@ impl Book {
         }
         self.check_fresh_time(adjust.id.time_ms(), self.header.clock_ms)?;
         if self.adjustments.len() >= ADJUSTMENTS_KEPT_MAX {
-            return Err(Refusal::Overloaded { ceiling: "ADJUSTMENTS_KEPT_MAX" });
+            return Err(Refusal::Overloaded { ceiling: "adjustments" });
         }
         self.check_place(adjust)?;
         let (slot, mut lineage) = self.lineage_to_adjust(adjust)?;
@@ -71,7 +71,7 @@ impl Book {
             self.touch(slot)?;
             return Ok((Some(slot), self.lineages.get(slot).clone()));
         }
-        self.check_accounts()?;
+        self.check_new_account(Lane::Enforced, adjust.lineage.tenant.as_ref())?;
         let plan = &self.generations.plan().ok_or_else(no_plan)?.published.plan;
         let unit = plan.limit(&adjust.lineage.limit).ok_or_else(no_plan)?.unit;
         let opened = self.open_lineage(&adjust.lineage, unit, self.header.clock_ms)?;
@@ -97,6 +97,7 @@ impl Book {
             None => {
                 let slot = self.lineages.insert(lineage);
                 self.enter_lineage(slot);
+                self.count_account(slot, Counted::In);
                 self.note_opened(slot);
                 slot
             }

@@ -5,16 +5,29 @@ use crate::apply::Applied;
 use crate::apply::settle::{check_reserved, settled_with};
 use crate::book::{Book, BookReservation};
 use crate::command::Correct;
+use crate::dispute::Excess;
+use crate::record::Leg;
 use crate::unit::{Amounts, Unit};
 
 impl Book {
     pub(super) fn apply_correct(&mut self, correct: &Correct) -> Result<Applied, Refusal> {
-        let (slot, mut row) = self.known(correct.id)?;
+        let (slot, row) = self.known(correct.id)?;
         self.check_operation(&row, &correct.operation)?;
         let state = self.state(&row);
         let Some(ended) = &row.ended else { return Err(Refusal::WrongState { state }) };
-        let before = ended.actual;
-        let actual = corrected_amounts(&row, &before, &correct.actual)?;
+        let actual = corrected_amounts(&row, &ended.actual, &correct.actual)?;
+        self.correct_usage(slot, row, actual)
+    }
+
+    /// Replaces the usage of a reservation that has ended.
+    pub(super) fn correct_usage(
+        &mut self,
+        slot: u32,
+        mut row: BookReservation,
+        actual: Amounts,
+    ) -> Result<Applied, Refusal> {
+        let (state, before) =
+            (self.state(&row), row.ended.as_ref().map_or(Amounts::NONE, |ended| ended.actual));
         let known = match row.estimate() {
             Some(Estimate { correction: None }) => None,
             Some(Estimate { correction: Some(correction) }) => Some(correction.actual),
@@ -27,14 +40,40 @@ impl Book {
             None => {}
         }
         let legs = self.touch_legs(&row)?;
-        let debt = self.correct_legs(correct.id, &legs, &before, &actual);
+        let breach = self.find_breach(&row, &actual, Some(&before));
+        let debt = self.correct_with_excess(&mut row, &legs, &before, &actual);
         let (at_ms, revision) = (self.header.clock_ms, self.header.revision);
         let correction = Some(Correction { at_ms, revision, actual, debt });
         self.derived.sums.leave(&row);
         row.extras_mut().estimate = Some(Estimate { correction });
         let receipt = self.end_again(slot, &mut row, settled_with(&debt));
-        self.freeze_at_breach(&row, &actual, Some(&before));
+        if let Some(breach) = breach {
+            self.freeze(&row, &breach, &actual);
+        }
         Ok(Answer::Reservation(receipt).into())
+    }
+
+    /// Books the difference on the legs. Less usage first takes back what was disputed, and more usage may be disputed too.
+    /// Returns the largest remaining debt of each unit.
+    fn correct_with_excess(
+        &mut self,
+        row: &mut BookReservation,
+        legs: &[Leg],
+        before: &Amounts,
+        actual: &Amounts,
+    ) -> Amounts {
+        let less = |unit: Unit| before.get(unit).unwrap_or(0).saturating_sub(actual.get(unit).unwrap_or(0));
+        let (id, old, more) = (row.id, row.excess(), self.find_excess(row, actual, before));
+        let taken_back = Excess::of(|level, unit| old.on(level, unit).min(less(unit)));
+        let new =
+            Excess::of(|level, unit| old.on(level, unit) - taken_back.on(level, unit) + more.on(level, unit));
+        let debt = self.book_by_level(legs, |book, leg, level| {
+            book.correct_legs(id, leg, &old.taken_from(before, level), &new.taken_from(actual, level))
+        });
+        row.extras_mut().disputed = (new != Excess::NONE).then(|| Box::new(new));
+        self.withdraw(row, &taken_back);
+        self.dispute(row, &more);
+        debt
     }
 }
 

@@ -3,7 +3,7 @@
 use crate::answer::{Answer, Refusal};
 use crate::apply::invalid;
 use crate::apply::reserve::no_plan;
-use crate::book::{Book, hash_freeze};
+use crate::book::{Book, Counted, Kept, hash_freeze};
 use crate::command::Freeze;
 use crate::event::EventKind;
 use crate::record::{self, FreezeCause};
@@ -33,6 +33,7 @@ impl Book {
             return false;
         }
         self.small_sum = self.small_sum.wrapping_add(hash_freeze(&freeze));
+        self.derived.shares.count(Some(&freeze.scope.tenant), Kept::Freeze, Counted::In);
         self.freezes.insert(freeze.scope.clone(), freeze);
         true
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::answer::{Answer, Reason, Refusal, Rejection, Tier};
 use crate::apply::invalid;
-use crate::apply::reserve::{Unopened, check_legs, no_plan, no_route};
+use crate::apply::reserve::{Unopened, no_plan, no_route};
 use crate::book::{Book, Path, tier_with};
 use crate::command::Request;
 use crate::event::EventKind;
@@ -62,9 +62,9 @@ impl Book {
             None => {
                 self.check_fresh_time(issue.id.time_ms(), self.header.clock_ms)?;
                 if self.shards.len() >= SHARDS_MAX {
-                    return Err(Refusal::Overloaded { ceiling: "SHARDS_MAX" });
+                    return Err(Refusal::Overloaded { ceiling: "shards" });
                 }
-                self.check_accounts()?;
+                self.check_accounts_earlier(Lane::Enforced)?;
             }
         }
         let request = issue.subject.request(issue.amounts);
@@ -119,7 +119,7 @@ impl Book {
         known: Option<u32>,
     ) -> Result<Answer, Refusal> {
         let terms = self.shard_terms(path, issue)?;
-        check_legs(path)?;
+        self.check_legs(path)?;
         let unopened = self.touch_path(path, &issue.amounts)?;
         // A subject that is frozen or in debt gets no shard.
         self.judge_path(path, &Amounts::NONE, &unopened).map_err(Refusal::Rejected)?;
@@ -132,6 +132,7 @@ impl Book {
             }
         }
         let more = self.shard_amounts(path, issue, &has, &terms, &unopened).map_err(Refusal::Rejected)?;
+        self.check_new_accounts(&unopened)?;
         self.open_legs(path, unopened);
         let legs = self.retire_to_shard(path, &more, known.is_none(), issue.holder.is_lent());
         let slot = match known {

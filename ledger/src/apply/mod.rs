@@ -17,12 +17,15 @@ mod raise_rules;
 mod register_gateway;
 mod release;
 mod renew;
+mod report;
 mod report_traffic;
 mod report_unknown;
 pub(crate) mod reserve;
+mod resolve_dispute;
 mod resolve_unknown;
 mod retire_member;
 mod roll_back;
+mod sent;
 mod set_credential;
 mod set_shard_key;
 mod set_tenant;
@@ -60,11 +63,13 @@ impl Book {
 
     fn dispatch(&mut self, command: &Command) -> Result<Applied, Refusal> {
         let answer = match command {
-            Command::Reserve(reserve) => return self.apply_reserve(reserve),
+            Command::Reserve(reserve) => return self.apply_reserve(reserve, false),
+            Command::Report(report) => return self.apply_report(report, false),
+            Command::Sent { by, command } => return self.apply_sent(by, command),
             Command::Start(start) => return self.apply_start(start),
             Command::Settle(settle) => return self.apply_settle(settle),
             Command::Correct(correct) => return self.apply_correct(correct),
-            Command::Release(release) => return self.apply_release(release),
+            Command::Release(release) => return self.apply_release(release, None),
             Command::Renew(renew) => return self.apply_renew(renew),
             Command::ReportUnknown(report) => return self.apply_report_unknown(report),
             Command::ResolveUnknown(resolve) => return self.apply_resolve_unknown(resolve),
@@ -77,7 +82,9 @@ impl Book {
             Command::Adjust(adjust) => self.apply_adjust(adjust),
             Command::SetWebhook(set) => self.apply_set_webhook(set),
             Command::AdvanceWebhook(advance) => Ok(self.apply_advance_webhook(advance)),
-            Command::SetCredential(set) => self.apply_set_credential(set),
+            Command::SetCredential(set) => self.apply_set_credential(set, false),
+            Command::SetForwardingCredential(set) => self.apply_set_credential(set, true),
+            Command::ResolveDispute(resolve) => self.apply_resolve_dispute(resolve),
             Command::RemoveCredential(remove) => Ok(self.apply_remove_credential(remove)),
             Command::RegisterGateway(register) => self.apply_register_gateway(register),
             Command::IssueShard(issue) => self.apply_issue_shard(issue),

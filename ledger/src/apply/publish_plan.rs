@@ -65,6 +65,7 @@ impl Book {
         self.derived.wakes.begin_generation(generation);
         self.raise_floor();
         self.trim_generations();
+        self.find_formative_plans();
         Answer::Published { generation, changed: true }
     }
 }

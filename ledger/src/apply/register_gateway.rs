@@ -16,7 +16,7 @@ impl Book {
                 return Err(Refusal::Fenced { boot_epoch: known.boot_epoch });
             }
             None if self.gateways.len() >= GATEWAYS_MAX => {
-                return Err(Refusal::Overloaded { ceiling: "GATEWAYS_MAX" });
+                return Err(Refusal::Overloaded { ceiling: "gateways" });
             }
             _ => {}
         }

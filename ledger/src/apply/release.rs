@@ -2,18 +2,23 @@
 
 use crate::answer::{Answer, Refusal, State};
 use crate::apply::Applied;
-use crate::book::{Book, Found};
+use crate::book::{Book, Ceiling, Found};
 use crate::command::Release;
-use crate::ids::ReservationId;
+use crate::ids::{ReservationId, TenantId};
 use crate::record::Tombstone;
 use crate::unit::Amounts;
 
 impl Book {
-    pub(super) fn apply_release(&mut self, release: &Release) -> Result<Applied, Refusal> {
+    /// `tenant`: that of the caller, if it is known.
+    pub(super) fn apply_release(
+        &mut self,
+        release: &Release,
+        tenant: Option<&TenantId>,
+    ) -> Result<Applied, Refusal> {
         let slot = match self.find(release.id) {
             Some(Found::Reservation(slot)) => slot,
             Some(Found::Tombstone(_)) => return Ok(Answer::Tombstone { id: release.id }.into()),
-            None => return self.leave_tombstone(release.id),
+            None => return self.leave_tombstone(release.id, tenant),
         };
         let mut row = self.reservations.get(slot);
         match self.state(&row) {
@@ -28,13 +33,17 @@ impl Book {
     }
 
     /// Leaves a tombstone, so that a reserve that arrives later is answered with RELEASED.
-    fn leave_tombstone(&mut self, id: ReservationId) -> Result<Applied, Refusal> {
+    fn leave_tombstone(&mut self, id: ReservationId, tenant: Option<&TenantId>) -> Result<Applied, Refusal> {
         self.check_fresh(id)?;
-        self.check_kept()?;
+        self.check_ceiling(Ceiling::Reservations, tenant)?;
         let forget_at_ms = self.forget_at_ms(id.time_ms());
-        let slot = self.tombstones.insert(Tombstone { id, at_ms: self.header.clock_ms, forget_at_ms });
-        self.derived.add_id(id, Found::Tombstone(slot));
-        self.schedule_tombstone(slot);
+        let slot = self.tombstones.insert(Tombstone {
+            id,
+            tenant: tenant.cloned(),
+            at_ms: self.header.clock_ms,
+            forget_at_ms,
+        });
+        self.enter_tombstone(slot);
         Ok(Answer::Tombstone { id }.into())
     }
 }

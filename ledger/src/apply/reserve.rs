@@ -7,15 +7,14 @@ use std::sync::Arc;
 use crate::answer::{Extras, Hold, Refusal, Rejection, State, Tier};
 use crate::apply::{Applied, invalid};
 use crate::book::{
-    Ask, Book, BookReservation, Counted, Found, Legs, Path, PathLeg, Uncovered, can_share, judge,
+    Ask, Book, BookReservation, Ceiling, Counted, Found, Legs, Path, PathLeg, Uncovered, can_share, judge,
 };
 use crate::command::{Request, Reserve};
-use crate::limits::{
-    ACCOUNTS_MAX, LEGS_MAX, RESERVATIONS_KEPT_MAX, RESERVATIONS_KEPT_MAX_EARLIER, RESERVATIONS_OPEN_MAX,
-};
+use crate::ids::TenantId;
+use crate::limits::LEGS_MAX;
 use crate::plan::Route;
 use crate::record::{Freeze, FreezeScope, Lane, Leg, Lineage};
-use crate::rules::BOUNDED_WORK;
+use crate::rules::NEIGHBOURS;
 use crate::shadow::ShadowDecision;
 use crate::unit::{Amounts, Unit};
 
@@ -32,21 +31,25 @@ pub(super) struct Admission {
     pub(super) shadow: Option<Arc<ShadowDecision>>,
     pub(super) hold_ttl_ms: u64,
     pub(super) grace_ms: u64,
+    /// Whether a gateway runs the request itself.
+    pub(super) by_gateway: bool,
 }
 
 impl Book {
-    pub(super) fn apply_reserve(&mut self, reserve: &Reserve) -> Result<Applied, Refusal> {
+    /// `by_gateway`: a gateway runs the request itself.
+    pub(super) fn apply_reserve(&mut self, reserve: &Reserve, by_gateway: bool) -> Result<Applied, Refusal> {
         if let Some(found) = self.find_reserved(reserve) {
-            return self.repeat_reserve(found, reserve);
+            return self.repeat_reserve(found, reserve, by_gateway);
         }
         self.check_fresh(reserve.id)?;
-        self.check_ceilings()?;
+        self.check_ceiling(Ceiling::OpenReservations, Some(&reserve.request.tenant))?;
+        self.check_ceiling(Ceiling::Reservations, Some(&reserve.request.tenant))?;
         let plan = self.generations.plan().ok_or_else(no_plan)?;
         let lent = self.derived.paths.lend(plan, &reserve.request);
         let (place, mut path) = lent.ok_or_else(|| no_route(&reserve.request))?;
         let answer = match path.lane {
-            Lane::Enforced => self.reserve_on(&mut path, reserve),
-            Lane::Shadow => self.reserve_in_shadow(&mut path, reserve),
+            Lane::Enforced => self.reserve_on(&mut path, reserve, by_gateway),
+            Lane::Shadow => self.reserve_in_shadow(&mut path, reserve, by_gateway),
         };
         self.derived.paths.give_back(place, path);
         answer
@@ -61,12 +64,20 @@ impl Book {
     }
 
     /// Answers a known id or key: the same request gets the same receipt, whatever else has changed.
-    fn repeat_reserve(&self, found: Found, reserve: &Reserve) -> Result<Applied, Refusal> {
+    pub(super) fn repeat_reserve(
+        &self,
+        found: Found,
+        reserve: &Reserve,
+        by_gateway: bool,
+    ) -> Result<Applied, Refusal> {
         match found {
             Found::Tombstone(_) => Err(Refusal::WrongState { state: State::Released }),
             Found::Reservation(slot) => {
                 let row = self.reservations.get(slot);
-                match row.request_digest == reserve.request_digest {
+                // A caller can make a reservation with the key that its gateway will use. The gateway must not run under it.
+                let is_callers =
+                    by_gateway && row.id != reserve.id && row.ended.is_none() && !row.is_gateways();
+                match row.request_digest == reserve.request_digest && !is_callers {
                     true => Ok(Applied::Reservation(slot)),
                     false => Err(Refusal::Conflict { state: self.state(&row) }),
                 }
@@ -74,44 +85,58 @@ impl Book {
         }
     }
 
-    fn check_ceilings(&self) -> Result<(), Refusal> {
-        if self.derived.tally.open() as usize >= RESERVATIONS_OPEN_MAX {
-            return Err(Refusal::Overloaded { ceiling: "RESERVATIONS_OPEN_MAX" });
-        }
-        self.check_kept()
-    }
-
-    /// Refuses a new reservation or tombstone if the book has too many.
-    pub(super) fn check_kept(&self) -> Result<(), Refusal> {
-        let most = match self.header.rules_version >= BOUNDED_WORK {
-            true => RESERVATIONS_KEPT_MAX,
-            false => RESERVATIONS_KEPT_MAX_EARLIER,
-        };
-        match self.reservations.len() + self.tombstones.len() >= most {
-            true => Err(Refusal::Overloaded { ceiling: "RESERVATIONS_KEPT_MAX" }),
+    /// Before [`NEIGHBOURS`], a lane with too many accounts also refuses requests that need no new one.
+    pub(super) fn check_accounts_earlier(&self, lane: Lane) -> Result<(), Refusal> {
+        match self.header.rules_version < NEIGHBOURS {
+            true => self.check_new_account(lane, None),
             false => Ok(()),
         }
     }
 
-    /// Counts the accounts of the enforced lane only, so that accounts of the shadow lane never cause a refusal.
-    pub(super) fn check_accounts(&self) -> Result<(), Refusal> {
-        let accounts = self.lineages.len() + self.closed.len() - self.derived.tally.shadow_accounts;
-        if accounts >= ACCOUNTS_MAX { Err(Refusal::Overloaded { ceiling: "ACCOUNTS_MAX" }) } else { Ok(()) }
+    /// Refuses to open these lineages if their lane or their tenant has too many accounts.
+    pub(super) fn check_new_accounts(&self, unopened: &Unopened) -> Result<(), Refusal> {
+        if self.header.rules_version < NEIGHBOURS {
+            return Ok(());
+        }
+        unopened.iter().try_for_each(|(_, new)| self.check_new_account(new.key.lane, new.key.tenant.as_ref()))
     }
 
-    fn reserve_on(&mut self, path: &mut Path, reserve: &Reserve) -> Result<Applied, Refusal> {
+    /// Each lane has its own ceiling, so that accounts of the shadow lane never cause a refusal.
+    pub(super) fn check_new_account(&self, lane: Lane, tenant: Option<&TenantId>) -> Result<(), Refusal> {
+        self.check_ceiling(
+            if lane == Lane::Shadow { Ceiling::ShadowAccounts } else { Ceiling::Accounts },
+            tenant,
+        )
+    }
+
+    /// Refuses a path with more limits than a reservation can have legs.
+    pub(crate) fn check_legs(&self, path: &Path) -> Result<(), Refusal> {
+        match path.legs.len() > LEGS_MAX && self.header.rules_version < NEIGHBOURS {
+            true => Err(Refusal::Overloaded { ceiling: "legs" }),
+            false => Ok(()),
+        }
+    }
+
+    fn reserve_on(
+        &mut self,
+        path: &mut Path,
+        reserve: &Reserve,
+        by_gateway: bool,
+    ) -> Result<Applied, Refusal> {
         let plan = &self.generations.plan().ok_or_else(no_plan)?.published.plan;
         let route = &plan.routes[path.route];
         let asked = check_request(&reserve.request, route)?;
         let hold_ttl_ms = reserve.request.hold_ttl_ms.unwrap_or(route.hold_ttl_ms);
         let grace_ms = plan.expiring_grace_ms;
-        self.check_accounts()?;
-        check_legs(path)?;
+        self.check_accounts_earlier(Lane::Enforced)?;
+        self.check_legs(path)?;
         let unopened = self.touch_path(path, &asked)?;
         let (amounts, tier) =
             self.grant(path, &asked, &reserve.request, &unopened).map_err(Refusal::Rejected)?;
+        self.check_new_accounts(&unopened)?;
         let legs = self.hold_path(path, &amounts, unopened);
-        let admission = Admission { asked, amounts, tier, legs, shadow: None, hold_ttl_ms, grace_ms };
+        let admission =
+            Admission { asked, amounts, tier, legs, shadow: None, hold_ttl_ms, grace_ms, by_gateway };
         Ok(self.book_reservation(path, reserve, admission))
     }
 
@@ -122,10 +147,28 @@ impl Book {
         reserve: &Reserve,
         admission: Admission,
     ) -> Applied {
-        let Admission { asked, amounts, tier, legs, shadow, hold_ttl_ms, grace_ms } = admission;
+        let row = self.new_reservation(path, reserve, admission);
+        let applied = self.with_receipt(&row);
+        if self.derived.start_follows && self.state(&row) == State::Reserved {
+            self.derived.unstored = Some(row);
+        } else {
+            self.store_new(&row);
+        }
+        applied
+    }
+
+    /// The row of a reservation whose legs are held already.
+    #[inline]
+    pub(super) fn new_reservation(
+        &self,
+        path: &mut Path,
+        reserve: &Reserve,
+        admission: Admission,
+    ) -> BookReservation {
+        let Admission { asked, amounts, tier, legs, shadow, hold_ttl_ms, grace_ms, by_gateway } = admission;
         let hold = self.share_hold(path, &legs);
         let now_ms = self.header.clock_ms;
-        let row = BookReservation {
+        BookReservation {
             id: reserve.id,
             request_digest: reserve.request_digest,
             hold,
@@ -142,18 +185,13 @@ impl Book {
             unknown_at_ms: 0,
             shadow,
             ended: None,
-            extras: extras(reserve, &asked, &amounts),
-        };
-        if self.derived.start_follows && self.state(&row) == State::Reserved {
-            let applied = self.with_receipt(&row);
-            self.derived.unstored = Some(row);
-            return applied;
+            extras: extras(reserve, &asked, &amounts, by_gateway),
         }
-        self.store_new(&row)
     }
 
-    /// Adds a reservation to its table, and to all indexes and sums.
-    pub(super) fn store_new(&mut self, row: &BookReservation) -> Applied {
+    /// Adds a reservation to its table, and to all indexes and sums. Returns its slot.
+    pub(super) fn store_new(&mut self, row: &BookReservation) -> u32 {
+        self.derived.shares.count_reservation(row, Counted::In);
         self.derived.sums.enter(row);
         let slot = self.reservations.insert(row);
         self.derived.add_id(row.id, Found::Reservation(slot));
@@ -161,7 +199,7 @@ impl Book {
         self.derived.tally.enter(row.state);
         self.schedule_reservation(slot, row);
         self.derived.made.reservations += 1;
-        self.with_receipt(row)
+        slot
     }
 
     /// Advances the path's lineages to now. Lineages that the book does not have are returned, not stored, because a refused
@@ -278,13 +316,23 @@ impl Book {
             return None;
         }
         let subject = &path.subject;
-        // Looks up every scope that covers the path, the widest first.
-        let mut scope = FreezeScope::of_route(subject.tenant.clone(), None, subject.route.clone());
-        for user in choices(&subject.user) {
+        let of_route =
+            FreezeScope::of_route(subject.tenant.clone(), subject.user.clone(), subject.route.clone());
+        self.freeze_covering(&FreezeScope {
+            model: path.model.clone(),
+            region: path.region.clone(),
+            ..of_route
+        })
+    }
+
+    /// The widest freeze that covers requests with exactly these names.
+    pub(crate) fn freeze_covering(&self, request: &FreezeScope) -> Option<&Freeze> {
+        let mut scope = request.clone();
+        for user in choices(&request.user) {
             scope.user = user;
-            for model in choices(&path.model) {
+            for model in choices(&request.model) {
                 scope.model = model;
-                for region in choices(&path.region) {
+                for region in choices(&request.region) {
                     scope.region = region;
                     if let Some(freeze) = self.freezes.get(&scope) {
                         return Some(freeze);
@@ -335,16 +383,16 @@ impl Book {
     }
 }
 
-/// The extras of a receipt: the idempotency key, and the requested amounts of units of which less was granted.
-fn extras(reserve: &Reserve, asked: &Amounts, granted: &Amounts) -> Option<Arc<Extras>> {
-    if asked == granted && reserve.key.is_none() {
+/// The extras of a receipt: the gateway's mark, the idempotency key, and the requested amounts of units of which less was granted.
+fn extras(reserve: &Reserve, asked: &Amounts, granted: &Amounts, by_gateway: bool) -> Option<Arc<Extras>> {
+    if !by_gateway && asked == granted && reserve.key.is_none() {
         return None;
     }
     let mut cut = *asked;
     for unit in Unit::ALL.into_iter().filter(|unit| asked.get(*unit) == granted.get(*unit)) {
         cut.set(unit, None);
     }
-    Some(Arc::new(Extras { asked: cut, key: reserve.key.clone(), ..Extras::default() }))
+    Some(Arc::new(Extras { asked: cut, key: reserve.key.clone(), by_gateway, ..Extras::default() }))
 }
 
 pub(crate) fn no_plan() -> Refusal {
@@ -403,11 +451,6 @@ fn check_minimum(minimum: &Amounts, asked: &Amounts) -> Result<(), Refusal> {
         return Err(invalid("minimum", problem));
     }
     Ok(())
-}
-
-/// Refuses a path with more limits than a reservation can have legs.
-pub(crate) fn check_legs(path: &Path) -> Result<(), Refusal> {
-    if path.legs.len() > LEGS_MAX { Err(Refusal::Overloaded { ceiling: "LEGS_MAX" }) } else { Ok(()) }
 }
 
 /// Yields `None`, and then the value if there is one.

@@ -1,7 +1,7 @@
 //! Resolve unknown: an operator says what an operation with unknown usage used.
 
 use crate::answer::{Refusal, State};
-use crate::apply::settle::{actual_amounts, settled_with};
+use crate::apply::settle::actual_amounts;
 use crate::apply::{Applied, invalid};
 use crate::book::{Book, BookReservation};
 use crate::command::ResolveUnknown;
@@ -37,11 +37,8 @@ impl Book {
         };
         let legs = self.touch_legs(&row)?;
         self.push_event(event);
-        let debts = self.end_legs(resolve.id, &legs, &actual);
         row.extras_mut().resolved_by = Some(resolve.actor.clone());
-        let applied = self.end(slot, &mut row, settled_with(&debts), actual, debts);
-        self.freeze_at_breach(&row, &actual, None);
-        Ok(applied)
+        Ok(self.book_usage(slot, &mut row, &legs, actual))
     }
 }
 

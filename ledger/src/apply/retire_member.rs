@@ -16,7 +16,7 @@ impl Book {
             return Ok(Answer::MemberRetired { changed: false });
         }
         if self.retired.len() >= RETIRED_MEMBERS_MAX {
-            return Err(Refusal::Overloaded { ceiling: "RETIRED_MEMBERS_MAX" });
+            return Err(Refusal::Overloaded { ceiling: "removed_members" });
         }
         self.keep_retired(RetiredMember { node_id, disk_id, at_ms: self.header.clock_ms });
         Ok(Answer::MemberRetired { changed: true })

@@ -10,10 +10,23 @@ use crate::ids::CredentialId;
 use crate::limits::CREDENTIALS_MAX;
 
 impl Book {
-    pub(super) fn apply_set_credential(&mut self, set: &SetCredential) -> Result<Answer, Refusal> {
+    pub(super) fn apply_set_credential(
+        &mut self,
+        set: &SetCredential,
+        forward_only: bool,
+    ) -> Result<Answer, Refusal> {
         let SetCredential { id, credential, actor } = set;
         let standing = self.credentials.get(id);
-        if standing.is_some_and(|row| row.credential == *credential) {
+        let is_tenants = credential.holder.tenant().is_some();
+        if forward_only && !is_tenants {
+            return Err(invalid(
+                "credential.tenant",
+                "is missing: only a tenant's key can be for forwarded requests only",
+            ));
+        }
+        // A program that does not know the restriction must not lift it when it replaces the secret.
+        let forward_only = forward_only || (is_tenants && standing.is_some_and(|row| row.forward_only));
+        if standing.is_some_and(|row| row.credential == *credential && row.forward_only == forward_only) {
             return Ok(Answer::Credential { changed: false });
         }
         // If two credentials had the same secret, nobody could tell which caller sent it.
@@ -24,12 +37,13 @@ impl Book {
             return Err(invalid("credential.expires_at_ms", "has passed"));
         }
         if standing.is_none() && self.credentials.len() >= CREDENTIALS_MAX {
-            return Err(Refusal::Overloaded { ceiling: "CREDENTIALS_MAX" });
+            return Err(Refusal::Overloaded { ceiling: "credentials" });
         }
         let set_at_ms = self.header.clock_ms;
         let row = CredentialRow {
             id: id.clone(),
             credential: credential.clone(),
+            forward_only,
             created_at_ms: standing.map_or(set_at_ms, |row| row.created_at_ms),
             set_at_ms,
             actor: actor.clone(),

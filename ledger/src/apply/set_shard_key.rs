@@ -19,7 +19,7 @@ impl Book {
         match (known, public) {
             (Some(_), Some(_)) => return Err(invalid("id", format!("{id} is the number of another key"))),
             (None, Some(_)) if self.shard_keys.len() >= SHARD_KEYS_MAX => {
-                return Err(Refusal::Overloaded { ceiling: "SHARD_KEYS_MAX" });
+                return Err(Refusal::Overloaded { ceiling: "shard_keys" });
             }
             _ => {}
         }

@@ -27,7 +27,7 @@ impl Book {
         }
         let known = self.generations.tenants.contains_key(&set.tenant);
         if !known && self.generations.tenants.len() >= TENANTS_MAX {
-            return Err(Refusal::Overloaded { ceiling: "TENANTS_MAX" });
+            return Err(Refusal::Overloaded { ceiling: "tenant_records" });
         }
         let generation = generation + 1;
         self.header.generation = generation;

@@ -16,7 +16,7 @@ impl Book {
             return Ok(Answer::Webhook { changed: false });
         }
         if standing.is_none() && self.webhooks.len() >= WEBHOOKS_MAX {
-            return Err(Refusal::Overloaded { ceiling: "WEBHOOKS_MAX" });
+            return Err(Refusal::Overloaded { ceiling: "webhooks" });
         }
         // A changed webhook continues where the old one was. A new webhook begins with the event that says that it was set.
         let cursor = standing.map_or(self.header.event_sequence, |row| row.cursor);

@@ -1,22 +1,17 @@
 //! Settle: end a started reservation with its actual amounts.
 
-use std::sync::Arc;
-
-use crate::answer::{Estimate, LegReceipt, Refusal, State};
+use crate::answer::{Estimate, Refusal, State};
 use crate::apply::{Applied, invalid};
-use crate::book::{Book, BookReservation};
+use crate::book::{Book, BookReservation, Breach, Kept, raise};
 use crate::command::Settle;
+use crate::dispute::Excess;
 use crate::event::EventKind;
 use crate::ids::LimitId;
+use crate::limits::FREEZES_PER_TENANT_MAX;
 use crate::plan::{Level, Route};
 use crate::record::{Freeze, FreezeCause, FreezeScope, Lane, Leg};
+use crate::rules::NEIGHBOURS;
 use crate::unit::{Amounts, Unit};
-
-/// A breach: the unit, and the leg whose maximum debt was passed. `None`: the execution hard cap was passed.
-struct Breach {
-    unit: Unit,
-    leg: Option<Leg>,
-}
 
 impl Book {
     pub(super) fn apply_settle(&mut self, settle: &Settle) -> Result<Applied, Refusal> {
@@ -24,6 +19,9 @@ impl Book {
         self.check_operation(&row, &settle.operation)?;
         let state = self.state(&row);
         let actual = actual_amounts(&row, &settle.actual, settle.estimated)?;
+        if row.extras.as_ref().is_some_and(|extras| extras.settled_as_held) {
+            return self.correct_usage(slot, row, actual);
+        }
         if let Some(ended) = &row.ended {
             let same = ended.actual == actual && row.estimate().is_some() == settle.estimated;
             return match same {
@@ -31,31 +29,59 @@ impl Book {
                 false => Err(Refusal::Conflict { state }),
             };
         }
-        if settle.estimated && state == State::UsageUnknown {
-            // Unknown usage is settled by the operation's receipt only, not by an estimate.
+        if settle.estimated && state == State::UsageUnknown && self.header.rules_version < NEIGHBOURS {
+            // Under earlier rules, an estimate does not end unknown usage.
             return Err(Refusal::WrongState { state });
         }
         let legs = self.touch_legs(&row)?;
-        let debts = self.end_legs(settle.id, &legs, &actual);
         if settle.estimated {
             row.extras_mut().estimate = Some(Estimate::default());
         }
-        let applied = self.end(slot, &mut row, settled_with(&debts), actual, debts);
-        self.freeze_at_breach(&row, &actual, None);
-        Ok(applied)
+        Ok(self.book_usage(slot, &mut row, &legs, actual))
     }
 
-    /// Freezes the subject if the usage or the debt is over a maximum. `before` is the usage that a correction replaces. It is
-    /// `None` for a settlement.
-    pub(super) fn freeze_at_breach(
+    /// Ends a reservation with its usage. `legs`: those that it holds, whose lineages were touched.
+    #[inline]
+    pub(crate) fn book_usage(
         &mut self,
-        row: &BookReservation,
-        actual: &Amounts,
-        before: Option<&Amounts>,
-    ) {
-        if let Some(breach) = self.find_breach(row, actual, before) {
-            self.freeze(row, &breach);
+        slot: u32,
+        row: &mut BookReservation,
+        legs: &[Leg],
+        actual: Amounts,
+    ) -> Applied {
+        let (id, breach, excess) =
+            (row.id, self.find_breach(row, &actual, None), self.find_excess(row, &actual, &row.reserved));
+        let debts = if excess == Excess::NONE {
+            self.end_legs(id, legs, &actual)
+        } else {
+            row.extras_mut().disputed = Some(Box::new(excess));
+            let debts = self.book_by_level(legs, |book, leg, level| {
+                book.end_legs(id, leg, &excess.taken_from(&actual, level))
+            });
+            self.dispute(row, &excess);
+            debts
+        };
+        let applied = self.end(slot, row, settled_with(&debts), actual, debts);
+        if let Some(breach) = breach {
+            self.freeze(row, &breach, &actual);
         }
+        applied
+    }
+
+    /// Books each leg by itself, with its level. `book` and this function return the largest remaining debt of each unit.
+    pub(super) fn book_by_level(
+        &mut self,
+        legs: &[Leg],
+        book: impl Fn(&mut Book, &[Leg], Level) -> Amounts,
+    ) -> Amounts {
+        let mut debts = Amounts::NONE;
+        for leg in legs {
+            let level = self.level_of(leg);
+            book(self, std::slice::from_ref(leg), level)
+                .iter()
+                .for_each(|(unit, debt)| raise(&mut debts, unit, debt.into()));
+        }
+        debts
     }
 
     /// The terms of the route that a reservation was admitted under.
@@ -63,53 +89,39 @@ impl Book {
         self.generations.plan_at(row.generation)?.route(&row.hold.subject.route)
     }
 
-    /// Whether a settlement went past the execution hard cap or the maximum debt of one of its lineages.
-    fn find_breach(
-        &self,
-        row: &BookReservation,
-        actual: &Amounts,
-        before: Option<&Amounts>,
-    ) -> Option<Breach> {
-        let route = self.route_of(row)?;
-        let grew = |unit: Unit, amount: u64| {
-            before.is_none_or(|before| before.get(unit).is_none_or(|before| amount > before))
-        };
-        let over_cap = actual.iter().find(|(unit, amount)| {
-            grew(*unit, *amount) && route.execution_max.get(*unit).is_some_and(|cap| *amount > cap)
-        });
-        if let Some((unit, _)) = over_cap {
-            return Some(Breach { unit, leg: None });
+    /// What a breach freezes, and its level: the scope of the narrowest lineage, on the reservation's route. If the reservation is
+    /// held on global limits only, the level is global and nothing is frozen.
+    fn scope_to_freeze(&self, row: &BookReservation, breach: &Breach) -> (FreezeScope, Level) {
+        let subject = &row.hold.subject;
+        // A booking in the shadow lane never causes a freeze.
+        let legs = row.each_leg().filter(|_| row.lane() == Lane::Enforced && breach.freezes);
+        let keys = legs.map(|leg| &self.lineages.get(leg.lineage).key);
+        // Among equally narrow lineages, the smallest limit id wins.
+        let narrowest = keys.max_by_key(|key| (key.level(), key.narrowings(), std::cmp::Reverse(&key.limit)));
+        let mut frozen = narrowest.map_or(Level::Global, |key| key.level());
+        let whole_tenant = FreezeScope::of_route(subject.tenant.clone(), None, subject.route.clone());
+        if frozen > Level::Global && self.header.rules_version >= NEIGHBOURS {
+            if self.derived.shares.of(Some(&subject.tenant), Kept::Freeze) >= FREEZES_PER_TENANT_MAX {
+                return (whole_tenant, Level::Tenant);
+            }
+            if subject.user.is_some() {
+                // A user's breach must not stop the other users, also if no limit counts users.
+                frozen = Level::User;
+            }
         }
-        row.each_leg().zip(&row.hold.legs).find_map(|(leg, &LegReceipt { unit, .. })| {
-            let booked = before.map_or(Some(leg.amount), |before| before.get(unit)).unwrap_or(0);
-            actual.get(unit).filter(|actual| *actual > booked)?;
-            let lineage = self.lineages.get(leg.lineage);
-            let debt_max = lineage.overdraft_max.or(route.debt_max.get(unit))?;
-            (lineage.debt > u128::from(debt_max)).then_some(Breach { unit, leg: Some(leg) })
-        })
+        let scope = FreezeScope {
+            user: subject.user.clone().filter(|_| frozen == Level::User),
+            model: narrowest.and_then(|key| key.model.clone()),
+            region: narrowest.and_then(|key| key.region.clone()),
+            ..whole_tenant
+        };
+        (scope, frozen)
     }
 
-    /// Freezes the scope of the narrowest lineage, on the reservation's route. If the reservation is held on global limits
-    /// only, nothing is frozen and the event says so.
-    fn freeze(&mut self, row: &BookReservation, breach: &Breach) {
-        let (id, subject) = (row.id, Arc::clone(&row.hold.subject));
-        let lane = row.lane();
-        // A booking in the shadow lane never causes a freeze.
-        let legs = row.legs();
-        let narrowest = legs.iter().filter(|_| lane == Lane::Enforced).max_by_key(|leg| {
-            let key = &self.lineages.get(leg.lineage).key;
-            // Among equally narrow lineages, the smallest limit id wins.
-            (key.level(), key.narrowings(), std::cmp::Reverse(&key.limit))
-        });
-        let narrowest = narrowest.map(|leg| Arc::clone(&self.lineages.get(leg.lineage).key));
-        let frozen = narrowest.as_ref().map_or(Level::Global, |key| key.level());
-        let scope = FreezeScope {
-            tenant: subject.tenant.clone(),
-            user: subject.user.clone().filter(|_| frozen == Level::User),
-            route: subject.route.clone(),
-            model: narrowest.as_ref().and_then(|key| key.model.clone()),
-            region: narrowest.as_ref().and_then(|key| key.region.clone()),
-        };
+    /// Freezes the subject of a breach, and writes its event. `actual`: the whole usage of the booking.
+    pub(super) fn freeze(&mut self, row: &BookReservation, breach: &Breach, actual: &Amounts) {
+        let (id, lane, (scope, frozen)) = (row.id, row.lane(), self.scope_to_freeze(row, breach));
+        let used = actual.get(breach.unit).filter(|_| self.header.rules_version >= NEIGHBOURS).unwrap_or(0);
         let named = breach.leg.or_else(|| self.narrowest_leg(row, breach.unit));
         if let Some(named) = named.filter(|_| frozen > Level::Global) {
             let freeze = Freeze {
@@ -120,6 +132,7 @@ impl Book {
                     limit: self.limit_of(&named),
                     level: self.level_of(&named),
                     unit: breach.unit,
+                    used,
                 },
             };
             self.insert_freeze(freeze);

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use crate::answer::{Refusal, Tier};
 use crate::apply::Applied;
-use crate::apply::reserve::{Admission, check_form, check_legs, no_plan, over_reservation_max};
+use crate::apply::reserve::{Admission, check_form, no_plan, over_reservation_max};
 use crate::book::{Book, Legs, Path};
 use crate::command::{Request, Reserve};
-use crate::limits::SHADOW_ACCOUNTS_MAX;
+use crate::record::Lane;
 use crate::shadow::{ShadowDecision, Undecided};
 use crate::unit::Amounts;
 
@@ -18,6 +18,7 @@ impl Book {
         &mut self,
         path: &mut Path,
         reserve: &Reserve,
+        by_gateway: bool,
     ) -> Result<Applied, Refusal> {
         let plan = &self.generations.plan().ok_or_else(no_plan)?.published.plan;
         let route = &plan.routes[path.route];
@@ -38,7 +39,7 @@ impl Book {
         let shadow = Some(Arc::new(decision));
         // The caller is granted all that it asked, even if less is held in the shadow lane.
         let amounts = asked;
-        let admission = Admission { asked, amounts, tier, legs, shadow, hold_ttl_ms, grace_ms };
+        let admission = Admission { asked, amounts, tier, legs, shadow, hold_ttl_ms, grace_ms, by_gateway };
         Ok(self.book_reservation(path, reserve, admission))
     }
 
@@ -48,14 +49,14 @@ impl Book {
         asked: &Amounts,
         request: &Request,
     ) -> Result<(Tier, Legs), ShadowDecision> {
-        if self.derived.tally.shadow_accounts >= SHADOW_ACCOUNTS_MAX {
-            return Err(ShadowDecision::Undecided(Undecided::AccountsMax));
-        }
-        check_legs(path).map_err(|_| ShadowDecision::Undecided(Undecided::LegsMax))?;
+        let is_full = |_| ShadowDecision::Undecided(Undecided::AccountsMax);
+        self.check_accounts_earlier(Lane::Shadow).map_err(is_full)?;
+        self.check_legs(path).map_err(|_| ShadowDecision::Undecided(Undecided::LegsMax))?;
         let unopened =
             self.touch_path(path, asked).map_err(|_| ShadowDecision::Undecided(Undecided::EpochBounds))?;
         let (amounts, tier) =
             self.grant(path, asked, request, &unopened).map_err(ShadowDecision::Rejected)?;
+        self.check_new_accounts(&unopened).map_err(is_full)?;
         Ok((tier, self.hold_path(path, &amounts, unopened)))
     }
 }

@@ -9,7 +9,8 @@ impl Book {
     pub(super) fn apply_start(&mut self, start: &Start) -> Result<Applied, Refusal> {
         if let Some(mut row) = self.derived.unstored.take() {
             self.bind(&mut row, start);
-            return Ok(self.store_new(&row));
+            self.store_new(&row);
+            return Ok(self.with_receipt(&row));
         }
         let (slot, mut row) = self.known(start.id)?;
         let state = self.state(&row);

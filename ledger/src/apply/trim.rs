@@ -19,6 +19,7 @@ impl Book {
         self.drop_plans();
         self.drop_tenant_versions();
         self.prune_calendars();
+        self.find_formative_plans();
     }
 
     fn has_too_many_plans(&self) -> bool {

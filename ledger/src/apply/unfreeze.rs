@@ -1,7 +1,7 @@
 //! Unfreeze: an operator lifts a freeze.
 
 use crate::answer::Answer;
-use crate::book::{Book, hash_freeze};
+use crate::book::{Book, Counted, Kept, hash_freeze};
 use crate::command::Unfreeze;
 use crate::event::EventKind;
 
@@ -12,6 +12,7 @@ impl Book {
         }
         if let Some(freeze) = self.freezes.remove(&unfreeze.scope) {
             self.small_sum = self.small_sum.wrapping_sub(hash_freeze(&freeze));
+            self.derived.shares.count(Some(&freeze.scope.tenant), Kept::Freeze, Counted::Out);
         }
         self.push_event(EventKind::Unfrozen {
             scope: unfreeze.scope.clone(),

@@ -22,6 +22,7 @@ use crate::book::table::AllRows;
 use crate::book::traffic::Traffic;
 use crate::book::{Book, BookSnapshot, LINEAGES_PER_LEAF};
 use crate::credential::CredentialRow;
+use crate::dispute::Dispute;
 use crate::event::{Event, Statement};
 use crate::ids::{AdjustmentId, CredentialId, GatewayName, ReservationId, TenantId};
 use crate::limits::VIOLATIONS_SHOWN_MAX;
@@ -68,6 +69,8 @@ struct AuditSums {
     in_shards: u128,
     /// Legs of gateways' open shards.
     in_open_shards: u128,
+    /// Legs of disputes.
+    disputed: u128,
 }
 
 impl Book {
@@ -91,6 +94,7 @@ impl Book {
             reservations: self.reservations.all(),
             tombstones: self.tombstones.all(),
             freezes: &self.freezes,
+            disputes: &self.disputes,
             shadows: &self.shadows,
             adjustments: &self.adjustments,
             webhooks: &self.webhooks,
@@ -188,6 +192,7 @@ impl BookSnapshot {
             reservations: self.reservations.all(),
             tombstones: self.tombstones.all(),
             freezes: &self.freezes,
+            disputes: &self.disputes,
             shadows: &self.shadows,
             adjustments: &self.adjustments,
             webhooks: &self.webhooks,
@@ -217,6 +222,7 @@ struct Everything<'a> {
     reservations: AllReservations<'a>,
     tombstones: AllRows<'a, Tombstone>,
     freezes: &'a SharedMap<FreezeScope, Freeze>,
+    disputes: &'a SharedMap<ReservationId, Dispute>,
     shadows: &'a Shadows,
     adjustments: &'a SharedMap<AdjustmentId, AdjustmentRow>,
     webhooks: &'a SharedMap<TenantId, WebhookRow>,
@@ -255,12 +261,16 @@ impl Everything<'_> {
         for (_, row) in self.reservations.iter() {
             tally.enter(row.state);
             for leg in row.legs() {
-                let sums = by_account.entry((leg.lineage, leg.account)).or_default();
-                sums.legs += 1;
-                if row.state.is_open() {
-                    sums.open += u128::from(leg.amount);
-                }
+                by_account.entry((leg.lineage, leg.account)).or_default().legs += 1;
             }
+            for leg in row.held_legs().iter().filter(|_| row.state.is_open()) {
+                by_account.entry((leg.lineage, leg.account)).or_default().open += u128::from(leg.amount);
+            }
+        }
+        for leg in self.disputes.values().flat_map(|row| &row.legs) {
+            let sums = by_account.entry((leg.lineage, leg.account)).or_default();
+            sums.legs += 1;
+            sums.disputed += leg.amount;
         }
         for (_, row) in self.shards.iter() {
             for leg in &row.legs {
@@ -310,6 +320,13 @@ impl Everything<'_> {
                 let reserved = account.columns.reserved;
                 findings.expect(ViolatedRule::C4, place, "reserved", (reserved, said.open));
                 findings.expect(ViolatedRule::Index, place, "its number of legs", (account.legs, said.legs));
+                let Columns { disputed, confirmed, voided, .. } = account.columns;
+                findings.expect(
+                    ViolatedRule::C13,
+                    place,
+                    "disputed",
+                    (disputed, said.disputed + confirmed + voided),
+                );
                 let to_shards = said.in_shards + account.shards_past;
                 findings.expect(ViolatedRule::C5, place, "to_shards", (account.columns.to_shards, to_shards));
                 in_open_shards += if row.is_of_epoch(account.number) { said.in_open_shards } else { 0 };
@@ -348,6 +365,7 @@ impl Everything<'_> {
         let credentials = self.credentials.values().map(CredentialRow::hash);
         let small =
             small.chain(adjustments).chain(webhooks).chain(credentials).chain(statements).chain(events);
+        let small = small.chain(self.disputes.values().map(Dispute::hash));
         let small = small.chain(self.gateways.values().map(GatewayRow::hash));
         let small = small.chain(self.shard_keys.values().map(ShardKeyRow::hash));
         let small = small.chain(self.retired.values().map(RetiredMember::hash));

@@ -33,10 +33,10 @@ impl Book {
                 || self.old_plans().next().is_some())
     }
 
-    /// Indexes of plans that are neither in use nor among the newest.
+    /// Indexes of plans that are neither in use, nor formative, nor among the newest.
     fn old_plans(&self) -> impl Iterator<Item = usize> {
         let older = self.generations.plans.len().saturating_sub(PLANS_KEPT_MAX);
-        (0..older).filter(|place| !self.is_plan_in_use(*place))
+        (0..older).filter(|place| !self.is_plan_in_use(*place) && !self.is_plan_formative(*place))
     }
 
     /// Drops the old plans that a lineage no longer needs once it has seen generation `seen`.
@@ -55,6 +55,9 @@ impl Book {
             self.generations.plans.get(newest).is_some_and(|plan| plan.published.generation <= seen);
         if !passed.is_empty() && is_kept {
             self.prune_calendars_of_plans();
+        }
+        if !passed.is_empty() {
+            self.find_formative_plans();
         }
     }
 
@@ -102,7 +105,7 @@ impl Book {
     /// Refuses a plan while too many old ones wait for lineages that have to catch up.
     pub(crate) fn check_old_plans(&self) -> Result<(), Refusal> {
         match self.header.rules_version >= BOUNDED_WORK && self.old_plans().count() >= PLANS_WAITING_MAX {
-            true => Err(Refusal::Overloaded { ceiling: "PLANS_WAITING_MAX" }),
+            true => Err(Refusal::Overloaded { ceiling: "old_plans" }),
             false => Ok(()),
         }
     }
@@ -111,7 +114,7 @@ impl Book {
     pub(crate) fn check_old_versions(&self) -> Result<(), Refusal> {
         let waiting = self.generations.superseded.len();
         match self.header.rules_version >= BOUNDED_WORK && waiting >= TENANT_VERSIONS_WAITING_MAX {
-            true => Err(Refusal::Overloaded { ceiling: "TENANT_VERSIONS_WAITING_MAX" }),
+            true => Err(Refusal::Overloaded { ceiling: "old_tenant_records" }),
             false => Ok(()),
         }
     }

@@ -68,7 +68,8 @@ impl Before {
 fn plain(columns: &Columns) -> Option<Plain> {
     let any_of = |columns: &[u128]| columns.iter().fold(0, |any, column| any | column);
     // The sum of four numbers below 2^62 fits into 64 bits.
-    let is_plain = any_of(&columns.rare()) | any_of(&columns.usual()) >> 62 == 0;
+    let is_plain =
+        any_of(&columns.rare()) | any_of(&columns.of_disputes()) | any_of(&columns.usual()) >> 62 == 0;
     is_plain.then(|| columns.usual().map(|column| column as u64))
 }
 
@@ -252,7 +253,10 @@ fn check_growth(before: &Columns, after: &Columns, place: &dyn Fn() -> String) -
         & (after.to_shards >= before.to_shards)
         & (after.carried_forward >= before.carried_forward)
         & (after.forfeited >= before.forfeited)
-        & (after.overdraft_repaid >= before.overdraft_repaid);
+        & (after.overdraft_repaid >= before.overdraft_repaid)
+        & (after.disputed >= before.disputed)
+        & (after.confirmed >= before.confirmed)
+        & (after.voided >= before.voided);
     if grew { None } else { find_shrunk(before, after, place) }
 }
 
@@ -315,7 +319,7 @@ mod tests {
     #[test]
     fn the_plain_test_of_columns_agrees_with_the_full_one() {
         let held = Columns { refilled: 60, granted: 40, available: 70, reserved: 30, ..Columns::default() };
-        let set: [fn(&mut Columns) -> &mut u128; 16] = [
+        let set: [fn(&mut Columns) -> &mut u128; 19] = [
             |columns| &mut columns.opening,
             |columns| &mut columns.refilled,
             |columns| &mut columns.granted,
@@ -332,12 +336,15 @@ mod tests {
             |columns| &mut columns.carried_forward,
             |columns| &mut columns.forfeited,
             |columns| &mut columns.overdraft_repaid,
+            |columns| &mut columns.disputed,
+            |columns| &mut columns.confirmed,
+            |columns| &mut columns.voided,
         ];
         let amounts = [0, 1, 29, 31, 1 << 61, 1 << 62, 1 << 63, 1 << 64, (1 << 64) + 30, 1 << 100];
         let place = String::new;
         let right = |before: &Before, after: &Columns| check_columns_in_full(before, after, &place).is_none();
         let mut plain = 0;
-        for (first, second) in (0..16).flat_map(|first| (0..16).map(move |second| (first, second))) {
+        for (first, second) in (0..19).flat_map(|first| (0..19).map(move |second| (first, second))) {
             for (one, other) in amounts.iter().flat_map(|one| amounts.iter().map(move |other| (*one, *other)))
             {
                 let mut changed = held;

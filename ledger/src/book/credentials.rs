@@ -31,7 +31,7 @@ impl Book {
 
 impl CredentialRow {
     pub(crate) fn hash(&self) -> u128 {
-        let CredentialRow { id, credential, created_at_ms, set_at_ms, actor } = self;
+        let CredentialRow { id, credential, forward_only, created_at_ms, set_at_ms, actor } = self;
         let Credential { secret_hash, holder, label, expires_at_ms } = credential;
         let mut out = RowBytes::default();
         out.put_u8(30);
@@ -53,6 +53,9 @@ impl CredentialRow {
         out.put_u64(*created_at_ms);
         out.put_u64(*set_at_ms);
         out.put_text(actor.as_str());
+        if *forward_only {
+            out.put_u8(1);
+        }
         xxh3_128(out.as_slice())
     }
 }

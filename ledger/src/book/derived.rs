@@ -14,6 +14,7 @@ use crate::book::index::Index;
 use crate::book::keys::Keys;
 use crate::book::lineage::Sink;
 use crate::book::names::LineageNames;
+use crate::book::neighbours::{DisputeIndex, Shares};
 use crate::book::openings::Openings;
 use crate::book::paths::Paths;
 use crate::book::reservations::Reservations;
@@ -120,6 +121,12 @@ pub(crate) struct Derived {
     pub(crate) adjustments_due: BTreeSet<(u64, AdjustmentId)>,
     /// (since when, id) of reservations with unknown usage.
     pub(crate) unknown: BTreeSet<(u64, ReservationId)>,
+    /// (when its slots return or it is settled as held, id) of reservations with unknown usage.
+    pub(crate) unknown_due: BTreeSet<(u64, ReservationId)>,
+    /// Generations of the old plans that untouched lineages depend on.
+    pub(crate) formative_plans: BTreeSet<u64>,
+    pub(crate) shares: Shares,
+    pub(crate) disputes: DisputeIndex,
     pub(crate) wakes: Wakes,
     pub(crate) debts: Debts,
     pub(crate) paths: Paths,

@@ -6,14 +6,16 @@ use smallvec::SmallVec;
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::answer::Tier;
-use crate::book::Book;
 use crate::book::adjustments::write_receipt;
 use crate::book::bytes::RowBytes;
 use crate::book::judge::{ratio, tier_of};
 use crate::book::lineage::write_key;
+use crate::book::neighbours::NEWER_EVENTS;
 use crate::book::small::write_scope;
+use crate::book::{Book, Counted, Kept};
+use crate::dispute::DisputeEvent;
 use crate::event::{Effect, Event, EventKind};
-use crate::ids::{TenantId, UserId};
+use crate::ids::{RouteName, TenantId, UserId};
 use crate::limits::{EVENTS_KEPT_MAX, EVENTS_KEPT_MS};
 use crate::plan::Level;
 use crate::record::Lane;
@@ -29,16 +31,28 @@ impl Book {
             revision: self.header.revision,
             kind,
         });
-        self.small_sum = self.small_sum.wrapping_add(hash_event(&event));
-        self.events.push_back(Arc::clone(&event));
+        self.keep_event(Arc::clone(&event));
         self.derived.effects.push(Effect::Event(event));
         while self.events.len() > EVENTS_KEPT_MAX {
             self.forget_oldest_event();
         }
     }
 
+    /// Stores an event as the newest.
+    pub(crate) fn keep_event(&mut self, event: Arc<Event>) {
+        self.small_sum = self.small_sum.wrapping_add(hash_event(&event));
+        self.derived.shares.count(event.kind.tenant(), Kept::NewerEvent, Counted::In);
+        self.events.push_back(event);
+        if let Some(older) = self.events.iter().nth_back(NEWER_EVENTS) {
+            self.derived.shares.count(older.kind.tenant(), Kept::NewerEvent, Counted::Out);
+        }
+    }
+
     fn forget_oldest_event(&mut self) {
         if let Some(oldest) = self.events.pop_front() {
+            if self.events.len() < NEWER_EVENTS {
+                self.derived.shares.count(oldest.kind.tenant(), Kept::NewerEvent, Counted::Out);
+            }
             self.small_sum = self.small_sum.wrapping_sub(hash_event(&oldest));
         }
     }
@@ -150,6 +164,18 @@ fn write_kind(kind: &EventKind, out: &mut RowBytes) {
             out.put_optional_text(limit.as_ref().map(|limit| limit.as_str()));
             write_level(*frozen, out);
             out.put_u8(u8::from(*lane == Lane::Shadow));
+        }
+        EventKind::Dispute(event) => {
+            let DisputeEvent { step, id, tenant, user, route, amounts, actor, reason } = event.as_ref();
+            out.put_u8(60);
+            out.put_u8(*step as u8);
+            out.put_u128(id.0);
+            out.put_text(tenant.as_str());
+            out.put_optional_text(user.as_ref().map(UserId::as_str));
+            out.put_optional_text(route.as_ref().map(RouteName::as_str));
+            out.put_options(Unit::ALL.map(|unit| amounts.get(unit)));
+            out.put_optional_text(actor.as_ref().map(|actor| actor.as_str()));
+            out.put_text(reason);
         }
         EventKind::Unfrozen { scope, actor, reason } => {
             out.put_u8(6);

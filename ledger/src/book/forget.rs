@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::book::judge::accrued_at;
 use crate::book::lineage::{Sink, statement};
 use crate::book::prefetch::next_group;
-use crate::book::{Book, BookReservation, Counted, Found, Uncovered};
+use crate::book::{Book, BookReservation, Counted, Found, Kept, Uncovered};
 use crate::limits::{DROP_AGAIN_MS, ID_AHEAD_MS};
 use crate::plan::Rule;
 use crate::record::{Leg, LimitKind, Lineage, Tombstone};
@@ -30,6 +30,7 @@ impl Book {
         self.reservations.remove(slot, &row);
         self.derived.sums.leave(&row);
         self.derived.tally.leave(row.state);
+        self.derived.shares.count_reservation(&row, Counted::Out);
         for leg in row.legs() {
             self.forget_leg(&leg);
         }
@@ -96,7 +97,15 @@ impl Book {
         self.put_away(leg.lineage);
     }
 
-    pub(crate) fn schedule_tombstone(&mut self, slot: u32) {
+    /// Adds a tombstone to the indexes. Its row must be in the table already.
+    pub(crate) fn enter_tombstone(&mut self, slot: u32) {
+        let Tombstone { id, tenant, .. } = self.tombstones.get(slot);
+        self.derived.add_id(*id, Found::Tombstone(slot));
+        self.derived.shares.count(tenant.as_ref(), Kept::Reservation, Counted::In);
+        self.schedule_tombstone(slot);
+    }
+
+    fn schedule_tombstone(&mut self, slot: u32) {
         let tombstones = &self.tombstones;
         let Tombstone { id, forget_at_ms, .. } = tombstones.get(slot);
         let place = |slot| tombstones.get(slot).id.place();
@@ -117,7 +126,8 @@ impl Book {
                 continue;
             }
             self.derived.remove_id(id, Found::Tombstone(slot));
-            self.tombstones.remove(slot);
+            let Tombstone { tenant, .. } = self.tombstones.remove(slot);
+            self.derived.shares.count(tenant.as_ref(), Kept::Reservation, Counted::Out);
             self.derived.work.forgotten += 1;
         }
     }

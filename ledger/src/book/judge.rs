@@ -5,7 +5,7 @@ use crate::book::calendars::Calendars;
 use crate::book::lineage::Sink;
 use crate::book::lineage::roll::carried_after;
 use crate::ids::LimitId;
-use crate::limits::{BOOSTS_PER_LINEAGE_MAX, LEGS_MAX, SLOT_RETRY_MS};
+use crate::limits::{BOOSTS_PER_LINEAGE_MAX, LIMITS_PER_PLAN_MAX, SLOT_RETRY_MS};
 use crate::plan::{Ladder, Level, Rule};
 use crate::record::{Freeze, FreezeCause, LimitKind, Lineage};
 use crate::unit::Unit;
@@ -96,7 +96,7 @@ fn all_fit_at<'a>(
     calendars: &Calendars,
 ) -> Option<u64> {
     // Each further round begins after the end of another boost.
-    for _ in 0..=LEGS_MAX * BOOSTS_PER_LINEAGE_MAX {
+    for _ in 0..=LIMITS_PER_PLAN_MAX * BOOSTS_PER_LINEAGE_MAX {
         let mut later_ms = at_ms;
         // The wait for a slot is a hint.
         for ask in asks.clone().filter(|ask| ask.lineage.kind != LimitKind::Concurrency) {

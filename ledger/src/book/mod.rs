@@ -67,8 +67,9 @@ use crate::adjust::AdjustmentRow;
 use crate::answer::Answer;
 use crate::command::{Command, EntryHeader};
 use crate::credential::CredentialRow;
+use crate::dispute::Dispute;
 use crate::event::{Effect, Event};
-use crate::ids::{AdjustmentId, CredentialId, GatewayName, TenantId};
+use crate::ids::{AdjustmentId, CredentialId, GatewayName, ReservationId, TenantId};
 use crate::limits::ID_WINDOW_MS;
 use crate::member::RetiredMember;
 use crate::plan::Calendar;
@@ -102,11 +103,13 @@ mod history;
 mod id_index;
 mod index;
 mod judge;
+mod kept_plans;
 mod keys;
 pub(crate) mod lineage;
 mod losses;
 mod members;
 mod names;
+mod neighbours;
 mod openings;
 mod operation_text;
 mod packed;
@@ -156,10 +159,12 @@ pub(crate) use calendars::Uncovered;
 pub(crate) use derived::Found;
 pub(crate) use generations::fits;
 pub(crate) use judge::{Ask, judge, tier_with};
+pub(crate) use neighbours::{Breach, Ceiling, Kept};
 pub(crate) use paths::{Path, PathLeg};
 pub(crate) use reservation::{BookReservation, Legs, can_share};
 pub(crate) use shadow::Counted;
 pub(crate) use small::{hash_freeze, hash_plan, hash_tenant};
+pub(crate) use touch::raise;
 
 /// Lineages are large rows, and a command writes several. So a write after a snapshot copies only its own row.
 pub(crate) const LINEAGES_PER_LEAF: usize = 1;
@@ -177,6 +182,8 @@ pub struct Book {
     pub(crate) reservations: reservations::Reservations,
     pub(crate) tombstones: table::Table<Tombstone>,
     pub(crate) freezes: SharedMap<FreezeScope, Freeze>,
+    /// Disputed usage that waits for an operator.
+    pub(crate) disputes: SharedMap<ReservationId, Dispute>,
     pub(crate) shadows: Arc<shadow::Shadows>,
     /// Adjustments that are remembered.
     pub(crate) adjustments: SharedMap<AdjustmentId, AdjustmentRow>,
@@ -195,7 +202,7 @@ pub struct Book {
     pub(crate) events: VecDeque<Arc<Event>>,
     /// Statements of archived accounts.
     pub(crate) statements: statement_rows::Statements,
-    /// The part of the digest that covers everything outside the tables: plans, tenants, calendars, freezes, shadow counts,
+    /// The part of the digest that covers everything outside the tables: plans, tenants, calendars, freezes, disputes, shadow counts,
     /// adjustments, webhooks, credentials, gateways, shard keys, traffic, removed members, statements and events.
     pub(crate) small_sum: u128,
     pub(crate) derived: derived::Derived,
@@ -212,6 +219,7 @@ impl Default for Book {
             reservations: reservations::Reservations::default(),
             tombstones: table::Table::default(),
             freezes: SharedMap::default(),
+            disputes: SharedMap::default(),
             shadows: Arc::default(),
             adjustments: SharedMap::default(),
             webhooks: SharedMap::default(),
@@ -312,7 +320,7 @@ impl Book {
             }
             ahead.load(&self.lineages, at % PREFETCH_COMMANDS);
             self.derived.start_follows = matches!(
-                (command, commands.get(at + 1)),
+                (command.plain(), commands.get(at + 1)),
                 (Command::Reserve(reserve), Some(Command::Start(start))) if start.id == reserve.id
             );
             apply(self, command);
@@ -416,6 +424,7 @@ impl Book {
         let before = hash(self);
         if self.calendars.extend(bounds) {
             self.small_sum = self.small_sum.wrapping_sub(before).wrapping_add(hash(self));
+            self.find_formative_plans();
         }
     }
 

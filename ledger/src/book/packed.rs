@@ -48,11 +48,13 @@ const ENDED: u32 = 1 << 7;
 const OPERATION: u32 = 1 << 8;
 /// The operation id ends with the reservation's id, with another ULID, or with a UUID.
 const OWN: u32 = 1 << 9;
-const ULID: u32 = 1 << 10;
-const UUID: u32 = 1 << 11;
+const ULID: u32 = 2 << 9;
+const UUID: u32 = 3 << 9;
+const BY_GATEWAY: u32 = 1 << 11;
 const EXTRAS: u32 = 1 << 12;
 const KEY: u32 = 1 << 13;
 const ESTIMATED: u32 = 1 << 14;
+const REPORTED: u32 = 1 << 15;
 
 #[derive(Clone, Debug)]
 enum Bytes {
@@ -80,8 +82,22 @@ const _: () = assert!(15 * size_of::<Option<Packed>>() <= 2_048);
 
 /// Whether these extras can be packed. Other extras are stored unpacked.
 fn is_packed(extras: &Extras) -> bool {
-    let Extras { asked, key: _, estimate, resolved_by } = extras;
-    asked.is_empty() && resolved_by.is_none() && estimate.is_none_or(|estimate| estimate.correction.is_none())
+    let Extras {
+        asked,
+        key: _,
+        estimate,
+        resolved_by,
+        by_gateway: _,
+        reported: _,
+        slots_returned,
+        settled_as_held,
+        disputed,
+    } = extras;
+    let is_usual = !slots_returned && !settled_as_held && disputed.is_none();
+    is_usual
+        && asked.is_empty()
+        && resolved_by.is_none()
+        && estimate.is_none_or(|estimate| estimate.correction.is_none())
 }
 
 /// Writes packed bytes into a buffer that is large enough.
@@ -213,6 +229,8 @@ impl Packed {
             | ending
             | flag(EXTRAS, packed_extras.is_some())
             | flag(KEY, key.is_some())
+            | flag(BY_GATEWAY, packed_extras.is_some_and(|extras| extras.by_gateway))
+            | flag(REPORTED, packed_extras.is_some_and(|extras| extras.reported))
             | flag(ESTIMATED, packed_extras.is_some_and(|extras| extras.estimate.is_some()));
         out.raw(&(flags as u16).to_le_bytes());
         if row.ended.is_none() {
@@ -275,6 +293,10 @@ impl Packed {
         u32::from(u16::from_le_bytes(Reader(self.bytes()).raw()))
     }
 
+    pub(crate) fn is_open(&self) -> bool {
+        self.flags() & ENDED == 0
+    }
+
     /// The hash of the reservation's row. `None`: the reservation has ended.
     pub(crate) fn hash(&self) -> Option<u128> {
         (self.flags() & ENDED == 0).then(|| u128::from_le_bytes(Reader(&self.bytes()[2..]).raw()))
@@ -324,7 +346,8 @@ impl Packed {
         let extras = match has(EXTRAS) {
             true => {
                 let estimate = has(ESTIMATED).then(Estimate::default);
-                Some(Arc::new(Extras { key, estimate, ..Extras::default() }))
+                let (by_gateway, reported) = (has(BY_GATEWAY), has(REPORTED));
+                Some(Arc::new(Extras { key, estimate, by_gateway, reported, ..Extras::default() }))
             }
             false => rare.and_then(|rare| rare.extras.clone()),
         };
@@ -420,6 +443,14 @@ mod tests {
             Some(Extras { key: key.clone(), ..Extras::default() }),
             Some(Extras { key, estimate: estimate(None), ..Extras::default() }),
             Some(Extras { asked: most, ..Extras::default() }),
+            Some(Extras { by_gateway: true, ..Extras::default() }),
+            Some(Extras { reported: true, ..Extras::default() }),
+            Some(Extras {
+                by_gateway: true,
+                slots_returned: true,
+                settled_as_held: true,
+                ..Extras::default()
+            }),
             Some(Extras { estimate: estimate(Some(correction)), resolved_by: actor, ..Extras::default() }),
         ];
         let shadow = Some(Arc::new(ShadowDecision::Admitted { tier: Tier::DegradedLight }));

@@ -120,7 +120,7 @@ impl Book {
         let paths = &self.derived.paths;
         let mut hashes = [0; PREFETCH_COMMANDS];
         for (hash, command) in hashes.iter_mut().zip(commands) {
-            if let Command::Reserve(reserve) = command {
+            if let Command::Reserve(reserve) = command.plain() {
                 *hash = hash_request(&reserve.request);
                 paths.prefetch(*hash);
             }
@@ -128,7 +128,7 @@ impl Book {
         let (mut firsts, mut without_path, mut reserved) = (PerCommand::new(), PerCommand::new(), None);
         let row = |id| self.reservations.prefetch(self.derived.guess_slot(id)?);
         for ((place, command), hash) in (0..).zip(commands).zip(hashes) {
-            let first = match command {
+            let first = match command.plain() {
                 Command::Reserve(reserve) => {
                     reserved = Some(reserve.id);
                     let path = paths.guess(hash).inspect(|path| prefetch(*path));

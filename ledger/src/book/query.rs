@@ -1,7 +1,7 @@
 //! Reads of reservations, previews of refusals, and counts. They project the book to an instant and change nothing.
 
 use crate::answer::{Receipt, Refusal, State};
-use crate::apply::reserve::{check_form, check_legs, check_request, no_plan, no_route};
+use crate::apply::reserve::{check_form, check_request, no_plan, no_route};
 use crate::book::lineage::Sink;
 use crate::book::{Ask, Book, Found, Path, Uncovered, judge};
 use crate::command::Reserve;
@@ -57,7 +57,7 @@ impl Book {
             return check_form(&reserve.request, route).map(|_| ());
         }
         check_request(&reserve.request, route)?;
-        check_legs(&path)?;
+        self.check_legs(&path)?;
         let amounts = reserve.request.amounts_least();
         let mut projected = Vec::with_capacity(path.legs.len());
         for leg in &path.legs {
@@ -115,6 +115,7 @@ impl Book {
             lineages: self.lineages.len() as u64,
             indebted: tally.indebted,
             frozen: self.freezes.len() as u64,
+            disputes: self.disputes.len() as u64,
             oldest_unknown_ms: self.derived.unknown.first().map(|(since_ms, _)| *since_ms),
         }
     }

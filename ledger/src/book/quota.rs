@@ -191,6 +191,7 @@ impl Book {
             used: saturate(used),
             held: saturate(held),
             in_shards: saturate(lineage.in_open_shards()),
+            disputed: saturate(self.derived.disputes.open_on(key)),
             limit_amount: limit_amount.map(saturate),
             remaining: limit_amount.map(|_| saturate(available)),
             ratio_ppm: limit_amount.map_or(0, |_| ratio(lineage, 0).map_or(FULL_PPM, ppm)),

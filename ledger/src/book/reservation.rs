@@ -9,10 +9,11 @@ use crate::answer::{Correction, Estimate, Extras, Hold, LegReceipt, Receipt, Sta
 use crate::book::Book;
 use crate::book::bytes::{RowBytes, pair};
 use crate::book::table::Row;
+use crate::dispute::Excess;
 use crate::ids::{ActorName, IdempotencyKey, OperationId, ReservationId, UserId};
 use crate::record::{Account, Lane, Leg, ReservationEnd, ReservationRow, Subject, Tombstone};
 use crate::shadow::ShadowDecision;
-use crate::unit::Amounts;
+use crate::unit::{Amounts, Unit};
 
 /// The legs of a reservation.
 pub(crate) type Legs = SmallVec<[Leg; 8]>;
@@ -59,6 +60,34 @@ impl<H: Deref<Target = Hold>> BookReservation<H> {
         let mut legs = Legs::new();
         self.each_leg().for_each(|leg| legs.push(leg));
         legs
+    }
+
+    /// The legs that hold their amounts while the reservation is open: all but those of slots that have returned.
+    #[inline]
+    pub(crate) fn held_legs(&self) -> Legs {
+        if !self.has_returned_slots() {
+            return self.legs();
+        }
+        self.each_leg()
+            .zip(&self.hold.legs)
+            .filter(|(_, of)| of.unit != Unit::Slots)
+            .map(|(leg, _)| leg)
+            .collect()
+    }
+
+    /// The amounts that it holds while it is open.
+    #[inline]
+    pub(crate) fn held(&self) -> Amounts {
+        let mut held = self.reserved;
+        if self.has_returned_slots() {
+            held.set(Unit::Slots, None);
+        }
+        held
+    }
+
+    #[inline]
+    pub(crate) fn has_returned_slots(&self) -> bool {
+        self.extras.as_ref().is_some_and(|extras| extras.slots_returned)
     }
 
     /// As [`BookReservation::legs`], without a list.
@@ -196,6 +225,16 @@ impl BookReservation {
         self.extras.as_ref()?.estimate.as_ref()
     }
 
+    /// Whether a gateway runs or has measured it itself.
+    pub(crate) fn is_gateways(&self) -> bool {
+        self.extras.as_ref().is_some_and(|extras| extras.by_gateway)
+    }
+
+    /// What shared limits have booked as disputed.
+    pub(crate) fn excess(&self) -> Excess {
+        self.extras.as_ref().and_then(|extras| extras.disputed.as_deref().copied()).unwrap_or(Excess::NONE)
+    }
+
     /// Its extras for writing; creates them if there are none.
     pub(crate) fn extras_mut(&mut self) -> &mut Extras {
         Arc::make_mut(self.extras.get_or_insert_default())
@@ -219,7 +258,7 @@ impl BookReservation {
 
 impl Book {
     /// The account of a leg, open or closed, and the end of its epoch, ms.
-    fn account(&self, leg: &Leg) -> (&Account, Option<u64>) {
+    pub(crate) fn account(&self, leg: &Leg) -> (&Account, Option<u64>) {
         let lineage = self.lineages.get(leg.lineage);
         if lineage.current.number == leg.account {
             return (&lineage.current, lineage.epoch_end_ms);
@@ -270,10 +309,13 @@ fn write_amounts(amounts: &Amounts, out: &mut RowBytes) {
 /// Tag of the fixed extras. It differs from the tags of shadow decisions, which may stand in the same place.
 const FIXED_EXTRAS: u8 = 16;
 
+/// Tag of the marks of a reservation. It differs from the first byte of an optional text, which stands there otherwise.
+const MARKS: u8 = 17;
+
 /// Writes the part of the extras that never changes, as the last of the fixed fields. Writes nothing if that part is empty, so
 /// that adding other extras later leaves this hash unchanged.
 fn write_fixed_extras(extras: &Extras, out: &mut RowBytes) {
-    let Extras { asked, key, estimate: _, resolved_by: _ } = extras;
+    let Extras { asked, key, .. } = extras;
     if asked.is_empty() && key.is_none() {
         return;
     }
@@ -284,6 +326,27 @@ fn write_fixed_extras(extras: &Extras, out: &mut RowBytes) {
 
 /// Writes the part of the extras that changes, as the last of all fields: an estimate is written without its length.
 fn write_extras(extras: &Extras, out: &mut RowBytes) {
+    let Extras {
+        asked: _,
+        key: _,
+        estimate: _,
+        resolved_by: _,
+        by_gateway,
+        reported,
+        slots_returned,
+        settled_as_held,
+        disputed,
+    } = extras;
+    let marks = [*by_gateway, *reported, *slots_returned, *settled_as_held, disputed.is_some()];
+    // Nothing is written without a mark, as under earlier rules versions.
+    if marks.contains(&true) {
+        out.put_u8(MARKS);
+        out.put_raw(&marks.map(u8::from));
+    }
+    if let Some(Excess { global, tenant }) = disputed.as_deref() {
+        write_amounts(global, out);
+        write_amounts(tenant, out);
+    }
     out.put_optional_text(extras.resolved_by.as_ref().map(ActorName::as_str));
     let Some(Estimate { correction }) = &extras.estimate else { return };
     out.put_u8(1 + u8::from(correction.is_some()));
@@ -375,5 +438,8 @@ impl Row for Tombstone {
     fn write(&self, out: &mut RowBytes) {
         out.put_u128(self.id.0);
         out.put_words([self.at_ms, self.forget_at_ms]);
+        if let Some(tenant) = &self.tenant {
+            out.put_text(tenant.as_str());
+        }
     }
 }

@@ -59,10 +59,6 @@ impl Packer {
 }
 
 impl Reservations {
-    pub(crate) fn len(&self) -> usize {
-        self.cells.len()
-    }
-
     /// All taken slots are below this one.
     pub(crate) fn slots(&self) -> u32 {
         self.cells.slots()
@@ -94,6 +90,11 @@ impl Reservations {
 
     pub(crate) fn find(&self, slot: u32) -> Option<BookReservation> {
         self.cells.find(slot).map(Packed::unpack)
+    }
+
+    /// As [`Reservations::find`], but unpacks no reservation that has ended.
+    pub(crate) fn find_open(&self, slot: u32) -> Option<BookReservation> {
+        self.cells.find(slot).filter(|packed| packed.is_open()).map(Packed::unpack)
     }
 
     /// Begins to load a reservation into the processor's cache, and returns it.

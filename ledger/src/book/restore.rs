@@ -7,13 +7,14 @@ use smallvec::SmallVec;
 
 use crate::adjust::AdjustmentRow;
 use crate::answer::Hold;
-use crate::book::events::hash_event;
+
 use crate::book::hash::hash_names;
 use crate::book::shadow::hash_shadow;
 use crate::book::small::{hash_calendar, hash_freeze, hash_plan, hash_tenant};
 use crate::book::statements::hash_statement;
-use crate::book::{Book, BookReservation, Counted, Found, can_share};
+use crate::book::{Book, BookReservation, Counted, Found, Kept, can_share};
 use crate::credential::CredentialRow;
+use crate::dispute::Dispute;
 use crate::ids::UserId;
 use crate::member::RetiredMember;
 use crate::query::{PublishedPlan, TenantVersion};
@@ -67,6 +68,7 @@ impl Restoring {
             Record::Reservation(slot, row) => self.add_reservation(slot, row),
             Record::Tombstone(slot, row) => self.add_tombstone(slot, row),
             Record::Freeze(freeze) => self.add_freeze(freeze),
+            Record::Dispute(row) => self.add_dispute(row),
             Record::Shadow(counts) => self.add_shadow(counts),
             Record::Adjustment(row) => self.add_adjustment(row),
             Record::Webhook(row) => self.add_webhook(row),
@@ -83,8 +85,7 @@ impl Restoring {
                 Ok(())
             }
             Record::Event(event) => {
-                self.sum(hash_event(&event));
-                self.book.events.push_back(event);
+                self.book.keep_event(event);
                 Ok(())
             }
         }
@@ -166,26 +167,22 @@ impl Restoring {
         let id = row.id;
         self.check_new_id(id)?;
         self.check_new_key(&row)?;
-        for leg in row.legs.iter() {
-            let book = &mut self.book;
-            let dangling = || RestoreError::Dangling(format!("reservation {id}"));
-            let lineage = book.lineages.find(leg.lineage).ok_or_else(dangling)?;
-            let open = lineage.current.number == leg.account;
-            if !open && book.derived.closed_slot(leg.lineage, leg.account).is_none() {
-                return Err(dangling());
-            }
-            if row.ended.is_none() {
-                book.derived.tally.held_by_legs[lineage.unit as usize] += u128::from(leg.amount);
-                book.derived.sums.hold(book.lineages.tag(leg.lineage), leg.amount);
-            }
+        if !row.legs.iter().all(|leg| self.has_account(leg.lineage, leg.account)) {
+            return Err(RestoreError::Dangling(format!("reservation {id}")));
         }
         let hold = self.share_hold(&row);
         let row = BookReservation::of(row, hold);
         let book = &mut self.book;
+        for leg in row.held_legs().iter().filter(|_| row.ended.is_none()) {
+            book.derived.tally.held_by_legs[book.lineages.get(leg.lineage).unit as usize] +=
+                u128::from(leg.amount);
+            book.derived.sums.hold(book.lineages.tag(leg.lineage), leg.amount);
+        }
         book.derived.tally.enter(row.state);
+        book.derived.shares.count_reservation(&row, Counted::In);
         book.derived.sums.enter(&row);
         if row.unknown_at_ms != 0 && row.ended.is_none() {
-            book.derived.unknown.insert((row.unknown_at_ms, id));
+            book.enter_unknown(&row);
         }
         if !book.reservations.insert_at(slot, &row) {
             return Err(RestoreError::Duplicate(format!("reservation slot {slot}")));
@@ -193,6 +190,23 @@ impl Restoring {
         book.derived.add_id(id, Found::Reservation(slot));
         book.derived.keys.add(&row, slot);
         book.schedule_reservation(slot, &row);
+        Ok(())
+    }
+
+    fn has_account(&self, lineage: u32, account: u32) -> bool {
+        let is_current = self.book.lineages.find(lineage).is_some_and(|row| row.current.number == account);
+        is_current || self.book.derived.closed_slot(lineage, account).is_some()
+    }
+
+    fn add_dispute(&mut self, row: Dispute) -> Result<(), RestoreError> {
+        let what = format!("dispute {}", row.id);
+        if !row.legs.iter().all(|leg| self.has_account(leg.lineage, leg.account)) {
+            return Err(RestoreError::Dangling(what));
+        }
+        if self.book.disputes.contains_key(&row.id) {
+            return Err(RestoreError::Duplicate(what));
+        }
+        self.book.put_dispute(row);
         Ok(())
     }
 
@@ -214,8 +228,7 @@ impl Restoring {
         if !book.tombstones.insert_at(slot, row) {
             return Err(RestoreError::Duplicate(format!("tombstone slot {slot}")));
         }
-        book.derived.add_id(row.id, Found::Tombstone(slot));
-        book.schedule_tombstone(slot);
+        book.enter_tombstone(slot);
         Ok(())
     }
 
@@ -236,6 +249,7 @@ impl Restoring {
 
     fn add_freeze(&mut self, freeze: Freeze) -> Result<(), RestoreError> {
         self.sum(hash_freeze(&freeze));
+        self.book.derived.shares.count(Some(&freeze.scope.tenant), Kept::Freeze, Counted::In);
         let what = format!("freeze of {}", freeze.scope);
         match self.book.freezes.insert(freeze.scope.clone(), freeze) {
             Some(_) => Err(RestoreError::Duplicate(what)),
@@ -297,15 +311,11 @@ impl Restoring {
     }
 
     fn add_shard(&mut self, slot: u32, row: Shard) -> Result<(), RestoreError> {
-        let book = &mut self.book;
         let id = row.id;
-        for leg in &row.legs {
-            let lineage = book.lineages.find(leg.lineage);
-            let is_current = lineage.is_some_and(|lineage| lineage.current.number == leg.account);
-            if !is_current && book.derived.closed_slot(leg.lineage, leg.account).is_none() {
-                return Err(RestoreError::Dangling(format!("shard {id}")));
-            }
+        if !row.legs.iter().all(|leg| self.has_account(leg.lineage, leg.account)) {
+            return Err(RestoreError::Dangling(format!("shard {id}")));
         }
+        let book = &mut self.book;
         if book.shard(id).is_some() || !book.shards.insert_at(slot, row) {
             return Err(RestoreError::Duplicate(format!("shard {id}")));
         }
@@ -346,6 +356,7 @@ impl Restoring {
         let announced = header.digest;
         book.header = Header { digest: 0, records: 0, ..header };
         book.find_wakes();
+        book.find_formative_plans();
         book.end_entry();
         match book.digest() {
             found if found == announced => Ok(book),

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use xxhash_rust::xxh3::xxh3_128;
 
-use crate::book::Book;
 use crate::book::bytes::RowBytes;
+use crate::book::{Book, Kept};
 use crate::ids::{LimitId, RouteName, TenantId};
 use crate::limits::{LIMITS_PER_PLAN_MAX, SHADOW_ROWS_MAX};
 use crate::plan::{Plan, Rollout};
@@ -17,7 +17,7 @@ use crate::shadow::{ShadowCounts, ShadowDecision};
 /// Counts by the plan's route.
 pub(crate) type Shadows = BTreeMap<RouteName, ShadowCounts>;
 
-/// Whether an account was added or removed.
+/// Whether a row was added or removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Counted {
     In,
@@ -30,9 +30,11 @@ impl Book {
         self.shadows.values()
     }
 
-    /// Counts an account of a lineage, open or closed, if it is one of the shadow lane.
+    /// Counts an account of a lineage, open or closed.
     pub(crate) fn count_account(&mut self, lineage: u32, counted: Counted) {
-        if self.lineages.get(lineage).key.lane == Lane::Enforced {
+        let key = &self.lineages.get(lineage).key;
+        self.derived.shares.count(key.tenant.as_ref(), Kept::account(key.lane), counted);
+        if key.lane == Lane::Enforced {
             return;
         }
         match counted {

@@ -75,12 +75,15 @@ pub(crate) fn hash_freeze(freeze: &Freeze) -> u128 {
     write_scope(&freeze.scope, &mut out);
     out.put_u64(freeze.at_ms);
     match &freeze.cause {
-        FreezeCause::Breach { reservation, limit, level, unit } => {
+        FreezeCause::Breach { reservation, limit, level, unit, used } => {
             out.put_u8(1);
             out.put_text(limit.as_str());
             out.put_u8(*level as u8);
             out.put_u8(*unit as u8);
             out.put_u128(reservation.0);
+            if *used > 0 {
+                out.put_u64(*used);
+            }
         }
         FreezeCause::Operator { actor, reason } => {
             out.put_u8(2);

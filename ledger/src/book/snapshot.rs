@@ -13,8 +13,9 @@ use crate::book::table::TableSnapshot;
 use crate::book::traffic::Traffic;
 use crate::book::{Book, LINEAGES_PER_LEAF};
 use crate::credential::CredentialRow;
+use crate::dispute::Dispute;
 use crate::event::{Event, Statement};
-use crate::ids::{AdjustmentId, CredentialId, GatewayName, TenantId};
+use crate::ids::{AdjustmentId, CredentialId, GatewayName, ReservationId, TenantId};
 use crate::member::RetiredMember;
 use crate::plan::Calendar;
 use crate::query::TenantVersion;
@@ -34,6 +35,7 @@ pub struct BookSnapshot {
     pub(super) reservations: ReservationsSnapshot,
     pub(super) tombstones: TableSnapshot<Tombstone>,
     pub(super) freezes: SharedMap<FreezeScope, Freeze>,
+    pub(super) disputes: SharedMap<ReservationId, Dispute>,
     pub(super) shadows: Arc<Shadows>,
     pub(super) adjustments: SharedMap<AdjustmentId, AdjustmentRow>,
     pub(super) webhooks: SharedMap<TenantId, WebhookRow>,
@@ -62,6 +64,7 @@ impl Book {
             reservations: self.reservations.snapshot(),
             tombstones: self.tombstones.snapshot(),
             freezes: self.freezes.clone(),
+            disputes: self.disputes.clone(),
             shadows: Arc::clone(&self.shadows),
             adjustments: self.adjustments.clone(),
             webhooks: self.webhooks.clone(),
@@ -89,7 +92,7 @@ impl BookSnapshot {
 
     /// The number of records without the header.
     fn count(&self) -> u64 {
-        let small = self.plans.len() + self.calendars.len() + self.freezes.len();
+        let small = self.plans.len() + self.calendars.len() + self.freezes.len() + self.disputes.len();
         let small = small + self.shadows.len() + self.adjustments.len() + self.webhooks.len();
         let small = small + self.credentials.len() + self.events.len() + self.statements.len();
         let small = small + self.gateways.len() + self.shard_keys.len() + self.shards.len();
@@ -110,7 +113,7 @@ impl BookSnapshot {
         let closed = self.closed.iter().map(|(slot, row)| Record::ClosedAccount(slot, Box::new(row.clone())));
         let reservations =
             self.reservations.all().records().map(|(slot, row)| Record::Reservation(slot, row));
-        let tombstones = self.tombstones.iter().map(|(slot, row)| Record::Tombstone(slot, *row));
+        let tombstones = self.tombstones.iter().map(|(slot, row)| Record::Tombstone(slot, row.clone()));
         let freezes = self.freezes.values().map(|freeze| Record::Freeze(freeze.clone()));
         let shadows = self.shadows.values().map(|counts| Record::Shadow(counts.clone()));
         let adjustments = self.adjustments.values().map(|row| Record::Adjustment(row.clone()));
@@ -133,6 +136,7 @@ impl BookSnapshot {
             .chain(reservations)
             .chain(tombstones)
             .chain(freezes)
+            .chain(self.disputes.values().map(|row| Record::Dispute(row.clone())))
             .chain(shadows)
             .chain(adjustments)
             .chain(webhooks)

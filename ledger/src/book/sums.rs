@@ -28,7 +28,7 @@ impl OfGeneration {
         self.need_terms += u64::from(row.needs_terms());
         if let Some(count) = self.of(row.state) {
             *count += 1;
-            row.reserved.iter().for_each(|(unit, amount)| self.held[unit as usize] += u128::from(amount));
+            row.held().iter().for_each(|(unit, amount)| self.held[unit as usize] += u128::from(amount));
         }
     }
 
@@ -36,7 +36,7 @@ impl OfGeneration {
         self.need_terms -= u64::from(row.needs_terms());
         if let Some(count) = self.of(row.state) {
             *count -= 1;
-            row.reserved.iter().for_each(|(unit, amount)| self.held[unit as usize] -= u128::from(amount));
+            row.held().iter().for_each(|(unit, amount)| self.held[unit as usize] -= u128::from(amount));
         }
     }
 
@@ -209,7 +209,7 @@ impl Book {
             lineages.map(|(slot, row)| (slot, fresh.add_lineage(&row.key, row.unit))).collect();
         for (_, row) in self.reservations.iter() {
             fresh.enter(&row);
-            for leg in row.legs().iter().filter(|_| row.ended.is_none()) {
+            for leg in row.held_legs().iter().filter(|_| row.ended.is_none()) {
                 fresh.hold(tags.get(&leg.lineage).copied()?, leg.amount);
             }
         }
@@ -220,6 +220,12 @@ impl Book {
         if kept != computed {
             let detail = format!("the book has {kept:?}, its rows give {computed:?}");
             return differ("the sums over open reservations", detail);
+        }
+        if !self.are_shares_right() {
+            return differ("the rows of each tenant", "their numbers are not those of the rows".to_owned());
+        }
+        if !self.are_disputes_indexed() {
+            return differ("the index of disputes", "it is not that of the rows".to_owned());
         }
         if !self.are_debts_right() {
             return differ("the sums over lineages in debt", "they are not those of the rows".to_owned());

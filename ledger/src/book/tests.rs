@@ -154,6 +154,15 @@ fn c5_units_of_shards_that_nobody_has() {
 }
 
 #[test]
+fn c13_disputed_usage_without_a_dispute() {
+    let (_, audit) = panic_after("total", release(1), |row| {
+        row.current.columns.disputed += 5;
+        row.current.columns.reserved = 0;
+    });
+    assert!(audit.contains(&ViolatedRule::C13), "{audit:?}");
+}
+
+#[test]
 fn c6_something_available_in_debt() {
     let (text, audit) = panic_after("rate", reserve(2, 1), |row| row.debt = 1_000_000);
     assert!(text.starts_with("C6 at rate tenant=acme account 0: debt"), "{text}");

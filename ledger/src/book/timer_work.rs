@@ -6,7 +6,7 @@ use crate::answer::{Answer, Receipt, State};
 use crate::apply::Applied;
 use crate::book::derived::TimerWork;
 use crate::book::prefetch::next_group;
-use crate::book::{Book, BookReservation, Uncovered};
+use crate::book::{Book, BookReservation, Ceiling, Uncovered};
 use crate::event::Effect;
 use crate::limits::{
     CORRECTION_WINDOW_MS, ENTRY_COST_MAX, EntryWork, ID_AHEAD_MS, PLANS_KEPT_MAX, SHORT_ENTRY_COST_MAX,
@@ -17,13 +17,14 @@ use crate::rules::{PACED_ENTRIES, SHORT_ENTRIES};
 use crate::unit::Amounts;
 
 impl Book {
-    /// Serves due reservation timers in the order of (due time, reservation id), then shards, then lineages that are due for a
+    /// Serves due reservation timers in the order of (due time, reservation id), then unknown usage, shards, and lineages that are due for a
     /// touch. Then forgets tombstones, adjustments, events, statements, traffic, old generations and lineages.
     pub(crate) fn do_timer_work(&mut self) {
         self.derived.work = TimerWork::default();
         let now_ms = self.header.clock_ms;
         self.derived.paths.age(now_ms);
         self.serve_reservations(now_ms, self.entry_work().timers);
+        self.serve_unknowns(now_ms);
         self.serve_shards(now_ms);
         self.wake_lineages(now_ms);
         self.forget_tombstones(now_ms);
@@ -134,7 +135,7 @@ impl Book {
         self.derived.sums.enter(&row);
         // After a report: since now. After a missed deadline: since the deadline, even if this entry comes later.
         row.unknown_at_ms = now_ms.min(row.expires_at_ms);
-        self.derived.unknown.insert((row.unknown_at_ms, row.id));
+        self.enter_unknown(&row);
         self.reservations.put(slot, &row);
     }
 
@@ -156,10 +157,16 @@ impl Book {
     ) -> Applied {
         let (at_ms, revision) = (self.header.clock_ms, self.header.revision);
         let mut forget_at_ms = self.forget_at_ms(row.id.time_ms());
-        if row.estimate().is_some() {
+        // Estimates have a ceiling of their own. Past it they are remembered like other settlements, so they never fill the book.
+        if row.estimate().is_some()
+            && self.check_ceiling(Ceiling::Estimates, Some(&row.hold.subject.tenant)).is_ok()
+        {
             let window_ms =
                 self.route_of(row).map_or(CORRECTION_WINDOW_MS, |route| route.correction_window_ms);
             forget_at_ms = forget_at_ms.max(at_ms.saturating_add(window_ms));
+        }
+        if row.unknown_at_ms != 0 {
+            self.leave_unknown(row);
         }
         self.cancel_reservation(slot, row);
         self.derived.sums.leave(row);
@@ -168,9 +175,7 @@ impl Book {
         row.state = state;
         row.ended = Some(Box::new(ReservationEnd { at_ms, revision, forget_at_ms, actual, debt }));
         self.derived.sums.enter(row);
-        if row.unknown_at_ms != 0 {
-            self.derived.unknown.remove(&(row.unknown_at_ms, row.id));
-        }
+        self.derived.shares.count_end(row);
         self.reservations.put(slot, row);
         self.schedule_reservation(slot, row);
         if let Some(left_out) = &mut self.derived.endings_left_out {
@@ -231,6 +236,7 @@ impl Book {
             derived.adjustments_due.first().map(|(due_ms, _)| *due_ms),
             derived.wakes.next_ms(),
             derived.shards.next_ms(),
+            self.next_unknown_ms(),
             self.oldest_event_due_ms(),
             self.oldest_statement_due_ms(),
             self.oldest_traffic_due_ms(),

@@ -93,9 +93,10 @@ impl Book {
         self.derived.keys.find(&self.reservations, tenant, key)
     }
 
-    /// Touches all lineages of a reservation and returns its legs. If this fails, the command must be refused.
+    /// Touches the lineages on which a reservation holds something, and returns these legs.
+    /// If this fails, the command must be refused.
     pub(crate) fn touch_legs(&mut self, row: &BookReservation) -> Result<Legs, Uncovered> {
-        let legs = row.legs();
+        let legs = row.held_legs();
         legs.iter().try_for_each(|leg| self.touch(leg.lineage))?;
         Ok(legs)
     }
@@ -204,7 +205,7 @@ impl Book {
 }
 
 /// Keeps the largest debt of each unit.
-fn raise(debts: &mut Amounts, unit: Unit, debt: u128) {
+pub(crate) fn raise(debts: &mut Amounts, unit: Unit, debt: u128) {
     let debt = u64::try_from(debt).unwrap_or(u64::MAX);
     debts.set(unit, Some(debt.max(debts.get(unit).unwrap_or(0))));
 }

@@ -64,6 +64,7 @@ impl Book {
     /// Adds the counts of a report to the running hour.
     pub(crate) fn add_traffic(&mut self, report: &ReportTraffic) {
         let start_ms = self.header.clock_ms / TRAFFIC_HOUR_MS * TRAFFIC_HOUR_MS;
+        let share = self.tenant_share(TRAFFIC_DETAILED_ROWS_MAX, TRAFFIC_DETAILED_ROWS_MAX);
         let new = || Arc::new(TrafficHour { start_ms, ..TrafficHour::default() });
         let hour = Arc::make_mut(self.traffic.hours.entry(start_ms).or_insert_with(new));
         let (mut sum, mut bytes) = (self.small_sum, RowBytes::default());
@@ -75,7 +76,8 @@ impl Book {
             let keys = [key(tenant, model), key(tenant, &None), key(&None, &None)];
             let hash =
                 |key: &AnsweredKey, sums: &AnsweredSums| hash_answered(start_ms, key, sums, &mut bytes);
-            let change = add(&mut hour.answered, keys, |known| known.plus(more), hash);
+            let change =
+                add(&mut hour.answered, keys, share, |key| &key.tenant, |known| known.plus(more), hash);
             sum = sum.wrapping_add(change);
         }
         for (RefusedKey { tenant, limit, reason }, more) in &report.refused {
@@ -86,7 +88,14 @@ impl Book {
             };
             let keys = [key(tenant, limit), key(tenant, &None), key(&None, &None)];
             let hash = |key: &RefusedKey, requests: &u64| hash_refused(start_ms, key, *requests, &mut bytes);
-            let change = add(&mut hour.refused, keys, |known| known.saturating_add(*more), hash);
+            let change = add(
+                &mut hour.refused,
+                keys,
+                share,
+                |key| &key.tenant,
+                |known| known.saturating_add(*more),
+                hash,
+            );
             sum = sum.wrapping_add(change);
         }
         self.small_sum = sum;
@@ -115,15 +124,24 @@ impl Book {
 }
 
 /// Adds to a row of an hour and returns the change of the digest. `keys`: the row itself, the one of its whole tenant, and the
-/// one of all tenants. Uses the first key whose row exists or has room. There is always room for the last key.
+/// one of all tenants. Uses the first key whose row exists or has room. There is always room for the last key. `share`: the most rows of one
+/// tenant, once half of the detailed rows are taken.
 fn add<K: Ord, V: Copy + Default>(
     rows: &mut BTreeMap<K, V>,
     [whole, of_tenant, of_all]: [K; 3],
+    share: Option<usize>,
+    tenant_of: fn(&K) -> &Option<TenantId>,
     plus: impl FnOnce(V) -> V,
     mut hash: impl FnMut(&K, &V) -> u128,
 ) -> u128 {
     let fits = |key: &K, most: usize| rows.len() < most || rows.contains_key(key);
-    let key = if fits(&whole, TRAFFIC_DETAILED_ROWS_MAX) {
+    // The row for the whole tenant is the first of the tenant's rows.
+    let own = || rows.range(&of_tenant..).take_while(|(key, _)| tenant_of(key) == tenant_of(&whole));
+    let has_share = || {
+        share
+            .is_some_and(|share| rows.len() > TRAFFIC_DETAILED_ROWS_MAX / 2 && own().nth(share - 1).is_some())
+    };
+    let key = if rows.contains_key(&whole) || (rows.len() < TRAFFIC_DETAILED_ROWS_MAX && !has_share()) {
         whole
     } else if fits(&of_tenant, TRAFFIC_ROWS_MAX) {
         of_tenant

@@ -1,11 +1,13 @@
-//! Reservations with unknown usage, for operators and executors that have to settle them.
+//! Reservations with unknown usage, for operators and executors that have to settle them, and what time does to them.
 
 use std::ops::Bound;
 
-use crate::answer::State;
-use crate::book::{Book, Found};
+use crate::answer::{Estimate, Receipt, State};
+use crate::book::{Book, BookReservation, Found, Uncovered};
 use crate::ids::{ReservationId, TenantId};
 use crate::query::UnknownUsage;
+use crate::rules::NEIGHBOURS;
+use crate::unit::{Amounts, Unit};
 
 impl Book {
     /// Reservations whose usage is unknown at max(book time, `at_ms`), oldest first, at most `most` of them. `after`: continues
@@ -45,5 +47,99 @@ impl Book {
             receipt: self.reservations.get(slot).receipt(now_ms),
         };
         found.into_iter().map(usage).collect()
+    }
+}
+
+impl Book {
+    /// The open reservations in `most` slots from slot `from` on, with their state at max(book time, `at_ms`). Also returns the slot
+    /// to continue from; `None`: all slots are done. A reservation has the same slot on all members, for as long as it is open.
+    pub fn open_reservations(&self, from: u32, most: u32, at_ms: u64) -> (Vec<(u32, Receipt)>, Option<u32>) {
+        let (now_ms, slots) = (at_ms.max(self.header.clock_ms), self.reservations.slots());
+        let end = from.saturating_add(most).min(slots);
+        let open =
+            (from..end).filter_map(|slot| Some((slot, self.reservations.find_open(slot)?.receipt(now_ms))));
+        (open.filter(|(_, receipt)| receipt.state.is_open()).collect(), (end < slots).then_some(end))
+    }
+
+    /// Adds a reservation whose usage is unknown to the indexes. They are kept under every rules version, so that usage which became
+    /// unknown before an upgrade ends too.
+    pub(crate) fn enter_unknown(&mut self, row: &BookReservation) {
+        self.derived.unknown.insert((row.unknown_at_ms, row.id));
+        self.derived.unknown_due.extend(self.unknown_due_ms(row).map(|due_ms| (due_ms, row.id)));
+    }
+
+    pub(crate) fn leave_unknown(&mut self, row: &BookReservation) {
+        self.derived.unknown.remove(&(row.unknown_at_ms, row.id));
+        if let Some(due_ms) = self.unknown_due_ms(row) {
+            self.derived.unknown_due.remove(&(due_ms, row.id));
+        }
+    }
+
+    /// When the slots of a reservation with unknown usage return, or it is settled as held, whichever comes first, ms.
+    fn unknown_due_ms(&self, row: &BookReservation) -> Option<u64> {
+        let holds_slots =
+            !row.has_returned_slots() && row.hold.legs.iter().any(|leg| leg.unit == Unit::Slots);
+        let slots_ms = self
+            .route_of(row)
+            .filter(|_| holds_slots)
+            .map(|route| row.unknown_at_ms.saturating_add(route.usage_deadline_ms));
+        slots_ms.into_iter().chain(self.settle_as_held_ms(row)).min()
+    }
+
+    fn settle_as_held_ms(&self, row: &BookReservation) -> Option<u64> {
+        Some(row.unknown_at_ms.saturating_add(self.route_of(row)?.settle_unknown_after_ms?))
+    }
+
+    /// When time next changes a reservation with unknown usage, ms.
+    pub(crate) fn next_unknown_ms(&self) -> Option<u64> {
+        self.derived
+            .unknown_due
+            .first()
+            .filter(|_| self.header.rules_version >= NEIGHBOURS)
+            .map(|(due_ms, _)| *due_ms)
+    }
+
+    /// Does one entry's share of that work.
+    pub(crate) fn serve_unknowns(&mut self, now_ms: u64) {
+        for _ in 0..self.entry_work().timers {
+            if self.next_unknown_ms().is_none_or(|due_ms| due_ms > now_ms) {
+                return;
+            }
+            let found = self.derived.unknown_due.first().and_then(|(_, id)| self.find(*id));
+            let Some(Found::Reservation(slot)) = found else {
+                panic!("unknown usage is due without a reservation")
+            };
+            let row = self.reservations.get(slot);
+            let served = match self.settle_as_held_ms(&row).is_some_and(|due_ms| due_ms <= now_ms) {
+                true => self.settle_as_held(slot, row),
+                false => self.return_slots(slot, row),
+            };
+            self.finish_touched();
+            if served.is_err() {
+                // Epoch bounds are missing. This work waits until the leader sends them.
+                return;
+            }
+        }
+    }
+
+    fn settle_as_held(&mut self, slot: u32, mut row: BookReservation) -> Result<(), Uncovered> {
+        let (legs, actual) = (self.touch_legs(&row)?, row.reserved.with(Unit::Slots, 0));
+        let extras = row.extras_mut();
+        (extras.estimate, extras.settled_as_held) = (Some(Estimate::default()), true);
+        self.book_usage(slot, &mut row, &legs, actual);
+        Ok(())
+    }
+
+    fn return_slots(&mut self, slot: u32, mut row: BookReservation) -> Result<(), Uncovered> {
+        let mut legs = self.touch_legs(&row)?;
+        legs.retain(|leg| self.lineages.get(leg.lineage).unit == Unit::Slots);
+        self.end_legs(row.id, &legs, &Amounts::NONE);
+        self.leave_unknown(&row);
+        self.derived.sums.leave(&row);
+        row.extras_mut().slots_returned = true;
+        self.derived.sums.enter(&row);
+        self.enter_unknown(&row);
+        self.reservations.put(slot, &row);
+        Ok(())
     }
 }

@@ -7,8 +7,8 @@ use std::fmt;
 
 use crate::ids::{Quoted, is_within_id};
 use crate::plan::{
-    Ladder, Limit, Match, Override, Overrides, Plan, Price, PriceBook, Rewrite, Rollout, RolloutBy, Route,
-    Rule, Shape, TenantRecord, UnknownPrice,
+    Ceilings, Ladder, Limit, Match, Override, Overrides, Plan, Price, PriceBook, Rewrite, Rollout, RolloutBy,
+    Route, Rule, Shape, TenantRecord, UnknownPrice,
 };
 use crate::unit::Amounts;
 
@@ -67,6 +67,11 @@ impl Plan {
         put(&mut whole, "expiring_grace", Some(format!("{} ms", self.expiring_grace_ms)));
         put(&mut whole, "events_kept", Some(format!("{} ms", self.events_kept_ms)));
         put(&mut whole, "statements_kept", Some(format!("{} ms", self.statements_kept_ms)));
+        let Ceilings { tenant_share_percent, open_reservations, reservations, accounts } = self.ceilings;
+        put(&mut whole, "ceilings.tenant_share", Some(format!("{tenant_share_percent}%")));
+        put(&mut whole, "ceilings.open_reservations", Some(open_reservations));
+        put(&mut whole, "ceilings.reservations", Some(reservations));
+        put(&mut whole, "ceilings.accounts", Some(accounts));
         put(&mut whole, "defaults.tier", self.default_tier.as_ref());
         let order: Vec<_> = self.routes.iter().map(|route| format!("{:?}", route.name)).collect();
         put(&mut whole, "routes", Some(order.join(", ")));
@@ -171,6 +176,7 @@ fn route_facts(route: &Route) -> Facts {
     ] {
         put(&mut facts, key, Some(format!("{ms} ms")));
     }
+    put(&mut facts, "settle_unknown_after", route.settle_unknown_after_ms.map(|ms| format!("{ms} ms")));
     put(&mut facts, "priority", Some(route.priority));
     let rollout = match route.rollout {
         Rollout::Shadow => "shadow".to_owned(),

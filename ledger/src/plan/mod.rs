@@ -8,6 +8,7 @@ use crate::ids::{TenantId, TierId};
 use crate::rules::Needs;
 
 mod calendar;
+mod ceilings;
 mod diff;
 mod door;
 mod effective;
@@ -21,6 +22,7 @@ mod route;
 mod tenant;
 
 pub use calendar::{Calendar, Period};
+pub use ceilings::Ceilings;
 pub use diff::Change;
 pub use door::{Degrade, OnUnavailable, Rewrite};
 pub use error::PlanError;
@@ -61,6 +63,8 @@ pub struct Plan {
     pub events_kept_ms: u64,
     /// How long the book keeps the statement of an ended epoch, ms.
     pub statements_kept_ms: u64,
+    /// How large the book may get.
+    pub ceilings: Ceilings,
     /// The newest feature that the document uses, with the rules version that it needs.
     pub needs: Needs,
 }

@@ -23,6 +23,8 @@ pub struct Route {
     pub usage_deadline_ms: u64,
     /// Longest usage deadline that a renew may ask for, ms from the renewal.
     pub usage_deadline_ms_max: u64,
+    /// How long usage stays unknown before it is settled as held, ms; `None`: until a receipt comes.
+    pub settle_unknown_after_ms: Option<u64>,
     /// How long an estimated settlement can be corrected, ms from the settlement.
     pub correction_window_ms: u64,
     /// Higher goes first in the client's scheduler.

@@ -4,13 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::sync::Arc;
 
-use holdfast_ledger::answer::Answer;
+use holdfast_ledger::answer::{Answer, Refusal};
 use holdfast_ledger::command::{
     AdvanceWebhook, Command, Correct, EntryHeader, EpochBounds, Freeze, PublishPlan, Release,
-    RemoveCredential, Renew, ReportUnknown, Request, Reserve, ResolveUnknown, RollBack, SetCredential,
-    SetTenant, SetWebhook, Settle, Start, Unfreeze,
+    RemoveCredential, Renew, Report, ReportUnknown, Request, Reserve, ResolveUnknown, RollBack, Sender,
+    SetCredential, SetTenant, SetWebhook, Settle, Start, Unfreeze,
 };
 use holdfast_ledger::credential::{Credential, Holder, SecretHash};
+use holdfast_ledger::dispute::{ResolveDispute, Verdict};
 use holdfast_ledger::plan::{Calendar, Period, Plan, TenantRecord};
 use holdfast_ledger::record::{FreezeScope, Lane, LineageKey};
 use holdfast_ledger::webhook::{Webhook, WebhookSecret, WebhookUrl};
@@ -141,6 +142,11 @@ impl Run {
                 let found = self.book.find_credential(&SecretHash::of(&words.plain[0]), self.now_ms);
                 vec![found.map_or("nobody".to_owned(), show::credential)]
             }
+            "disputes" => {
+                let found: Vec<String> =
+                    self.book.disputes_after(None).map(|found| show::dispute(&self.book, found)).collect();
+                if found.is_empty() { vec!["none".to_owned()] } else { found }
+            }
             "shards" => {
                 let found: Vec<String> = self.book.shards_from(ShardId(0)).map(shards::shard).collect();
                 if found.is_empty() { vec!["none".to_owned()] } else { found }
@@ -252,6 +258,8 @@ impl Run {
         let answer = answers.into_iter().next().unwrap();
         if let Some(previewed) = previewed {
             let refused = match &answer {
+                // Only the log decides about shares.
+                Answer::Refused(Refusal::OverShare { .. }) => None,
                 Answer::Refused(refusal) => Some(refusal.clone()),
                 _ => None,
             };
@@ -344,7 +352,16 @@ impl Run {
         }
     }
 
+    /// `from=gateway`, or `from=TENANT` for a caller, names the sender.
     fn command(&mut self, words: &Words, document: &[String]) -> Command {
+        let sender = words.option("from").map(|name| match name {
+            "gateway" => Sender::Gateway,
+            tenant => Sender::Caller(tenant.parse().unwrap()),
+        });
+        self.plain_command(words, document).sent_by(sender.as_ref())
+    }
+
+    fn plain_command(&mut self, words: &Words, document: &[String]) -> Command {
         let actor = || words.option("by").unwrap_or("ops").parse().unwrap();
         let expected_generation = words.option("expect").map(|generation| generation.parse().unwrap());
         let operation = || words.option("op").unwrap_or("op").parse().unwrap();
@@ -379,7 +396,7 @@ impl Run {
                 let tenant = words.plain[0].parse().unwrap();
                 Command::SetTenant(SetTenant { tenant, record, expected_generation, actor: actor() })
             }
-            "reserve" => {
+            "reserve" | "used" => {
                 let id = self.id(words);
                 let request = Request {
                     tenant: words.option("tenant").unwrap_or("acme").parse().unwrap(),
@@ -393,8 +410,22 @@ impl Run {
                 };
                 let request_digest = request.digest();
                 let key = words.option("key").map(|key| key.parse().unwrap());
-                Command::Reserve(Reserve { id, attempt: 1, request, request_digest, key })
+                match words.verb.as_str() {
+                    "used" => Command::Report(Box::new(Report { id, request, key })),
+                    _ => Command::Reserve(Reserve { id, attempt: 1, request, request_digest, key }),
+                }
             }
+            "confirm" | "void" => Command::ResolveDispute(ResolveDispute {
+                id: self.id(words),
+                verdict: match words.verb.as_str() {
+                    "void" => Verdict::Void,
+                    _ => Verdict::Confirm {
+                        bookings: words.option("bookings").map_or(1, |text| text.parse().unwrap()),
+                    },
+                },
+                actor: actor(),
+                reason: "checked".to_owned(),
+            }),
             "start" => Command::Start(Start { id: self.id(words), operation: operation() }),
             "settle" | "estimate" => {
                 let id = self.id(words);
@@ -455,7 +486,11 @@ impl Run {
                     expires_at_ms: words.option("until").map(|until| time::parse(until, self.now_ms)),
                 };
                 let id = words.plain[0].parse().unwrap();
-                Command::SetCredential(SetCredential { id, credential, actor: actor() })
+                let set = SetCredential { id, credential, actor: actor() };
+                match words.option("forward_only") {
+                    Some(_) => Command::SetForwardingCredential(set),
+                    None => Command::SetCredential(set),
+                }
             }
             "remove-credential" => Command::RemoveCredential(RemoveCredential {
                 id: words.plain[0].parse().unwrap(),

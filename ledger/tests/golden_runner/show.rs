@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use holdfast_ledger::adjust::{Adjustment, AdjustmentReceipt, Standing};
 use holdfast_ledger::answer::{Answer, Receipt, Refusal, Rejection};
 use holdfast_ledger::credential::{Credential, CredentialRow, Holder};
+use holdfast_ledger::dispute::Dispute;
 use holdfast_ledger::event::EventKind;
 use holdfast_ledger::loss::LimitLoss;
 use holdfast_ledger::query::{Drain, EpochStatement, QuotaLine, RolledBack};
@@ -44,6 +45,7 @@ pub fn answer(answer: &Answer) -> String {
             format!("expired {expired}, unknown {unknown}, forgotten {forgotten}{more}")
         }
         Answer::Rules { rules_version } => format!("rules version {rules_version}"),
+        Answer::DisputeResolved => "decided".to_owned(),
         Answer::TrafficReported => "reported".to_owned(),
         Answer::Refused(found) => refusal(found),
         other => shards::answer(other).unwrap(),
@@ -106,6 +108,17 @@ pub fn receipt(receipt: &Receipt) -> String {
     if let Some(actor) = &extras.resolved_by {
         text += &format!(", by {actor}'s word");
     }
+    let marks = [
+        (extras.by_gateway, ", a gateway's"),
+        (extras.reported, ", reported"),
+        (extras.slots_returned, ", slots returned"),
+        (extras.settled_as_held, ", as held"),
+    ];
+    text.extend(marks.iter().filter(|(is_set, _)| *is_set).map(|(_, words)| *words));
+    if let Some(excess) = &extras.disputed {
+        text +=
+            &format!(", disputed: global {}, tenant {}", amounts(&excess.global), amounts(&excess.tenant));
+    }
     if let Some(correction) = receipt.correction() {
         let at = time::show(correction.at_ms);
         text += &format!(", corrected to {} {at}", amounts(&correction.actual));
@@ -142,6 +155,10 @@ pub fn refusal(refusal: &Refusal) -> String {
         Refusal::Invalid { field, problem } => format!("invalid {field}: {problem}"),
         Refusal::Conflict { state } => format!("conflict: {}", state.as_str()),
         Refusal::WrongState { state } => format!("wrong state: {}", state.as_str()),
+        Refusal::RunByGateway => "a gateway runs it".to_owned(),
+        Refusal::NoDispute => "no dispute".to_owned(),
+        Refusal::DisputeGrew { bookings } => format!("the dispute has {bookings} bookings"),
+        Refusal::OverShare { ceiling } => format!("over its share: {ceiling}"),
         Refusal::NotFound => "not found".to_owned(),
         Refusal::IdTooOld { floor_ms } => format!("id too old: floor {}", time::show(*floor_ms)),
         Refusal::IdInFuture { latest_ms } => format!("id in future: latest {}", time::show(*latest_ms)),
@@ -221,6 +238,9 @@ fn columns(columns: &Columns) -> String {
         ("carried_forward", columns.carried_forward),
         ("forfeited", columns.forfeited),
         ("repaid", columns.overdraft_repaid),
+        ("disputed", columns.disputed),
+        ("confirmed", columns.confirmed),
+        ("voided", columns.voided),
     ];
     let list = |parts: &[(&str, u128)]| {
         let shown: Vec<String> = parts
@@ -279,6 +299,11 @@ pub fn event(kind: &EventKind) -> String {
             let frozen = frozen.as_str();
             format!("breached {past} in {unit}{shadow}, {scope}, frozen {frozen}")
         }
+        EventKind::Dispute(event) => {
+            let by =
+                event.actor.as_ref().map_or(String::new(), |actor| format!(" by {actor}: {}", event.reason));
+            format!("dispute {:?}, {}, {}{by}", event.step, event.tenant, amounts(&event.amounts))
+        }
         EventKind::Unfrozen { scope, actor, reason } => format!("unfrozen {scope} by {actor}: {reason}"),
         EventKind::UnknownResolved { tenant, user, route, actor, reason, .. } => {
             let user = user.as_ref().map_or(String::new(), |user| format!(" {user}"));
@@ -310,13 +335,20 @@ pub fn event(kind: &EventKind) -> String {
     }
 }
 
+pub fn dispute(book: &Book, dispute: &Dispute) -> String {
+    let user = dispute.user.as_ref().map_or(String::new(), |user| format!("/{user}"));
+    let legs: Vec<String> =
+        book.disputed_amounts(dispute).iter().map(|leg| format!("{} {}", leg.lineage, leg.amount)).collect();
+    format!("{}{user}, {} bookings: {}", dispute.tenant, dispute.bookings, legs.join(", "))
+}
+
 pub fn webhook(row: &WebhookRow) -> String {
     let WebhookRow { tenant, webhook, cursor, set_at_ms, actor } = row;
     format!("{tenant}: {webhook:?}, delivered up to {cursor}, set {} by {actor}", time::show(*set_at_ms))
 }
 
 pub fn credential(row: &CredentialRow) -> String {
-    let CredentialRow { id, credential, created_at_ms, set_at_ms, actor } = row;
+    let CredentialRow { id, credential, created_at_ms, set_at_ms, actor, forward_only } = row;
     let Credential { secret_hash: _, holder, label, expires_at_ms } = credential;
     let whose = match holder {
         Holder::Tenant { tenant, user: Some(user) } => format!("{tenant}/{user}"),
@@ -328,7 +360,8 @@ pub fn credential(row: &CredentialRow) -> String {
     };
     let (created, set) = (time::show(*created_at_ms), time::show(*set_at_ms));
     let until = expires_at_ms.map_or("ever".to_owned(), time::show);
-    format!("{id}: {whose}, {label:?}, created {created}, set {set} by {actor}, for {until}")
+    let only = if *forward_only { ", forward only" } else { "" };
+    format!("{id}: {whose}{only}, {label:?}, created {created}, set {set} by {actor}, for {until}")
 }
 
 pub fn statement(found: &EpochStatement) -> String {
@@ -360,6 +393,9 @@ pub fn quota(line: &QuotaLine) -> String {
     );
     if line.in_shards > 0 {
         text += &format!(", in shards {}", line.in_shards);
+    }
+    if line.disputed > 0 {
+        text += &format!(", disputed {}", line.disputed);
     }
     if line.debt > 0 {
         text += &format!(", debt {}", line.debt);

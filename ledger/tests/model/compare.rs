@@ -8,7 +8,7 @@ use holdfast_ledger::ids::{LimitId, RouteName, TenantId, UserId};
 use holdfast_ledger::query::{Drain, RolledBack};
 use holdfast_ledger::record::Lane;
 use holdfast_ledger::shadow::ShadowDecision;
-use holdfast_ledger::{Amounts, Answer, Book, QuotaLine, Refusal};
+use holdfast_ledger::{Amounts, Answer, Book, QuotaLine, Refusal, Unit};
 
 use crate::lineage::Balance;
 use crate::naive::Model;
@@ -114,6 +114,7 @@ pub fn compare_drains(book: &Book, model: &Model, at_ms: u64) -> Result<(), Stri
                 .receipt
                 .reserved
                 .iter()
+                .filter(|(unit, _)| *unit != Unit::Slots || !found.slots_returned)
                 .for_each(|(unit, amount)| held[unit as usize] += i128::from(amount));
         }
         let mut debts: BTreeMap<LimitId, (u64, i128)> = BTreeMap::new();
@@ -162,7 +163,10 @@ pub fn compare_answer(answer: &Answer, verdict: &Verdict, model: &Model) -> Resu
         (Answer::Webhook { changed }, Verdict::Webhook { changed: c }) => changed == c,
         (Answer::Credential { changed }, Verdict::Credential { changed: c }) => changed == c,
         (Answer::Adjusted(receipt), Verdict::Adjusted(booked)) => booked_of(receipt) == **booked,
-        (Answer::Ticked { .. } | Answer::Rules { .. } | Answer::TrafficReported, Verdict::Done) => true,
+        (
+            Answer::Ticked { .. } | Answer::Rules { .. } | Answer::TrafficReported | Answer::DisputeResolved,
+            Verdict::Done,
+        ) => true,
         (Answer::Refused(Refusal::Rejected(rejection)), Verdict::Rejected(no)) => {
             check_wait(rejection, no, model)?;
             same_rejection(rejection, no)
@@ -175,7 +179,8 @@ pub fn compare_answer(answer: &Answer, verdict: &Verdict, model: &Model) -> Resu
 
 fn same_refusal(refusal: &Refusal, verdict: &Verdict) -> bool {
     match (refusal, verdict) {
-        (Refusal::Invalid { .. }, Verdict::Invalid) | (Refusal::NotFound, Verdict::NotFound) => true,
+        (Refusal::Invalid { .. }, Verdict::Invalid)
+        | (Refusal::NotFound | Refusal::NoDispute, Verdict::NotFound) => true,
         (Refusal::Conflict { state }, Verdict::Conflict(s))
         | (Refusal::WrongState { state }, Verdict::WrongState(s)) => state == s,
         (Refusal::IdTooOld { floor_ms }, Verdict::IdTooOld(floor)) => floor_ms == floor,
@@ -246,7 +251,8 @@ pub fn compare_quotas(
             continue;
         }
         let Some(line) = found else { return Err(format!("the book has no quota line of {key}")) };
-        let (shown, wanted) = (shown(line, &balance), wanted(&balance));
+        let disputed = u64::try_from(model.disputed_on(&key)).unwrap_or(u64::MAX);
+        let (shown, wanted) = ((shown(line, &balance), line.disputed), (wanted(&balance), disputed));
         if shown != wanted {
             return Err(format!(
                 "at {at_ms} the book shows {key} as\n{shown:?}\nand the model as\n{wanted:?}\n{line:?}\n{balance:?}"

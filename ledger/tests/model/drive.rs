@@ -11,7 +11,7 @@ use holdfast_ledger::ids::{TenantId, UserId};
 use holdfast_ledger::plan::Calendar;
 use holdfast_ledger::record::Lane;
 use holdfast_ledger::rules::RULES_VERSION_MAX;
-use holdfast_ledger::{Answer, Book, Effect, QuotaLine, Refusal, ReservationId};
+use holdfast_ledger::{Answer, Book, Effect, QuotaLine, Receipt, Refusal, ReservationId};
 
 use crate::compare::{compare_answer, compare_drains, compare_quotas, compare_shadow, sketch_of};
 use crate::epochs::{BEGIN_MS, bounds_until};
@@ -101,7 +101,11 @@ impl<'s> Run<'s> {
         self.stamp_ms = self.stamp_ms.saturating_add_signed(steps[0].after_ms);
         self.index += 1;
         let plan = self.model.plan().cloned();
-        let wanted = |command: Command| match command.reservation() {
+        let about = |command: &Command| match command {
+            Command::ResolveDispute(resolve) => Some(resolve.id),
+            other => other.reservation(),
+        };
+        let wanted = |command: Command| match about(&command) {
             Some(id) if self.left_out.contains(&id) => Command::Tick,
             _ => command,
         };
@@ -265,6 +269,7 @@ impl<'s> Run<'s> {
             | Act::Settle { id, .. }
             | Act::Correct { id, .. }
             | Act::Resolve { id, .. }
+            | Act::Report { id, .. }
             | Act::Release { id } = step.act
             {
                 for at_ms in [now, now + 9_000] {
@@ -293,7 +298,11 @@ fn with_revision(effect: Effect) -> Option<(u64, Effect)> {
         Effect::Event(event) => event.revision,
         Effect::Statement(_) => return None,
     };
-    Some((revision, effect))
+    // An operator's confirmation changes a receipt after its end.
+    let Effect::Ended(receipt) = &effect else { return Some((revision, effect)) };
+    let mut receipt = Receipt::clone(receipt);
+    receipt.extras.iter_mut().for_each(|extras| Arc::make_mut(extras).disputed = None);
+    Some((revision, Effect::Ended(receipt.into())))
 }
 
 /// Checks that the shadow lane does not influence the enforced one: without it, the script gives the same answers, quotas and

@@ -64,8 +64,7 @@ impl Model {
 
     /// The legs of reservations that hold: lineage and amount.
     pub fn open_legs(&self) -> Vec<(LineageKey, u64)> {
-        let open = self.reservations.iter().filter(|reservation| reservation.receipt.ended_at_ms.is_none());
-        open.flat_map(|reservation| reservation.legs.iter().cloned()).collect()
+        self.reservations.iter().flat_map(|reservation| reservation.held_legs(&self.units).cloned()).collect()
     }
 
     /// A reservation at an instant.

@@ -167,6 +167,15 @@ impl Balance {
         }
     }
 
+    pub fn is_unlimited(&self) -> bool {
+        matches!(self.rule, Some(Rule::Unlimited { .. }))
+    }
+
+    /// What the limit gives in an epoch or in the time of its rate.
+    pub fn own_amount(&self) -> Option<i128> {
+        self.pace().map(|(amount, ..)| amount).or(self.total())
+    }
+
     /// The total that the running epoch gives.
     fn given_in_all(&self) -> i128 {
         let given = self.given.get(&self.key()).copied().unwrap_or_default();

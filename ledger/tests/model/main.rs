@@ -11,6 +11,7 @@ mod decide;
 mod drive;
 mod epochs;
 mod equation;
+mod excess;
 mod history;
 mod lineage;
 mod naive;
@@ -64,8 +65,14 @@ fn book_and_model_agree() {
     let wanted = [
         "adjusted",
         "adjustment conflict",
+        "confirmed",
         "conflict",
         "corrected",
+        "disputed",
+        "reported",
+        "settled as held",
+        "slots returned",
+        "voided",
         "credential",
         "debt",
         "destructive",

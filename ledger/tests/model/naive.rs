@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use holdfast_ledger::answer::{Reason, State, Tier};
 use holdfast_ledger::command::{
-    Command, Correct, Release, Renew, ReportUnknown, Request, Reserve, ResolveUnknown, Settle, Start,
+    Command, Correct, Release, Renew, Report, ReportUnknown, Request, Reserve, ResolveUnknown, Settle, Start,
 };
 use holdfast_ledger::credential::Credential;
 use holdfast_ledger::ids::{CredentialId, LimitId, RouteName, TenantId};
@@ -17,6 +17,7 @@ use holdfast_ledger::webhook::Webhook;
 use holdfast_ledger::{Adjust, Amounts, ReservationId, Unit};
 
 use crate::decide::{actual_of, hit, key_of, lane_of, legs_of, reason_rank, tier_of};
+use crate::excess::Disputed;
 use crate::lineage::Fact;
 use crate::rows::{Era, Happening, Reservation};
 use crate::verdict::{Leg, No, Shadow, Sketch, Verdict, words_for};
@@ -34,6 +35,7 @@ pub struct Model {
     /// The command, its answer, and when it is forgotten.
     pub adjustments: Vec<(Adjust, Verdict, u64)>,
     pub frozen: BTreeSet<FreezeScope>,
+    pub disputed: Vec<Disputed>,
     pub webhooks: BTreeMap<TenantId, Webhook>,
     pub credentials: Vec<(CredentialId, Credential)>,
     /// The traffic reports that count, with their times.
@@ -73,11 +75,35 @@ impl Model {
             }
             self.reservations[at].receipt.state = state;
             if state == State::Expired {
-                self.finish(at, Amounts::NONE, window);
+                self.finish(at, window);
             }
+        }
+        for at in 0..self.reservations.len() {
+            self.pass_unknown(at);
         }
         self.forget();
         self.forget_adjustments();
+    }
+
+    /// Unknown usage is settled as held if its route says so. Otherwise only its slots return.
+    fn pass_unknown(&mut self, at: usize) {
+        let (now, known) = (self.clock_ms, self.reservations[at].clone());
+        if known.receipt.state != State::UsageUnknown {
+            return;
+        }
+        let unknown_ms = now - known.unknown_at_ms.unwrap_or(known.receipt.expires_at_ms);
+        let slots: Vec<_> =
+            known.held_legs(&self.units).filter(|(key, _)| self.units[key] == Unit::Slots).cloned().collect();
+        if known.route.settle_unknown_after_ms.is_some_and(|after_ms| unknown_ms >= after_ms) {
+            self.reservations[at].settled_as_held = true;
+            self.end_with(at, known.receipt.reserved.with(Unit::Slots, 0), true);
+            self.seen.insert("settled as held");
+        } else if unknown_ms >= known.route.usage_deadline_ms && !slots.is_empty() {
+            self.reservations[at].slots_returned = true;
+            let ends = slots.into_iter().map(|(key, _)| Happening::Leg(key, Fact::End(known.id, 0, 0)));
+            self.log.extend(ends.map(|end| (now, end)));
+            self.seen.insert("slots returned");
+        }
     }
 
     /// Forgets what is due. An id that would still count as new is remembered longer, because the id window may have grown.
@@ -111,19 +137,32 @@ impl Model {
         (self.reservations, self.tombstones) = (kept, stones);
     }
 
-    /// Ends every leg of a reservation with its usage.
-    fn finish(&mut self, at: usize, used: Amounts, window_ms: u64) {
-        let now = self.clock_ms;
-        let reservation = &mut self.reservations[at];
+    fn mark_ended(&mut self, at: usize, window_ms: u64) {
+        let (now, reservation) = (self.clock_ms, &mut self.reservations[at]);
         reservation.receipt.ended_at_ms = Some(now);
         reservation.forget_at_ms = Some(now.max(reservation.id.time_ms()) + window_ms + ID_AHEAD_MS);
-        for (key, _) in reservation.legs.clone() {
-            let unit = self.units[&key];
-            let used = if unit == Unit::Slots { 0 } else { used.get(unit).unwrap_or(0) };
-            let id = self.reservations[at].id;
-            let generation = self.reservations[at].receipt.generation;
-            self.log.push((now, Happening::Leg(key, Fact::End(id, used, generation))));
+    }
+
+    /// Ends every leg of a reservation without usage.
+    fn finish(&mut self, at: usize, window_ms: u64) {
+        self.mark_ended(at, window_ms);
+        let Reservation { id, legs, receipt, .. } = self.reservations[at].clone();
+        for (key, _) in legs {
+            self.log.push((self.clock_ms, Happening::Leg(key, Fact::End(id, 0, receipt.generation))));
         }
+    }
+
+    /// Ends a reservation with its usage.
+    fn end_with(&mut self, at: usize, used: Amounts, estimated: bool) -> Verdict {
+        self.mark_ended(at, self.window_ms());
+        let (now, debt) = (self.clock_ms, self.book(at, used, None));
+        let known = &mut self.reservations[at];
+        known.receipt.state = if debt.is_empty() { State::Settled } else { State::SettledWithDebt };
+        (known.receipt.actual, known.receipt.estimated, known.receipt.debt) = (Some(used), estimated, debt);
+        if estimated {
+            known.forget_at_ms = known.forget_at_ms.max(Some(now + known.route.correction_window_ms));
+        }
+        known.sketch(now)
     }
 
     pub fn apply(&mut self, command: &Command) -> Verdict {
@@ -141,7 +180,12 @@ impl Model {
             Command::Correct(correct) => self.correct(correct),
             Command::Release(release) => self.release(release),
             Command::Renew(renew) => self.renew(renew),
-            Command::ReportUnknown(report) => self.report(report),
+            Command::ReportUnknown(report) => self.report_unknown(report),
+            Command::Report(report) => self.report(report),
+            Command::ResolveDispute(resolve) => self.resolve_dispute(resolve),
+            Command::Sent { .. } | Command::SetForwardingCredential(_) => {
+                unreachable!("golden scripts have the senders")
+            }
             Command::PublishPlan(publish) => self.publish(publish),
             Command::UnreadablePlan(_) => Verdict::Invalid,
             Command::RollBack(roll_back) => self.roll_back(roll_back),
@@ -183,23 +227,51 @@ impl Model {
         }
     }
 
-    fn reserve(&mut self, reserve: &Reserve) -> Verdict {
+    /// The answer to a known id or key, or to an id that is not fresh.
+    fn answer_known(&mut self, reserve: &Reserve) -> Option<Verdict> {
         let now = self.clock_ms;
         if let Some(at) = self.find(reserve.id) {
             let known = &self.reservations[at];
             let same = known.digest == reserve.request_digest;
-            return if same { known.sketch(now) } else { Verdict::Conflict(known.state_at(now)) };
+            return Some(if same { known.sketch(now) } else { Verdict::Conflict(known.state_at(now)) });
         }
         if self.has_tombstone(reserve.id) {
-            return Verdict::WrongState(State::Released);
+            return Some(Verdict::WrongState(State::Released));
         }
         if let Some(first) = self.first_with_key(reserve) {
             self.seen.insert("key");
             let same = first.digest == reserve.request_digest;
-            return if same { first.sketch(now) } else { Verdict::Conflict(first.state_at(now)) };
+            return Some(if same { first.sketch(now) } else { Verdict::Conflict(first.state_at(now)) });
         }
-        if let Err(refusal) = self.check_fresh(reserve.id) {
-            return refusal;
+        self.check_fresh(reserve.id).err()
+    }
+
+    /// A report is a reservation that holds nothing, is never refused by a limit, and is settled at once.
+    fn report(&mut self, report: &Report) -> Verdict {
+        let (id, request, key) = (report.id, report.request.clone(), report.key.clone());
+        let reserve = Reserve { id, attempt: 1, request, request_digest: report.digest(), key };
+        if let Some(verdict) = self.answer_known(&reserve) {
+            return verdict;
+        }
+        let Some(plan) = self.plan().cloned() else { return Verdict::Invalid };
+        let Some(route) = plan.route_for(&reserve.request) else { return Verdict::Invalid };
+        let used = report.used();
+        let nothing = used.iter().fold(Amounts::NONE, |nothing, (unit, _)| nothing.with(unit, 0));
+        let mut row = self.hold(&plan, route, &reserve, nothing);
+        let in_shadow = lane_of(route, &reserve.request) == Lane::Shadow;
+        (row.receipt.tier, row.receipt.shadow) =
+            (Tier::Normal, in_shadow.then_some(Shadow::Admitted(Tier::Normal)));
+        (row.receipt.operation, row.receipt.started_at_ms) =
+            (id.to_string().parse().ok(), Some(self.clock_ms));
+        self.reservations.push(row);
+        self.seen.insert("reported");
+        self.end_with(self.reservations.len() - 1, used, false)
+    }
+
+    fn reserve(&mut self, reserve: &Reserve) -> Verdict {
+        let now = self.clock_ms;
+        if let Some(verdict) = self.answer_known(reserve) {
+            return verdict;
         }
         let Some(plan) = self.plan().cloned() else { return Verdict::Invalid };
         let Some(route) = plan.route_for(&reserve.request) else { return Verdict::Invalid };
@@ -235,11 +307,26 @@ impl Model {
         if in_shadow {
             cut = Amounts::NONE;
         }
-        let mut tier = Tier::Normal;
+        // A request that the shadow lane would have refused is granted nothing there, and so holds nothing.
+        let mut row = self.hold(&plan, route, reserve, granted);
+        (row.receipt.cut, row.receipt.expires_at_ms) = (cut, now + ttl);
+        if in_shadow {
+            let decision = refused.unwrap_or(Shadow::Admitted(row.receipt.tier));
+            self.seen.insert(decision.word());
+            *self.shadow.entry((route.name.clone(), decision.clone().counted())).or_default() += 1;
+            (row.receipt.tier, row.receipt.reserved, row.receipt.shadow) =
+                (Tier::Normal, asked, Some(decision));
+        }
+        let verdict = row.sketch(now);
+        self.reservations.push(row);
+        verdict
+    }
+
+    /// Holds the amounts on every limit of a request.
+    fn hold(&mut self, plan: &Plan, route: &Route, reserve: &Reserve, granted: Amounts) -> Reservation {
+        let (now, mut tier) = (self.clock_ms, Tier::Normal);
         let (mut legs, mut keys) = (Vec::new(), Vec::new());
-        // A request that the shadow lane would have refused holds nothing.
-        let takes = if refused.is_some() { Vec::new() } else { legs_of(&plan, &reserve.request, granted) };
-        for (limit, amount) in takes {
+        for (limit, amount) in legs_of(plan, &reserve.request, granted) {
             let key = key_of(limit, route, &reserve.request);
             self.units.insert(key.clone(), limit.unit);
             self.log.push((now, Happening::Leg(key.clone(), Fact::Hold(reserve.id, amount))));
@@ -254,13 +341,7 @@ impl Model {
             });
             keys.push((key, amount));
         }
-        let shadow = in_shadow.then(|| refused.unwrap_or(Shadow::Admitted(tier)));
-        if let Some(decision) = &shadow {
-            self.seen.insert(decision.word());
-            *self.shadow.entry((route.name.clone(), decision.clone().counted())).or_default() += 1;
-            tier = Tier::Normal;
-        }
-        let reservation = Reservation {
+        Reservation {
             id: reserve.id,
             digest: reserve.request_digest,
             key: reserve.key.clone(),
@@ -273,12 +354,12 @@ impl Model {
                 generation: self.generation(),
                 route: route.name.clone(),
                 tier,
-                reserved: if in_shadow { asked } else { granted },
-                cut,
+                reserved: granted,
+                cut: Amounts::NONE,
                 legs,
                 reserved_at_ms: now,
                 reserved_revision: self.revision,
-                expires_at_ms: now + ttl,
+                expires_at_ms: now,
                 operation: None,
                 started_at_ms: None,
                 actual: None,
@@ -287,13 +368,13 @@ impl Model {
                 corrected: None,
                 ended_at_ms: None,
                 debt: Amounts::NONE,
-                shadow,
+                shadow: None,
             },
             forget_at_ms: None,
-        };
-        let verdict = reservation.sketch(now);
-        self.reservations.push(reservation);
-        verdict
+            unknown_at_ms: None,
+            slots_returned: false,
+            settled_as_held: false,
+        }
     }
 
     /// The reservation with a tenant's key. At most one remembered reservation has it.
@@ -394,7 +475,6 @@ impl Model {
 
     fn settle(&mut self, settle: &Settle) -> Verdict {
         let now = self.clock_ms;
-        let window = self.window_ms();
         let Some(at) = self.find(settle.id) else { return self.missing(settle.id) };
         let known = &self.reservations[at];
         let state = known.state_at(now);
@@ -412,31 +492,19 @@ impl Model {
         if settle.actual.iter().any(|(unit, used)| used > 0 && actual.get(unit).is_none()) {
             return Verdict::Invalid;
         }
+        if known.settled_as_held {
+            return self.correct_to(at, actual);
+        }
         if let Some(settled) = known.receipt.actual {
             let same = settled == actual && known.receipt.estimated == settle.estimated;
             return if same { known.sketch(now) } else { Verdict::Conflict(state) };
         }
-        if settle.estimated && state == State::UsageUnknown {
-            return Verdict::WrongState(state);
-        }
-        let held = known.legs.iter().map(|(_, held)| *held).collect();
-        self.finish(at, actual, window);
-        let debt = self.judge_settlement(at, actual, held, None);
-        let known = &mut self.reservations[at];
-        known.receipt.state = if debt.is_empty() { State::Settled } else { State::SettledWithDebt };
-        known.receipt.actual = Some(actual);
-        known.receipt.estimated = settle.estimated;
-        known.receipt.debt = debt;
-        if settle.estimated {
-            let until = now + known.route.correction_window_ms;
-            known.forget_at_ms = known.forget_at_ms.max(Some(until));
-        }
-        known.sketch(now)
+        self.end_with(at, actual, settle.estimated)
     }
 
     /// An operator may settle a reservation with unknown usage, and no other.
     fn resolve(&mut self, resolve: &ResolveUnknown) -> Verdict {
-        let (now, window) = (self.clock_ms, self.window_ms());
+        let now = self.clock_ms;
         let Some(at) = self.find(resolve.id) else { return self.missing(resolve.id) };
         let known = &self.reservations[at];
         let state = known.state_at(now);
@@ -455,18 +523,13 @@ impl Model {
             None if state != State::UsageUnknown => return Verdict::WrongState(state),
             None => {}
         }
-        let held = known.legs.iter().map(|(_, held)| *held).collect();
-        self.finish(at, used, window);
-        let debt = self.judge_settlement(at, used, held, None);
-        let known = &mut self.reservations[at];
-        known.receipt.state = if debt.is_empty() { State::Settled } else { State::SettledWithDebt };
-        (known.receipt.actual, known.receipt.debt, known.receipt.resolved) = (Some(used), debt, true);
+        self.reservations[at].receipt.resolved = true;
         self.seen.insert("resolved");
-        self.reservations[at].sketch(now)
+        self.end_with(at, used, false)
     }
 
     fn correct(&mut self, correct: &Correct) -> Verdict {
-        let (now, window) = (self.clock_ms, self.window_ms());
+        let now = self.clock_ms;
         let Some(at) = self.find(correct.id) else { return self.missing(correct.id) };
         let known = &self.reservations[at];
         let state = known.state_at(now);
@@ -485,6 +548,12 @@ impl Model {
                 used.set(unit, Some(amount));
             }
         }
+        self.correct_to(at, used)
+    }
+
+    fn correct_to(&mut self, at: usize, used: Amounts) -> Verdict {
+        let (now, window, known) = (self.clock_ms, self.window_ms(), &self.reservations[at]);
+        let (state, said) = (known.state_at(now), known.receipt.actual.unwrap());
         let final_already = known.receipt.corrected.map(|(used, _)| used);
         let final_already = final_already.or((!known.receipt.estimated).then_some(said));
         match final_already {
@@ -492,16 +561,7 @@ impl Model {
             Some(_) => return Verdict::Conflict(state),
             None => {}
         }
-        let (mut before, generation) = (Vec::new(), known.receipt.generation);
-        for (key, _) in known.legs.clone() {
-            let unit = self.units[&key];
-            let of = |amounts: Amounts| if unit == Unit::Slots { 0 } else { amounts.get(unit).unwrap_or(0) };
-            let id = correct.id;
-            let fact = Fact::Correct(id, of(said), of(used), generation);
-            self.log.push((now, Happening::Leg(key, fact)));
-            before.push(of(said));
-        }
-        let debt = self.judge_settlement(at, used, before, Some(said));
+        let debt = self.book(at, used, Some(said));
         let known = &mut self.reservations[at];
         known.receipt.state = if debt.is_empty() { State::Settled } else { State::SettledWithDebt };
         known.receipt.corrected = Some((used, debt));
@@ -509,57 +569,6 @@ impl Model {
         known.forget_at_ms = known.forget_at_ms.max(Some(now.max(known.id.time_ms()) + window + ID_AHEAD_MS));
         self.seen.insert("corrected");
         self.reservations[at].sketch(now)
-    }
-
-    /// The debt after a settlement or a correction, per unit. Freezes the subject at a breach. `booked`: the amount of each leg
-    /// before it. `before`: the usage that a correction replaces.
-    fn judge_settlement(
-        &mut self,
-        at: usize,
-        used: Amounts,
-        booked: Vec<u64>,
-        before: Option<Amounts>,
-    ) -> Amounts {
-        let now = self.clock_ms;
-        let mut debt = Amounts::NONE;
-        let known = self.reservations[at].clone();
-        let mut breached = false;
-        for ((key, _), booked) in known.legs.iter().zip(booked) {
-            let unit = self.units[key];
-            let owed = self.balance(key, now).debt;
-            if owed > 0 {
-                let owed = u64::try_from(owed).unwrap_or(u64::MAX);
-                debt.set(unit, Some(debt.get(unit).unwrap_or(0).max(owed)));
-            }
-            let limit = self.plan().and_then(|plan| plan.limit(&key.limit).cloned());
-            let most = limit.and_then(|limit| limit.overdraft_max).or(known.route.debt_max.get(unit));
-            // Debt of other reservations is no breach by this one.
-            let overran = used.get(unit).is_some_and(|used| used > booked);
-            let past_debt = overran && most.is_some_and(|most| owed > i128::from(most));
-            breached |= past_debt;
-        }
-        breached |= used.iter().any(|(unit, used)| {
-            let more = before.is_none_or(|before| before.get(unit).is_none_or(|before| used > before));
-            more && known.route.execution_max.get(unit).is_some_and(|cap| used > cap)
-        });
-        // A breach freezes the narrowest lineage of the reservation, but never the global level. The shadow lane freezes
-        // nobody.
-        breached &= known.receipt.shadow.is_none();
-        let keys = known.legs.iter().map(|(key, _)| key).filter(|key| key.tenant.is_some());
-        let narrow = |key: &&LineageKey| {
-            let more = [key.route.is_some(), key.model.is_some(), key.region.is_some()];
-            (key.level(), more.iter().filter(|keyed| **keyed).count(), std::cmp::Reverse(key.limit.clone()))
-        };
-        if let (true, Some(narrowest)) = (breached, keys.max_by_key(narrow)) {
-            self.frozen.insert(FreezeScope {
-                tenant: known.request.tenant.clone(),
-                user: narrowest.user.clone(),
-                route: known.route.name.clone(),
-                model: narrowest.model.clone(),
-                region: narrowest.region.clone(),
-            });
-        }
-        debt
     }
 
     fn release(&mut self, release: &Release) -> Verdict {
@@ -579,7 +588,7 @@ impl Model {
             State::Released => self.reservations[at].sketch(now),
             State::Reserved | State::Expiring => {
                 self.reservations[at].receipt.state = State::Released;
-                self.finish(at, Amounts::NONE, window);
+                self.finish(at, window);
                 self.reservations[at].sketch(now)
             }
             state => Verdict::WrongState(state),
@@ -602,7 +611,7 @@ impl Model {
         known.sketch(now)
     }
 
-    fn report(&mut self, report: &ReportUnknown) -> Verdict {
+    fn report_unknown(&mut self, report: &ReportUnknown) -> Verdict {
         let now = self.clock_ms;
         let Some(at) = self.find(report.id) else { return self.missing(report.id) };
         let known = &mut self.reservations[at];
@@ -611,6 +620,7 @@ impl Model {
             None => Verdict::WrongState(state),
             Some(bound) if *bound != report.operation => Verdict::Conflict(state),
             Some(_) if matches!(state, State::Started | State::UsageUnknown) => {
+                known.unknown_at_ms.get_or_insert(now.min(known.receipt.expires_at_ms));
                 known.receipt.state = State::UsageUnknown;
                 known.sketch(now)
             }

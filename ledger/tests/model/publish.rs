@@ -57,8 +57,8 @@ impl Model {
             // Losses in the shadow lane do not count.
             let lost = |key: &LineageKey| key.limit == id && key.lane == Lane::Enforced && !stays(key);
             let (mut reservations, mut held) = (0, 0);
-            for reservation in self.reservations.iter().filter(|found| found.receipt.ended_at_ms.is_none()) {
-                let on_it = reservation.legs.iter().filter(|(key, _)| lost(key));
+            for reservation in &self.reservations {
+                let on_it = reservation.held_legs(&self.units).filter(|(key, _)| lost(key));
                 let amounts: Vec<i128> = on_it.map(|(_, amount)| i128::from(*amount)).collect();
                 reservations += u64::from(!amounts.is_empty());
                 held += amounts.iter().sum::<i128>();

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use holdfast_ledger::ReservationId;
 use holdfast_ledger::answer::State;
 use holdfast_ledger::command::Request;
 use holdfast_ledger::ids::{IdempotencyKey, TenantId};
 use holdfast_ledger::plan::{Plan, Route, TenantRecord};
 use holdfast_ledger::record::LineageKey;
+use holdfast_ledger::{ReservationId, Unit};
 
 use crate::lineage::Fact;
 use crate::verdict::{Sketch, Verdict};
@@ -26,9 +26,23 @@ pub struct Reservation {
     /// Has the stored state. `state_at` computes the state at an instant.
     pub receipt: Sketch,
     pub forget_at_ms: Option<u64>,
+    /// When its usage became unknown, if that was before its deadline.
+    pub unknown_at_ms: Option<u64>,
+    pub slots_returned: bool,
+    pub settled_as_held: bool,
 }
 
 impl Reservation {
+    /// The legs that still hold their amounts.
+    pub fn held_legs<'a>(
+        &'a self,
+        units: &'a BTreeMap<LineageKey, Unit>,
+    ) -> impl Iterator<Item = &'a (LineageKey, u64)> {
+        self.legs.iter().filter(|(key, _)| {
+            self.receipt.ended_at_ms.is_none() && !(self.slots_returned && units[key] == Unit::Slots)
+        })
+    }
+
     pub fn state_at(&self, now: u64) -> State {
         let expiry = self.receipt.expires_at_ms;
         match self.receipt.state {

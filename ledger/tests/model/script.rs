@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use holdfast_ledger::answer::{Reason, State};
 use holdfast_ledger::command::{
-    Command, Correct, Freeze, PublishPlan, Release, RemoveCredential, Renew, ReportUnknown, Request, Reserve,
-    ResolveUnknown, RollBack, SetCredential, SetTenant, SetWebhook, Settle, Start, Unfreeze,
+    Command, Correct, Freeze, PublishPlan, Release, RemoveCredential, Renew, Report, ReportUnknown, Request,
+    Reserve, ResolveUnknown, RollBack, SetCredential, SetTenant, SetWebhook, Settle, Start, Unfreeze,
 };
 use holdfast_ledger::credential::{Credential, Holder, SecretHash};
+use holdfast_ledger::dispute::{ResolveDispute, Verdict};
 use holdfast_ledger::ids::{
     ActorName, CredentialId, IdempotencyKey, ModelName, OperationId, RouteName, TenantId, UserId,
 };
@@ -79,9 +80,19 @@ pub enum Act {
         id: Id,
         extend_ms: u64,
     },
-    Report {
+    Unknown {
         id: Id,
         operation: u8,
+    },
+    Report {
+        id: Id,
+        subject: Subject,
+        used: Amounts,
+    },
+    /// On disputed usage. `bookings`: confirm so many; `None`: void.
+    Decide {
+        id: Id,
+        bookings: Option<u64>,
     },
     Publish {
         variant: u8,
@@ -160,6 +171,19 @@ impl Id {
 }
 
 impl Subject {
+    fn request(self, amounts: Amounts) -> Request {
+        Request {
+            tenant: self.tenant_id(),
+            user: self.user_id(),
+            route: self.route_name(),
+            model: self.model.map(|model| ModelName::new(format!("m{model}")).unwrap()),
+            region: None,
+            amounts,
+            minimum: Amounts::NONE,
+            hold_ttl_ms: None,
+        }
+    }
+
     pub fn tenant_id(self) -> TenantId {
         TenantId::new(format!("t{}", self.tenant)).unwrap()
     }
@@ -210,16 +234,8 @@ impl Script {
         let operation = |number: &u8| OperationId::new(format!("op{number}")).unwrap();
         Some(match act {
             Act::Reserve { id, subject, amounts, minimum, key, ttl_ms } => {
-                let request = Request {
-                    tenant: subject.tenant_id(),
-                    user: subject.user_id(),
-                    route: subject.route_name(),
-                    model: subject.model.map(|model| ModelName::new(format!("m{model}")).unwrap()),
-                    region: None,
-                    amounts: *amounts,
-                    minimum: *minimum,
-                    hold_ttl_ms: *ttl_ms,
-                };
+                let request =
+                    Request { minimum: *minimum, hold_ttl_ms: *ttl_ms, ..subject.request(*amounts) };
                 let request_digest = request.digest();
                 let key = key.map(|key| IdempotencyKey::new(format!("key{key}")).unwrap());
                 Command::Reserve(Reserve { id: id.ulid(), attempt: 2, request, request_digest, key })
@@ -236,7 +252,18 @@ impl Script {
             }
             Act::Release { id } => Command::Release(Release { id: id.ulid() }),
             Act::Renew { id, extend_ms } => Command::Renew(Renew { id: id.ulid(), extend_ms: *extend_ms }),
-            Act::Report { id, operation: number } => {
+            Act::Report { id, subject, used } => Command::Report(Box::new(Report {
+                id: id.ulid(),
+                request: subject.request(*used),
+                key: None,
+            })),
+            Act::Decide { id, bookings } => Command::ResolveDispute(ResolveDispute {
+                id: id.ulid(),
+                verdict: bookings.map_or(Verdict::Void, |bookings| Verdict::Confirm { bookings }),
+                actor,
+                reason: "test".to_owned(),
+            }),
+            Act::Unknown { id, operation: number } => {
                 Command::ReportUnknown(ReportUnknown { id: id.ulid(), operation: operation(number) })
             }
             Act::Publish { variant, expected, force } => {
@@ -399,6 +426,7 @@ impl Writer {
                 | Act::SetTenant { .. }
                 | Act::SetWebhook { .. }
                 | Act::SetCredential { .. }
+                | Act::Decide { .. }
                 | Act::Freeze { .. }
                 | Act::Unfreeze { .. }
                 | Act::ReportTraffic { .. }
@@ -426,8 +454,12 @@ impl Writer {
         if !self.model.frozen.is_empty() && self.random.random_ratio(1, 12) {
             return self.publish();
         }
+        if let Some(decide) = self.decide() {
+            return decide;
+        }
         match self.random.random_range(0..100) {
-            0..32 => self.reserve(),
+            0..29 => self.reserve(),
+            29..32 => Act::Report { id: self.new_id(), subject: self.subject(), used: self.actual() },
             32..36 => self.adjust(),
             36..54 => Act::Start { id: self.id_in(State::Reserved), operation: self.operation() },
             54..72 => {
@@ -448,7 +480,7 @@ impl Writer {
                 Act::Renew { id: self.id_in(from), extend_ms: self.random.random_range(0..25_000) }
             }
             84 => Act::Resolve { id: self.id_in(State::UsageUnknown), actual: self.actual() },
-            85..87 => Act::Report { id: self.id_in(State::Started), operation: self.operation() },
+            85..87 => Act::Unknown { id: self.id_in(State::Started), operation: self.operation() },
             87..92 => self.publish(),
             92..94 => Act::SetTenant {
                 tenant: self.random.random_range(0..2),
@@ -474,6 +506,19 @@ impl Writer {
             }
             _ => Act::Tick,
         }
+    }
+
+    /// Sometimes decides on the newest dispute. A corrected one may have two bookings, so it is always voided.
+    fn decide(&mut self) -> Option<Act> {
+        let open = self
+            .model
+            .disputed
+            .iter()
+            .rfind(|part| !part.is_void)
+            .filter(|_| self.random.random_ratio(1, 10))?;
+        let id = *self.ids.iter().find(|id| id.ulid() == open.id)?;
+        let is_single = self.model.reservation(open.id, self.now).is_some_and(|found| !found.estimated);
+        Some(Act::Decide { id, bookings: (is_single && self.random.random_ratio(2, 3)).then_some(1) })
     }
 
     fn publish(&mut self) -> Act {

@@ -180,7 +180,8 @@ impl<W: Wire> Batch<W> {
             self.cx.metrics.access_unproven.inc();
         }
         for (place, asked) in asked.enumerate() {
-            let Asked { head, mut command } = asked?;
+            let Asked { mut head, mut command } = asked?;
+            head.by = self.admitted.sender(head.by);
             let checked = match &mut command {
                 _ if count > BATCH_COMMANDS_MAX => Err(too_many_commands(count).into()),
                 Ok(command) => self.check(command, lapsed.as_ref()),

@@ -3,7 +3,7 @@
 use holdfast_ledger::Command;
 use holdfast_ledger::command::{RemoveCredential, SetCredential};
 use holdfast_ledger::ids::CredentialId;
-use holdfast_ledger::rules::ACCESS_ROLES;
+use holdfast_ledger::rules::{ACCESS_ROLES, NEIGHBOURS};
 use holdfast_proto::answers::encode_credential_set;
 use holdfast_proto::credentials::decode_secret_hash;
 use holdfast_proto::upgrades::RULES_METADATA;
@@ -17,10 +17,11 @@ impl PlansService {
     pub(super) async fn propose_credential(
         &self,
         request: Request<v1::SetCredentialRequest>,
+        command: fn(SetCredential) -> Command,
     ) -> Result<v1::SetCredentialResponse, Failure> {
         let at = deadline::of_call(request.metadata(), self.cx.bounds.deadline)?;
         let set = SetCredential::try_from(request.get_ref())?;
-        let (answer, revision) = self.cx.propose_one(Command::SetCredential(set), at).await?;
+        let (answer, revision) = self.cx.propose_one(command(set), at).await?;
         encode_credential_set(&answer, revision)
     }
 
@@ -58,7 +59,7 @@ impl PlansService {
         let hash = decode_secret_hash(request.get_ref())?;
         let supports =
             request.metadata().get(RULES_METADATA).and_then(|value| value.to_str().ok()?.parse().ok());
-        let supports_roles = supports.is_some_and(|version: u32| version >= ACCESS_ROLES);
+        let supports = |needed: u32| supports.is_some_and(|version: u32| version >= needed);
         self.cx.point(request.get_ref().stale, at).await?;
         let now_ms = self.cx.now_ms();
         let (revision, found) = self.cx.replica().read(|book| {
@@ -66,7 +67,9 @@ impl PlansService {
             (book.revision(), found.map(v1::CredentialEntry::from))
         });
         // A gateway of an earlier release would treat every holder without a tenant as an operator.
-        let found = found.filter(|found| found.role == 0 || supports_roles);
+        let found = found.filter(|found| found.role == 0 || supports(ACCESS_ROLES));
+        // It would also let a key for forwarded requests reserve.
+        let found = found.filter(|found| !found.forward_only || supports(NEIGHBOURS));
         let credential = found.ok_or_else(|| match self.cx.expired_at_ms(&hash) {
             // Gateways of earlier releases refuse the caller only for this reason.
             Some(end_ms) => {

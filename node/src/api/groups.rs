@@ -57,7 +57,7 @@ impl CommandGroup {
     }
 
     pub(super) fn add(&mut self, head: Head, command: Command, hidden: Option<Hidden>) {
-        let Head { correlation, deadline_ms: _, want, start } = head;
+        let Head { correlation, deadline_ms: _, want, start, by } = head;
         self.slots.push(AnswerSlot {
             correlation,
             kind: Kind::of(&command),
@@ -69,7 +69,7 @@ impl CommandGroup {
             hidden,
         });
         self.room = self.room.saturating_sub(command.cost());
-        self.commands.push(command);
+        self.commands.push(command.sent_by(by.as_ref()));
     }
 
     /// Separates the commands that the applied book may refuse, so that the others need not wait for that check.

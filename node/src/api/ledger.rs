@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use holdfast_ledger::Command;
+use holdfast_ledger::command::Sender;
 use holdfast_ledger::ids::ReservationId;
 use holdfast_proto::answers::encode_answer;
 use holdfast_proto::{Failure, FieldError, v1};
@@ -30,10 +31,27 @@ impl LedgerService {
         W: Into<v1::batch_command::Command>,
     {
         let at = deadline::of_call(request.metadata(), self.cx.bounds.deadline)?;
-        let command = decode(&request.into_inner().into())?;
-        let (answer, revision) = self.cx.propose_one(command, at).await?;
+        let by = sender(&request, None)?;
+        let (answer, revision) = self.cx.propose_sent(decode(&request.into_inner().into())?, by, at).await?;
         encode_answer(&answer, revision, None)
     }
+
+    async fn propose_report(
+        &self,
+        request: Request<v1::ReportRequest>,
+    ) -> Result<v1::CommandAnswer, Failure> {
+        let at = deadline::of_call(request.metadata(), self.cx.bounds.deadline)?;
+        let by = sender(&request, request.get_ref().by_gateway.then_some(Sender::Gateway))?;
+        let report = Command::Report(Box::new(request.get_ref().try_into()?));
+        let (answer, revision) = self.cx.propose_sent(report, by, at).await?;
+        encode_answer(&answer, revision, None)
+    }
+}
+
+/// Who sends the command of a call that names `said` as its sender.
+fn sender<T>(request: &Request<T>, said: Option<Sender>) -> Result<Option<Sender>, Failure> {
+    let admitted = request.extensions().get::<access::Admitted>();
+    Ok(admitted.ok_or_else(|| failures::node_failed("the caller of a command is not known"))?.sender(said))
 }
 
 /// Decodes as in a batch, but the field paths in errors begin at the call's own message.
@@ -100,6 +118,10 @@ impl v1::ledger_server::Ledger for LedgerService {
         r: Request<v1::ReportUnknownRequest>,
     ) -> Result<Response<v1::CommandAnswer>, Status> {
         self.handle_command(r.map(As)).await
+    }
+
+    async fn report(&self, r: Request<v1::ReportRequest>) -> Result<Response<v1::CommandAnswer>, Status> {
+        self.cx.answer(self.propose_report(r).await)
     }
 
     async fn get_reservation(

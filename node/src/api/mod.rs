@@ -44,6 +44,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_ledger::answer::Refusal;
+use holdfast_ledger::command::Sender;
 use holdfast_ledger::{Answer, Command};
 use holdfast_proto::answers::DigestAt;
 use holdfast_proto::{ErrorReason, FILE_DESCRIPTOR_SET, Failure, v1};
@@ -160,7 +161,17 @@ impl Context {
 
     /// Proposes one command. Returns its answer and the revision of that answer. A refusal without a log entry is
     /// returned as a failure.
-    async fn propose_one(&self, mut command: Command, at: Instant) -> Result<(Answer, u64), Failure> {
+    async fn propose_one(&self, command: Command, at: Instant) -> Result<(Answer, u64), Failure> {
+        self.propose_sent(command, None, at).await
+    }
+
+    /// As [`Context::propose_one`], for a command on a reservation.
+    async fn propose_sent(
+        &self,
+        mut command: Command,
+        by: Option<Sender>,
+        at: Instant,
+    ) -> Result<(Answer, u64), Failure> {
         let hidden = match access::caller() {
             Some(caller) => caller.check(&mut command, self)?,
             None if self.access.is_closed => {
@@ -168,7 +179,7 @@ impl Context {
             }
             None => None,
         };
-        let kind = Kind::of(&command);
+        let (kind, command) = (Kind::of(&command), command.sent_by(by.as_ref()));
         let caller = access::caller();
         let _place = self
             .shares

@@ -89,7 +89,14 @@ impl v1::plans_server::Plans for PlansService {
         &self,
         request: Request<v1::SetCredentialRequest>,
     ) -> Result<Response<v1::SetCredentialResponse>, Status> {
-        self.cx.answer(self.propose_credential(request).await)
+        self.cx.answer(self.propose_credential(request, Command::SetCredential).await)
+    }
+
+    async fn set_forwarding_credential(
+        &self,
+        request: Request<v1::SetCredentialRequest>,
+    ) -> Result<Response<v1::SetCredentialResponse>, Status> {
+        self.cx.answer(self.propose_credential(request, Command::SetForwardingCredential).await)
     }
 
     async fn remove_credential(

@@ -2,7 +2,8 @@
 
 use bytes::Bytes;
 use holdfast_proto::answers::{encode_answer, encode_batched_answer};
-use holdfast_proto::commands::decode_batched;
+use holdfast_proto::commands::{decode_batched, decode_sender};
+
 use holdfast_proto::fast::{self, Asked, Decision, Detail, Head, Reply, Want};
 use holdfast_proto::limits::MESSAGE_BYTES_MAX;
 use holdfast_proto::{ErrorReason, Failure, FieldError, v1};
@@ -68,9 +69,18 @@ impl Wire for BatchWire {
             let wire =
                 wire.map_err(|error| FieldError::new("message", format!("cannot be read: {error}")))?;
             let want = Want { receipt: true, quota: wire.want_quota, digest: wire.want_digest };
-            let head =
-                Head { correlation: wire.correlation, deadline_ms: wire.deadline_ms, want, start: None };
-            Ok(Asked { head, command: decode_batched(&wire) })
+            let mut head = Head {
+                correlation: wire.correlation,
+                deadline_ms: wire.deadline_ms,
+                want,
+                start: None,
+                by: None,
+            };
+            let command = decode_sender(wire.by_gateway, wire.caller_tenant.as_deref()).and_then(|by| {
+                head.by = by;
+                decode_batched(&wire)
+            });
+            Ok(Asked { head, command })
         }))
     }
 

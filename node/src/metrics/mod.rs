@@ -5,8 +5,10 @@
 
 mod sample;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use parking_lot::Mutex;
 use prometheus_client::encoding::{EncodeLabelSet, prometheus_text};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -14,8 +16,10 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::{Registry, Unit};
 
+use holdfast_ceiling::Figure;
 use holdfast_ledger::Command;
 use holdfast_ledger::answer::{Answer, Refusal, Rejection};
+use holdfast_ledger::query::CeilingUse;
 use holdfast_proto::ErrorReason;
 
 use sample::LatestSample;
@@ -27,6 +31,8 @@ pub struct Metrics {
     commands: [[Counter; OUTCOMES.len()]; COMMANDS.len()],
     failures: Family<ByReason, Counter>,
     rejections: Family<ByLimit, Counter>,
+    /// Refusals by the ceilings of the ledger.
+    ledger_refusals: Mutex<BTreeMap<&'static str, u64>>,
     sample: Arc<LatestSample>,
     /// Open connections of clients, without those that are turned away.
     pub connections: Gauge,
@@ -64,8 +70,8 @@ struct ByLimit {
     reason: &'static str,
 }
 
-const COMMANDS: [&str; 8] =
-    ["reserve", "start", "settle", "release", "renew", "report_unknown", "correct", "other"];
+const COMMANDS: [&str; 9] =
+    ["reserve", "start", "settle", "release", "renew", "report_unknown", "correct", "report", "other"];
 const OUTCOMES: [&str; 3] = ["done", "refused", "failed"];
 
 /// Which of `COMMANDS` a command is counted as.
@@ -78,7 +84,7 @@ impl Kind {
 
     /// The kind of a command.
     pub fn of(command: &Command) -> Kind {
-        Kind(match command {
+        Kind(match command.plain() {
             Command::Reserve(_) => 0,
             Command::Start(_) => 1,
             Command::Settle(_) => 2,
@@ -86,7 +92,8 @@ impl Kind {
             Command::Renew(_) => 4,
             Command::ReportUnknown(_) => 5,
             Command::Correct(_) => 6,
-            _ => 7,
+            Command::Report(_) => 7,
+            _ => 8,
         })
     }
 }
@@ -103,6 +110,7 @@ impl Metrics {
             commands,
             failures: Family::default(),
             rejections: Family::default(),
+            ledger_refusals: Mutex::default(),
             sample: Arc::default(),
             connections: Gauge::default(),
             connections_refused: Counter::default(),
@@ -149,13 +157,27 @@ impl Metrics {
         match answer {
             Answer::Refused(refusal) => {
                 self.commands[usize::from(kind.0)][1].inc();
-                if let Refusal::Rejected(rejection) = refusal {
-                    self.count_rejection(rejection);
+                match refusal {
+                    Refusal::Rejected(rejection) => self.count_rejection(rejection),
+                    Refusal::Overloaded { ceiling } | Refusal::OverShare { ceiling } => {
+                        *self.ledger_refusals.lock().entry(ceiling).or_default() += 1
+                    }
+                    _ => {}
                 }
             }
             _ => {
                 self.commands[usize::from(kind.0)][0].inc();
             }
+        }
+    }
+
+    /// A ceiling of the ledger, with the refusals that this node has answered.
+    pub fn figure_of(&self, CeilingUse { name, used, max }: CeilingUse) -> Figure {
+        Figure {
+            name,
+            used,
+            max,
+            refusals: Some(self.ledger_refusals.lock().get(name).copied().unwrap_or(0)),
         }
     }
 

@@ -118,7 +118,7 @@ impl Refuser {
             }
             match book.preview(reserve, at_ms) {
                 // A log entry may carry the epoch bounds that the book lacks. A full book must show in the log.
-                Some(Refusal::Overloaded { .. }) => {}
+                Some(Refusal::Overloaded { .. } | Refusal::OverShare { .. }) => {}
                 Some(refusal) => {
                     self.suspect(&reserve.request, &refusal);
                     refused.push((*place, Refused { refusal, revision, at_ms }));
@@ -170,7 +170,7 @@ impl Drop for ReservesUnderWay {
 }
 
 fn reserve_of(command: &Command) -> Option<&Reserve> {
-    match command {
+    match command.plain() {
         Command::Reserve(reserve) => Some(reserve),
         _ => None,
     }
@@ -181,7 +181,7 @@ fn level_of(refusal: &Refusal) -> Option<Level> {
     match refusal {
         Refusal::Rejected(rejection) => Some(rejection.level),
         // The whole book is full, and only log entries make room.
-        Refusal::Overloaded { .. } => None,
+        Refusal::Overloaded { .. } | Refusal::OverShare { .. } => None,
         // A program that sends one wrong request sends more: its clock is off, it reuses ids, or its route is not in
         // the plan. All users of a tenant probably use the same program.
         _ => Some(Level::Tenant),
@@ -310,7 +310,7 @@ mod tests {
             assert_eq!(refuser.suspects(&commands), [1], "{refusal:?}");
         }
         let refuser = Refuser::default();
-        let full = Refusal::Overloaded { ceiling: "RESERVATIONS_OPEN_MAX" };
+        let full = Refusal::Overloaded { ceiling: "open_reservations" };
         refuser.note(&[reserve(1, "acme", 1, 1)], &[Answer::Refused(full)]);
         assert_eq!(refuser.suspects(&[reserve(2, "acme", 1, 1)]), Vec::<usize>::new());
     }

@@ -67,7 +67,8 @@ impl Face for NodeFace {
     fn metrics(&self) -> String {
         let status = self.cx.node.status();
         let room = self.cx.node.disk_room();
-        let counts = self.cx.node.replica().read(|book| book.counts());
+        let (counts, of_ledger) = self.cx.node.replica().read(|book| (book.counts(), book.ceilings()));
+        let of_ledger = of_ledger.into_iter().map(|ceiling| self.cx.metrics.figure_of(ceiling));
         let unknown_age_ms_max =
             counts.oldest_unknown_ms.map_or(0, |since| status.ledger_ms.saturating_sub(since));
         let deliveries = &self.cx.deliveries;
@@ -86,7 +87,7 @@ impl Face for NodeFace {
             snapshot_index: status.snapshot_index.unwrap_or(0),
             revision: status.revision,
             generation: status.generation,
-            ceilings: self.cx.shares.all.figures(),
+            ceilings: of_ledger.chain(self.cx.shares.all.figures()).collect(),
             queue_depth: status.queued_commands as u64,
             open: vec![
                 (State::Reserved, counts.reserved),

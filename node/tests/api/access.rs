@@ -21,31 +21,31 @@ use crate::client::{PLAN, failure};
 use crate::cluster::{Cluster, eventually};
 
 /// The secret of the first admin.
-const ADMIN: &str = "hf_first-admin_secret";
+pub const ADMIN: &str = "hf_first-admin_secret";
 
-fn closed(config: &mut NodeConfig) {
+pub fn closed(config: &mut NodeConfig) {
     config.access.mode = AccessMode::Closed;
     config.access.admin_hash = SecretHash::of(ADMIN).0.iter().map(|byte| format!("{byte:02x}")).collect();
 }
 
 /// A client with this credential.
-async fn with(cluster: &Cluster, secret: &str) -> Client {
+pub async fn with(cluster: &Cluster, secret: &str) -> Client {
     let endpoints = cluster.configs.iter().map(|config| &config.client.listen);
     Client::builder(endpoints).token(secret).connect().await.unwrap()
 }
 
-fn set(id: &str, holder: Holder) -> SetCredential {
+pub fn set(id: &str, holder: Holder) -> SetCredential {
     let secret_hash = SecretHash::of(&format!("hf_{id}_secret"));
     let credential = Credential { secret_hash, holder, label: String::new(), expires_at_ms: None };
     SetCredential { id: id.parse().unwrap(), credential, actor: "somebody".parse().unwrap() }
 }
 
-fn tenant(name: &str) -> Holder {
+pub fn tenant(name: &str) -> Holder {
     Holder::Tenant { tenant: name.parse().unwrap(), user: None }
 }
 
 /// Makes a credential. Returns a client with it.
-async fn hired(cluster: &Cluster, by: &Client, id: &str, holder: Holder) -> Client {
+pub async fn hired(cluster: &Cluster, by: &Client, id: &str, holder: Holder) -> Client {
     by.set_credential(&set(id, holder)).await.unwrap();
     with(cluster, &format!("hf_{id}_secret")).await
 }
@@ -72,7 +72,7 @@ async fn call(channel: Channel, path: &str) -> Result<(), Status> {
 }
 
 /// An answer on the HTTP port.
-async fn page(address: &str, path: &str, headers: &str) -> String {
+pub async fn page(address: &str, path: &str, headers: &str) -> String {
     let mut stream = TcpStream::connect(address).await.unwrap();
     let request = format!("GET {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n{headers}\r\n");
     stream.write_all(request.as_bytes()).await.unwrap();
@@ -128,12 +128,12 @@ async fn without_a_credential_only_health_checks_and_probes_answer() {
 }
 
 /// What a caller learns from a refusal, without the revision.
-fn told(error: CallError) -> (ErrorReason, String, Option<State>) {
+pub fn told(error: CallError) -> (ErrorReason, String, Option<State>) {
     let failure = error.failure().unwrap_or_else(|| panic!("{error}")).clone();
     (failure.reason, failure.message, failure.facts.state)
 }
 
-fn start(id: ReservationId) -> Command {
+pub fn start(id: ReservationId) -> Command {
     Command::Start(Start { id, operation: "op".parse().unwrap() })
 }
 

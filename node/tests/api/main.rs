@@ -17,6 +17,7 @@ mod lifecycle;
 mod limits;
 mod lists;
 mod members;
+mod neighbours;
 mod quota_lines;
 mod refusals;
 mod reservations;

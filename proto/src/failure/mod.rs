@@ -91,6 +91,31 @@ impl Failure {
         failure.with_retry_after(crate::limits::OVERLOADED_RETRY_MS).with_metadata("ceiling", ceiling)
     }
 
+    /// The tenant has its share of a ceiling of the ledger. Other tenants are served.
+    pub fn over_share(ceiling: &str) -> Self {
+        let message = format!("this tenant has used its share of {ceiling}; try again later");
+        let failure = Failure::new(ErrorReason::Overloaded, message)
+            .with_retry_after(holdfast_ledger::limits::SHARE_RETRY_MS);
+        failure.with_metadata("ceiling", ceiling).with_metadata("share", "tenant")
+    }
+
+    /// Whether it is [`Failure::over_share`].
+    pub fn is_over_share(&self) -> bool {
+        self.reason == ErrorReason::Overloaded && self.facts.metadata.contains_key("share")
+    }
+
+    /// A caller wants to change a reservation that a gateway runs itself.
+    pub fn run_by_gateway() -> Self {
+        let message =
+            "a gateway runs this request and books its usage; a caller can only read its reservation";
+        Failure::new(ErrorReason::Denied, message).with_metadata("run_by", "gateway")
+    }
+
+    /// Whether it is [`Failure::run_by_gateway`]. Unlike other denials, it is a decision of the ledger on the reservation.
+    pub fn is_run_by_gateway(&self) -> bool {
+        self.reason == ErrorReason::Denied && self.facts.metadata.contains_key("run_by")
+    }
+
     /// Adds the ledger's revision.
     #[must_use]
     pub fn at_revision(mut self, revision: u64) -> Self {

@@ -92,6 +92,18 @@ impl From<&Refusal> for Failure {
                 Failure::new(ErrorReason::Conflict, message).with_metadata("shard_state", state.as_str())
             }
             Refusal::Overloaded { ceiling } => Failure::overloaded(ceiling),
+            Refusal::OverShare { ceiling } => Failure::over_share(ceiling),
+            Refusal::RunByGateway => Failure::run_by_gateway(),
+            Refusal::NoDispute => Failure::new(
+                ErrorReason::NotFound,
+                "no disputed usage with this id waits for an operator; `holdfast events` shows what was decided",
+            ),
+            Refusal::DisputeGrew { bookings } => {
+                let message = format!(
+                    "the dispute has {bookings} bookings now; look at its amounts again before you confirm it"
+                );
+                Failure::new(ErrorReason::Conflict, message).with_metadata("bookings", bookings)
+            }
             Refusal::Rejected(rejection) => rejection.into(),
         }
     }

@@ -1,6 +1,8 @@
 //! Commands: `FastCommand`.
 
-use holdfast_ledger::command::{Correct, Release, Renew, ReportUnknown, Request, Reserve, Settle, Start};
+use holdfast_ledger::command::{
+    Correct, Release, Renew, ReportUnknown, Request, Reserve, Sender, Settle, Start,
+};
 use holdfast_ledger::ids::OperationId;
 use holdfast_ledger::{Amounts, Command, ReservationId};
 
@@ -8,7 +10,7 @@ use crate::by_hand::{
     Fields, Malformed, Value, put_amounts, put_bytes, put_message, put_number, put_present, read_amounts,
     read_name,
 };
-use crate::commands::{check_attempt, check_request};
+use crate::commands::{check_attempt, check_request, decode_sender, encode_sender};
 use crate::field::{FieldError, InField, fixed, required};
 use crate::v1::batch_command::Command as Wire;
 
@@ -23,6 +25,8 @@ pub struct Head {
     pub want: Want,
     /// For a reserve: also start the reservation, with this operation.
     pub start: Option<OperationId>,
+    /// Who the message says sends the command.
+    pub by: Option<Sender>,
 }
 
 /// What an answer should have.
@@ -159,6 +163,11 @@ pub fn put_command(out: &mut Vec<u8>, head: &Head, command: CommandRef<'_>) {
         put_number(out, 12, head.want.receipt.into());
         put_number(out, 13, head.want.quota.into());
         put_number(out, 14, head.want.digest.into());
+        let (by_gateway, caller_tenant) = encode_sender(head.by.as_ref());
+        put_number(out, 15, by_gateway.into());
+        if let Some(tenant) = caller_tenant {
+            put_bytes(out, 16, tenant.as_bytes());
+        }
     });
 }
 
@@ -208,6 +217,7 @@ struct Fragments<'a> {
 pub fn read_command(bytes: &[u8]) -> Result<Asked, FieldError> {
     let mut head = Head::default();
     let mut found = Fragments::default();
+    let (mut by_gateway, mut caller_tenant) = (false, None);
     let mut fields = Fields(bytes);
     while let Some(field) = fields.next_field()? {
         match field {
@@ -226,8 +236,18 @@ pub fn read_command(bytes: &[u8]) -> Result<Asked, FieldError> {
             (12, Value::Number(number)) => head.want.receipt = number != 0,
             (13, Value::Number(number)) => head.want.quota = number != 0,
             (14, Value::Number(number)) => head.want.digest = number != 0,
-            (1..=14, _) => return Err(Malformed.into()),
+            (15, Value::Number(number)) => by_gateway = number != 0,
+            (16, Value::Bytes(bytes)) => {
+                caller_tenant = Some(std::str::from_utf8(bytes).map_err(|_| Malformed)?)
+            }
+            (1..=16, _) => return Err(Malformed.into()),
             _ => {}
+        }
+    }
+    if by_gateway || caller_tenant.is_some() {
+        match decode_sender(by_gateway, caller_tenant) {
+            Ok(by) => head.by = by,
+            Err(error) => return Ok(Asked { head, command: Err(error) }),
         }
     }
     let command = match found.kind {

@@ -126,6 +126,23 @@ pub struct ReceiptExtras {
     /// The operator who resolved it. Absent: it ended by itself or by a settlement.
     #[prost(string, optional, tag = "5")]
     pub resolved_by: ::core::option::Option<::prost::alloc::string::String>,
+    /// A gateway runs the request, or has measured its usage, itself. A caller can read the reservation, and cannot change it.
+    #[prost(bool, tag = "6")]
+    pub by_gateway: bool,
+    /// It is a report of usage: it held nothing.
+    #[prost(bool, tag = "7")]
+    pub reported: bool,
+    /// Its usage was unknown for so long that its slots have returned.
+    #[prost(bool, tag = "8")]
+    pub slots_returned: bool,
+    /// Its usage was unknown for so long that it was settled as held. The executor's settlement counts as the correction.
+    #[prost(bool, tag = "9")]
+    pub settled_as_held: bool,
+    /// The part of the usage that global limits, and the tenant's limits, have booked as disputed and not as spent.
+    #[prost(message, optional, tag = "10")]
+    pub disputed_global: ::core::option::Option<Amounts>,
+    #[prost(message, optional, tag = "11")]
+    pub disputed_tenant: ::core::option::Option<Amounts>,
 }
 /// The correction of an estimated settlement.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -819,7 +836,7 @@ pub struct WatchEventsResponse {
     pub next: u64,
 }
 /// An event. Fields that its kind does not have are absent.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Event {
     /// The sequence number: from 1 and without gaps over all events.
     #[prost(uint64, tag = "1")]
@@ -895,6 +912,9 @@ pub struct Event {
     pub shard: ::core::option::Option<::prost::alloc::string::String>,
     #[prost(string, optional, tag = "51")]
     pub gateway: ::core::option::Option<::prost::alloc::string::String>,
+    /// DISPUTED, DISPUTE_CONFIRMED, DISPUTE_VOIDED: the largest disputed amount of each unit. `reservation` names the dispute.
+    #[prost(message, optional, tag = "60")]
+    pub disputed: ::core::option::Option<Amounts>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetQuotaRequest {
@@ -955,6 +975,13 @@ pub struct FreezeInForce {
     pub reason: ::prost::alloc::string::String,
     #[prost(string, optional, tag = "5")]
     pub limit: ::core::option::Option<::prost::alloc::string::String>,
+    /// The booking that was the breach, and its whole usage in the breached unit. 0: not known.
+    #[prost(string, optional, tag = "6")]
+    pub reservation: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(enumeration = "Unit", tag = "7")]
+    pub unit: i32,
+    #[prost(uint64, tag = "8")]
+    pub used: u64,
 }
 /// A boost that runs: an operator has raised the limit for some time.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1031,6 +1058,9 @@ pub struct QuotaLine {
     /// They are part of `limit`.
     #[prost(message, repeated, tag = "32")]
     pub boosts: ::prost::alloc::vec::Vec<RunningBoost>,
+    /// Disputed usage of all epochs that waits for an operator. It is not part of `used`.
+    #[prost(uint64, tag = "33")]
+    pub disputed: u64,
 }
 /// Generated client implementations.
 pub mod quotas_client {
@@ -1456,6 +1486,21 @@ pub struct ReserveRequest {
     #[prost(string, optional, tag = "5")]
     pub idempotency_key: ::core::option::Option<::prost::alloc::string::String>,
 }
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReportRequest {
+    /// The sender's ULID. Its time must be as recent as that of a reservation's id.
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    /// Who used what. `amounts` is the usage: `requests` defaults to 1, and 0 is allowed. `minimum` and `hold_ttl_ms` must be absent.
+    #[prost(message, optional, tag = "2")]
+    pub request: ::core::option::Option<Request>,
+    /// While the first report with this key is remembered, the same report with the same key returns its receipt, whatever its id is.
+    #[prost(string, optional, tag = "3")]
+    pub idempotency_key: ::core::option::Option<::prost::alloc::string::String>,
+    /// As in `BatchCommand`.
+    #[prost(bool, tag = "4")]
+    pub by_gateway: bool,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StartRequest {
     #[prost(string, tag = "1")]
@@ -1577,6 +1622,12 @@ pub struct BatchCommand {
     /// Whether to send the subject's quota lines with the answer.
     #[prost(bool, tag = "11")]
     pub want_quota: bool,
+    /// A gateway runs or measures the request itself, so no caller can change its reservation. Ignored with the key of a tenant.
+    #[prost(bool, tag = "12")]
+    pub by_gateway: bool,
+    /// A gateway sends the command for a caller of this tenant. With the key of a tenant, the member knows this by itself.
+    #[prost(string, optional, tag = "13")]
+    pub caller_tenant: ::core::option::Option<::prost::alloc::string::String>,
     #[prost(oneof = "batch_command::Command", tags = "4, 5, 6, 7, 8, 9, 10")]
     pub command: ::core::option::Option<batch_command::Command>,
 }
@@ -1775,6 +1826,15 @@ pub mod ledger_client {
             crate::unary::call(&mut self.inner, super::methods::LEDGER_REPORT_UNKNOWN, request.into_request())
                 .await
         }
+        /// Books usage that happened without a reservation, whatever is left, once for each id. No limit refuses it. The receipt is that
+        /// of a settled reservation that held nothing. Needs rules version 10.
+        pub async fn report(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReportRequest>,
+        ) -> std::result::Result<tonic::Response<super::CommandAnswer>, tonic::Status> {
+            crate::unary::call(&mut self.inner, super::methods::LEDGER_REPORT, request.into_request())
+                .await
+        }
         /// Returns the reservation with an id.
         pub async fn get_reservation(
             &mut self,
@@ -1786,7 +1846,7 @@ pub mod ledger_client {
             crate::unary::call(&mut self.inner, super::methods::LEDGER_GET_RESERVATION, request.into_request())
                 .await
         }
-        /// The commands above, many in one message. Answers come in any order. If the stream ends before a command is answered, its
+        /// The commands above but Report, many in one message. Answers come in any order. If the stream ends before a command is answered, its
         /// outcome is unknown.
         pub async fn batch(
             &mut self,
@@ -1859,6 +1919,12 @@ pub mod ledger_server {
             &self,
             request: tonic::Request<super::ReportUnknownRequest>,
         ) -> std::result::Result<tonic::Response<super::CommandAnswer>, tonic::Status>;
+        /// Books usage that happened without a reservation, whatever is left, once for each id. No limit refuses it. The receipt is that
+        /// of a settled reservation that held nothing. Needs rules version 10.
+        async fn report(
+            &self,
+            request: tonic::Request<super::ReportRequest>,
+        ) -> std::result::Result<tonic::Response<super::CommandAnswer>, tonic::Status>;
         /// Returns the reservation with an id.
         async fn get_reservation(
             &self,
@@ -1873,7 +1939,7 @@ pub mod ledger_server {
             >
             + std::marker::Send
             + 'static;
-        /// The commands above, many in one message. Answers come in any order. If the stream ends before a command is answered, its
+        /// The commands above but Report, many in one message. Answers come in any order. If the stream ends before a command is answered, its
         /// outcome is unknown.
         async fn batch(
             &self,
@@ -2048,6 +2114,19 @@ pub mod ledger_server {
                         |service, request| <T as Ledger>::report_unknown(service, request),
                     )
                 }
+                "/holdfast.v1.Ledger/Report" => {
+                    crate::unary::serve(
+                        crate::unary::server(
+                            self.accept_compression_encodings,
+                            self.send_compression_encodings,
+                            self.max_decoding_message_size,
+                            self.max_encoding_message_size,
+                        ),
+                        &self.inner,
+                        req,
+                        |service, request| <T as Ledger>::report(service, request),
+                    )
+                }
                 "/holdfast.v1.Ledger/GetReservation" => {
                     crate::unary::serve(
                         crate::unary::server(
@@ -2198,6 +2277,11 @@ pub struct FastCommand {
     /// Whether to send the digest of the ledger's state with the answer.
     #[prost(bool, tag = "14")]
     pub want_digest: bool,
+    /// As in `BatchCommand`.
+    #[prost(bool, tag = "15")]
+    pub by_gateway: bool,
+    #[prost(string, optional, tag = "16")]
+    pub caller_tenant: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FastResponse {
@@ -3580,6 +3664,9 @@ pub struct CredentialEntry {
     pub actor: ::prost::alloc::string::String,
     #[prost(enumeration = "HolderRole", tag = "10")]
     pub role: i32,
+    /// The key is for forwarded requests only: its holder can neither reserve nor report.
+    #[prost(bool, tag = "11")]
+    pub forward_only: bool,
 }
 /// A change of a limit that loses its balances.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
@@ -3877,6 +3964,17 @@ pub mod plans_client {
             crate::unary::call(&mut self.inner, super::methods::PLANS_SET_CREDENTIAL, request.into_request())
                 .await
         }
+        /// As SetCredential, for a tenant's key that is for forwarded requests only. SetCredential keeps this. Needs rules version 10.
+        pub async fn set_forwarding_credential(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SetCredentialRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SetCredentialResponse>,
+            tonic::Status,
+        > {
+            crate::unary::call(&mut self.inner, super::methods::PLANS_SET_FORWARDING_CREDENTIAL, request.into_request())
+                .await
+        }
         /// Removes a credential. Its secret no longer works.
         pub async fn remove_credential(
             &mut self,
@@ -4001,6 +4099,14 @@ pub mod plans_server {
         >;
         /// Sets a credential, or replaces its secret. The call has only the secret's hash. It makes no new generation.
         async fn set_credential(
+            &self,
+            request: tonic::Request<super::SetCredentialRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SetCredentialResponse>,
+            tonic::Status,
+        >;
+        /// As SetCredential, for a tenant's key that is for forwarded requests only. SetCredential keeps this. Needs rules version 10.
+        async fn set_forwarding_credential(
             &self,
             request: tonic::Request<super::SetCredentialRequest>,
         ) -> std::result::Result<
@@ -4262,6 +4368,19 @@ pub mod plans_server {
                         &self.inner,
                         req,
                         |service, request| <T as Plans>::set_credential(service, request),
+                    )
+                }
+                "/holdfast.v1.Plans/SetForwardingCredential" => {
+                    crate::unary::serve(
+                        crate::unary::server(
+                            self.accept_compression_encodings,
+                            self.send_compression_encodings,
+                            self.max_decoding_message_size,
+                            self.max_encoding_message_size,
+                        ),
+                        &self.inner,
+                        req,
+                        |service, request| <T as Plans>::set_forwarding_credential(service, request),
                     )
                 }
                 "/holdfast.v1.Plans/RemoveCredential" => {
@@ -4558,6 +4677,105 @@ pub struct Adjustment {
     #[prost(message, optional, tag = "8")]
     pub after: ::core::option::Option<Standing>,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListOpenRequest {
+    /// Absent: all tenants.
+    #[prost(string, optional, tag = "1")]
+    pub tenant: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(message, optional, tag = "2")]
+    pub page: ::core::option::Option<Page>,
+    /// Answer from this member's applied state, without asking the quorum. The answer may be out of date.
+    #[prost(bool, tag = "3")]
+    pub stale: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListOpenResponse {
+    /// The last revision that was applied at the time of the read.
+    #[prost(uint64, tag = "1")]
+    pub revision: u64,
+    /// The instant of the list.
+    #[prost(uint64, tag = "2")]
+    pub at_ms: u64,
+    /// A page may be empty and still have a next one.
+    #[prost(message, repeated, tag = "3")]
+    pub receipts: ::prost::alloc::vec::Vec<Receipt>,
+    /// Where the next page begins, for `page.after`. Empty: there are no more entries.
+    #[prost(string, tag = "4")]
+    pub next: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListDisputesRequest {
+    #[prost(message, optional, tag = "1")]
+    pub page: ::core::option::Option<Page>,
+    /// Answer from this member's applied state, without asking the quorum. The answer may be out of date.
+    #[prost(bool, tag = "2")]
+    pub stale: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListDisputesResponse {
+    /// The last revision that was applied at the time of the read.
+    #[prost(uint64, tag = "1")]
+    pub revision: u64,
+    #[prost(message, repeated, tag = "2")]
+    pub disputes: ::prost::alloc::vec::Vec<Dispute>,
+    /// Where the next page begins, for `page.after`. Empty: there are no more entries.
+    #[prost(string, tag = "3")]
+    pub next: ::prost::alloc::string::String,
+}
+/// The part of a breach that shared limits have not booked as spent.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Dispute {
+    /// The reservation or report of its first booking.
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub tenant: ::prost::alloc::string::String,
+    /// Absent: its bookings name no user, or different ones.
+    #[prost(string, optional, tag = "3")]
+    pub user: ::core::option::Option<::prost::alloc::string::String>,
+    /// The plan's route. Absent: its bookings are of different routes.
+    #[prost(string, optional, tag = "4")]
+    pub route: ::core::option::Option<::prost::alloc::string::String>,
+    /// Ledger time of its first booking.
+    #[prost(uint64, tag = "5")]
+    pub at_ms: u64,
+    /// The number of settlements, reports and corrections that have added to it.
+    #[prost(uint64, tag = "6")]
+    pub bookings: u64,
+    #[prost(message, repeated, tag = "7")]
+    pub amounts: ::prost::alloc::vec::Vec<DisputedAmount>,
+}
+/// What is disputed on one account.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DisputedAmount {
+    #[prost(message, optional, tag = "1")]
+    pub subject: ::core::option::Option<LimitSubject>,
+    #[prost(enumeration = "Unit", tag = "2")]
+    pub unit: i32,
+    /// Start of the accounting epoch; absent: `continuous`.
+    #[prost(uint64, optional, tag = "3")]
+    pub epoch_start_ms: ::core::option::Option<u64>,
+    /// Decimal text, since sums have 128 bits.
+    #[prost(string, tag = "4")]
+    pub amount: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ResolveDisputeRequest {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    /// Set: confirms the usage, if the dispute still has this number of bookings, and is a CONFLICT otherwise. Absent: voids it.
+    #[prost(uint64, optional, tag = "2")]
+    pub confirm_bookings: ::core::option::Option<u64>,
+    #[prost(string, tag = "3")]
+    pub actor: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub reason: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ResolveDisputeResponse {
+    #[prost(uint64, tag = "1")]
+    pub revision: u64,
+}
 /// Generated client implementations.
 pub mod operations_client {
     #![allow(
@@ -4696,6 +4914,39 @@ pub mod operations_client {
             crate::unary::call(&mut self.inner, super::methods::OPERATIONS_RESOLVE_UNKNOWN, request.into_request())
                 .await
         }
+        /// Reservations that are open, in no useful order.
+        pub async fn list_open(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListOpenRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListOpenResponse>,
+            tonic::Status,
+        > {
+            crate::unary::call(&mut self.inner, super::methods::OPERATIONS_LIST_OPEN, request.into_request())
+                .await
+        }
+        /// Disputed usage that waits for an operator, by id.
+        pub async fn list_disputes(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListDisputesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListDisputesResponse>,
+            tonic::Status,
+        > {
+            crate::unary::call(&mut self.inner, super::methods::OPERATIONS_LIST_DISPUTES, request.into_request())
+                .await
+        }
+        /// Confirms or voids disputed usage. NOT_FOUND: it does not wait any more.
+        pub async fn resolve_dispute(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ResolveDisputeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ResolveDisputeResponse>,
+            tonic::Status,
+        > {
+            crate::unary::call(&mut self.inner, super::methods::OPERATIONS_RESOLVE_DISPUTE, request.into_request())
+                .await
+        }
         /// Books an adjustment exactly once: a repeated call with the same id and content returns the same receipt.
         pub async fn adjust(
             &mut self,
@@ -4750,6 +5001,30 @@ pub mod operations_server {
             &self,
             request: tonic::Request<super::ResolveUnknownRequest>,
         ) -> std::result::Result<tonic::Response<super::CommandAnswer>, tonic::Status>;
+        /// Reservations that are open, in no useful order.
+        async fn list_open(
+            &self,
+            request: tonic::Request<super::ListOpenRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListOpenResponse>,
+            tonic::Status,
+        >;
+        /// Disputed usage that waits for an operator, by id.
+        async fn list_disputes(
+            &self,
+            request: tonic::Request<super::ListDisputesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListDisputesResponse>,
+            tonic::Status,
+        >;
+        /// Confirms or voids disputed usage. NOT_FOUND: it does not wait any more.
+        async fn resolve_dispute(
+            &self,
+            request: tonic::Request<super::ResolveDisputeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ResolveDisputeResponse>,
+            tonic::Status,
+        >;
         /// Books an adjustment exactly once: a repeated call with the same id and content returns the same receipt.
         async fn adjust(
             &self,
@@ -4896,6 +5171,45 @@ pub mod operations_server {
                         &self.inner,
                         req,
                         |service, request| <T as Operations>::resolve_unknown(service, request),
+                    )
+                }
+                "/holdfast.v1.Operations/ListOpen" => {
+                    crate::unary::serve(
+                        crate::unary::server(
+                            self.accept_compression_encodings,
+                            self.send_compression_encodings,
+                            self.max_decoding_message_size,
+                            self.max_encoding_message_size,
+                        ),
+                        &self.inner,
+                        req,
+                        |service, request| <T as Operations>::list_open(service, request),
+                    )
+                }
+                "/holdfast.v1.Operations/ListDisputes" => {
+                    crate::unary::serve(
+                        crate::unary::server(
+                            self.accept_compression_encodings,
+                            self.send_compression_encodings,
+                            self.max_decoding_message_size,
+                            self.max_encoding_message_size,
+                        ),
+                        &self.inner,
+                        req,
+                        |service, request| <T as Operations>::list_disputes(service, request),
+                    )
+                }
+                "/holdfast.v1.Operations/ResolveDispute" => {
+                    crate::unary::serve(
+                        crate::unary::server(
+                            self.accept_compression_encodings,
+                            self.send_compression_encodings,
+                            self.max_decoding_message_size,
+                            self.max_encoding_message_size,
+                        ),
+                        &self.inner,
+                        req,
+                        |service, request| <T as Operations>::resolve_dispute(service, request),
                     )
                 }
                 "/holdfast.v1.Operations/Adjust" => {
@@ -8785,9 +9099,14 @@ pub mod calendar {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LogCommand {
+    /// Who sends the command. Without effect before rules version 10, so members that skip these fields have the same state.
+    #[prost(bool, tag = "16")]
+    pub by_gateway: bool,
+    #[prost(string, optional, tag = "17")]
+    pub caller_tenant: ::core::option::Option<::prost::alloc::string::String>,
     #[prost(
         oneof = "log_command::Command",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 20, 25, 26, 30, 31, 40, 41, 42, 43, 50, 55"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 20, 25, 26, 30, 31, 40, 41, 42, 43, 50, 55, 60, 61, 62"
     )]
     pub command: ::core::option::Option<log_command::Command>,
 }
@@ -8850,6 +9169,13 @@ pub mod log_command {
         /// Since rules version 6.
         #[prost(message, tag = "55")]
         RetireMember(super::LogRetireMember),
+        /// Since rules version 10.
+        #[prost(message, tag = "60")]
+        Report(super::LogReport),
+        #[prost(message, tag = "61")]
+        ResolveDispute(super::LogResolveDispute),
+        #[prost(message, tag = "62")]
+        SetForwardingCredential(super::LogSetCredential),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -9116,6 +9442,27 @@ pub struct LogRetireMember {
     #[prost(bytes = "bytes", tag = "2")]
     pub disk_id: ::prost::bytes::Bytes,
 }
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LogReport {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub id: ::prost::bytes::Bytes,
+    #[prost(message, optional, tag = "2")]
+    pub request: ::core::option::Option<Request>,
+    #[prost(string, optional, tag = "3")]
+    pub idempotency_key: ::core::option::Option<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LogResolveDispute {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub id: ::prost::bytes::Bytes,
+    /// Absent: voided.
+    #[prost(uint64, optional, tag = "2")]
+    pub confirm_bookings: ::core::option::Option<u64>,
+    #[prost(string, tag = "3")]
+    pub actor: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub reason: ::prost::alloc::string::String,
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LogTick {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -9131,7 +9478,7 @@ pub struct LogRaiseRules {
 pub struct SnapshotRecord {
     #[prost(
         oneof = "snapshot_record::Record",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 20, 25, 30, 40, 41, 42, 50, 51, 55"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 20, 25, 30, 40, 41, 42, 50, 51, 55, 60"
     )]
     pub record: ::core::option::Option<snapshot_record::Record>,
 }
@@ -9185,6 +9532,9 @@ pub mod snapshot_record {
         /// Since rules version 6.
         #[prost(message, tag = "55")]
         RetiredMember(super::StoredRetiredMember),
+        /// Since rules version 10.
+        #[prost(message, tag = "60")]
+        Dispute(super::StoredDispute),
     }
 }
 /// A 128-bit number: high · 2^64 + low. Absent: 0.
@@ -9460,6 +9810,12 @@ pub struct StoredColumns {
     pub forfeited: ::core::option::Option<Wide>,
     #[prost(message, optional, tag = "16")]
     pub overdraft_repaid: ::core::option::Option<Wide>,
+    #[prost(message, optional, tag = "17")]
+    pub disputed: ::core::option::Option<Wide>,
+    #[prost(message, optional, tag = "18")]
+    pub confirmed: ::core::option::Option<Wide>,
+    #[prost(message, optional, tag = "19")]
+    pub voided: ::core::option::Option<Wide>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StoredClosedAccount {
@@ -9557,6 +9913,9 @@ pub struct StoredTombstone {
     pub at_ms: u64,
     #[prost(uint64, tag = "4")]
     pub forget_at_ms: u64,
+    /// The tenant of the caller that released the id.
+    #[prost(string, optional, tag = "5")]
+    pub tenant: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StoredFreeze {
@@ -9578,6 +9937,9 @@ pub struct StoredFreeze {
     pub actor: ::core::option::Option<::prost::alloc::string::String>,
     #[prost(string, tag = "8")]
     pub reason: ::prost::alloc::string::String,
+    /// The whole usage of the breach in `unit`.
+    #[prost(uint64, tag = "9")]
+    pub used: u64,
 }
 /// The shadow lane's decisions on a route.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -9643,6 +10005,8 @@ pub struct StoredCredential {
     pub set_at_ms: u64,
     #[prost(string, tag = "5")]
     pub actor: ::prost::alloc::string::String,
+    #[prost(bool, tag = "6")]
+    pub forward_only: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StoredGateway {
@@ -9771,7 +10135,7 @@ pub struct StoredEvent {
     pub revision: u64,
     #[prost(
         oneof = "stored_event::Kind",
-        tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 20, 25, 30, 35, 40, 41, 42, 43"
+        tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 20, 25, 30, 35, 40, 41, 42, 43, 60"
     )]
     pub kind: ::core::option::Option<stored_event::Kind>,
 }
@@ -9821,6 +10185,9 @@ pub mod stored_event {
         ShardRunTwice(super::EventShardRunTwice),
         #[prost(message, tag = "43")]
         ShardKeySet(super::EventShardKeySet),
+        /// Since rules version 10.
+        #[prost(message, tag = "60")]
+        Dispute(super::EventDispute),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -10086,6 +10453,102 @@ pub struct StoredRetiredMember {
     #[prost(uint64, tag = "3")]
     pub at_ms: u64,
 }
+/// Disputed usage that waits for an operator.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct StoredDispute {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub id: ::prost::bytes::Bytes,
+    #[prost(string, tag = "2")]
+    pub tenant: ::prost::alloc::string::String,
+    #[prost(string, optional, tag = "3")]
+    pub user: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "4")]
+    pub route: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(uint64, tag = "5")]
+    pub at_ms: u64,
+    #[prost(uint64, tag = "6")]
+    pub bookings: u64,
+    /// It takes all further bookings of its tenant on these accounts.
+    #[prost(bool, tag = "7")]
+    pub is_sum: bool,
+    #[prost(message, repeated, tag = "8")]
+    pub legs: ::prost::alloc::vec::Vec<StoredDisputedLeg>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StoredDisputedLeg {
+    /// Slot of the lineage.
+    #[prost(uint32, tag = "1")]
+    pub lineage: u32,
+    /// Number of the account within the lineage.
+    #[prost(uint32, tag = "2")]
+    pub account: u32,
+    #[prost(message, optional, tag = "3")]
+    pub amount: ::core::option::Option<Wide>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct EventDispute {
+    #[prost(enumeration = "event_dispute::Step", tag = "1")]
+    pub step: i32,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub id: ::prost::bytes::Bytes,
+    #[prost(string, tag = "3")]
+    pub tenant: ::prost::alloc::string::String,
+    #[prost(string, optional, tag = "4")]
+    pub user: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "5")]
+    pub route: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(message, optional, tag = "6")]
+    pub amounts: ::core::option::Option<Amounts>,
+    #[prost(string, optional, tag = "7")]
+    pub actor: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, tag = "8")]
+    pub reason: ::prost::alloc::string::String,
+}
+/// Nested message and enum types in `EventDispute`.
+pub mod event_dispute {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Step {
+        Unspecified = 0,
+        Opened = 1,
+        Confirmed = 2,
+        Voided = 3,
+    }
+    impl Step {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "STEP_UNSPECIFIED",
+                Self::Opened => "STEP_OPENED",
+                Self::Confirmed => "STEP_CONFIRMED",
+                Self::Voided => "STEP_VOIDED",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "STEP_UNSPECIFIED" => Some(Self::Unspecified),
+                "STEP_OPENED" => Some(Self::Opened),
+                "STEP_CONFIRMED" => Some(Self::Confirmed),
+                "STEP_VOIDED" => Some(Self::Voided),
+                _ => None,
+            }
+        }
+    }
+}
 /// The kind of a lineage's limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -10142,6 +10605,8 @@ pub mod methods {
         Method::new("/holdfast.v1.Ledger/Release");
     pub const LEDGER_REPORT_UNKNOWN: Method<super::ReportUnknownRequest, super::CommandAnswer> =
         Method::new("/holdfast.v1.Ledger/ReportUnknown");
+    pub const LEDGER_REPORT: Method<super::ReportRequest, super::CommandAnswer> =
+        Method::new("/holdfast.v1.Ledger/Report");
     pub const LEDGER_GET_RESERVATION: Method<super::GetReservationRequest, super::GetReservationResponse> =
         Method::new("/holdfast.v1.Ledger/GetReservation");
     pub const USAGE_LIST_TOP: Method<super::ListTopRequest, super::ListTopResponse> =
@@ -10174,6 +10639,8 @@ pub mod methods {
         Method::new("/holdfast.v1.Plans/ListWebhooks");
     pub const PLANS_SET_CREDENTIAL: Method<super::SetCredentialRequest, super::SetCredentialResponse> =
         Method::new("/holdfast.v1.Plans/SetCredential");
+    pub const PLANS_SET_FORWARDING_CREDENTIAL: Method<super::SetCredentialRequest, super::SetCredentialResponse> =
+        Method::new("/holdfast.v1.Plans/SetForwardingCredential");
     pub const PLANS_REMOVE_CREDENTIAL: Method<super::RemoveCredentialRequest, super::SetCredentialResponse> =
         Method::new("/holdfast.v1.Plans/RemoveCredential");
     pub const PLANS_LIST_CREDENTIALS: Method<super::ListCredentialsRequest, super::ListCredentialsResponse> =
@@ -10190,6 +10657,12 @@ pub mod methods {
         Method::new("/holdfast.v1.Operations/ListUnknown");
     pub const OPERATIONS_RESOLVE_UNKNOWN: Method<super::ResolveUnknownRequest, super::CommandAnswer> =
         Method::new("/holdfast.v1.Operations/ResolveUnknown");
+    pub const OPERATIONS_LIST_OPEN: Method<super::ListOpenRequest, super::ListOpenResponse> =
+        Method::new("/holdfast.v1.Operations/ListOpen");
+    pub const OPERATIONS_LIST_DISPUTES: Method<super::ListDisputesRequest, super::ListDisputesResponse> =
+        Method::new("/holdfast.v1.Operations/ListDisputes");
+    pub const OPERATIONS_RESOLVE_DISPUTE: Method<super::ResolveDisputeRequest, super::ResolveDisputeResponse> =
+        Method::new("/holdfast.v1.Operations/ResolveDispute");
     pub const OPERATIONS_ADJUST: Method<super::AdjustRequest, super::AdjustResponse> =
         Method::new("/holdfast.v1.Operations/Adjust");
     pub const MEMBERS_STATUS: Method<super::StatusRequest, super::StatusResponse> =
@@ -10279,8 +10752,12 @@ crate::unary::messages! {
     IssueShardsResponse
     ListCredentialsRequest
     ListCredentialsResponse
+    ListDisputesRequest
+    ListDisputesResponse
     ListMembersRequest
     ListMembersResponse
+    ListOpenRequest
+    ListOpenResponse
     ListPlansRequest
     ListPlansResponse
     ListShardKeysRequest
@@ -10319,10 +10796,13 @@ crate::unary::messages! {
     RemoveShardKeyResponse
     RenewRequest
     ReplaceMemberRequest
+    ReportRequest
     ReportTrafficRequest
     ReportTrafficResponse
     ReportUnknownRequest
     ReserveRequest
+    ResolveDisputeRequest
+    ResolveDisputeResponse
     ResolveUnknownRequest
     RollbackRequest
     SetCredentialRequest

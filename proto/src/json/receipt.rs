@@ -7,10 +7,14 @@ use super::words::{bytes_hex, epoch, level, reason, state, tier, undecided, unit
 use super::{instant, lane, put_u64};
 use crate::v1;
 
+/// The name of the schema of receipts.
+pub const RECEIPT_SCHEMA: &str = "limitReservation.v1";
+
 /// The receipt of a reservation, as of a revision.
 pub fn receipt_document(revision: u64, receipt: &v1::Receipt) -> Value {
     let mut object = Map::new();
     let mut text = |name: &str, value: Value| drop(object.insert(name.to_owned(), value));
+    text("schema", RECEIPT_SCHEMA.into());
     text("id", receipt.id.clone().into());
     text("state", state(receipt.state).into());
     text("tenant", receipt.tenant.clone().into());
@@ -29,6 +33,15 @@ pub fn receipt_document(revision: u64, receipt: &v1::Receipt) -> Value {
     text("estimated", extras.estimated.into());
     text("resolved_by", extras.resolved_by.clone().into());
     text("correction", extras.correction.as_ref().map_or(Value::Null, correction_document));
+    text("by_gateway", extras.by_gateway.into());
+    text("reported", extras.reported.into());
+    text("slots_returned", extras.slots_returned.into());
+    text("settled_as_held", extras.settled_as_held.into());
+    let (global, tenant) = (extras.disputed_global.as_ref(), extras.disputed_tenant.as_ref());
+    let disputed = global
+        .or(tenant)
+        .map(|_| json!({"global": amounts_document(global), "tenant": amounts_document(tenant)}));
+    text("disputed", disputed.into());
     text("lane", lane(receipt.shadow.is_some()).into());
     text("shadow", receipt.shadow.as_ref().map_or(Value::Null, shadow_document));
     text("legs", receipt.legs.iter().map(leg_document).collect());
@@ -52,7 +65,7 @@ pub fn receipt_document(revision: u64, receipt: &v1::Receipt) -> Value {
 
 /// An id that was released before anything was reserved under it.
 pub fn tombstone_document(revision: u64, id: ReservationId) -> Value {
-    json!({"id": id.to_string(), "state": "RELEASED", "tombstone": true, "revision": revision})
+    json!({"schema": RECEIPT_SCHEMA, "id": id.to_string(), "state": "RELEASED", "tombstone": true, "revision": revision})
 }
 
 /// The shadow lane's decision, with its tier, limit or cause.
@@ -73,7 +86,7 @@ fn shadow_document(decision: &v1::ShadowDecision) -> Value {
     }
 }
 
-fn amounts_document(amounts: Option<&v1::Amounts>) -> Value {
+pub(super) fn amounts_document(amounts: Option<&v1::Amounts>) -> Value {
     let mut object = Map::new();
     for part in amounts.into_iter().flat_map(|amounts| &amounts.amounts) {
         put_u64(&mut object, &unit(part.unit), part.amount);

@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use holdfast_ledger::command::{
-    AdvanceWebhook, Correct, Freeze, PublishPlan, Release, RemoveCredential, Renew, ReportUnknown, Reserve,
-    ResolveUnknown, RollBack, SetCredential, SetTenant, SetWebhook, Settle, Start, Unfreeze, UnreadablePlan,
+    AdvanceWebhook, Correct, Freeze, PublishPlan, Release, RemoveCredential, Renew, Report, ReportUnknown,
+    Reserve, ResolveUnknown, RollBack, SetCredential, SetTenant, SetWebhook, Settle, Start, Unfreeze,
+    UnreadablePlan,
 };
 use holdfast_ledger::plan::{Plan, PlanError};
 use holdfast_ledger::rules::RULES_VERSION_MAX;
@@ -13,6 +14,7 @@ use holdfast_ledger::webhook::Webhook;
 use holdfast_ledger::{Command, ReservationId};
 
 use crate::amounts::{amounts_or_none, none_if_empty};
+use crate::commands::{decode_sender, encode_sender};
 use crate::field::{FieldError, InField, fixed, name, optional_name, required};
 use crate::operators::decode_scope;
 use crate::tenants::optional_record;
@@ -29,7 +31,13 @@ pub(crate) fn decode_id(field: &str, bytes: &[u8]) -> Result<ReservationId, Fiel
 
 impl From<&Command> for v1::LogCommand {
     fn from(command: &Command) -> Self {
-        v1::LogCommand { command: Some(encode(command)) }
+        let by = if let Command::Sent { by, .. } = command { Some(by) } else { None };
+        let (by_gateway, caller_tenant) = encode_sender(by);
+        v1::LogCommand {
+            command: Some(encode(command)),
+            by_gateway,
+            caller_tenant: caller_tenant.map(str::to_owned),
+        }
     }
 }
 
@@ -37,7 +45,11 @@ impl TryFrom<&v1::LogCommand> for Command {
     type Error = FieldError;
 
     fn try_from(wire: &v1::LogCommand) -> Result<Self, FieldError> {
-        decode(required("command", wire.command.as_ref())?)
+        let command = decode(required("command", wire.command.as_ref())?)?;
+        Ok(match decode_sender(wire.by_gateway, wire.caller_tenant.as_deref())? {
+            Some(by) => Command::Sent { by, command: Box::new(command) },
+            None => command,
+        })
     }
 }
 
@@ -133,13 +145,15 @@ fn encode(command: &Command) -> Wire {
                 cursor: *cursor,
             })
         }
-        Command::SetCredential(SetCredential { id, credential, actor }) => {
-            Wire::SetCredential(v1::LogSetCredential {
-                id: id.as_str().to_owned(),
-                credential: Some(credential.into()),
-                actor: actor.as_str().to_owned(),
-            })
+        Command::SetCredential(set) => Wire::SetCredential(encode_set(set)),
+        Command::SetForwardingCredential(set) => Wire::SetForwardingCredential(encode_set(set)),
+        Command::Sent { by: _, command } => encode(command),
+        Command::Report(report) => {
+            let Report { id, request, key } = report.as_ref();
+            let idempotency_key = key.as_ref().map(|key| key.as_str().to_owned());
+            Wire::Report(v1::LogReport { id: encode_id(*id), request: Some(request.into()), idempotency_key })
         }
+        Command::ResolveDispute(resolve) => Wire::ResolveDispute(resolve.into()),
         Command::RemoveCredential(RemoveCredential { id, actor }) => {
             Wire::RemoveCredential(v1::LogRemoveCredential {
                 id: id.as_str().to_owned(),
@@ -230,13 +244,14 @@ fn decode(wire: &Wire) -> Result<Command, FieldError> {
             tenant: name("tenant", &wire.tenant)?,
             cursor: wire.cursor,
         }),
-        Wire::SetCredential(wire) => Command::SetCredential(SetCredential {
-            id: name("id", &wire.id)?,
-            credential: required("credential", wire.credential.as_ref())?
-                .try_into()
-                .in_field("credential")?,
-            actor: name("actor", &wire.actor)?,
-        }),
+        Wire::SetCredential(wire) => Command::SetCredential(decode_set(wire)?),
+        Wire::SetForwardingCredential(wire) => Command::SetForwardingCredential(decode_set(wire)?),
+        Wire::Report(wire) => Command::Report(Box::new(Report {
+            id: decode_id("id", &wire.id)?,
+            request: required("request", wire.request.as_ref())?.try_into().in_field("request")?,
+            key: optional_name("idempotency_key", wire.idempotency_key.as_deref())?,
+        })),
+        Wire::ResolveDispute(wire) => Command::ResolveDispute(wire.try_into()?),
         Wire::RemoveCredential(wire) => Command::RemoveCredential(RemoveCredential {
             id: name("id", &wire.id)?,
             actor: name("actor", &wire.actor)?,
@@ -252,6 +267,22 @@ fn decode(wire: &Wire) -> Result<Command, FieldError> {
             rules_version: supported_rules(wire.rules_version)?,
             actor: optional_name("raise_rules.actor", wire.actor.as_deref())?,
         },
+    })
+}
+
+fn encode_set(SetCredential { id, credential, actor }: &SetCredential) -> v1::LogSetCredential {
+    v1::LogSetCredential {
+        id: id.as_str().to_owned(),
+        credential: Some(credential.into()),
+        actor: actor.as_str().to_owned(),
+    }
+}
+
+fn decode_set(wire: &v1::LogSetCredential) -> Result<SetCredential, FieldError> {
+    Ok(SetCredential {
+        id: name("id", &wire.id)?,
+        credential: required("credential", wire.credential.as_ref())?.try_into().in_field("credential")?,
+        actor: name("actor", &wire.actor)?,
     })
 }
 

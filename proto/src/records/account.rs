@@ -30,6 +30,7 @@ macro_rules! columns {
 columns! {
     opening refilled granted corrected shards_back moved_in rule_raise forgiven overdraft_issued
     available reserved spent to_shards carried_forward forfeited overdraft_repaid
+    disputed confirmed voided
 }
 
 impl From<&Account> for v1::StoredAccount {

@@ -106,6 +106,7 @@ fn encode_kind(kind: &EventKind) -> Wire {
                 actor: text(actor.as_str()),
             })
         }
+        EventKind::Dispute(event) => Wire::Dispute(event.as_ref().into()),
         EventKind::Adjusted(receipt) => Wire::Adjusted(adjust::encode_stored(receipt, 0)),
         EventKind::PlanPublished { generation, forced, actor } => {
             Wire::PlanPublished(v1::EventPlanPublished {
@@ -233,6 +234,7 @@ fn decode_kind(wire: Wire) -> Result<EventKind, FieldError> {
             removed: wire.removed,
             actor: name("credential_set.actor", &wire.actor)?,
         },
+        Wire::Dispute(wire) => EventKind::Dispute(Box::new(wire.try_into().in_field("dispute")?)),
         Wire::Adjusted(wire) => {
             EventKind::Adjusted(adjust::decode_stored(wire).in_field("adjusted")?.receipt)
         }

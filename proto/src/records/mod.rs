@@ -66,8 +66,9 @@ impl From<&Record> for v1::SnapshotRecord {
                 epoch_end_ms: closed.epoch_end_ms,
             }),
             Record::Reservation(slot, row) => Wire::Reservation(reservation::encode(*slot, row)),
-            Record::Tombstone(slot, Tombstone { id, at_ms, forget_at_ms }) => {
+            Record::Tombstone(slot, Tombstone { id, tenant, at_ms, forget_at_ms }) => {
                 Wire::Tombstone(v1::StoredTombstone {
+                    tenant: tenant.as_ref().map(|tenant| text(tenant.as_str())),
                     slot: *slot,
                     id: encode_id(*id),
                     at_ms: *at_ms,
@@ -75,6 +76,7 @@ impl From<&Record> for v1::SnapshotRecord {
                 })
             }
             Record::Freeze(freeze) => Wire::Freeze(freeze.into()),
+            Record::Dispute(row) => Wire::Dispute(row.into()),
             Record::Shadow(counts) => Wire::Shadow(counts.into()),
             Record::Adjustment(row) => {
                 Wire::Adjustment(adjust::encode_stored(&row.receipt, row.forget_at_ms))
@@ -116,11 +118,13 @@ impl TryFrom<v1::SnapshotRecord> for Record {
             Wire::Reservation(wire) => {
                 Record::Reservation(wire.slot, reservation::decode(wire).in_field("reservation")?)
             }
-            Wire::Tombstone(v1::StoredTombstone { slot, id, at_ms, forget_at_ms }) => {
+            Wire::Tombstone(v1::StoredTombstone { slot, id, tenant, at_ms, forget_at_ms }) => {
+                let tenant = optional_name("tombstone.tenant", tenant.as_deref())?;
                 let id = decode_id("tombstone.id", &id)?;
-                Record::Tombstone(slot, Tombstone { id, at_ms, forget_at_ms })
+                Record::Tombstone(slot, Tombstone { id, tenant, at_ms, forget_at_ms })
             }
             Wire::Freeze(wire) => Record::Freeze(wire.try_into().in_field("freeze")?),
+            Wire::Dispute(wire) => Record::Dispute(wire.try_into().in_field("dispute")?),
             Wire::Shadow(wire) => Record::Shadow(wire.try_into().in_field("shadow")?),
             Wire::Adjustment(wire) => Record::Adjustment(adjust::decode_stored(wire).in_field("adjustment")?),
             Wire::Webhook(wire) => Record::Webhook(wire.try_into().in_field("webhook")?),
@@ -255,7 +259,8 @@ impl From<&Freeze> for v1::StoredFreeze {
         let Freeze { scope, at_ms, cause } = freeze;
         let head = v1::StoredFreeze { scope: Some(scope.into()), at_ms: *at_ms, ..Default::default() };
         match cause {
-            FreezeCause::Breach { reservation, limit, level, unit } => v1::StoredFreeze {
+            FreezeCause::Breach { reservation, limit, level, unit, used } => v1::StoredFreeze {
+                used: *used,
                 limit: text(limit.as_str()),
                 level: level.number(),
                 unit: unit.number(),
@@ -280,6 +285,7 @@ impl TryFrom<v1::StoredFreeze> for Freeze {
                 limit: name("limit", &wire.limit)?,
                 level: word("level", wire.level)?,
                 unit: word("unit", wire.unit)?,
+                used: wire.used,
             },
         };
         Ok(Freeze { scope: decode_scope(wire.scope.as_ref())?, at_ms: wire.at_ms, cause })

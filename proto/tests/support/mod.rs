@@ -1,5 +1,6 @@
 //! Random ledger values from a seed: every variant, edge values of every number, absent and present options.
 
+mod neighbours;
 mod shards;
 mod traffic;
 
@@ -343,7 +344,8 @@ impl Random {
 
     /// Any command.
     pub fn command(&mut self) -> Command {
-        match self.0.random_range(0..22) {
+        match self.0.random_range(0..25) {
+            22.. => self.neighbours_command(),
             21 => Command::RetireMember(RetireMember { node_id: self.number(), disk_id: self.wide() }),
             20 => self.traffic_command(),
             19 => self.shard_command(),
@@ -437,6 +439,11 @@ impl Random {
             key: self.maybe(Random::name),
             resolved_by: self.maybe(Random::name),
             estimate: self.maybe(|random| Estimate { correction: random.maybe(Random::correction) }),
+            by_gateway: self.flip(),
+            reported: self.flip(),
+            slots_returned: self.flip(),
+            settled_as_held: self.flip(),
+            disputed: self.maybe(|random| Box::new(random.excess())),
         }
     }
 
@@ -498,7 +505,7 @@ impl Random {
             5 => Refusal::IdInFuture { latest_ms: self.number() },
             6 => Refusal::GenerationMismatch { generation: self.number() },
             7 => Refusal::Destructive { losses: vec![self.limit_loss()] },
-            8 => Refusal::Overloaded { ceiling: "ACCOUNTS_MAX" },
+            8 => Refusal::Overloaded { ceiling: "accounts" },
             9 => Refusal::AdjustmentConflict,
             10 => Refusal::EpochClosed { running_start_ms: self.maybe(Random::number) },
             _ => Refusal::Rejected(self.rejection()),
@@ -571,6 +578,9 @@ impl Random {
             carried_forward: self.wide(),
             forfeited: self.wide(),
             overdraft_repaid: self.wide(),
+            disputed: self.wide(),
+            confirmed: self.wide(),
+            voided: self.wide(),
         }
     }
 
@@ -675,7 +685,8 @@ impl Random {
 
     pub fn event_kind(&mut self) -> EventKind {
         let lineage = Arc::new(self.lineage_key());
-        match self.0.random_range(0..16) {
+        match self.0.random_range(0..17) {
+            16 => self.dispute_event(),
             15 => self.shard_event(),
             13 => EventKind::CredentialSet {
                 id: self.name(),
@@ -741,6 +752,7 @@ impl Random {
             used: self.number(),
             held: self.number(),
             in_shards: self.number(),
+            disputed: self.number(),
             limit_amount: self.maybe(Random::number),
             remaining: self.maybe(Random::number),
             ratio_ppm: self.number(),
@@ -758,7 +770,8 @@ impl Random {
     /// Any row of a snapshot.
     pub fn record(&mut self) -> Record {
         let slot = self.0.random();
-        match self.0.random_range(0..18) {
+        match self.0.random_range(0..19) {
+            18 => Record::Dispute(self.dispute()),
             17 => Record::RetiredMember(RetiredMember {
                 node_id: self.number(),
                 disk_id: self.wide(),
@@ -770,6 +783,7 @@ impl Random {
                 id: self.name(),
                 credential: self.credential(),
                 created_at_ms: self.number(),
+                forward_only: self.flip(),
                 set_at_ms: self.number(),
                 actor: self.name(),
             }),
@@ -825,7 +839,12 @@ impl Random {
             6 => Record::Reservation(slot, self.reservation_row()),
             7 => Record::Tombstone(
                 slot,
-                Tombstone { id: self.id(), at_ms: self.number(), forget_at_ms: self.number() },
+                Tombstone {
+                    id: self.id(),
+                    tenant: self.maybe(Random::name),
+                    at_ms: self.number(),
+                    forget_at_ms: self.number(),
+                },
             ),
             8 => Record::Freeze(FreezeRow {
                 scope: self.freeze_scope(),
@@ -833,6 +852,7 @@ impl Random {
                 cause: match self.flip() {
                     true => FreezeCause::Operator { actor: self.name(), reason: self.text() },
                     false => FreezeCause::Breach {
+                        used: self.number(),
                         reservation: self.id(),
                         limit: self.name(),
                         level: self.one_of(&LEVELS),

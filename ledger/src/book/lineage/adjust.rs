@@ -139,7 +139,7 @@ impl Lineage {
             return Err(invalid("boost.until_ms", format!("is more than {BOOST_MS_MAX} ms ahead")));
         }
         if self.operated.as_ref().is_some_and(|known| known.boosts.len() >= BOOSTS_PER_LINEAGE_MAX) {
-            return Err(Refusal::Overloaded { ceiling: "BOOSTS_PER_LINEAGE_MAX" });
+            return Err(Refusal::Overloaded { ceiling: "boosts" });
         }
         self.operate(|operated| operated.boosts.push(boost));
         if self.bucket().is_none() {

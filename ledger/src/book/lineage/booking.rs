@@ -56,6 +56,15 @@ impl Lineage {
         self.overrun(amount, None, sink);
     }
 
+    /// As [`Lineage::charge`], on a closed account of the lineage.
+    pub(crate) fn charge_closed(&mut self, closed: &mut Account, amount: u128, sink: &mut Sink) {
+        closed.columns.spent += amount;
+        if self.is_of_epoch(closed.number) {
+            self.past_used += amount as i128;
+        }
+        self.overrun_closed(closed, amount, None, sink);
+    }
+
     /// Covers usage that was not held: from `available` first, the rest becomes debt.
     fn overrun(&mut self, over: u128, reservation: Option<ReservationId>, sink: &mut Sink) {
         if self.is_unlimited() {

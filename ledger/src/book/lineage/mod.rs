@@ -60,6 +60,7 @@ impl Columns {
             + self.rule_raise
             + self.forgiven
             + self.overdraft_issued
+            + self.disputed
     }
 
     /// The right side of the account equation (C1).
@@ -71,6 +72,7 @@ impl Columns {
             + self.carried_forward
             + self.forfeited
             + self.overdraft_repaid
+            + self.disputed
     }
 
     /// The columns that nearly every account uses.
@@ -94,6 +96,11 @@ impl Columns {
         ]
     }
 
+    /// The columns of disputed usage. They too are nearly always all 0.
+    pub(crate) fn of_disputes(&self) -> [u128; 3] {
+        [self.disputed, self.confirmed, self.voided]
+    }
+
     /// The account's part of `used` in C7. Negative if it holds the correction of an earlier account's usage.
     pub(crate) fn used(&self) -> i128 {
         (self.spent + self.reserved + self.to_shards) as i128 - (self.corrected + self.shards_back) as i128
@@ -106,7 +113,7 @@ impl Columns {
 
     /// Whether anything happened on the account besides opening and closing.
     pub(crate) fn is_active(&self) -> bool {
-        let moved = [self.spent, self.reserved, self.to_shards, self.corrected, self.moved_in];
+        let moved = [self.spent, self.reserved, self.to_shards, self.corrected, self.moved_in, self.disputed];
         moved.iter().any(|column| *column != 0) || self.overdraft_issued != 0 || self.overdraft_repaid != 0
     }
 
@@ -128,10 +135,13 @@ impl Columns {
         self.carried_forward += columns.carried_forward;
         self.forfeited += columns.forfeited;
         self.overdraft_repaid += columns.overdraft_repaid;
+        self.disputed += columns.disputed;
+        self.confirmed += columns.confirmed;
+        self.voided += columns.voided;
     }
 
     /// Every column with its name, in one fixed order.
-    pub(crate) fn named(&self) -> [(&'static str, u128); 16] {
+    pub(crate) fn named(&self) -> [(&'static str, u128); 19] {
         [
             ("opening", self.opening),
             ("refilled", self.refilled),
@@ -149,6 +159,9 @@ impl Columns {
             ("carried_forward", self.carried_forward),
             ("forfeited", self.forfeited),
             ("overdraft_repaid", self.overdraft_repaid),
+            ("disputed", self.disputed),
+            ("confirmed", self.confirmed),
+            ("voided", self.voided),
         ]
     }
 }
@@ -281,6 +294,11 @@ fn write_shards(amount: u128, out: &mut RowBytes) {
 pub(crate) fn write_columns(columns: &Columns, out: &mut RowBytes) {
     out.put_wide(columns.usual());
     out.put_rare(columns.rare());
+    // Nothing is written without disputed usage, so that such a book has the same digest as under earlier rules versions.
+    if columns.disputed != 0 {
+        out.put_u8(60);
+        out.put_wide(columns.of_disputes());
+    }
 }
 
 pub(crate) fn write_key(key: &LineageKey, out: &mut RowBytes) {

@@ -84,11 +84,7 @@ impl Lineage {
         closed.columns.shards_back += back;
         self.credit_closed(closed, back, sink);
         if over > 0 {
-            closed.columns.spent += over;
-            if self.is_of_epoch(closed.number) {
-                self.past_used += over as i128;
-            }
-            self.overrun_closed(closed, over, None, sink);
+            self.charge_closed(closed, over, sink);
         }
     }
 }

@@ -7,18 +7,18 @@ use super::prices::read_prices;
 use super::reader::{Fields, Place, Problems, shorten};
 use super::records::{Declarations, read_overrides, read_record};
 use super::routes::read_routes;
-use super::scalars::{note_currency, read_duration_ms, read_name, read_whole};
+use super::scalars::{note_currency, read_duration_ms, read_name, read_percent, read_whole};
 use super::{PLAN_SCHEMA, ZoneData};
 use crate::ids::TierId;
 use crate::limits::{
-    DURATION_MS_MAX, EVENTS_KEPT_MS, EVENTS_KEPT_MS_MIN, EXPIRING_GRACE_MS, EXPIRING_GRACE_MS_MAX,
-    ID_WINDOW_MS, ID_WINDOW_MS_MAX, ID_WINDOW_MS_MIN, STATEMENTS_KEPT_MS, STATEMENTS_KEPT_MS_MIN,
-    TIERS_PER_PLAN_MAX, WEIGHT_MAX,
+    CEILING_MIN, DURATION_MS_MAX, EVENTS_KEPT_MS, EVENTS_KEPT_MS_MIN, EXPIRING_GRACE_MS,
+    EXPIRING_GRACE_MS_MAX, ID_WINDOW_MS, ID_WINDOW_MS_MAX, ID_WINDOW_MS_MIN, STATEMENTS_KEPT_MS,
+    STATEMENTS_KEPT_MS_MIN, TIERS_PER_PLAN_MAX, WEIGHT_MAX,
 };
-use crate::plan::{Overrides, Plan};
-use crate::rules::STATEMENTS_KEPT;
+use crate::plan::{Ceilings, Overrides, Plan};
+use crate::rules::{NEIGHBOURS, STATEMENTS_KEPT};
 
-const KEYS: [&str; 12] = [
+const KEYS: [&str; 13] = [
     "schema",
     "currency",
     "prices",
@@ -26,6 +26,7 @@ const KEYS: [&str; 12] = [
     "expiring_grace",
     "events_kept",
     "statements_kept",
+    "ceilings",
     "routes",
     "limits",
     "tiers",
@@ -85,6 +86,8 @@ pub(super) fn read_plan(root: &Place<'_>, problems: &mut Problems, zones: &ZoneD
         .get_since(problems, "statements_kept", STATEMENTS_KEPT)
         .and_then(|place| read_duration_ms(place, problems, STATEMENTS_KEPT_MS_MIN, DURATION_MS_MAX))
         .unwrap_or(STATEMENTS_KEPT_MS);
+    let ceilings = fields.get_since(problems, "ceilings", NEIGHBOURS);
+    let ceilings = ceilings.map(|place| read_ceilings(place, problems)).unwrap_or_default();
     let limits = declared.into_values().flatten().collect();
     if currency.is_none() && fields.get("currency").is_some() {
         problems.forget("but the plan has no \"currency\"");
@@ -103,6 +106,7 @@ pub(super) fn read_plan(root: &Place<'_>, problems: &mut Problems, zones: &ZoneD
         expiring_grace_ms,
         events_kept_ms,
         statements_kept_ms,
+        ceilings,
         needs: std::mem::take(&mut problems.needs),
     }
 }
@@ -114,6 +118,24 @@ pub(super) fn read_schema(fields: &Fields<'_>, problems: &mut Problems, wanted: 
         && text != wanted
     {
         place.complain(problems, format!("must be {wanted}, is {:?}", shorten(text)));
+    }
+}
+
+/// A plan can only lower a ceiling: the defaults are the sizes that the book's tables are made for.
+fn read_ceilings(place: &Place<'_>, problems: &mut Problems) -> Ceilings {
+    let fields = place.fields(problems, &["tenant_share", "open_reservations", "reservations", "accounts"]);
+    let usual = Ceilings::default();
+    let share = fields.get("tenant_share").and_then(|place| read_percent(place, problems, 1));
+    let mut lowered = |key: &str, most: usize| {
+        let given =
+            fields.get(key).and_then(|place| read_whole(place, problems, CEILING_MIN as u64, most as u64));
+        given.map_or(most, |given| given as usize)
+    };
+    Ceilings {
+        tenant_share_percent: share.unwrap_or(usual.tenant_share_percent),
+        open_reservations: lowered("open_reservations", usual.open_reservations),
+        reservations: lowered("reservations", usual.reservations),
+        accounts: lowered("accounts", usual.accounts),
     }
 }
 

@@ -12,10 +12,10 @@ use crate::limits::{
     ROUTES_PER_PLAN_MAX, SHARD_SHARE_PERCENT, SHARD_TTL_MS, USAGE_DEADLINE_MS, USAGE_DEADLINE_MS_MAX,
 };
 use crate::plan::{Emergency, Match, Rollout, RolloutBy, Route};
-use crate::rules::EMERGENCY_SHARDS;
+use crate::rules::{EMERGENCY_SHARDS, NEIGHBOURS};
 use crate::unit::{Amounts, Unit};
 
-const KEYS: [&str; 16] = [
+const KEYS: [&str; 17] = [
     "name",
     "match",
     "estimator",
@@ -24,6 +24,7 @@ const KEYS: [&str; 16] = [
     "hold_ttl_max",
     "usage_deadline",
     "usage_deadline_max",
+    "settle_unknown_after",
     "correction_window",
     "priority",
     "debt_max",
@@ -104,6 +105,9 @@ fn read_route(place: &Place<'_>, problems: &mut Problems, currency: Option<&str>
         .get("correction_window")
         .and_then(|place| read_duration_ms(place, problems, 1, CORRECTION_WINDOW_MS_MAX))
         .unwrap_or(CORRECTION_WINDOW_MS);
+    let settle_unknown_after_ms = fields
+        .get_since(problems, "settle_unknown_after", NEIGHBOURS)
+        .and_then(|place| read_duration_ms(place, problems, 1, DURATION_MS_MAX));
     let priority =
         fields.get("priority").and_then(|place| read_whole(place, problems, 0, u64::from(u32::MAX)));
     let rollout = fields.get("rollout").and_then(|place| read_rollout(place, problems)).unwrap_or_default();
@@ -125,6 +129,7 @@ fn read_route(place: &Place<'_>, problems: &mut Problems, currency: Option<&str>
         hold_ttl_ms_max,
         usage_deadline_ms,
         usage_deadline_ms_max,
+        settle_unknown_after_ms,
         correction_window_ms,
         priority: priority.and_then(|priority| u32::try_from(priority).ok()).unwrap_or(0),
         debt_max,

@@ -14,6 +14,8 @@ pub(in crate::api) struct Caller {
     pub(super) name: ActorName,
     /// The only tenant that it may call for, and perhaps the only user. `None`: all.
     pub(super) subject: Option<(TenantId, Option<UserId>)>,
+    /// Whether its key is for forwarded requests only.
+    pub(super) forward_only: bool,
     /// The secret that proved the role. `None`: a certificate did.
     pub(super) secret: Option<SecretHash>,
 }
@@ -43,6 +45,7 @@ impl Caller {
             role: holder.into(),
             name: ActorName::new(row.id.as_str()).ok()?,
             subject,
+            forward_only: row.forward_only,
             secret: Some(row.credential.secret_hash),
         })
     }
@@ -77,7 +80,7 @@ impl Caller {
             _ => ActorName::new(name),
         };
         let name = actor.map_err(|error| wrong(format!("has a name that {error}")))?;
-        Ok(Caller { role, name, subject, secret: None })
+        Ok(Caller { role, name, subject, forward_only: false, secret: None })
     }
 
     /// The tenant whose shares the caller uses. `None` for the platform's own callers.
@@ -177,7 +180,7 @@ mod tests {
         let tenant: TenantId = "acme".parse().unwrap();
         let subject = Some((tenant.clone(), Some(user("ada"))));
         let name = "k1".parse().unwrap();
-        let caller = Caller { role: Role::Caller, name, subject, secret: None };
+        let caller = Caller { role: Role::Caller, name, subject, forward_only: false, secret: None };
         assert!(caller.check_subject(&tenant, Some(&user("ada"))).is_ok());
         assert!(caller.check_subject(&tenant, Some(&user("bob"))).is_err());
         assert!(caller.check_subject(&tenant, None).is_err());

@@ -42,6 +42,13 @@ impl Caller {
             let message = format!("{name} has the role {role}, which cannot do this");
             return Err(Failure::new(ErrorReason::Denied, message));
         }
+        if self.forward_only {
+            let message = format!(
+                "{} is a key for forwarded requests only; it can neither reserve nor report",
+                self.name
+            );
+            return Err(Failure::new(ErrorReason::Denied, message));
+        }
         let is_report = |actor: &ActorName| self.role == Role::Gateway && REPORTS.contains(&actor.as_str());
         if let Some(actor) = actor_of(command)
             && *actor != self.name
@@ -62,7 +69,9 @@ impl Caller {
         };
         match command {
             // Otherwise an operator could become an admin.
-            Command::SetCredential(set) if set.credential.holder == Holder::Admin || is_admins(&set.id) => {
+            Command::SetCredential(set) | Command::SetForwardingCredential(set)
+                if set.credential.holder == Holder::Admin || is_admins(&set.id) =>
+            {
                 Role::Admin
             }
             Command::RemoveCredential(remove) if is_admins(&remove.id) => Role::Admin,
@@ -76,8 +85,13 @@ impl Caller {
         if self.subject.is_none() {
             return Ok(None);
         }
-        if let Command::Reserve(reserve) = command {
-            self.check_subject(&reserve.request.tenant, reserve.request.user.as_ref())?;
+        let request = match command {
+            Command::Reserve(reserve) => Some(&reserve.request),
+            Command::Report(report) => Some(&report.request),
+            _ => None,
+        };
+        if let Some(request) = request {
+            self.check_subject(&request.tenant, request.user.as_ref())?;
         }
         let Some(id) = command.reservation() else { return Ok(None) };
         let (revision, subject) = cx.replica().read(|book| {
@@ -97,7 +111,7 @@ impl Caller {
         }
         match command {
             // Nothing can be reserved under the id, as after its release.
-            Command::Reserve(_) => {
+            Command::Reserve(_) | Command::Report(_) => {
                 let refusal = Refusal::WrongState { state: State::Released };
                 return Err(Failure::from(&refusal).at_revision(revision));
             }
@@ -138,7 +152,9 @@ fn actor_of(command: &mut Command) -> Option<&mut ActorName> {
         Command::Unfreeze(unfreeze) => Some(&mut unfreeze.actor),
         Command::Adjust(adjust) => Some(&mut adjust.actor),
         Command::SetWebhook(set) => Some(&mut set.actor),
-        Command::SetCredential(set) => Some(&mut set.actor),
+        Command::SetCredential(set) | Command::SetForwardingCredential(set) => Some(&mut set.actor),
+        Command::ResolveDispute(resolve) => Some(&mut resolve.actor),
+        Command::Sent { command, .. } => actor_of(command),
         Command::RemoveCredential(remove) => Some(&mut remove.actor),
         Command::SetShardKey(set) => Some(&mut set.actor),
         Command::RaiseRules { actor, .. } => actor.as_mut(),
@@ -157,6 +173,7 @@ fn actor_of(command: &mut Command) -> Option<&mut ActorName> {
         | Command::Correct(_)
         | Command::Renew(_)
         | Command::ReportUnknown(_)
+        | Command::Report(_)
         | Command::AdvanceWebhook(_)
         | Command::RegisterGateway(_)
         | Command::ReportTraffic(_)

@@ -20,8 +20,9 @@ use std::time::{Duration, Instant};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use holdfast_ledger::command::Sender;
 use holdfast_ledger::credential::SecretHash;
-use holdfast_ledger::ids::ActorName;
+use holdfast_ledger::ids::{ActorName, TenantId};
 use holdfast_proto::access::{May, Role, of_node_route, of_rpc};
 use holdfast_proto::{ErrorReason, Failure};
 use holdfast_tls::Peer;
@@ -77,6 +78,15 @@ pub(super) struct Admitted {
     pub(super) caller: Option<Arc<Caller>>,
     /// Whether the member would refuse the call if access were closed.
     pub(super) lacks_role: bool,
+    /// The tenant, if the call has the key or the certificate of one. Also set if access is open.
+    pub(super) tenant: Option<TenantId>,
+}
+
+impl Admitted {
+    /// Who sends a command that names `said` as its sender. A tenant's caller cannot pass for anybody else.
+    pub(super) fn sender(&self, said: Option<Sender>) -> Option<Sender> {
+        self.tenant.clone().map(Sender::Caller).or(said)
+    }
 }
 
 /// A call that is being served.
@@ -153,14 +163,16 @@ impl Context {
             if lacks_role {
                 self.metrics.access_unproven.inc();
             }
-            return Ok(Admitted { caller: None, lacks_role });
+            let tenant = found.ok().and_then(|caller| Some(caller.subject?.0));
+            return Ok(Admitted { caller: None, lacks_role, tenant });
         }
         if matches!(found, Err(Unproven::Unknown | Unproven::Expired)) {
             found = self.recognize_soon(claim).await?;
         }
         let failure = match found {
             Ok(caller) if is_allowed(&caller) => {
-                return Ok(Admitted { caller: Some(Arc::new(caller)), lacks_role: false });
+                let tenant = caller.subject.as_ref().map(|(tenant, _)| tenant.clone());
+                return Ok(Admitted { caller: Some(Arc::new(caller)), lacks_role: false, tenant });
             }
             Ok(caller) => denied(&caller, may),
             Err(unproven) => unproven.into(),
@@ -198,7 +210,13 @@ impl Context {
             };
         };
         if let Some((_, name)) = self.access.first_admin.as_ref().filter(|(hash, _)| *hash == secret) {
-            return Ok(Caller { role: Role::Admin, name: name.clone(), subject: None, secret: Some(secret) });
+            return Ok(Caller {
+                role: Role::Admin,
+                name: name.clone(),
+                subject: None,
+                forward_only: false,
+                secret: Some(secret),
+            });
         }
         self.holder_of(&secret)
     }

@@ -1,0 +1,29 @@
+//! Reports of usage that happened without a reservation.
+
+use holdfast_proto::answers::Decided;
+use holdfast_proto::ledger::command::{Report, Sender};
+use holdfast_proto::v1::{self, methods};
+
+use crate::client::Client;
+use crate::core::Kind;
+use crate::error::{CallError, Unknown};
+
+impl Client {
+    /// Books usage that has happened already, on every limit that applies and whatever is left. The receipt is that of a
+    /// settled reservation. Take the time of the id from [`Client::ledger_ms`].
+    ///
+    /// The ledger books an id once. So after an *unknown* outcome, repeat the call with the same report.
+    ///
+    /// # Errors
+    /// - *Invalid* with UNSUPPORTED before rules version 10.
+    /// - *Rejected* with CONFLICT if the id or the key has other content, and with ID_TOO_OLD past the plan's id window.
+    /// - *Unavailable* with OVERLOADED if the tenant has its share of a ceiling. Nothing is booked: report again later.
+    pub async fn report(&self, report: &Report) -> Result<Decided, CallError> {
+        let request = v1::ReportRequest { by_gateway: self.sender == Some(Sender::Gateway), ..report.into() };
+        let answer = self.later_unary(Kind::Repeatable, request, methods::LEDGER_REPORT).await?;
+        // The call succeeded, but this client cannot read the answer.
+        Decided::try_from(answer).map_err(|error| {
+            CallError::Unknown(Box::new(Unknown { command: None, attempts: 1, why: error.to_string() }))
+        })
+    }
+}

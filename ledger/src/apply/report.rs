@@ -1,0 +1,77 @@
+//! Report: book usage that happened without a hold, on every limit that applies, whatever is left.
+//!
+//! The book stores it as a reservation that held 0 and was settled at once. So a repeated report, its receipt and a breach work as
+//! they do for a settlement.
+
+use std::sync::Arc;
+
+use crate::answer::{Refusal, Tier};
+use crate::apply::reserve::{Admission, no_plan, no_route};
+use crate::apply::{Applied, invalid};
+use crate::book::{Book, Ceiling, Legs, Path};
+use crate::command::{Report, Reserve};
+use crate::ids::OperationId;
+use crate::record::Lane;
+use crate::shadow::{ShadowDecision, Undecided};
+use crate::unit::Amounts;
+
+impl Book {
+    /// `by_gateway`: a gateway has measured the usage itself.
+    pub(super) fn apply_report(&mut self, report: &Report, by_gateway: bool) -> Result<Applied, Refusal> {
+        let (id, request, key) = (report.id, report.request.clone(), report.key.clone());
+        let reserve = Reserve { id, attempt: 1, request, request_digest: report.digest(), key };
+        if let Some(found) = self.find_reserved(&reserve) {
+            return self.repeat_reserve(found, &reserve, false);
+        }
+        self.check_fresh(id)?;
+        self.check_ceiling(Ceiling::Reservations, Some(&report.request.tenant))?;
+        if !by_gateway {
+            // No rate limit bounds a caller's reports, and each can make events.
+            self.check_events(&report.request.tenant)?;
+        }
+        let operation = id.to_string().parse().map_err(|error| invalid("id", format!("{error}")))?;
+        let plan = self.generations.plan().ok_or_else(no_plan)?;
+        let (place, mut path) =
+            self.derived.paths.lend(plan, &report.request).ok_or_else(|| no_route(&report.request))?;
+        let answer = self.report_on(&mut path, &reserve, report.used(), operation, by_gateway);
+        self.derived.paths.give_back(place, path);
+        answer
+    }
+
+    fn report_on(
+        &mut self,
+        path: &mut Path,
+        reserve: &Reserve,
+        used: Amounts,
+        operation: OperationId,
+        by_gateway: bool,
+    ) -> Result<Applied, Refusal> {
+        let amounts = used.iter().fold(Amounts::NONE, |nothing, (unit, _)| nothing.with(unit, 0));
+        let unopened = self.touch_path(path, &amounts)?;
+        let (legs, shadow) = match (self.check_new_accounts(&unopened), path.lane) {
+            (Ok(()), Lane::Enforced) => (self.hold_path(path, &amounts, unopened), None),
+            (Ok(()), Lane::Shadow) => (
+                self.hold_path(path, &amounts, unopened),
+                Some(ShadowDecision::Admitted { tier: Tier::Normal }),
+            ),
+            (Err(refusal), Lane::Enforced) => return Err(refusal),
+            (Err(_), Lane::Shadow) => (Legs::new(), Some(ShadowDecision::Undecided(Undecided::AccountsMax))),
+        };
+        let shadow = shadow.map(Arc::new);
+        let admission = Admission {
+            asked: amounts,
+            amounts,
+            tier: Tier::Normal,
+            legs: legs.clone(),
+            shadow,
+            hold_ttl_ms: 0,
+            grace_ms: 0,
+            by_gateway,
+        };
+        let mut row = self.new_reservation(path, reserve, admission);
+        row.extras_mut().reported = true;
+        (row.operation, row.started_at_ms) = (Some(operation), self.header.clock_ms);
+        let slot = self.store_new(&row);
+        Ok(self.book_usage(slot, &mut row, &legs, used))
+    }
+}

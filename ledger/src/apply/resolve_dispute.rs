@@ -1,0 +1,56 @@
+//! Resolve dispute: an operator confirms disputed usage, which makes it ordinary usage, or voids it.
+
+use crate::answer::{Answer, Refusal};
+use crate::book::{Book, Found};
+use crate::dispute::{Dispute, DisputeStep, DisputedLeg, ResolveDispute, Verdict};
+
+impl Book {
+    pub(super) fn apply_resolve_dispute(&mut self, resolve: &ResolveDispute) -> Result<Answer, Refusal> {
+        let dispute = self.disputes.get(&resolve.id).ok_or(Refusal::NoDispute)?.clone();
+        let step = match resolve.verdict {
+            Verdict::Confirm { bookings } if bookings != dispute.bookings => {
+                return Err(Refusal::DisputeGrew { bookings: dispute.bookings });
+            }
+            Verdict::Confirm { .. } => DisputeStep::Confirmed,
+            Verdict::Void => DisputeStep::Voided,
+        };
+        dispute.legs.iter().try_for_each(|leg| self.touch(leg.lineage))?;
+        self.take_dispute(dispute.id);
+        self.tell_of_dispute(&dispute, step, Some(&resolve.actor), &resolve.reason);
+        if step == DisputeStep::Confirmed {
+            dispute.legs.iter().for_each(|leg| self.confirm_leg(leg));
+            self.confirm_on_receipt(&dispute);
+        } else {
+            dispute.legs.iter().for_each(|leg| self.disputed_account(leg).columns.voided += leg.amount);
+        }
+        // The accounts are checked before their last leg goes, which may archive them.
+        self.finish_touched();
+        dispute.legs.iter().for_each(|leg| self.forget_leg(&leg.place()));
+        Ok(Answer::DisputeResolved)
+    }
+
+    /// Books the amount as an operator's charge does, on the account that has disputed it.
+    fn confirm_leg(&mut self, leg: &DisputedLeg) {
+        let debt_before = self.lineages.get(leg.lineage).debt;
+        if self.lineages.get(leg.lineage).current.number == leg.account {
+            self.lineages.get_mut(leg.lineage).charge(leg.amount, &mut self.derived.sink);
+        } else {
+            let closed = self.closed_slot_of(&leg.place());
+            self.note_closed(closed);
+            let account = &mut self.closed.get_mut(closed).account;
+            self.lineages.get_mut(leg.lineage).charge_closed(account, leg.amount, &mut self.derived.sink);
+        }
+        self.disputed_account(leg).columns.confirmed += leg.amount;
+        self.lineages.get_mut(leg.lineage).note_debt(debt_before, self.header.generation);
+        self.put_away(leg.lineage);
+    }
+
+    /// From now on, a correction of the reservation finds all its usage spent on every limit.
+    fn confirm_on_receipt(&mut self, dispute: &Dispute) {
+        if let (Some(Found::Reservation(slot)), false) = (self.find(dispute.id), dispute.is_sum) {
+            let mut row = self.reservations.get(slot);
+            row.extras_mut().disputed = None;
+            self.reservations.put(slot, &row);
+        }
+    }
+}

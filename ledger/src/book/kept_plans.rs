@@ -1,0 +1,86 @@
+//! The old plans that a subject depends on although it has no row.
+//!
+//! A new lineage replays the kept plans, so that it equals one that has been idle since its limit began. A plan is *formative*
+//! if that replay would give something else without it. The book keeps these plans, however many others are published.
+
+use std::collections::BTreeSet;
+
+use crate::book::Book;
+use crate::limits::{CARRY_PLANS_KEPT_MAX, PLANS_KEPT_MAX};
+use crate::plan::{Limit, Plan, Shape};
+use crate::rules::NEIGHBOURS;
+
+impl Book {
+    /// Whether the plan at this place is formative.
+    pub(crate) fn is_plan_formative(&self, place: usize) -> bool {
+        self.header.rules_version >= NEIGHBOURS
+            && self.derived.formative_plans.contains(&self.generations.plans[place].published.generation)
+    }
+
+    /// Call it whenever the kept plans or the known epoch bounds have changed. The result depends on nothing else.
+    pub(crate) fn find_formative_plans(&mut self) {
+        let (plans, mut places) = (&self.generations.plans, BTreeSet::new());
+        // With fewer plans, none is dropped.
+        if let Some(in_force) = plans.last().filter(|_| plans.len() > PLANS_KEPT_MAX) {
+            for limit in &in_force.published.plan.limits {
+                places.extend(self.last_change(limit).into_iter().flatten());
+                places.extend(self.plans_at_rolls(limit));
+            }
+        }
+        self.derived.formative_plans =
+            places.into_iter().map(|place| plans[place].published.generation).collect();
+    }
+
+    fn plan_in(&self, place: usize) -> &Plan {
+        &self.generations.plans[place].published.plan
+    }
+
+    /// The plans before and after the last change whose effect takes time: a bucket fills up to its new burst, and an epoch of
+    /// the old calendar runs to its end.
+    fn last_change(&self, limit: &Limit) -> Option<[usize; 2]> {
+        let is_same = |before: &Plan, after: &Plan| {
+            let (Some(old), Some(new)) = (before.limit(&limit.id), after.limit(&limit.id)) else {
+                return false;
+            };
+            let amounts = |plan: &Plan| {
+                let overrides = plan.tiers.values().chain([&plan.default_user]);
+                overrides.map(|overrides| overrides.get(&limit.id).copied()).collect::<Vec<_>>()
+            };
+            match new.shape {
+                Shape::Bucket { .. } => old.rule == new.rule && amounts(before) == amounts(after),
+                Shape::Period { .. } | Shape::Concurrency => old.shape.calendar() == new.shape.calendar(),
+            }
+        };
+        let mut places = (1..self.generations.plans.len()).rev();
+        places
+            .find(|place| !is_same(self.plan_in(place - 1), self.plan_in(*place)))
+            .map(|place| [place - 1, place])
+    }
+
+    /// The plans under which the last epochs of a total ended, back to one that carried nothing over. What an idle subject
+    /// carries depends on these plans alone.
+    fn plans_at_rolls(&self, limit: &Limit) -> Vec<usize> {
+        let plans = &self.generations.plans;
+        let shape_in = |place: usize| self.plan_in(place).limit(&limit.id).map(|limit| &limit.shape);
+        let carries = |place: usize| matches!(shape_in(place), Some(Shape::Period { carry_over: 1.., .. }));
+        let Some(first) = (0..plans.len()).find(|place| carries(*place)) else { return Vec::new() };
+        let has_roll = |place: &usize| {
+            let (from_ms, until_ms) =
+                (plans[*place].published.published_at_ms, plans[place + 1].published.published_at_ms);
+            let calendar = shape_in(*place).and_then(Shape::calendar).or(limit.shape.calendar());
+            let end_ms = calendar.and_then(|calendar| {
+                let known_ms = self.calendars.first_known_ms(calendar, from_ms).ok()?;
+                self.calendars.end_after(calendar, known_ms).ok()?
+            });
+            end_ms.is_some_and(|end_ms| end_ms <= until_ms)
+        };
+        let mut found = Vec::new();
+        for place in (first..plans.len() - 1).rev().filter(has_roll).take(CARRY_PLANS_KEPT_MAX) {
+            found.push(place);
+            if !carries(place) {
+                break;
+            }
+        }
+        found
+    }
+}

@@ -1,0 +1,240 @@
+//! The rows of disputed usage, and their amounts on the accounts. A dispute has a leg on each of its accounts, so the book keeps
+//! these until an operator has decided.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use xxhash_rust::xxh3::xxh3_128;
+
+use crate::book::bytes::{RowBytes, pair};
+use crate::book::{Book, BookReservation, Counted, Kept, Lineages, raise};
+use crate::dispute::{Dispute, DisputeEvent, DisputeStep, DisputedAmount, DisputedLeg, Excess};
+use crate::event::EventKind;
+use crate::ids::{ActorName, ReservationId, RouteName, TenantId, UserId};
+use crate::limits::DISPUTES_PER_TENANT_MAX;
+use crate::record::{Account, Leg, LineageKey, Subject};
+use crate::unit::Amounts;
+
+/// A tenant, with the (lineage, account) of each leg of a dispute.
+type Accounts = (TenantId, Vec<(u32, u32)>);
+
+/// Derived from the disputes.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct DisputeIndex {
+    /// What waits for an operator, by lineage.
+    open: BTreeMap<Arc<LineageKey>, u128>,
+    /// The disputes that are sums.
+    sums: BTreeSet<(Accounts, ReservationId)>,
+}
+
+fn accounts(tenant: &TenantId, legs: &[DisputedLeg]) -> Accounts {
+    (tenant.clone(), legs.iter().map(|leg| (leg.lineage, leg.account)).collect())
+}
+
+impl DisputeIndex {
+    /// The disputed usage of a lineage that waits for an operator.
+    pub(crate) fn open_on(&self, lineage: &LineageKey) -> u128 {
+        self.open.get(lineage).copied().unwrap_or(0)
+    }
+
+    fn count(&mut self, lineages: &Lineages, row: &Dispute, counted: Counted) {
+        for leg in &row.legs {
+            let key = &lineages.get(leg.lineage).key;
+            let open = match counted {
+                Counted::In => self.open_on(key) + leg.amount,
+                Counted::Out => self.open_on(key) - leg.amount,
+            };
+            match open {
+                0 => self.open.remove(key),
+                _ => self.open.insert(Arc::clone(key), open),
+            };
+        }
+        if row.is_sum {
+            let sum = (accounts(&row.tenant, &row.legs), row.id);
+            match counted {
+                Counted::In => self.sums.insert(sum),
+                Counted::Out => self.sums.remove(&sum),
+            };
+        }
+    }
+
+    fn sum_on(&self, accounts: Accounts) -> Option<ReservationId> {
+        let (first, last) = ((accounts.clone(), ReservationId(0)), (accounts, ReservationId(u128::MAX)));
+        self.sums.range(first..=last).next().map(|(_, id)| *id)
+    }
+}
+
+impl DisputedLeg {
+    /// The account of the leg.
+    pub(crate) fn place(&self) -> Leg {
+        Leg { lineage: self.lineage, account: self.account, amount: 0 }
+    }
+}
+
+impl Dispute {
+    pub(crate) fn hash(&self) -> u128 {
+        let Dispute { id, tenant, user, route, at_ms, bookings, is_sum, legs } = self;
+        let mut out = RowBytes::default();
+        out.put_u8(60);
+        out.put_u128(id.0);
+        out.put_text(tenant.as_str());
+        out.put_optional_text(user.as_ref().map(UserId::as_str));
+        out.put_optional_text(route.as_ref().map(RouteName::as_str));
+        out.put_words([*at_ms, *bookings, u64::from(*is_sum)]);
+        for DisputedLeg { lineage, account, amount } in legs {
+            out.put_u64(pair(*lineage, *account));
+            out.put_u128(*amount);
+        }
+        xxh3_128(out.as_slice())
+    }
+}
+
+impl Book {
+    /// The disputes that wait for an operator, by id. `after`: continues after this one.
+    pub fn disputes_after(&self, after: Option<&ReservationId>) -> impl Iterator<Item = &Dispute> {
+        self.disputes.after(after).map(|(_, dispute)| dispute)
+    }
+
+    /// What a dispute of this book has on each limit.
+    pub fn disputed_amounts(&self, dispute: &Dispute) -> Vec<DisputedAmount> {
+        let named = |leg: &DisputedLeg| {
+            let row = self.lineages.get(leg.lineage);
+            let epoch_start_ms = self.account(&leg.place()).0.epoch_start_ms;
+            DisputedAmount {
+                lineage: Arc::clone(&row.key),
+                unit: row.unit,
+                epoch_start_ms,
+                amount: leg.amount,
+            }
+        };
+        dispute.legs.iter().map(named).collect()
+    }
+
+    pub(crate) fn put_dispute(&mut self, row: Dispute) {
+        self.small_sum = self.small_sum.wrapping_add(row.hash());
+        self.derived.disputes.count(&self.lineages, &row, Counted::In);
+        self.derived.shares.count(Some(&row.tenant), Kept::Dispute, Counted::In);
+        self.disputes.insert(row.id, row);
+    }
+
+    pub(crate) fn take_dispute(&mut self, id: ReservationId) -> Option<Dispute> {
+        let row = self.disputes.remove(&id)?;
+        self.small_sum = self.small_sum.wrapping_sub(row.hash());
+        self.derived.disputes.count(&self.lineages, &row, Counted::Out);
+        self.derived.shares.count(Some(&row.tenant), Kept::Dispute, Counted::Out);
+        Some(row)
+    }
+
+    /// The account of a leg, for changes of its columns of disputed usage and of its number of legs.
+    pub(crate) fn disputed_account(&mut self, leg: &DisputedLeg) -> &mut Account {
+        if self.lineages.get(leg.lineage).current.number == leg.account {
+            return &mut self.lineages.get_mut(leg.lineage).current;
+        }
+        let slot = self.closed_slot_of(&leg.place());
+        &mut self.closed.get_mut(slot).account
+    }
+
+    /// Books the excess of a reservation's usage as disputed.
+    pub(crate) fn dispute(&mut self, row: &BookReservation, excess: &Excess) {
+        let legs = disputed_legs(row, excess);
+        if legs.is_empty() {
+            return;
+        }
+        let Subject { tenant, user, route } = row.hold.subject.as_ref();
+        let is_sum = self.derived.shares.of(Some(tenant), Kept::Dispute) >= DISPUTES_PER_TENANT_MAX;
+        let known = self.take_dispute(row.id).or_else(|| {
+            let sum = self.derived.disputes.sum_on(accounts(tenant, &legs)).filter(|_| is_sum)?;
+            self.take_dispute(sum)
+        });
+        let mut dispute = known.unwrap_or_else(|| Dispute {
+            id: row.id,
+            tenant: tenant.clone(),
+            user: user.clone(),
+            route: Some(route.clone()),
+            at_ms: self.header.clock_ms,
+            bookings: 0,
+            is_sum,
+            legs: Vec::new(),
+        });
+        dispute.bookings += 1;
+        dispute.user.take_if(|known| Some(&*known) != user.as_ref());
+        dispute.route.take_if(|known| known != route);
+        for leg in legs {
+            self.disputed_account(&leg).columns.disputed += leg.amount;
+            match dispute.legs.iter_mut().find(|known| known.place() == leg.place()) {
+                Some(known) => known.amount += leg.amount,
+                None => {
+                    self.disputed_account(&leg).legs += 1;
+                    self.lineages.get_mut(leg.lineage).legs += 1;
+                    dispute.legs.push(leg);
+                }
+            }
+        }
+        if dispute.bookings == 1 {
+            self.tell_of_dispute(&dispute, DisputeStep::Opened, None, "");
+        }
+        self.put_dispute(dispute);
+    }
+
+    /// Voids the part of a reservation's dispute that its correction takes back. A sum stays as it is, for the operator.
+    pub(crate) fn withdraw(&mut self, row: &BookReservation, taken_back: &Excess) {
+        let legs = disputed_legs(row, taken_back);
+        let is_own = !legs.is_empty() && self.disputes.get(&row.id).is_some_and(|dispute| !dispute.is_sum);
+        let Some(mut dispute) = is_own.then(|| self.take_dispute(row.id)).flatten() else { return };
+        let before = dispute.clone();
+        for known in &mut dispute.legs {
+            let Some(leg) = legs.iter().find(|leg| leg.place() == known.place()) else { continue };
+            known.amount -= leg.amount;
+            self.disputed_account(leg).columns.voided += leg.amount;
+        }
+        // The reservation has a leg on these accounts too, so none of them is archived.
+        dispute.legs.extract_if(.., |leg| leg.amount == 0).for_each(|leg| self.forget_leg(&leg.place()));
+        match dispute.legs.is_empty() {
+            true => self.tell_of_dispute(&before, DisputeStep::Voided, None, ""),
+            false => self.put_dispute(dispute),
+        }
+    }
+
+    pub(crate) fn tell_of_dispute(
+        &mut self,
+        dispute: &Dispute,
+        step: DisputeStep,
+        actor: Option<&ActorName>,
+        reason: &str,
+    ) {
+        let mut amounts = Amounts::NONE;
+        dispute
+            .legs
+            .iter()
+            .for_each(|leg| raise(&mut amounts, self.lineages.get(leg.lineage).unit, leg.amount));
+        let Dispute { id, tenant, user, route, .. } = dispute.clone();
+        let (actor, reason) = (actor.cloned(), reason.to_owned());
+        self.push_event(EventKind::Dispute(Box::new(DisputeEvent {
+            step,
+            id,
+            tenant,
+            user,
+            route,
+            amounts,
+            actor,
+            reason,
+        })));
+    }
+
+    /// Compares the index with that of all rows.
+    pub(crate) fn are_disputes_indexed(&self) -> bool {
+        let mut fresh = DisputeIndex::default();
+        self.disputes.values().for_each(|row| fresh.count(&self.lineages, row, Counted::In));
+        fresh == self.derived.disputes
+    }
+}
+
+/// The accounts of a reservation that have a part of the excess.
+fn disputed_legs(row: &BookReservation, excess: &Excess) -> Vec<DisputedLeg> {
+    let legs = row.each_leg().zip(&row.hold.legs).map(|(leg, of)| DisputedLeg {
+        lineage: leg.lineage,
+        account: leg.account,
+        amount: excess.on(of.level, of.unit).into(),
+    });
+    legs.filter(|leg| leg.amount > 0).collect()
+}

@@ -1,0 +1,130 @@
+//! Judges usage beyond a hold before it is booked: whether it is a breach, and how much of it shared limits dispute.
+//!
+//! A limit is *shared* if it is wider than the booking's subject: a global one, or a tenant's if the request names a user.
+
+use crate::answer::LegReceipt;
+use crate::book::{Book, BookReservation};
+use crate::dispute::Excess;
+use crate::plan::{Level, Route};
+use crate::record::{FreezeScope, Lane, Leg, Lineage};
+use crate::rules::NEIGHBOURS;
+use crate::unit::{Amounts, Unit, saturate};
+
+/// Usage past a maximum of the plan.
+pub(crate) struct Breach {
+    pub(crate) unit: Unit,
+    /// The leg whose maximum debt is passed. `None`: the execution hard cap is passed.
+    pub(crate) leg: Option<Leg>,
+    /// False if others have probably made the debt.
+    pub(crate) freezes: bool,
+}
+
+/// How much more a lineage can book until its debt is over `debt_max`. `None`: it never has debt.
+fn room_until(lineage: &Lineage, debt_max: u128) -> Option<u128> {
+    (!lineage.is_unlimited())
+        .then(|| (lineage.current.columns.available + debt_max).saturating_sub(lineage.debt))
+}
+
+/// As [`room_until`], for the maximum debt of the plan. `None` also if there is none.
+fn room_until_breach(lineage: &Lineage, route: &Route) -> Option<u128> {
+    room_until(lineage, lineage.overdraft_max.or(route.debt_max.get(lineage.unit))?.into())
+}
+
+/// What a limit gives in an epoch or in the time of its rate.
+fn own_amount(lineage: &Lineage) -> Option<u128> {
+    lineage.bucket().map(|bucket| bucket.amount.into()).or(lineage.limit())
+}
+
+impl Book {
+    /// The breach that booking `actual` would be. The lineages must be touched. `before`: the usage that a correction replaces.
+    pub(crate) fn find_breach(
+        &self,
+        row: &BookReservation,
+        actual: &Amounts,
+        before: Option<&Amounts>,
+    ) -> Option<Breach> {
+        let route = self.route_of(row)?;
+        let grew = |unit: Unit, amount: u64| {
+            before.is_none_or(|before| before.get(unit).is_none_or(|before| amount > before))
+        };
+        let over_cap = actual.iter().find(|(unit, amount)| {
+            grew(*unit, *amount) && route.execution_max.get(*unit).is_some_and(|cap| *amount > cap)
+        });
+        if let Some((unit, _)) = over_cap {
+            return Some(Breach { unit, leg: None, freezes: true });
+        }
+        let breaches = row.each_leg().zip(&row.hold.legs).filter_map(|(leg, of)| {
+            let booked = before.map_or(Some(leg.amount), |before| before.get(of.unit)).unwrap_or(0);
+            let over = actual.get(of.unit)?.checked_sub(booked).filter(|over| *over > 0)?;
+            let lineage = self.lineages.get(leg.lineage);
+            // Otherwise one tenant could fill the debt of a global limit, and the next small overrun would freeze another.
+            let is_innocent = self.header.rules_version >= NEIGHBOURS
+                && of.level == Level::Global
+                && lineage.debt > 0
+                && over <= booked;
+            let breach = Breach { unit: of.unit, leg: Some(leg), freezes: !is_innocent };
+            (u128::from(over) > room_until_breach(lineage, route)?).then_some(breach)
+        });
+        breaches.min_by_key(|breach| !breach.freezes)
+    }
+
+    /// The part of the usage beyond `booked` that shared limits dispute. The lineages must be touched.
+    #[inline]
+    pub(crate) fn find_excess(&self, row: &BookReservation, actual: &Amounts, booked: &Amounts) -> Excess {
+        let is_over = actual.iter().any(|(unit, used)| used > booked.get(unit).unwrap_or(0));
+        // The shadow lane refuses nobody, so nobody needs protection there.
+        match is_over && self.header.rules_version >= NEIGHBOURS && row.lane() == Lane::Enforced {
+            true => self.excess_of_overrun(row, actual, booked),
+            false => Excess::NONE,
+        }
+    }
+
+    fn excess_of_overrun(&self, row: &BookReservation, actual: &Amounts, booked: &Amounts) -> Excess {
+        let Some(route) = self.route_of(row) else { return Excess::NONE };
+        let is_frozen = self.is_subject_frozen(row);
+        // What a gateway has measured or an operator has stated is real, so its own tenant pays for it.
+        let is_real =
+            row.is_gateways() || row.extras.as_ref().is_some_and(|extras| extras.resolved_by.is_some());
+        let is_tenant_shared = row.hold.subject.user.is_some() && !is_real;
+        Excess::of(|level, unit| {
+            let (used, booked) = (actual.get(unit).unwrap_or(0), booked.get(unit).unwrap_or(0));
+            let legs = || row.each_leg().zip(&row.hold.legs).filter(move |(_, of)| of.unit == unit);
+            let is_shared = level == Level::Global || is_tenant_shared;
+            if used <= booked || !is_shared || !legs().any(|(_, of)| of.level == level) {
+                return 0;
+            }
+            let (execution_max, debt_max) = (route.execution_max.get(unit), route.debt_max.get(unit));
+            let room_of = |(leg, of): (Leg, &LegReceipt)| {
+                let lineage = self.lineages.get(leg.lineage);
+                let by_amount = own_amount(lineage)
+                    .filter(|_| debt_max.is_none() && of.level > level)
+                    .and_then(|amount| match execution_max {
+                        None => room_until(lineage, amount),
+                        // The cap bounds one booking. This bounds many that are just under it.
+                        Some(_) => (lineage.debt > amount).then_some(0),
+                    });
+                by_amount.into_iter().chain(room_until_breach(lineage, route)).min()
+            };
+            let rooms = legs().filter_map(room_of).map(saturate);
+            let rooms = rooms
+                .chain(execution_max.map(|cap| cap.saturating_sub(booked)))
+                .chain(is_frozen.then_some(0));
+            rooms.min().map_or(0, |room| (used - booked).saturating_sub(room))
+        })
+    }
+
+    /// Whether a freeze covers the request of a reservation. The book knows its model and region if a limit is keyed by them.
+    fn is_subject_frozen(&self, row: &BookReservation) -> bool {
+        if self.freezes.is_empty() {
+            return false;
+        }
+        let keys = || row.each_leg().map(|leg| &self.lineages.get(leg.lineage).key);
+        let subject = &row.hold.subject;
+        let request = FreezeScope {
+            model: keys().find_map(|key| key.model.clone()),
+            region: keys().find_map(|key| key.region.clone()),
+            ..FreezeScope::of_route(subject.tenant.clone(), subject.user.clone(), subject.route.clone())
+        };
+        self.freeze_covering(&request).is_some()
+    }
+}
