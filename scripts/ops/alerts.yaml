@@ -151,6 +151,12 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: {{ $value }} routes of tenants or users are frozen until somebody lifts it"
           description: "`holdfast events` shows why. `holdfast route unfreeze` lifts a freeze."
+      - alert: HoldfastDisputed
+        expr: max by (job) (holdfast_disputes) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.job }}: {{ $value }} disputes wait for a decision, and shared limits do not count their usage"
+          description: "`holdfast disputed list` shows them. `holdfast disputed confirm` and `holdfast disputed void` end them."
       - alert: HoldfastRejections
         expr: |
           sum by (job) (rate(holdfast_rejections_total[10m]))

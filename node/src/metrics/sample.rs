@@ -50,6 +50,8 @@ pub struct Sample {
     pub in_debt: u64,
     /// Frozen subjects.
     pub frozen: u64,
+    /// Disputes that wait for an operator.
+    pub disputes: u64,
     /// Age of the oldest unknown usage, ms.
     pub unknown_age_ms_max: u64,
     /// The node's clock minus the members' time, ms, if it is known.
@@ -152,6 +154,7 @@ impl Page<'_> {
         self.gauge("accounts", "Accounts of the book", s.accounts)?;
         self.gauge("lineages_in_debt", "Lineages in debt", s.in_debt)?;
         self.gauge("frozen", "Frozen subjects", s.frozen)?;
+        self.gauge("disputes", "Disputes that wait for an operator", s.disputes)?;
         self.seconds(
             "usage_unknown_age",
             "Age of the oldest unknown usage",

@@ -98,6 +98,7 @@ impl Face for NodeFace {
             accounts: counts.accounts,
             in_debt: counts.indebted,
             frozen: counts.frozen,
+            disputes: counts.disputes,
             unknown_age_ms_max,
             clock_off_ms: status.off_median_ms,
             clocks_unconfirmed_ms: status.clocks_unconfirmed_ms.unwrap_or(0),

@@ -19,6 +19,7 @@ tests:
       - { series: 'holdfast_commands_total{job="holdfast", instance="a", command="reserve", outcome="done"}', values: "0+1500x300" }
       - { series: 'holdfast_rejections_total{job="holdfast", instance="a", level="user", unit="requests", reason="spent"}', values: "0+15x300" }
       - { series: 'holdfast_usage_unknown_age_seconds{job="holdfast", instance="a"}', values: "0x300" }
+      - { series: 'holdfast_disputes{job="holdfast", instance="a"}', values: "0x300" }
       - { series: 'holdfast_gateway_ledger_unavailable_total{job="holdfast-gateway", instance="g"}', values: "3x300" }
       - { series: 'holdfast_ceiling_used{job="holdfast", instance="a", ceiling="tenant_calls"}', values: "79x300" }
       - { series: 'holdfast_ceiling_max{job="holdfast", instance="a", ceiling="tenant_calls"}', values: "100x300" }
@@ -72,6 +73,7 @@ tests:
       - { series: 'holdfast_usage_unknown_age_seconds{job="holdfast", instance="a"}', values: "0+15x300" }
       - { series: 'holdfast_lineages_in_debt{job="holdfast", instance="a"}', values: "2x300" }
       - { series: 'holdfast_frozen{job="holdfast", instance="a"}', values: "1x300" }
+      - { series: 'holdfast_disputes{job="holdfast", instance="a"}', values: "1x300" }
       - { series: 'holdfast_commands_total{job="holdfast", instance="a", command="reserve", outcome="refused"}', values: "0+100x300" }
       - { series: 'holdfast_rejections_total{job="holdfast", instance="a", level="global", unit="tokens", reason="spent"}', values: "0+50x300" }
       - { series: 'holdfast_ceiling_used{job="holdfast", instance="a", ceiling="tenant_calls"}', values: "80x300" }
@@ -98,6 +100,7 @@ tests:
           - { labels: '{alertname="HoldfastClockStopsCommands"}', value: 1 }
           - { labels: '{alertname="HoldfastCopiedDisk"}', value: 1 }
           - { labels: '{alertname="HoldfastDebt"}', value: 1 }
+          - { labels: '{alertname="HoldfastDisputed"}', value: 1 }
           - { labels: '{alertname="HoldfastDiskFillsUp"}', value: 1 }
           - { labels: '{alertname="HoldfastDiskLow"}', value: 1 }
           - { labels: '{alertname="HoldfastFrozen"}', value: 1 }
