@@ -15,6 +15,7 @@ mod output;
 mod parse;
 mod prices;
 mod quiet;
+mod review;
 mod roll_call;
 mod service;
 mod settings;

@@ -10,8 +10,22 @@ pub struct Node {
     pub at: Range<usize>,
     /// The text of a scalar; empty for others.
     pub text: String,
-    /// The keys and values of a mapping. The values of a list are left out.
+    /// The keys and values of a mapping.
     pub entries: Vec<(Node, Node)>,
+    /// The values of a list.
+    pub items: Vec<Node>,
+}
+
+impl Node {
+    /// A key of a mapping, with its value.
+    pub fn entry(&self, key: &str) -> Option<&(Node, Node)> {
+        self.entries.iter().find(|(name, _)| name.text == key)
+    }
+
+    /// The line on which it begins, from 1.
+    pub fn line(&self, document: &str) -> usize {
+        document[..self.at.start].matches('\n').count() + 1
+    }
 }
 
 enum Item {
@@ -46,7 +60,7 @@ fn read_item<'a>(
 ) -> Option<Item> {
     let (event, span) = events.next()?;
     let start = place(span.start);
-    let (mut text, mut entries) = (String::new(), Vec::new());
+    let (mut text, mut entries, mut items) = (String::new(), Vec::new(), Vec::new());
     let end = match event {
         Event::Scalar(scalar, ..) => {
             text = scalar.into_owned();
@@ -64,8 +78,9 @@ fn read_item<'a>(
             entries.push((key, value));
         },
         Event::SequenceStart(..) => loop {
-            if let Item::End(end) = read_item(events, place)? {
-                break end.unwrap_or(start);
+            match read_item(events, place)? {
+                Item::Node(item) => items.push(item),
+                Item::End(end) => break end.unwrap_or(start),
             }
         },
         Event::MappingEnd | Event::SequenceEnd => {
@@ -73,5 +88,5 @@ fn read_item<'a>(
         }
         _ => return None,
     };
-    Some(Item::Node(Node { at: start..end, text, entries }))
+    Some(Item::Node(Node { at: start..end, text, entries, items }))
 }

@@ -61,7 +61,10 @@ fn a_configuration_becomes_a_plan_that_passes_the_check() {
     assert_eq!(written.stdout.lines().count(), 2, "the commands for keys: {}", written.stdout);
     assert_eq!(std::fs::read_to_string(folder.join("plan.yaml")).unwrap(), shown.stdout);
     let checked = run(folder, &["plan", "check", "plan.yaml"]);
-    assert_eq!((checked.code, checked.stdout.as_str()), (0, "plan.yaml: the plan has no problems\n"));
+    // LiteLLM has no maxima for a single request, which would protect its limits for the whole proxy.
+    let mut said = checked.stdout.lines();
+    assert_eq!((checked.code, said.next()), (0, Some("plan.yaml: the plan has no problems")));
+    assert!(said.all(|line| line.contains("nothing protects it")), "{}", checked.stdout);
     // The same plan is no change, and an edited one stays.
     assert_eq!(run(folder, &[&into_file[..], &["--json"]].concat()).document()["limits"], 3);
     std::fs::write(folder.join("plan.yaml"), "ours").unwrap();

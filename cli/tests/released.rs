@@ -28,6 +28,20 @@ fn expected(folder: &Path, name: &str) -> Value {
     serde_json::from_str(&text).unwrap()
 }
 
+/// Whether a document has all that an earlier one had. It may have further fields.
+fn still_says(now: &Value, earlier: &Value) -> bool {
+    match (now, earlier) {
+        (Value::Object(now), Value::Object(earlier)) => {
+            earlier.iter().all(|(key, earlier)| now.get(key).is_some_and(|now| still_says(now, earlier)))
+        }
+        (Value::Array(now), Value::Array(earlier)) => {
+            now.len() == earlier.len()
+                && now.iter().zip(earlier).all(|(now, earlier)| still_says(now, earlier))
+        }
+        _ => now == earlier,
+    }
+}
+
 /// The limit whose period never ends.
 fn for_life(quota: &Value) -> &Value {
     quota["limits"].as_array().unwrap().iter().find(|limit| limit["id"] == "life-tokens").unwrap()
@@ -68,7 +82,8 @@ fn the_data_of_every_release_opens_whole() {
         assert_eq!(dev.ask(&["key", "list"]).document()["keys"], said("keys")["keys"]);
         for tenant in ["acme", "beta"] {
             let quota = dev.ask(&["quota", tenant]).document();
-            assert_eq!(for_life(&quota), for_life(&said(&format!("quota-{tenant}"))), "{tenant}");
+            let earlier = said(&format!("quota-{tenant}"));
+            assert!(still_says(for_life(&quota), for_life(&earlier)), "{quota}\n{earlier}");
         }
 
         // Only the history index still has this reservation.
@@ -76,7 +91,7 @@ fn the_data_of_every_release_opens_whole() {
         let forgotten = history["entries"][0]["reservation"]["id"].as_str().unwrap();
         assert_eq!(dev.ask(&["get", forgotten]).code, 1);
         let found = dev.ask(&["history", forgotten]).document();
-        assert_eq!(found["entries"], history["entries"]);
+        assert!(still_says(&found["entries"], &history["entries"]), "{found}\n{history}");
 
         let started = said("started")["id"].as_str().unwrap().to_owned();
         let settle = ["settle", &started, "--operation", "op-2", "--actual", "tokens=100"];
@@ -99,6 +114,14 @@ fn the_data_of_every_release_opens_whole() {
             (&1.into(), &true.into()),
             "{upgrade}"
         );
+        // Case 208: these rules would publish the plan, and then refuse each of its requests.
+        let many = folder.path().join("many.yaml");
+        let limits = (0..31)
+            .map(|at| format!("  more-{at}: {{ scope: tenant, unit: requests, bucket: {{ amount: 9 }} }}\n"));
+        std::fs::write(&many, std::fs::read_to_string(&plan).unwrap() + &limits.collect::<String>()).unwrap();
+        let refused = dev.ask(&["plan", "apply", many.to_str().unwrap()]);
+        assert_eq!(refused.code, 3, "{}", refused.stderr);
+        assert!(refused.stderr.contains("line 5: routes[0]: 33 limits"), "{}", refused.stderr);
         let audit = dev.ask(&["audit"]);
         assert_eq!(audit.document()["ok"], true, "{}", audit.stderr);
         // A gateway of that release does not send its name. The cluster recognizes it by the events that it follows.
@@ -110,6 +133,7 @@ fn the_data_of_every_release_opens_whole() {
         assert_eq!(dev.ask(&["upgrade", "finish", "--force"]).document()["raised"], true);
         drop(old_gateway);
         assert_eq!(dev.ask(&["upgrade", "finish"]).document()["raised"], false);
+        assert_eq!(dev.ask(&["plan", "apply", many.to_str().unwrap()]).document()["changed"], true);
         let raised = dev.ask(&["events"]).stdout;
         assert!(raised.contains("RULES_RAISED"), "{raised}");
         assert_eq!(dev.stop(), Some(0));

@@ -11,7 +11,7 @@ routes:
     usage_deadline: 15m # a started one without a settlement by then has unknown usage and stays held
     usage_deadline_max: 26h # limit for jobs that renew their deadline
     debt_max: { tokens: 1_000_000, micros: 100 CNY } # more debt freezes the subject on this route
-    execution_max: { tokens: 1_000_000 } # a single execution over this freezes it too
+    execution_max: { tokens: 1_000_000, micros: 100 CNY } # a single execution over this freezes it too
     priority: 10
     degrade:
       heavy: # from 95 % of a total on: cheaper and shorter answers, so that the rest lasts longer
@@ -22,9 +22,14 @@ routes:
   - name: embeddings
     match: { route: [embeddings, "embeddings.*"] }
     reservation_max: { tokens: 2_000_000, micros: 50 CNY }
+    debt_max: { tokens: 1_000_000, micros: 100 CNY }
+    execution_max: { tokens: 2_500_000, micros: 100 CNY }
 
   - name: other
     match: { route: "*" }
+    # Every route needs these maxima. Without them, one user's wrong number can use up the limits that others share.
+    debt_max: { tokens: 1_000_000, micros: 100 CNY }
+    execution_max: { tokens: 1_000_000, micros: 100 CNY }
 
 # Prices of a million tokens, for limits that count money.
 prices:

@@ -4,17 +4,19 @@ use std::collections::BTreeMap;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
-use holdfast_client::Client;
+use holdfast_client::{Client, ErrorReason};
 use holdfast_ledger::ids::ActorName;
 use holdfast_ledger::limits::PLAN_BYTES_MAX;
 use holdfast_ledger::plan::{Plan, PlanError};
+use holdfast_ledger::rules::{NEIGHBOURS, RULES_VERSION_FIRST};
 use holdfast_proto::v1;
 use serde_json::{Map, Value, json};
 
 use super::{money, plan_notes};
 use crate::calls;
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Failure, Kind, Outcome};
 use crate::output::{Rows, print, put_u64};
+use crate::review::Review;
 use crate::settings::Settings;
 use crate::show::{
     Money, NO_PLAN_TEXT, changes_text, instant, losses_text, plan_status_document, plan_status_text, unit,
@@ -23,7 +25,7 @@ use crate::show::{
 /// Commands on plans.
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
-    /// Check a plan without a cluster, time zones included, and list every problem with its line
+    /// Check a plan without a cluster, time zones included, and list every problem and warning with its line
     Check {
         /// The plan file (schema admissionBudget.v1); - reads standard input
         file: PathBuf,
@@ -92,17 +94,9 @@ pub async fn run(settings: &Settings, command: Command) -> Outcome {
 fn check(settings: &Settings, file: &Path) -> Outcome {
     let document = read_document(file)?;
     let problems = problems(&document);
-    let shown: Vec<_> = problems
-        .iter()
-        .map(|error| json!({"line": error.line, "path": error.path, "problem": error.problem}))
-        .collect();
-    let mut summary = json!({"ok": problems.is_empty(), "problems": shown});
+    let mut summary = json!({"ok": problems.is_empty(), "problems": findings_document(&problems)});
     if problems.is_empty() {
-        let notes = plan_notes::notes(&document);
-        if !notes.is_empty() {
-            summary["notes"] = json!(notes);
-        }
-        let lines: String = notes.iter().map(|note| format!("note: {note}\n")).collect();
+        let lines = add_remarks(&document, &mut summary);
         return settings
             .output
             .show(&summary, || format!("{}: the plan has no problems\n{lines}", file.display()));
@@ -113,10 +107,34 @@ fn check(settings: &Settings, file: &Path) -> Outcome {
     Err(wrong_document(file, &problems))
 }
 
-/// All problems of a plan document, unknown time zones included.
+fn findings_document(findings: &[PlanError]) -> Value {
+    findings
+        .iter()
+        .map(|found| json!({"line": found.line, "path": found.path, "problem": found.problem}))
+        .collect()
+}
+
+/// Adds the warnings and notes of a valid plan to a result, and returns them as text.
+fn add_remarks(document: &str, result: &mut Value) -> String {
+    let warnings = Review::of(document).map(|review| review.warnings()).unwrap_or_default();
+    let notes = plan_notes::notes(document);
+    if !warnings.is_empty() {
+        result["warnings"] = findings_document(&warnings);
+    }
+    if !notes.is_empty() {
+        result["notes"] = json!(notes);
+    }
+    let warnings = warnings.iter().map(|warning| format!("warning: {warning}\n"));
+    warnings.chain(notes.iter().map(|note| format!("note: {note}\n"))).collect()
+}
+
+/// All problems of a plan document, including unknown time zones and routes that can never admit a request.
 pub fn problems(document: &str) -> Vec<PlanError> {
     let parsed = Plan::parse_with_zones(document, &|zone| jiff::tz::TimeZone::get(zone).is_ok());
-    parsed.err().map(|problems| with_lookalikes(document, problems)).unwrap_or_default()
+    match parsed {
+        Ok(_) => Review::of(document).map(|review| review.problems()).unwrap_or_default(),
+        Err(problems) => with_lookalikes(document, problems),
+    }
 }
 
 /// Searches the lines with problems for lookalike characters, such as a non-breaking space. Adds these characters to the
@@ -180,12 +198,40 @@ fn read_plan(file: &Path) -> Outcome<String> {
 async fn apply(settings: &Settings, file: &Path, expected_generation: Option<u64>, force: bool) -> Outcome {
     let nothing = "Nothing was published; the plan in force has not changed.";
     let document = read_plan(file).map_err(|failure| failure.advise(nothing))?;
+    let mut result = json!({});
+    let remarks = add_remarks(&document, &mut result);
     if !settings.output.is_json() {
-        plan_notes::notes(&document).iter().for_each(|note| eprintln!("note: {note}"));
+        eprint!("{remarks}");
     }
     let client = calls::client(settings)?;
+    check_rules_version(&client, file, &document).await?;
     let answer = publish(&client, &document, expected_generation, force).await?;
-    published(settings, &answer, &format!("{}", file.display()))
+    published_document(&answer).into_iter().for_each(|(key, value)| result[key] = value);
+    settings.output.show(&result, || published_text(&answer, &file.display().to_string()))
+}
+
+/// Refuses a plan that the ledger would publish under an earlier rules version, only to refuse its requests.
+async fn check_rules_version(client: &Client, file: &Path, document: &str) -> Outcome {
+    let problems = Review::of(document).map(|review| review.too_many_limits()).unwrap_or_default();
+    if problems.is_empty() {
+        return Ok(());
+    }
+    let in_force = match client.upgrade_status().await {
+        // A new cluster begins with the newest version that all members support.
+        Ok(status) if status.rules_version == 0 => {
+            let known = status.members.iter().map(|member| member.supports).filter(|supports| *supports > 0);
+            known.min().unwrap_or(status.newest)
+        }
+        Ok(status) => status.rules_version,
+        Err(error) if error.reason() == Some(ErrorReason::Unsupported) => RULES_VERSION_FIRST,
+        Err(error) => return Err(calls::failure("plan apply", error)),
+    };
+    if in_force >= NEIGHBOURS {
+        return Ok(());
+    }
+    Err(Failure { kind: Kind::Refused, ..wrong_document(file, &problems) }.advise(format!(
+        "Nothing was published. Rules version {in_force} is in force: run `holdfast upgrade finish` first, or use fewer limits."
+    )))
 }
 
 /// Publishes a document.

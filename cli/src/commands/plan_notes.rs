@@ -23,9 +23,11 @@ pub fn notes(document: &str) -> Vec<String> {
     let (Some(root), Ok(plan)) = (yaml::read(document), Plan::parse(document)) else { return Vec::new() };
     let of_money = plan.limits.iter().find(|limit| limit.unit == Unit::Micros && plan.prices.is_none());
     let unpriced = of_money.map(|limit| {
+        let key = root.entry("limits").and_then(|(_, limits)| limits.entry(limit.id.as_str()));
         format!(
-            "limits.{}: counts money, but the plan has no prices, so gateways refuse requests to models; \
+            "line {}: limits.{}: counts money, but the plan has no prices, so gateways refuse requests to models; \
              `holdfast prices import` makes them",
+            key.map_or(1, |(key, _)| key.line(document)),
             limit.id
         )
     });
@@ -44,7 +46,7 @@ pub fn notes(document: &str) -> Vec<String> {
             _ => false,
         };
         let doubt = money.doubt(typed).filter(|_| is_money)?;
-        let line = document[..value.at.start].matches('\n').count() + 1;
+        let line = value.line(document);
         Some(format!("line {line}: {}: {doubt}", path.join(".")))
     };
     unpriced.into_iter().chain(scalars.into_iter().filter_map(note)).take(NOTES_MAX).collect()

@@ -1,0 +1,62 @@
+//! Maxima of a route that hardly any request fits.
+
+use holdfast_ledger::plan::PlanError;
+use holdfast_ledger::unit::Unit;
+
+use super::Review;
+
+/// A shorter hold may end before its caller has the receipt.
+const HOLD_TTL_MS_LEAST: u64 = 100;
+
+/// Less money than this, in millionths, is probably a number without its currency: it is under a hundredth.
+const MICROS_LEAST: u64 = 10_000;
+
+/// A chat with one empty message is estimated at more tokens than this.
+const TOKENS_LEAST: u64 = 4;
+
+impl Review<'_> {
+    pub(super) fn maxima_too_small(&self, at: usize) -> Vec<PlanError> {
+        let route = &self.plan.routes[at];
+        let mut found = Vec::new();
+        let mut maxima = vec![
+            (vec!["reservation_max"], &route.reservation_max, "every larger request is invalid"),
+            (vec!["execution_max"], &route.execution_max, "every larger request freezes its subject"),
+        ];
+        if let Some(emergency) = &route.emergency {
+            let effect = "no larger request fits into a shard";
+            maxima.push((vec!["emergency", "per_gateway_max"], &emergency.per_gateway_max, effect));
+            maxima.push((vec!["emergency", "total_max"], &emergency.total_max, effect));
+            maxima.push((vec!["emergency", "per_user_max"], &emergency.per_user_max, effect));
+        }
+        for (keys, amounts, effect) in maxima {
+            if let Some(most) = amounts.get(Unit::Tokens).filter(|most| *most < TOKENS_LEAST) {
+                found.push(self.at_route(at, &keys, format!("allows only {most} tokens: {effect}")));
+            }
+            if let Some(most) = amounts.get(Unit::Micros).filter(|most| *most < MICROS_LEAST) {
+                let currency = self.plan.currency.as_deref().unwrap_or("of the currency");
+                let problem = format!(
+                    "allows only 0.{most:06} {currency}: {effect}. Money without a currency is in millionths"
+                );
+                found.push(self.at_route(at, &keys, problem));
+            }
+        }
+        for (unit, cap) in route.execution_max.iter() {
+            if let Some(most) = route.reservation_max.get(unit).filter(|most| *most > cap) {
+                let problem = format!(
+                    "is {cap} {unit}, less than reservation_max with {most}: a request that uses what it has reserved can freeze \
+                     its subject"
+                );
+                found.push(self.at_route(at, &["execution_max"], problem));
+            }
+        }
+        if route.hold_ttl_ms < HOLD_TTL_MS_LEAST {
+            let problem = format!(
+                "is only {} ms: a reservation can expire before it is started. A duration without a unit is in milliseconds",
+                route.hold_ttl_ms
+            );
+            let key = if route.hold_ttl_ms_max == route.hold_ttl_ms { "hold_ttl_max" } else { "hold_ttl" };
+            found.push(self.at_route(at, &[key], problem));
+        }
+        found
+    }
+}

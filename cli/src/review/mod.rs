@@ -1,0 +1,149 @@
+//! Finds what cannot work in a plan that is valid.
+//!
+//! `Plan::parse` also reads stored logs and snapshots, so it can never become stricter. These checks run only where a document
+//! enters.
+
+mod amounts;
+mod money;
+mod requests;
+mod shards;
+mod shared;
+
+use holdfast_ledger::limits::LEGS_MAX;
+use holdfast_ledger::plan::{Limit, Match, Plan, PlanError};
+use holdfast_ledger::rules::NEIGHBOURS;
+
+use crate::yaml::{self, Node};
+use requests::Example;
+
+/// A valid plan with the lines of its document.
+pub struct Review<'a> {
+    document: &'a str,
+    root: Option<Node>,
+    plan: Plan,
+}
+
+impl<'a> Review<'a> {
+    /// `None`: the document is not a valid plan.
+    pub fn of(document: &'a str) -> Option<Review<'a>> {
+        let plan = Plan::parse(document).ok()?;
+        Some(Review { document, root: yaml::read(document), plan })
+    }
+
+    /// Routes that can never admit a request, because earlier ones take all that they match.
+    pub fn problems(&self) -> Vec<PlanError> {
+        let routes = &self.plan.routes;
+        let hidden = |at: usize| {
+            let mut takers = Vec::new();
+            for example in requests::examples(&[&routes[at].matches], &[]) {
+                takers.push(routes[..at].iter().position(|earlier| example.fits(&earlier.matches))?);
+            }
+            takers.sort_unstable();
+            takers.dedup();
+            let name = |taker: &usize| {
+                format!("{:?} on line {}", routes[*taker].name.as_str(), self.route_line(*taker, &[]))
+            };
+            let takers = takers.iter().map(name).collect::<Vec<_>>().join(" and ");
+            let problem = format!(
+                "is never reached: all its requests go to {takers}. The first route that matches counts, so move this one up, or \
+                 remove it"
+            );
+            Some(self.at_route(at, &[], problem))
+        };
+        (0..routes.len()).filter_map(hidden).collect()
+    }
+
+    /// Routes with requests that more limits apply to than rules versions before 10 can hold.
+    pub fn too_many_limits(&self) -> Vec<PlanError> {
+        let limits = &self.plan.limits;
+        if limits.len() <= LEGS_MAX {
+            return Vec::new();
+        }
+        let matches: Vec<&Match> = limits.iter().map(|limit| &limit.matches).collect();
+        let too_many = |at: usize| {
+            let count = |example: Example| matches.iter().filter(|matches| example.fits(matches)).count();
+            let count = self.requests_of(at, None, &matches).map(count).find(|count| *count > LEGS_MAX)?;
+            let problem = format!(
+                "{count} limits apply to one request, so it would be refused: more than {LEGS_MAX} need rules version {NEIGHBOURS}"
+            );
+            Some(self.at_route(at, &[], problem))
+        };
+        (0..self.plan.routes.len()).filter_map(too_many).collect()
+    }
+
+    /// What works only for some requests, or not as its author probably thinks. In the order of the lines.
+    pub fn warnings(&self) -> Vec<PlanError> {
+        let mut found = Vec::new();
+        for at in 0..self.plan.routes.len() {
+            found.extend(self.other_estimator(at));
+            found.extend(self.maxima_too_small(at));
+            found.extend(self.unpriced(at));
+            found.extend(self.without_shards(at));
+        }
+        for limit in &self.plan.limits {
+            found.extend(self.unused(limit));
+            found.extend(self.unprotected(limit));
+        }
+        found.sort_by_key(|warning| warning.line);
+        found
+    }
+
+    fn other_estimator(&self, at: usize) -> Option<PlanError> {
+        let wanted = self.plan.routes[at].estimator_digest.as_ref()?;
+        let own = holdfast_gateway::estimator_digest();
+        let problem =
+            format!("gateways of this release have {own}, so they refuse every request of the route");
+        (*wanted != own).then(|| self.at_route(at, &["estimator"], problem))
+    }
+
+    fn unused(&self, limit: &Limit) -> Option<PlanError> {
+        let is_used = (0..self.plan.routes.len()).any(|at| self.applies_on(at, limit));
+        let problem = "never applies: no route takes a request that it matches".to_owned();
+        (!is_used).then(|| self.at_limit(limit, problem))
+    }
+
+    fn applies_on(&self, at: usize, limit: &Limit) -> bool {
+        self.requests_of(at, Some(limit), &[]).next().is_some()
+    }
+
+    /// Examples of the requests that a route admits and that `limit` applies to. `apart`: see [`requests::examples`].
+    fn requests_of(
+        &self,
+        at: usize,
+        limit: Option<&Limit>,
+        apart: &[&Match],
+    ) -> impl Iterator<Item = Example> {
+        let routes = &self.plan.routes;
+        let within: Vec<&Match> =
+            [&routes[at].matches].into_iter().chain(limit.map(|limit| &limit.matches)).collect();
+        requests::examples(&within, apart)
+            .take(requests::EXAMPLES_MAX)
+            .filter(move |example| !routes[..at].iter().any(|earlier| example.fits(&earlier.matches)))
+    }
+
+    fn at_route(&self, at: usize, keys: &[&str], problem: String) -> PlanError {
+        let path = keys.iter().fold(format!("routes[{at}]"), |path, key| format!("{path}.{key}"));
+        PlanError { line: self.route_line(at, keys), path, problem }
+    }
+
+    fn at_limit(&self, limit: &Limit, problem: String) -> PlanError {
+        let line = self.line(self.root.as_ref(), &["limits", limit.id.as_str()]);
+        PlanError { line, path: format!("limits.{}", limit.id), problem }
+    }
+
+    fn route_line(&self, at: usize, keys: &[&str]) -> usize {
+        let routes = self.root.as_ref().and_then(|root| root.entry("routes"));
+        self.line(routes.and_then(|(_, routes)| routes.items.get(at)), keys)
+    }
+
+    /// The line of the last of the keys that the document has.
+    fn line(&self, from: Option<&Node>, keys: &[&str]) -> usize {
+        let Some(mut node) = from else { return 1 };
+        let mut place = node;
+        for key in keys {
+            let Some((name, value)) = node.entry(key) else { break };
+            (place, node) = (name, value);
+        }
+        place.line(self.document)
+    }
+}

@@ -1,0 +1,42 @@
+//! Routes that ask for emergency shards and never get one. These are warnings only: the route works while the ledger does.
+
+use holdfast_ledger::plan::{Level, OnUnavailable, PlanError, Rollout, Rule};
+
+use super::Review;
+
+impl Review<'_> {
+    pub(super) fn without_shards(&self, at: usize) -> Option<PlanError> {
+        let route = &self.plan.routes[at];
+        let never =
+            |key: &str, why: &str| Some(self.at_route(at, &[key], format!("gateways get no shard: {why}")));
+        let emergency = match (route.on_unavailable == OnUnavailable::Shard, &route.emergency) {
+            (true, Some(emergency)) => emergency,
+            (true, None) => {
+                return never("on_unavailable", "the route has no `emergency`, which gives their sizes");
+            }
+            (false, Some(_)) => return never("emergency", "the route does not say `on_unavailable: shard`"),
+            (false, None) => return None,
+        };
+        if matches!(route.rollout, Rollout::Shadow | Rollout::Percent { percent: 0, .. }) {
+            return never("rollout", "all requests are in the shadow lane, which has none");
+        }
+        let share = emergency.share_percent;
+        // Limits of the user level do not apply to shards.
+        self.plan.limits.iter().filter(|limit| limit.scope.level != Level::User).find_map(|limit| {
+            let (Rule::Concurrency { limit: amount } | Rule::Period { limit: amount, .. }) =
+                self.plan.effective_rule(limit, None, None)
+            else {
+                return None;
+            };
+            // A limit of 0 is meant to admit nothing.
+            if amount == 0 || amount.saturating_mul(share.into()) >= 100 || !self.applies_on(at, limit) {
+                return None;
+            }
+            let why = format!(
+                "shards may have {share} % of {}, and that is less than 1 of its {amount} {}. Raise `share` or the limit",
+                limit.id, limit.unit
+            );
+            never("emergency", &why)
+        })
+    }
+}
