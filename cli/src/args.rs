@@ -117,11 +117,18 @@ pub enum Command {
     Correct(commands::correct::Args),
     /// End a reservation that was not started
     Release(commands::release::Args),
+    /// Book usage that happened without a reservation, whatever is left
+    Report(commands::usage::report::Args),
     /// Show a reservation
     Get(commands::get::Args),
+    /// List the reservations that are open
+    Reservations(commands::usage::reservations::Args),
     /// List and resolve reservations with unknown usage
     #[command(subcommand)]
     Unknown(commands::unknown::Command),
+    /// List, confirm and void disputed usage: the part of a breach that shared limits have not booked
+    #[command(subcommand)]
+    Disputed(commands::usage::disputed::Command),
     /// Freeze and unfreeze a route for a tenant or a user
     #[command(subcommand)]
     Route(commands::route::Command),

@@ -7,11 +7,12 @@ use holdfast_ledger::rules::RULES_VERSION_FIRST;
 use holdfast_proto::v1;
 use serde_json::{Map, Value, json};
 
+use super::money;
 use crate::calls;
 use crate::failure::{Failure, Outcome};
 use crate::output::{Rows, grouped, put_u64};
 use crate::settings::Settings;
-use crate::show::{bytes_hex, instant, unit};
+use crate::show::{Money, bytes_hex, instant, unit};
 
 /// Options of `audit`.
 #[derive(Debug, clap::Args)]
@@ -44,7 +45,11 @@ pub async fn run(settings: &Settings) -> Outcome {
         "nodes": audited.iter().map(node_document).collect::<Vec<_>>(),
         "problems": problems,
     });
-    settings.output.show(&document, || text(&audited))?;
+    let disputed =
+        audited.iter().find_map(|one| one.answer.as_ref().ok()).map(|answer| disputed(&answer.sums));
+    let disputed = disputed.unwrap_or_default();
+    let money = money::shown(settings, &client, disputed.keys().copied()).await;
+    settings.output.show(&document, || text(&audited) + &disputed_text(&disputed, &money))?;
     if problems.is_empty() {
         return Ok(());
     }
@@ -135,6 +140,27 @@ fn sums_document(sums: &[v1::ColumnSum]) -> Value {
         }
     }
     json!(units)
+}
+
+/// The disputed usage that waits for an operator, by unit, summed over all accounts.
+fn disputed(sums: &[v1::ColumnSum]) -> BTreeMap<i32, u128> {
+    let sum = |unit: i32, column: &str| {
+        let found = sums.iter().find(|sum| sum.unit == unit && sum.column == column);
+        found.and_then(|found| found.sum.parse::<u128>().ok()).unwrap_or(0)
+    };
+    let open = |unit: i32| {
+        sum(unit, "disputed").saturating_sub(sum(unit, "confirmed")).saturating_sub(sum(unit, "voided"))
+    };
+    sums.iter().map(|sum| (sum.unit, open(sum.unit))).filter(|(_, open)| *open > 0).collect()
+}
+
+fn disputed_text(disputed: &BTreeMap<i32, u128>, money: &Money) -> String {
+    if disputed.is_empty() {
+        return String::new();
+    }
+    let sums: Vec<String> =
+        disputed.iter().map(|(unit, sum)| money.sum_with_unit(*unit, &sum.to_string())).collect();
+    format!("\ndisputed, on all accounts together: {}. `holdfast disputed list` shows it\n", sums.join(", "))
 }
 
 fn text(audited: &[Audited]) -> String {

@@ -64,6 +64,9 @@ pub struct Create {
     /// The user of requests with this key [default: none, so that limits of the user level do not apply]
     #[arg(long, requires = "tenant", conflicts_with_all = ["operator", "gateway", "observer", "admin"])]
     user: Option<UserId>,
+    /// The key is only for requests that a gateway forwards: its holder can neither reserve nor report usage
+    #[arg(long, requires = "tenant", conflicts_with_all = ["operator", "gateway", "observer", "admin"])]
+    forward_only: bool,
     /// Create an operator's key, which may read and adjust every tenant
     #[arg(long)]
     operator: bool,
@@ -96,7 +99,8 @@ pub async fn run(settings: &Settings, command: Command) -> Outcome {
 }
 
 async fn create(settings: &Settings, client: &Client, create: Create) -> Outcome {
-    let Create { id, tenant, user, operator: _, gateway, observer, admin, label, expires_in } = create;
+    let Create { id, tenant, user, forward_only, operator: _, gateway, observer, admin, label, expires_in } =
+        create;
     if find(client, &id).await?.is_some() {
         let failure = Failure::new(Kind::Refused, format!("key {id} exists already"));
         return Err(failure.advise(format!(
@@ -110,7 +114,7 @@ async fn create(settings: &Settings, client: &Client, create: Create) -> Outcome
         None if admin => Holder::Admin,
         None => Holder::Operator,
     };
-    set(settings, client, id, holder, label, until_ms(expires_in)).await
+    set(settings, client, id, holder, label, until_ms(expires_in), forward_only).await
 }
 
 async fn rotate(settings: &Settings, client: &Client, id: CredentialId, expires_in: Option<u64>) -> Outcome {
@@ -118,7 +122,16 @@ async fn rotate(settings: &Settings, client: &Client, id: CredentialId, expires_
         return Err(Failure::failed(format!("there is no key {id}; `holdfast key list` shows all keys")));
     };
     let holder = Holder::try_from(&entry).map_err(|error| Failure::failed(format!("key {id}: {error}")))?;
-    set(settings, client, id, holder, entry.label, until_ms(expires_in).or(entry.expires_at_ms)).await
+    set(
+        settings,
+        client,
+        id,
+        holder,
+        entry.label,
+        until_ms(expires_in).or(entry.expires_at_ms),
+        entry.forward_only,
+    )
+    .await
 }
 
 fn until_ms(expires_in: Option<u64>) -> Option<u64> {
@@ -133,12 +146,17 @@ async fn set(
     holder: Holder,
     label: String,
     expires_at_ms: Option<u64>,
+    forward_only: bool,
 ) -> Outcome {
     let secret = make_secret(&id)?;
     let credential = Credential { secret_hash: SecretHash::of(&secret), holder, label, expires_at_ms };
     let set = SetCredential { id, credential, actor: named_actor()? };
     let id = &set.id;
-    let answer = client.set_credential(&set).await.map_err(|error| {
+    let answer = match forward_only {
+        true => client.set_forwarding_credential(&set).await,
+        false => client.set_credential(&set).await,
+    };
+    let answer = answer.map_err(|error| {
         let is_unknown = matches!(error, CallError::Unknown(_));
         let failure = calls::failure(&format!("key {id}"), error);
         // The secret is lost, whether the key was set or not.
@@ -176,7 +194,7 @@ async fn remove(settings: &Settings, client: &Client, id: CredentialId) -> Outco
 }
 
 async fn list(settings: &Settings, client: &Client) -> Outcome {
-    let titles = ["key", "tenant", "user", "label", "set", "by", "expires"];
+    let titles = ["key", "tenant", "user", "label", "set", "by", "expires", "note"];
     let mut list = Listing::new(settings.output, "keys", titles);
     let mut after = String::new();
     loop {
@@ -192,7 +210,7 @@ async fn list(settings: &Settings, client: &Client) -> Outcome {
     }
 }
 
-fn row(entry: &v1::CredentialEntry) -> [String; 7] {
+fn row(entry: &v1::CredentialEntry) -> [String; 8] {
     let tenant = match (role(entry), &entry.tenant) {
         (Some(role), _) => format!("({role})"),
         (None, tenant) => tenant.as_deref().map(name).unwrap_or_default(),
@@ -205,6 +223,7 @@ fn row(entry: &v1::CredentialEntry) -> [String; 7] {
         instant(entry.set_at_ms),
         entry.actor.clone(),
         entry.expires_at_ms.map(instant).unwrap_or_default(),
+        if entry.forward_only { "forward only" } else { "" }.to_owned(),
     ]
 }
 
@@ -233,6 +252,9 @@ fn document(entry: &v1::CredentialEntry) -> Value {
     });
     if let Some(role) = role(entry).filter(|_| !entry.operator) {
         document["role"] = role.as_str().into();
+    }
+    if entry.forward_only {
+        document["forward_only"] = true.into();
     }
     document
 }

@@ -40,6 +40,7 @@ pub mod tenant_set;
 pub mod top;
 pub mod unknown;
 pub mod upgrade;
+pub mod usage;
 pub mod webhook;
 
 use std::pin::Pin;
@@ -93,6 +94,9 @@ fn run_one(settings: &Settings, command: Command) -> Outcome {
         Command::Release(args) => wait(release::run(settings, args)),
         Command::Get(args) => wait(get::run(settings, args)),
         Command::Unknown(command) => wait(unknown::run(settings, command)),
+        Command::Report(args) => wait(usage::report::run(settings, args)),
+        Command::Reservations(args) => wait(usage::reservations::run(settings, args)),
+        Command::Disputed(command) => wait(usage::disputed::run(settings, command)),
         Command::Route(command) => wait(route::run(settings, command)),
         Command::Shard(command) => wait(shard::run(settings, command)),
         Command::Quota(args) => wait(quota::run(settings, args)),

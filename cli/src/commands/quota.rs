@@ -46,6 +46,8 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
     if tenant.is_none() {
         document.insert("tenant".into(), Value::Null);
     }
-    let money = money::shown(settings, &client, quota.lines.iter().map(|line| line.unit)).await;
+    let units =
+        quota.lines.iter().map(|line| line.unit).chain(quota.freezes.iter().map(|freeze| freeze.unit));
+    let money = money::shown(settings, &client, units).await;
     settings.output.show(&document.into(), || quota_text(&quota, &money))
 }

@@ -153,6 +153,9 @@ fn out_text(sums: &BTreeMap<i32, u64>, money: &Money) -> String {
     format!("total not accounted for: {out}\n")
 }
 
+/// The name of the schema of shards in JSON.
+const SHARD_SCHEMA: &str = "emergencyShard.v1";
+
 const TITLES: [&str; 9] =
     ["shard", "holder", "tenant", "route", "state", "amounts", "until", "used", "unknown"];
 
@@ -174,6 +177,7 @@ fn row(shard: &v1::ShardEntry, money: &Money) -> [String; 9] {
 fn document(shard: &v1::ShardEntry) -> Value {
     let subject = shard.subject.clone().unwrap_or_default();
     let mut object = Map::new();
+    object.insert("schema".into(), SHARD_SCHEMA.into());
     object.insert("id".into(), shard.id.clone().into());
     object.insert("holder".into(), shard.holder.clone().into());
     object.insert("limiter".into(), shard.limiter.into());

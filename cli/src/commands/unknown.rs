@@ -2,12 +2,14 @@
 
 use std::iter::once_with;
 
+use holdfast_client::Done;
 use holdfast_ledger::command::{ReportUnknown, ResolveUnknown};
 use holdfast_ledger::ids::{OperationId, ReservationId};
 use holdfast_proto::v1;
 use serde_json::{Map, Value};
 
 use super::plan::named_actor;
+use super::usage::resolve_many::{self, Many, Stated};
 use super::{money, reservation};
 use crate::calls;
 use crate::failure::Outcome;
@@ -34,7 +36,7 @@ pub enum Command {
         #[arg(long)]
         operation: OperationId,
     },
-    /// End a reservation with the usage that you state; your name and reason are recorded
+    /// End one reservation or many with the usage that you state; your name and reason are recorded
     Resolve(Resolve),
 }
 
@@ -42,7 +44,14 @@ pub enum Command {
 #[derive(Debug, clap::Args)]
 pub struct Resolve {
     /// The reservation's id
-    id: ReservationId,
+    #[arg(required_unless_present = "many")]
+    id: Option<ReservationId>,
+    /// Which reservations, if there is no id.
+    #[command(flatten)]
+    many: Many,
+    /// The usage, if there is no `actual`.
+    #[command(flatten)]
+    stated: Stated,
     /// Usage of a unit, for example tokens=800; repeat it for every unit that was reserved
     #[arg(long = "actual", value_name = "UNIT=AMOUNT", value_parser = parse::unit_amount)]
     actual: Vec<UnitAmount>,
@@ -72,21 +81,25 @@ async fn list(settings: &Settings, tenant: Option<&str>) -> Outcome {
     loop {
         let page = client.unknowns(tenant, after).await;
         let page = page.map_err(|error| calls::failure("unknown list", error))?;
-        let v1::ListUnknownResponse { revision, at_ms, entries, more } = page;
+        after = place_after(&page);
+        let v1::ListUnknownResponse { revision, at_ms, entries, .. } = page;
         let units = entries.iter().filter_map(|entry| entry.receipt.as_ref()).flat_map(receipt_units);
         money = money::for_page(settings, &client, money, units).await;
         for entry in &entries {
             list.add(|| document(revision, at_ms, entry), once_with(|| row(at_ms, entry, &money)));
         }
-        after = entries.last().filter(|_| more).map(|last| {
-            let id = last.receipt.as_ref().map(|receipt| receipt.id.clone()).unwrap_or_default();
-            v1::UnknownPlace { since_ms: last.since_ms, id }
-        });
         if !list.end_page()? || after.is_none() {
             let about = Map::from_iter([("revision".to_owned(), revision.into())]);
             return list.end(about, "no reservation has unknown usage\n", "");
         }
     }
+}
+
+/// Where the next page begins. `None`: this is the last one.
+pub fn place_after(page: &v1::ListUnknownResponse) -> Option<v1::UnknownPlace> {
+    let last = page.entries.last().filter(|_| page.more)?;
+    let id = last.receipt.as_ref().map(|receipt| receipt.id.clone()).unwrap_or_default();
+    Some(v1::UnknownPlace { since_ms: last.since_ms, id })
 }
 
 fn document(revision: u64, at_ms: u64, entry: &v1::UnknownUsage) -> Value {
@@ -112,11 +125,20 @@ fn row(at_ms: u64, entry: &v1::UnknownUsage, money: &Money) -> [String; 7] {
 }
 
 async fn resolve(settings: &Settings, args: Resolve) -> Outcome {
-    let Resolve { id, actual, reason } = args;
+    let Resolve { id, many, stated, actual, reason } = args;
+    let Some(id) = id else { return resolve_many::run(settings, &many, stated, &reason).await };
+    let failed = |error| calls::failure(&format!("unknown resolve {id}"), error);
     let actor = named_actor()?;
     let client = calls::client(settings)?;
-    let actual = money::typed(&client, &actual).await?;
+    let actual = match stated.is_given() {
+        true => match client.get(id).await.map_err(failed)?.done {
+            Done::Receipt(receipt) => stated.of(&receipt.reserved),
+            // The ledger says why it cannot be resolved.
+            Done::Tombstone(_) => Default::default(),
+        },
+        false => money::typed(&client, &actual).await?,
+    };
     let answer = client.resolve_unknown(&ResolveUnknown { id, actual, actor, reason }).await;
-    let decided = answer.map_err(|error| calls::failure(&format!("unknown resolve {id}"), error))?;
+    let decided = answer.map_err(failed)?;
     reservation::show(settings, &client, &decided).await
 }

@@ -1,6 +1,7 @@
 //! Formats wire messages as JSON documents and as text.
 
 mod adjustment;
+mod dispute;
 mod money;
 mod plan_diff;
 mod plan_status;
@@ -11,6 +12,7 @@ mod traffic;
 mod words;
 
 pub use adjustment::{adjustment_document, adjustment_text};
+pub use dispute::{dispute_document, dispute_rows};
 pub use holdfast_proto::json::{receipt_document, tombstone_document};
 pub use money::Money;
 pub use plan_diff::{changes_text, losses_text};

@@ -58,6 +58,13 @@ impl Money {
         digits.parse::<u64>().map_or_else(|_| digits.to_owned(), |sum| self.amount(number, sum))
     }
 
+    /// As [`Money::sum`], between other words.
+    pub fn sum_with_unit(&self, number: i32, digits: &str) -> String {
+        digits
+            .parse::<u64>()
+            .map_or_else(|_| format!("{digits} {}", unit(number)), |sum| self.with_unit(number, sum))
+    }
+
     /// The format for past amounts of this limit. If the limit no longer counts money in the plan, the amounts may be in the
     /// currency of an earlier plan. A change of currency needs a new limit.
     pub fn of_past(&self, limit: &str) -> &Money {

@@ -14,7 +14,7 @@ pub fn quota_text(quota: &v1::GetQuotaResponse, money: &Money) -> String {
         text += &format!("\n{}", boosts_text(&quota.lines, money));
     }
     if !quota.freezes.is_empty() {
-        text += &format!("\n{}", freezes_text(&quota.freezes));
+        text += &format!("\n{}", freezes_text(&quota.freezes, money));
     }
     text
 }
@@ -57,17 +57,20 @@ fn boosts_text(lines: &[v1::QuotaLine], money: &Money) -> String {
     rows.text()
 }
 
-fn freezes_text(freezes: &[v1::FreezeInForce]) -> String {
+fn freezes_text(freezes: &[v1::FreezeInForce], money: &Money) -> String {
     let mut rows = Rows::new(["frozen", "on route", "since", "by", "why"]);
     for freeze in freezes {
         let v1::FreezeScope { tenant, user, route, model, region } = freeze.scope.clone().unwrap_or_default();
         let who = [Some(tenant), user].into_iter().flatten().map(|part| name(&part)).collect::<Vec<_>>();
         let on = [Some(route), model, region].into_iter().flatten().map(|part| name(&part));
-        let why = match (&freeze.limit, freeze.reason.is_empty()) {
+        let mut why = match (&freeze.limit, freeze.reason.is_empty()) {
             (Some(limit), true) => format!("a settlement exceeded what the plan allows on {limit}"),
             (None, true) => "a settlement exceeded what the plan allows".to_owned(),
             (_, false) => one_line(&freeze.reason),
         };
+        if let Some(reservation) = freeze.reservation.as_ref().filter(|_| freeze.used > 0) {
+            why += &format!(": {reservation} used {}", money.with_unit(freeze.unit, freeze.used));
+        }
         rows.add([
             who.join("/"),
             on.collect::<Vec<_>>().join(" "),
@@ -108,6 +111,9 @@ fn note(line: &v1::QuotaLine, frozen: bool, money: &Money) -> String {
     }
     if line.debt > 0 {
         notes.push(format!("debt {}", money.amount(line.unit, line.debt)));
+    }
+    if line.disputed > 0 {
+        notes.push(format!("disputed {}", money.amount(line.unit, line.disputed)));
     }
     notes.join(", ")
 }

@@ -45,8 +45,8 @@ pub fn receipt_text(receipt: &v1::Receipt, money: &Money) -> String {
     if extras.asked.is_some() {
         row("asked", amounts_text(extras.asked.as_ref(), money));
     }
-    if let Some(key) = extras.idempotency_key {
-        row("idempotency key", key);
+    if let Some(key) = &extras.idempotency_key {
+        row("idempotency key", key.clone());
     }
     row("reserved at", instant(receipt.reserved_at_ms));
     if let Some(operation) = &receipt.operation {
@@ -74,6 +74,21 @@ pub fn receipt_text(receipt: &v1::Receipt, money: &Money) -> String {
     }
     if receipt.debt.as_ref().is_some_and(|debt| !debt.amounts.is_empty()) {
         row("debt", amounts_text(receipt.debt.as_ref(), money));
+    }
+    for (limits, disputed) in [("global", &extras.disputed_global), ("tenant", &extras.disputed_tenant)] {
+        if disputed.is_some() {
+            row("disputed", format!("{} on {limits} limits", amounts_text(disputed.as_ref(), money)));
+        }
+    }
+    for (is_so, note) in [
+        (extras.by_gateway, "a gateway measures its usage; its caller cannot change it"),
+        (extras.reported, "a report of usage; it held nothing"),
+        (extras.slots_returned, "its slots have returned, since its usage was unknown for too long"),
+        (extras.settled_as_held, "settled as held, since its usage was unknown for too long"),
+    ] {
+        if is_so {
+            row("note", note.to_owned());
+        }
     }
     let mut text = rows.text();
     if !receipt.legs.is_empty() {

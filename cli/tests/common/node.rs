@@ -80,15 +80,19 @@ pub struct Node {
     lines: Receiver<String>,
     reading: Option<JoinHandle<()>>,
     client: String,
+    /// The address of its HTTP port.
+    pub http: String,
 }
 
 impl Node {
     /// Starts a command that runs `serve --stop-with-stdin`, and waits until the node serves.
     pub fn start(command: Command) -> Node {
         let mut node = Node::spawn(command);
-        node.client = node.wait_line("serving", |line| {
-            let (_, rest) = line.split_once(" serving ")?.1.split_once("client=\"")?;
-            rest.split_once('"').map(|(client, _)| client.to_owned())
+        (node.client, node.http) = node.wait_line("serving", |line| {
+            let address = |key: &str| {
+                Some(line.split_once(" serving ")?.1.split_once(key)?.1.split_once('"')?.0.to_owned())
+            };
+            Some((address("client=\"")?, address("http=\"").unwrap_or_default()))
         });
         node
     }
@@ -107,7 +111,7 @@ impl Node {
             }
         });
         let (said, client) = (String::new(), String::new());
-        Node { child, stdin, said, lines, reading: Some(reading), client }
+        Node { child, stdin, said, lines, reading: Some(reading), client, http: String::new() }
     }
 
     /// Waits for a line on standard error.

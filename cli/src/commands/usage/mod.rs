@@ -1,0 +1,33 @@
+//! Commands on usage that needs an operator, or that no reservation has held.
+
+pub mod disputed;
+pub mod report;
+pub mod reservations;
+pub mod resolve_many;
+
+use holdfast_ledger::ids::GatewayName;
+use holdfast_proto::v1;
+use indicatif::{ProgressBar, ProgressStyle};
+
+/// Calls that a command on many entries has under way. They share log entries, and leave room for other clients.
+const CALLS_AT_ONCE: usize = 64;
+
+/// Whether this gateway has started the reservation: its operation ids are `NAME/ID`.
+fn is_run_by(receipt: &v1::Receipt, gateway: &GatewayName) -> bool {
+    let rest = receipt.operation.as_ref().and_then(|operation| operation.strip_prefix(gateway.as_str()));
+    rest.is_some_and(|rest| rest.starts_with('/'))
+}
+
+/// A counter on standard error, which goes away when it is dropped. It is hidden if that is not a terminal.
+fn progress(what: &'static str) -> ProgressBar {
+    let bar = ProgressBar::no_length().with_message(what);
+    if let Ok(style) = ProgressStyle::with_template("{human_pos} {msg} {elapsed}") {
+        bar.set_style(style);
+    }
+    bar
+}
+
+/// `1 dispute`, `2 disputes`.
+fn counted(count: usize, what: &str) -> String {
+    format!("{} {what}{}", crate::output::grouped(count as u64), if count == 1 { "" } else { "s" })
+}

@@ -1,0 +1,62 @@
+//! `holdfast report`: books usage that happened without a reservation.
+
+use holdfast_client::CallError;
+use holdfast_ledger::command::{Report, Request};
+use holdfast_ledger::ids::{
+    IdempotencyKey, ModelName, RegionName, ReservationId, RouteName, TenantId, UserId,
+};
+use holdfast_ledger::unit::Amounts;
+
+use crate::calls;
+use crate::commands::{money, reservation};
+use crate::failure::Outcome;
+use crate::parse::{self, UnitAmount};
+use crate::settings::Settings;
+
+/// Options of `report`.
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    /// The tenant that pays
+    tenant: TenantId,
+    /// The tenant's user
+    #[arg(long)]
+    user: Option<UserId>,
+    /// The plan's route, for example chat.generate
+    #[arg(long)]
+    route: RouteName,
+    /// The model of the request
+    #[arg(long)]
+    model: Option<ModelName>,
+    /// The region that served the request
+    #[arg(long)]
+    region: Option<RegionName>,
+    /// Usage of a unit, for example tokens=1200; may be repeated. requests is 1 by default
+    #[arg(long = "amount", value_name = "UNIT=AMOUNT", value_parser = parse::unit_amount)]
+    amounts: Vec<UnitAmount>,
+    /// The tenant's idempotency key: the same report with the same key returns the first report's receipt
+    #[arg(long)]
+    key: Option<IdempotencyKey>,
+    /// The report's id, a ULID; repeat a command with the same id to get the same receipt [default: a new id]
+    #[arg(long)]
+    id: Option<ReservationId>,
+}
+
+/// Reports and shows the receipt.
+pub async fn run(settings: &Settings, args: Args) -> Outcome {
+    let Args { tenant, user, route, model, region, amounts, key, id } = args;
+    let id = id.unwrap_or_else(reservation::new_id);
+    let client = calls::client(settings)?;
+    let amounts = money::typed(&client, &amounts).await?;
+    let request =
+        Request { tenant, user, route, model, region, amounts, minimum: Amounts::NONE, hold_ttl_ms: None };
+    let decided = client.report(&Report { id, request, key }).await.map_err(|error| {
+        let is_unknown = matches!(error, CallError::Unknown(_));
+        let failure = calls::failure(&format!("report {id}"), error);
+        match is_unknown {
+            true => failure
+                .advise(format!("Repeat the command with `--id {id}`: the ledger books an id only once.")),
+            false => failure,
+        }
+    })?;
+    reservation::show(settings, &client, &decided).await
+}

@@ -1,0 +1,181 @@
+//! Plans that are valid and cannot work: case 208 and its kind.
+
+use serde_json::Value;
+
+use crate::common::node::Site;
+use crate::common::{Answer, Dev, http, program};
+
+const ALL: &str = "  - { name: all, match: { route: '*' } }\n";
+const RATE: &str = "  rate: { scope: tenant, unit: requests, bucket: { amount: 9 } }\n";
+const MONEY: &str = "  money: { scope: tenant, unit: micros, period: { limit: 5 EUR, every: day } }\n";
+const PRICES: &str = "prices: { models: { large: { input: 1 EUR, output: 1 EUR } } }\n";
+const SIZES: &str = "emergency: { per_gateway_max: { requests: 5 }, total_max: { requests: 9 } }";
+
+/// The routes begin on line 4.
+fn plan(routes: &str, limits: &str) -> String {
+    format!("schema: admissionBudget.v1\ncurrency: EUR\nroutes:\n{routes}limits:\n{limits}")
+}
+
+fn total(name: &str, scope: &str, more: &str) -> String {
+    format!("  {name}: {{ scope: {scope}, unit: tokens, period: {{ limit: 900, every: day }}, {more} }}\n")
+}
+
+/// The exit code of `plan check`, and its problems and warnings as `LINE PATH`.
+fn check(plan: &str) -> (i32, Vec<String>) {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, plan).unwrap();
+    let answer = Answer::of(program().args(["plan", "check", "--json"]).arg(file.path()).output().unwrap());
+    let document: Value = serde_json::from_str(&answer.stdout).unwrap();
+    let found = ["problems", "warnings"].iter().filter_map(|key| document[key].as_array()).flatten();
+    (
+        answer.code,
+        found.map(|found| format!("{} {}", found["line"], found["path"].as_str().unwrap())).collect(),
+    )
+}
+
+#[track_caller]
+fn assert_warns(plan: &str, places: &[&str]) {
+    assert_eq!(check(plan), (0, places.iter().map(|place| (*place).to_owned()).collect()), "{plan}");
+}
+
+#[test]
+fn case_208_a_route_that_earlier_ones_hide_is_refused_by_line() {
+    for (earlier, later, is_hidden) in [
+        (&["route: 'chat.*'"][..], "route: chat.generate", true),
+        (&["route: 'chat*'"], "route: 'chat.*', model: large", true),
+        (&["route: a", "route: b"], "route: [a, b]", true),
+        (&["model: '*'"], "model: 'gpt-*', region: eu", true),
+        (&["model: a, region: eu", "model: a, region: us"], "model: a, region: [eu, us]", true),
+        (&["route: chat.generate"], "route: 'chat.*'", false),
+        (&["route: a"], "route: [a, b]", false),
+        // A request need not name a model.
+        (&["model: '*'"], "route: a", false),
+        (&[r"route: 'a\*'"], "route: 'a*'", false),
+        (&["model: a, region: eu", "model: b, region: us"], "model: [a, b], region: [eu, us]", false),
+    ] {
+        let matches = earlier.iter().chain([&later]).enumerate();
+        let routes: String =
+            matches.map(|(at, of)| format!("  - name: r{at}\n    match: {{ {of} }}\n")).collect();
+        let place = format!("{} routes[{}]", 4 + 2 * earlier.len(), earlier.len());
+        let wanted = if is_hidden { (1, vec![place]) } else { (0, Vec::new()) };
+        assert_eq!(check(&plan(&routes, RATE)), wanted, "{routes}");
+    }
+}
+
+#[test]
+fn case_208_what_works_only_in_part_is_warned_of_by_line() {
+    let slots = |limit: u64| format!("  slots: {{ scope: tenant, unit: slots, concurrency: {limit} }}\n");
+    let priced = format!("{MONEY}{PRICES}");
+    let shard = format!("on_unavailable: shard\n    {SIZES}");
+    for (keys, limits, places) in [
+        ("match: { model: small }", &priced, &["5 routes[0].match"][..]),
+        ("match: { model: 'gpt-*' }", &priced, &["5 routes[0].match"]),
+        ("match: { model: 'la*' }", &priced, &[]),
+        ("match: { model: small }", &format!("{RATE}{PRICES}"), &[]),
+        ("degrade: { light: { model: { large: small } } }", &priced, &["5 routes[0].degrade.light.model"]),
+        ("degrade: { heavy: { model: { huge: large } } }", &priced, &[]),
+        ("reservation_max: { micros: 50 }", &priced, &["5 routes[0].reservation_max"]),
+        ("reservation_max: { tokens: 1 }", &priced, &["5 routes[0].reservation_max"]),
+        (
+            "reservation_max: { tokens: 90 }\n    execution_max: { tokens: 80 }",
+            &priced,
+            &["6 routes[0].execution_max"],
+        ),
+        ("hold_ttl: 60", &priced, &["5 routes[0].hold_ttl"]),
+        (&format!("estimator: sha256:{}", "0".repeat(64)), &priced, &["5 routes[0].estimator"]),
+        ("on_unavailable: shard", &slots(4), &["5 routes[0].on_unavailable"]),
+        (SIZES, &slots(4), &["5 routes[0].emergency"]),
+        (&format!("{shard}\n    rollout: shadow"), &slots(4), &["7 routes[0].rollout"]),
+        (&shard, &slots(3), &["6 routes[0].emergency"]),
+        (&shard, &slots(4), &[]),
+        (&shard, &slots(0), &[]),
+        ("priority: 1", &total("typo", "tenant", "match: { route: chats }"), &["7 limits.typo"]),
+    ] {
+        assert_warns(&plan(&format!("  - name: chat\n    {keys}\n"), limits), places);
+    }
+}
+
+#[test]
+fn case_202_a_shared_limit_that_nothing_protects_is_warned_of_by_line() {
+    let (global, tenant) = (total("all", "global", ""), total("each", "tenant", ""));
+    let user_rate = RATE.replace("tenant", "user");
+    for (limits, places) in [
+        (global.clone(), &["6 limits.all"][..]),
+        (format!("{global}{tenant}"), &[]),
+        (format!("{global}{RATE}"), &["6 limits.all"]),
+        (format!("{global}{}", tenant.replace("900", "unlimited")), &["6 limits.all"]),
+        (format!("{global}{}", total("each", "tenant", "match: { model: large }")), &["6 limits.all"]),
+        (format!("{global}{}", total("one", "user", "")), &["6 limits.all"]),
+        (total("all", "global", "overdraft_max: 5"), &[]),
+        (global.replace("900", "unlimited"), &[]),
+        ("  all: { scope: global, unit: slots, concurrency: 9 }\n".to_owned(), &[]),
+        (tenant.clone(), &[]),
+        (format!("{tenant}{user_rate}"), &["6 limits.each"]),
+        (format!("{tenant}{}", total("one", "user", "")), &[]),
+    ] {
+        assert_warns(&plan(ALL, &limits), places);
+    }
+    for (keys, places) in [
+        ("execution_max: { tokens: 99 }", &[][..]),
+        ("debt_max: { tokens: 0 }", &[]),
+        ("debt_max: { requests: 9 }", &["7 limits.all"]),
+    ] {
+        let routes = format!("  - {{ name: a, debt_max: {{ tokens: 9 }} }}\n  - {{ name: b, {keys} }}\n");
+        assert_warns(&plan(&routes, &global), places);
+    }
+}
+
+#[test]
+fn the_sample_plans_have_no_warning() {
+    assert_warns(include_str!("../plans/three-level.yaml"), &[]);
+    assert_warns(include_str!("../plans/bench.yaml"), &[]);
+    for page in [
+        include_str!("../../docs/plan.md"),
+        include_str!("../../docs/gateway.md"),
+        include_str!("../../docs/install.md"),
+    ] {
+        let (_, rest) = page.split_once("```yaml\nschema: admissionBudget.v1").unwrap();
+        assert_warns(&format!("schema: admissionBudget.v1{}", rest.split_once("```").unwrap().0), &[]);
+    }
+}
+
+#[test]
+fn apply_publishes_a_plan_with_warnings_and_none_with_a_hidden_route() {
+    let folder = tempfile::tempdir().unwrap();
+    let node = Site::new(folder.path(), "").start(&["--bootstrap"]);
+    let file = folder.path().join("plan.yaml");
+    let apply = |routes: &str| {
+        std::fs::write(&file, plan(routes, &total("all", "global", ""))).unwrap();
+        node.ask(&["plan", "apply", file.to_str().unwrap()])
+    };
+    let refused = apply("  - { name: a, match: { route: 'b*' } }\n  - name: b\n");
+    assert!(
+        refused.code == 1 && refused.stderr.contains("line 5: routes[1]: is never reached"),
+        "{}",
+        refused.stderr
+    );
+    let applied = apply(ALL).document();
+    assert_eq!(
+        (&applied["generation"], &applied["warnings"][0]["line"]),
+        (&1.into(), &6.into()),
+        "{applied}"
+    );
+}
+
+#[test]
+fn case_208_a_request_with_33_limits_is_admitted_and_booked_on_each() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("plan.yaml");
+    let limits: String = (0..33).map(|at| total(&format!("l{at}"), "tenant", "")).collect();
+    std::fs::write(&file, plan(ALL, &limits)).unwrap();
+    let dev = Dev::start_with(&folder.path().join("data"), &["--plan", file.to_str().unwrap()]);
+    assert_eq!(dev.ask(&["plan", "apply", file.to_str().unwrap()]).code, 0);
+    let chat = r#"{"model":"large","messages":[{"role":"user","content":"Hello"}],"max_tokens":20}"#;
+    let gateway = dev.ready["gateway"]["addr"].as_str().unwrap();
+    let reply = http::send(gateway, "POST", "/v1/chat/completions", &[("X-Tenant", "acme")], chat);
+    assert_eq!(reply.status, 200, "{}", reply.body);
+    dev.until("all limits have booked the chat", &["quota", "acme"], |quota| {
+        let lines = quota["limits"].as_array().unwrap();
+        lines.len() == 33 && lines.iter().all(|line| line["used"].as_u64() > Some(0) && line["held"] == 0)
+    });
+}
