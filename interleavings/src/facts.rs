@@ -93,6 +93,8 @@ pub struct Route {
     pub hold_ttl_ms: u64,
     /// Usage deadline, ms.
     pub usage_deadline_ms: u64,
+    /// How long usage is unknown until it is settled as held, ms. `None`: it never is.
+    pub settle_unknown_after_ms: Option<u64>,
     /// Most tokens of one reservation.
     pub tokens_max: Option<u64>,
     /// Most tokens of one execution.
@@ -132,6 +134,19 @@ pub struct Plan {
     pub routes: Vec<Route>,
     /// The limits.
     pub limits: Vec<Limit>,
+    /// `None`: the defaults, which no world reaches.
+    pub ceilings: Option<Ceilings>,
+}
+
+/// Ceilings of the book.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Ceilings {
+    /// A tenant's part of a ceiling while more than half of it is used, percent.
+    pub tenant_share_percent: usize,
+    /// Most open reservations.
+    pub open_reservations: usize,
+    /// Most reservations, reports and tombstones, open and remembered.
+    pub reservations: usize,
 }
 
 /// A tenant's override of a limit's amount.
@@ -195,12 +210,22 @@ impl Plan {
                     let _ = writeln!(text, "    {key}: {{ tokens: {amount} }}");
                 }
             }
+            if let Some(after_ms) = route.settle_unknown_after_ms {
+                let _ = writeln!(text, "    settle_unknown_after: {after_ms}ms");
+            }
             if let Some(rollout) = route.rollout.document() {
                 let _ = writeln!(text, "    rollout: {rollout}");
             }
             if let Some(emergency) = &route.emergency {
                 text.push_str(&emergency.document());
             }
+        }
+        if let Some(Ceilings { tenant_share_percent, open_reservations, reservations }) = self.ceilings {
+            let _ = writeln!(
+                text,
+                "ceilings: {{ tenant_share: {tenant_share_percent}%, open_reservations: {open_reservations}, \
+                 reservations: {reservations} }}"
+            );
         }
         text.push_str("limits:\n");
         for limit in &self.limits {

@@ -15,7 +15,7 @@ pub enum Kind {
     WrongRefusal,
     /// An id was admitted twice.
     SecondReservation,
-    /// A reservation was settled twice, or its settlement changed.
+    /// A reservation was settled twice, its settlement changed, or a report was booked twice.
     DoubleSettle,
     /// A state that is not allowed, or an answer that does not match the state.
     Lifecycle,
@@ -35,11 +35,15 @@ pub enum Kind {
     Events,
     /// Capacity of an emergency shard was used and also returned to the limits.
     DoubleShardUse,
+    /// A tenant or a user was refused because another went past its own bounds, or a tenant got more than its share of a ceiling.
+    Neighbour,
+    /// A caller changed what a gateway runs.
+    CallerChanged,
 }
 
 impl Kind {
     /// Every kind.
-    pub const ALL: [Kind; 15] = [
+    pub const ALL: [Kind; 17] = [
         Kind::Assertion,
         Kind::Conservation,
         Kind::OverIssue,
@@ -55,6 +59,8 @@ impl Kind {
         Kind::Events,
         Kind::Fairness,
         Kind::DoubleShardUse,
+        Kind::Neighbour,
+        Kind::CallerChanged,
     ];
 
     /// The name in reports.
@@ -75,6 +81,8 @@ impl Kind {
             Kind::Events => "events",
             Kind::DoubleShardUse => "double_shard_use",
             Kind::Fairness => "fairness",
+            Kind::Neighbour => "neighbour_refused",
+            Kind::CallerChanged => "caller_changed",
         }
     }
 }

@@ -6,7 +6,9 @@ use holdfast_ledger::ids::{TenantId, UserId};
 use holdfast_ledger::plan::{Level, TenantRecord};
 use holdfast_ledger::{Plan, Unit};
 
-use super::facts::{Emergency, Every, Limit, Override, Plan as Facts, Record, Route, Rule, record_document};
+use super::facts::{
+    Ceilings, Emergency, Every, Limit, Override, Plan as Facts, Record, Route, Rule, record_document,
+};
 use super::lanes::Rollout;
 
 /// A plan that can be published.
@@ -56,13 +58,44 @@ pub static TENANT_IDS: LazyLock<Vec<TenantId>> =
 /// [`USERS`] as ids.
 pub static USER_IDS: LazyLock<Vec<UserId>> = LazyLock::new(|| USERS.iter().map(|name| named(name)).collect());
 
-/// Every family.
-pub static FAMILIES: LazyLock<Vec<Family>> = LazyLock::new(|| {
-    let plain = [three_levels(), buckets(), debts(), windows(), days(), rollouts(), emergencies()]
-        .into_iter()
-        .map(Family::of);
-    plain.chain([Family { lives_on_grants: true, ..Family::of(grants()) }]).collect()
+/// The settings that a world adds to all plans of its family.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Variant {
+    /// None.
+    Plain,
+    /// The routes settle unknown usage as held.
+    Settling,
+    /// The same, and the ceilings are so small that a flood reaches them.
+    Small,
+}
+
+/// Every family, in each [`Variant`].
+pub static FAMILIES: LazyLock<[Vec<Family>; 3]> = LazyLock::new(|| {
+    [Variant::Plain, Variant::Settling, Variant::Small].map(|variant| {
+        let of = |(plans, records)| Family::of((variant.of(plans), records));
+        let plain = [three_levels(), buckets(), debts(), windows(), days(), rollouts(), emergencies()];
+        plain.into_iter().map(of).chain([Family { lives_on_grants: true, ..of(grants()) }]).collect()
+    })
 });
+
+impl Variant {
+    /// The families with these settings.
+    pub fn families(self) -> &'static [Family] {
+        &FAMILIES[self as usize]
+    }
+
+    fn of(self, mut plans: Vec<Facts>) -> Vec<Facts> {
+        for (at, plan) in plans.iter_mut().enumerate().filter(|_| self != Variant::Plain) {
+            // After the slots have returned, and before.
+            plan.routes[0].settle_unknown_after_ms = Some(45_000);
+            plan.routes[1].settle_unknown_after_ms = Some(4_000);
+            let (tenant_share_percent, reservations) = [(25, 20), (60, 16), (10, 32)][at % 3];
+            plan.ceilings = Some(Ceilings { tenant_share_percent, open_reservations: 16, reservations })
+                .filter(|_| self == Variant::Small);
+        }
+        plans
+    }
+}
 
 /// Parses a name of the harness, which is valid.
 pub fn named<T: std::str::FromStr>(name: &str) -> T {
@@ -111,6 +144,7 @@ pub(crate) fn route(name: &'static str) -> Route {
         name,
         hold_ttl_ms: 8_000,
         usage_deadline_ms: 30_000,
+        settle_unknown_after_ms: None,
         tokens_max: None,
         execution_tokens_max: None,
         debt_tokens_max: None,
@@ -121,7 +155,13 @@ pub(crate) fn route(name: &'static str) -> Route {
 
 fn plan(limits: Vec<Limit>) -> Facts {
     let batch = Route { hold_ttl_ms: 20_000, usage_deadline_ms: 6_000, ..route(ROUTES[1]) };
-    Facts { id_window_ms: 20_000, grace_ms: 500, routes: vec![route(ROUTES[0]), batch], limits }
+    Facts {
+        id_window_ms: 20_000,
+        grace_ms: 500,
+        routes: vec![route(ROUTES[0]), batch],
+        limits,
+        ceilings: None,
+    }
 }
 
 /// A limit without its own maximum of debt.
@@ -351,6 +391,7 @@ fn grants() -> (Vec<Facts>, Vec<Record>) {
 
 /// The unit of a limit by its id, which is the same in all plans here.
 pub fn unit_of_limit(id: &str) -> Unit {
-    let mut limits = FAMILIES.iter().flat_map(|family| &family.plans).flat_map(|plan| &plan.facts.limits);
+    let mut limits =
+        Variant::Plain.families().iter().flat_map(|family| &family.plans).flat_map(|plan| &plan.facts.limits);
     limits.find(|limit| limit.id == id).map_or(Unit::Requests, |limit| limit.unit)
 }

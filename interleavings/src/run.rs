@@ -12,14 +12,17 @@ use parking_lot::Mutex;
 use super::choices::Choices;
 use super::found::{Found, Kind};
 use super::parked::listen;
-use super::plans::FAMILIES;
-use super::world::{Counts, WorldReport, play};
+use super::plans::{FAMILIES, Variant};
+use super::world::{Counts, Families, WorldReport, play_with};
 
 /// Most failing worlds whose findings are kept.
 const FAILING_KEPT_MAX: usize = 20;
 
 /// Most failed assertions of the ledger before the run ends, since each uses up a thread.
 const ASSERTIONS_MAX: u64 = 200;
+
+/// Most time for which 99 % of unknown usage may stay unknown, ms.
+pub const USAGE_UNKNOWN_P99_MS_MAX: u64 = 10 * 60_000;
 
 /// Interval of progress reports.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
@@ -60,6 +63,8 @@ pub struct Report {
     pub failing: Vec<Failing>,
     /// How long outcomes were unknown to gateways, in ms of simulated time.
     pub unknown_ms: Histogram<u64>,
+    /// How long usage was unknown to the ledger, in ms of simulated time without the long jumps, in which nothing runs.
+    pub usage_unknown_ms: Histogram<u64>,
     /// Commands per world, for the plot.
     pub commands: Histogram<u64>,
     /// Largest distance of a tenant from its weighted share, in thousandths of the bound in docs/fairness.md.
@@ -73,6 +78,16 @@ impl Report {
     pub fn violations(&self) -> u64 {
         self.by_kind.values().sum()
     }
+
+    /// The time within which 99 % of unknown usage ended, ms.
+    pub fn usage_unknown_p99_ms(&self) -> u64 {
+        self.usage_unknown_ms.value_at_quantile(0.99)
+    }
+
+    /// Whether no world has a violation, and unknown usage ended in time.
+    pub fn passes(&self) -> bool {
+        self.violations() == 0 && self.usage_unknown_p99_ms() <= USAGE_UNKNOWN_P99_MS_MAX
+    }
 }
 
 /// The counts of one thread.
@@ -81,6 +96,7 @@ struct Part {
     found: Vec<Failing>,
     by_kind: BTreeMap<Kind, u64>,
     unknown_ms: Histogram<u64>,
+    usage_unknown_ms: Histogram<u64>,
     commands: Histogram<u64>,
     fairness_max: u64,
     trace: u64,
@@ -94,6 +110,11 @@ enum Said {
 
 /// Simulates all worlds. Calls `progress` from time to time with the number of finished worlds.
 pub fn run(options: &Options, progress: impl Fn(u64)) -> Report {
+    run_with(Variant::families, options, progress)
+}
+
+/// The same with other plans for each variant.
+pub fn run_with(families: Families, options: &Options, progress: impl Fn(u64)) -> Report {
     // Parse the plans here, so that an invalid one stops the program and does not just block a worker thread.
     LazyLock::force(&FAMILIES);
     let began = Instant::now();
@@ -103,7 +124,7 @@ pub fn run(options: &Options, progress: impl Fn(u64)) -> Report {
     let done = Arc::new(AtomicU64::new(0));
     let mut running = 0;
     for _ in 0..options.threads.max(1) {
-        parts.push(spawn(options, &next, &done, &sender));
+        parts.push(spawn(families, options, &next, &done, &sender));
         running += 1;
     }
     let mut assertions = 0;
@@ -120,7 +141,7 @@ pub fn run(options: &Options, progress: impl Fn(u64)) -> Report {
                 if assertions >= ASSERTIONS_MAX || options.until_found {
                     next.store(options.count, Ordering::Relaxed);
                 }
-                parts.push(spawn(options, &next, &done, &sender));
+                parts.push(spawn(families, options, &next, &done, &sender));
             }
             Err(_) => {}
         }
@@ -133,6 +154,7 @@ pub fn run(options: &Options, progress: impl Fn(u64)) -> Report {
         by_kind: BTreeMap::new(),
         failing: Vec::new(),
         unknown_ms: histogram(),
+        usage_unknown_ms: histogram(),
         commands: histogram(),
         fairness_max: 0,
         trace: 0,
@@ -146,6 +168,7 @@ pub fn run(options: &Options, progress: impl Fn(u64)) -> Report {
 }
 
 fn spawn(
+    families: Families,
     options: &Options,
     next: &Arc<AtomicU64>,
     done: &Arc<AtomicU64>,
@@ -156,6 +179,7 @@ fn spawn(
         found: Vec::new(),
         by_kind: BTreeMap::new(),
         unknown_ms: histogram(),
+        usage_unknown_ms: histogram(),
         commands: histogram(),
         fairness_max: 0,
         trace: 0,
@@ -175,7 +199,7 @@ fn spawn(
             }
             current.store(number, Ordering::Relaxed);
             let mut choices = Choices::seeded(options.seed, number);
-            let report = play(&mut choices, None);
+            let report = play_with(families, &mut choices, None);
             if options.until_found && !report.found.is_empty() {
                 next.store(options.count, Ordering::Relaxed);
             }
@@ -200,6 +224,9 @@ fn add_world(part: &mut Part, number: u64, report: WorldReport, tape: &[u32]) {
     part.counts.add(&report.counts);
     for unknown_ms in &report.unknown_ms {
         part.unknown_ms.saturating_record(*unknown_ms);
+    }
+    for unknown_ms in &report.usage_unknown_ms {
+        part.usage_unknown_ms.saturating_record(*unknown_ms);
     }
     part.commands.saturating_record(report.counts.commands);
     part.fairness_max = part.fairness_max.max(report.fairness_max);
@@ -232,6 +259,7 @@ fn add_part(report: &mut Report, part: &Part) {
     report.failing.extend(part.found.iter().cloned());
     // Cannot fail, since both histograms have the same bounds.
     let _ = report.unknown_ms.add(&part.unknown_ms);
+    let _ = report.usage_unknown_ms.add(&part.usage_unknown_ms);
     let _ = report.commands.add(&part.commands);
     report.fairness_max = report.fairness_max.max(part.fairness_max);
     report.trace = report.trace.wrapping_add(part.trace);

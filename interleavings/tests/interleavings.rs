@@ -2,6 +2,8 @@
 //! `interleavings` and `exhaustive` run all of them.
 
 use holdfast_interleavings::exhaustive;
+use holdfast_interleavings::plans::Variant;
+use holdfast_interleavings::run::run_with;
 use holdfast_interleavings::{Options, run};
 
 #[test]
@@ -15,6 +17,21 @@ fn a_thousand_worlds() {
         .collect();
     assert!(found.is_empty(), "{found:#?}\nreproduce: interleavings --seed 11 --only WORLD");
     assert!(report.unknown_ms.len() > 100, "too few outcomes were unknown: {:?}", report.counts);
+    assert!(report.passes(), "unknown usage has a p99 of {} ms", report.usage_unknown_p99_ms());
+    let Ok(serde_json::Value::Object(protections)) = serde_json::to_value(report.counts.protections) else {
+        panic!("the counts are not an object")
+    };
+    for (what, count) in protections {
+        assert!(count.as_u64() >= Some(5), "too few cheats to see the rule at work: {what} is {count}");
+    }
+}
+
+#[test]
+fn a_run_fails_if_journals_are_lost_and_no_route_settles_unknown_usage() {
+    let options = Options { seed: 5, count: 200, threads: 2, until_found: false };
+    let report = run_with(|_| Variant::Plain.families(), &options, |_| {});
+    assert_eq!(report.violations(), 0, "{:?}", report.failing);
+    assert!(!report.passes(), "unknown usage has a p99 of {} ms", report.usage_unknown_p99_ms());
 }
 
 #[test]

@@ -6,6 +6,7 @@ use std::process::ExitCode;
 
 use clap::Parser;
 use holdfast_interleavings::report::html;
+use holdfast_interleavings::run::USAGE_UNKNOWN_P99_MS_MAX;
 use holdfast_interleavings::shrink::{shrink, tape_of};
 use holdfast_interleavings::{Choices, Kind, Options, Report, Script, parked, play, run};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
@@ -53,6 +54,8 @@ struct Json {
     /// violation.
     fairness_error_max: f64,
     unknown_p99_s: f64,
+    /// The time within which 99 % of unknown usage ended. More than 600 fails the run.
+    usage_unknown_p99_s: f64,
     counts: holdfast_interleavings::world::Counts,
     trace: String,
     failing: Vec<u64>,
@@ -81,7 +84,7 @@ fn main() -> ExitCode {
         println!("reproduce: {command}");
     }
     let script = script.unwrap_or_default();
-    let mut failed = report.violations() > 0 || report.played < args.count;
+    let mut failed = !report.passes() || report.played < args.count;
     for (path, text) in
         [(&args.json, json(&report, args.seed)), (&args.html, html(&report, args.seed, &command, &script))]
     {
@@ -98,7 +101,7 @@ fn main() -> ExitCode {
 const COMMAND: &str = "cargo run --release --bin interleavings --";
 
 fn show(report: &Report, seed: u64) {
-    let verdict = if report.violations() == 0 { "pass" } else { "violation" };
+    let verdict = if report.passes() { "pass" } else { "violation" };
     println!(
         "{verdict}: {} worlds of seed {seed} in {:.1} s, {:.0} a second, trace {:016x}",
         report.played,
@@ -117,6 +120,11 @@ fn show(report: &Report, seed: u64) {
         unknown.value_at_quantile(0.5),
         unknown.value_at_quantile(0.99),
         unknown.max()
+    );
+    println!(
+        "  the usage of {} reservations was unknown for some time: p99 {} ms, and at most {USAGE_UNKNOWN_P99_MS_MAX} ms pass",
+        report.usage_unknown_ms.len(),
+        report.usage_unknown_p99_ms()
     );
     println!("  {:?}", report.counts);
     for failing in &report.failing {
@@ -177,6 +185,7 @@ fn json(report: &Report, seed: u64) -> String {
         by_kind,
         fairness_error_max: report.fairness_max as f64 / 1000.0,
         unknown_p99_s: report.unknown_ms.value_at_quantile(0.99) as f64 / 1000.0,
+        usage_unknown_p99_s: report.usage_unknown_p99_ms() as f64 / 1000.0,
         counts: report.counts,
         trace: format!("{:016x}", report.trace),
         failing: report.failing.iter().map(|failing| failing.number).collect(),

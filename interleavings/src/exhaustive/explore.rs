@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 
 use holdfast_ledger::command::EntryHeader;
+use holdfast_ledger::rules::RULES_VERSION_MAX;
 use holdfast_ledger::{Book, Command};
 
 use super::canonical;
@@ -76,7 +77,8 @@ fn begin(script: &Script) -> State {
 
 fn apply(state: &mut State, command: &Command, stamp_ms: u64) -> &'static str {
     let (index, term) = (state.book.applied().0 + 1, 1);
-    let header = EntryHeader { index, term, stamp_ms, epoch_bounds: Vec::new(), rules_version: None };
+    let rules_version = (index == 1).then_some(RULES_VERSION_MAX);
+    let header = EntryHeader { index, term, stamp_ms, epoch_bounds: Vec::new(), rules_version };
     let (revision_before, commands) = (state.book.revision(), std::slice::from_ref(command));
     let answers = state.book.apply_entry(&header, commands);
     let effects = state.book.drain_effects();
@@ -105,7 +107,8 @@ fn take(script: &Script, state: &mut State, client: usize, explored: &mut Explor
     let stamp_ms = after.book.clock_ms() + step.wait_ms;
     let outcome = apply(&mut after, &step.command(script.family), stamp_ms);
     after.outcomes.0[client].push(outcome);
-    if let Some(found) = after.tally.found().first() {
+    let harm = after.tally.ask_for_neighbours(&after.book);
+    if let Some(found) = harm.as_ref().or(after.tally.found().first()) {
         explored.fail(&after.order, || found.to_string());
         return None;
     }

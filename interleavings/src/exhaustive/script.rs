@@ -5,9 +5,10 @@ use std::sync::Arc;
 use holdfast_ledger::adjust::Adjust;
 pub(super) use holdfast_ledger::adjust::Adjustment;
 use holdfast_ledger::command::{
-    Command, Correct, Freeze, PublishPlan, Release, Renew, ReportUnknown, Request, Reserve, ResolveUnknown,
-    RollBack, SetTenant, Settle, Start, Unfreeze,
+    Command, Correct, Freeze, PublishPlan, Release, Renew, Report, ReportUnknown, Request, Reserve,
+    ResolveUnknown, RollBack, Sender, SetTenant, Settle, Start, Unfreeze,
 };
+use holdfast_ledger::dispute::{ResolveDispute, Verdict};
 use holdfast_ledger::ids::AdjustmentId;
 use holdfast_ledger::record::{FreezeScope, Lane, LineageKey};
 use holdfast_ledger::{Amounts, ReservationId, Unit};
@@ -99,6 +100,21 @@ impl Step {
     /// The same step after a wait in ms.
     pub(super) fn after(self, wait_ms: u64) -> Step {
         Step { wait_ms, ..self }
+    }
+
+    /// The same step from a gateway that runs the request itself.
+    pub(super) fn by_gateway(self) -> Step {
+        self.by(&Sender::Gateway)
+    }
+
+    /// The same step from a caller.
+    pub(super) fn by_caller(self, Who(tenant, _): Who) -> Step {
+        self.by(&Sender::Caller(TENANT_IDS[tenant].clone()))
+    }
+
+    fn by(self, sender: &Sender) -> Step {
+        let Act::Command(command) = self.act else { return self };
+        Step { act: Act::Command(Box::new(command.sent_by(Some(sender)))), ..self }
     }
 }
 
@@ -212,6 +228,30 @@ pub(super) fn resolve(number: u8, used: u64) -> Step {
     let actual = Amounts::NONE.with(Unit::Tokens, used);
     let (actor, reason) = (named("operator"), "for a test".to_owned());
     step(Command::ResolveUnknown(ResolveUnknown { id: id(number), actual, actor, reason }))
+}
+
+/// Reports tokens that were used without a reservation.
+pub(super) fn report(number: u8, Who(tenant, user): Who, used: u64) -> Step {
+    step(Command::Report(Box::new(Report {
+        id: id(number),
+        request: request(tenant, user, used),
+        key: None,
+    })))
+}
+
+/// An operator confirms a dispute of one booking.
+pub(super) fn confirm(number: u8) -> Step {
+    decide(number, Verdict::Confirm { bookings: 1 })
+}
+
+/// An operator voids a dispute.
+pub(super) fn void(number: u8) -> Step {
+    decide(number, Verdict::Void)
+}
+
+fn decide(number: u8, verdict: Verdict) -> Step {
+    let (actor, reason) = (named("operator"), "for a test".to_owned());
+    step(Command::ResolveDispute(ResolveDispute { id: id(number), verdict, actor, reason }))
 }
 
 /// The route `chat` of a subject.

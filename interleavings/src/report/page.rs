@@ -6,11 +6,12 @@ use hdrhistogram::Histogram;
 
 use super::bars::bars;
 use super::{STYLE, escape};
+use crate::run::USAGE_UNKNOWN_P99_MS_MAX;
 use crate::{Kind, Report};
 
 /// The page: figures, plots and the shortest failing script.
 pub fn html(report: &Report, seed: u64, command: &str, script: &[String]) -> String {
-    let verdict = if report.violations() == 0 { "pass" } else { "violation" };
+    let verdict = if report.passes() { "pass" } else { "violation" };
     let mut rows = String::new();
     let mut row = |name: &str, value: String| {
         let _ = write!(rows, "<tr><th>{name}</th><td>{}</td></tr>", escape(&value));
@@ -23,6 +24,10 @@ pub fn html(report: &Report, seed: u64, command: &str, script: &[String]) -> Str
         row(kind.as_str(), report.by_kind.get(&kind).copied().unwrap_or(0).to_string());
     }
     row("largest fairness error", format!("{:.1} % of its bound", report.fairness_max as f64 / 10.0));
+    row(
+        "p99 of unknown usage",
+        format!("{} ms, and at most {USAGE_UNKNOWN_P99_MS_MAX} ms pass", report.usage_unknown_p99_ms()),
+    );
     row("reproduce", command.to_owned());
     let counts = &report.counts;
     let happened = [
@@ -43,11 +48,30 @@ pub fn html(report: &Report, seed: u64, command: &str, script: &[String]) -> Str
         ("shards", counts.shards),
         ("offline", counts.offline),
     ];
-    let happened: Vec<_> = happened.iter().map(|(word, count)| ((*word).to_owned(), *count)).collect();
+    let done = &counts.protections;
+    let protected = [
+        ("cheats", counts.cheats),
+        ("meddled", done.meddled),
+        ("reports", done.reports),
+        ("repeats", done.reports_repeated),
+        ("breaches", done.breaches),
+        ("unfrozen", done.unfrozen),
+        ("disputed", done.disputed),
+        ("confirmed", done.confirmed),
+        ("voided", done.voided),
+        ("ceilings", done.at_ceiling),
+        ("slots back", done.slots_returned),
+        ("as held", done.settled_as_held),
+    ];
+    let owned = |counts: &[(&str, u64)]| -> Vec<_> {
+        counts.iter().map(|(word, count)| ((*word).to_owned(), *count)).collect()
+    };
     let plots = [
-        bars(&happened, "events in all worlds (heights are square roots)"),
+        bars(&owned(&happened), "events in all worlds (heights are square roots)"),
+        bars(&owned(&protected), "cheats, and what the ledger did to protect neighbours"),
         bars(&parts(&report.commands), "worlds by number of committed commands"),
         bars(&parts(&report.unknown_ms), "unknown outcomes by duration, ms of simulated time"),
+        bars(&parts(&report.usage_unknown_ms), "unknown usage by duration, ms of simulated time"),
     ]
     .concat();
     let mut findings = String::new();

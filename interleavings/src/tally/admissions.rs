@@ -7,13 +7,20 @@ use holdfast_ledger::record::Lane;
 use holdfast_ledger::shadow::{ShadowDecision, Undecided};
 use holdfast_ledger::{Amounts, ReservationId};
 
+use super::neighbours::Ceiling;
 use super::refusals::{Decision, Expected, Subject};
-use super::{Estimate, KnownId, Leg, Life, Tally, receipt};
+use super::{KnownId, Leg, Life, Tally, receipt};
 use crate::found::Kind;
 
 impl Tally {
-    pub(super) fn on_reserve(&mut self, reserve: &Reserve, answer: &Answer, revision: u64) {
-        let found = self.find_reserved(reserve);
+    pub(super) fn on_reserve(&mut self, reserve: &Reserve, by_gateway: bool, answer: &Answer, revision: u64) {
+        let found = self.find_known(reserve.id, &reserve.request.tenant, reserve.key.as_ref());
+        let tenant = Subject::of_reserve(reserve).map(|subject| subject.tenant);
+        if found.is_none()
+            && self.judge_ceilings(&[Ceiling::Open, Ceiling::Remembered], reserve.id, tenant, answer)
+        {
+            return;
+        }
         if let Some(receipt) = receipt(answer).filter(|receipt| receipt.reserved_revision == revision) {
             if let Some(found) = found {
                 let id = reserve.id;
@@ -21,21 +28,26 @@ impl Tally {
                     format!("{id} is admitted again at revision {revision}, after {found}")
                 });
             }
-            return self.on_admission(reserve, receipt, revision);
+            return self.on_admission(reserve, by_gateway, receipt, revision);
         }
         match found {
-            Some(found) => self.judge_repeat(reserve, found, answer),
+            Some(found) => self.judge_repeat(reserve, by_gateway, found, answer),
             None => self.judge_refusal(reserve, answer),
         }
     }
 
-    /// The existing reservation that answers a reserve: the one with its id, or else the first one with its idempotency key, while
+    /// The existing reservation that answers a reserve or a report: the one with its id, or else the first one with its idempotency key, while
     /// that is remembered.
-    fn find_reserved(&self, reserve: &Reserve) -> Option<ReservationId> {
-        if self.remembered(reserve.id).is_some() {
-            return Some(reserve.id);
+    pub(super) fn find_known(
+        &self,
+        id: ReservationId,
+        tenant: &TenantId,
+        key: Option<&IdempotencyKey>,
+    ) -> Option<ReservationId> {
+        if self.remembered(id).is_some() {
+            return Some(id);
         }
-        self.made_with(&reserve.request.tenant, reserve.key.as_ref()?)
+        self.made_with(tenant, key?)
     }
 
     /// The reservation of a tenant's idempotency key, while it is remembered.
@@ -48,9 +60,12 @@ impl Tally {
     }
 
     /// Checks the answer for a known id or key: its receipt or a conflict, whatever the current limits are.
-    fn judge_repeat(&mut self, reserve: &Reserve, found: ReservationId, answer: &Answer) {
+    fn judge_repeat(&mut self, reserve: &Reserve, by_gateway: bool, found: ReservationId, answer: &Answer) {
         let life = self.life(found);
-        let same = life.map(|life| life.digest == reserve.request_digest);
+        // A gateway must not run under a reservation that a caller has made with the same key, since the caller could end it.
+        let is_callers =
+            |life: &Life| by_gateway && found != reserve.id && !life.by_gateway && life.state.is_open();
+        let same = life.map(|life| life.digest == reserve.request_digest && !is_callers(life));
         let right = match (answer, life) {
             (Answer::Refused(Refusal::WrongState { state: State::Released }), None) => true,
             (Answer::Refused(Refusal::Conflict { .. }), Some(_)) => same == Some(false),
@@ -71,7 +86,7 @@ impl Tally {
         }
     }
 
-    fn on_admission(&mut self, reserve: &Reserve, receipt: &Receipt, revision: u64) {
+    fn on_admission(&mut self, reserve: &Reserve, by_gateway: bool, receipt: &Receipt, revision: u64) {
         let id = reserve.id;
         let mut held = receipt.reserved;
         let mut lane = receipt.lane();
@@ -101,25 +116,18 @@ impl Tally {
         let terms = facts.route(subject.route);
         let ttl_ms = reserve.request.hold_ttl_ms.or(terms.map(|terms| terms.hold_ttl_ms)).unwrap_or(0);
         let life = Life {
-            tenant: subject.tenant,
-            user: subject.user,
-            route: subject.route,
-            lane,
-            facts,
-            digest: reserve.request_digest,
             key: reserve.key.clone(),
-            amounts: receipt.reserved,
             legs,
-            revision,
-            state: State::Reserved,
             expires_at_ms: self.clock_ms + ttl_ms,
-            operation: None,
-            actual: Amounts::NONE,
-            spent: Amounts::NONE,
-            estimate: Estimate::No,
-            ended_revision: None,
+            by_gateway,
+            ..Life::new(&subject, lane, facts, reserve.request_digest, receipt.reserved, revision)
         };
-        self.known.insert(id, KnownId { life: Some(life), ended_at_ms: None, forget_at_ms: None });
+        self.admit(id, life);
+    }
+
+    pub(super) fn admit(&mut self, id: ReservationId, life: Life) {
+        let tenant = Some(life.tenant);
+        self.known.insert(id, KnownId { life: Some(life), tenant, ended_at_ms: None, forget_at_ms: None });
     }
 
     fn judge_admission(&mut self, reserve: &Reserve, receipt: &Receipt, decision: Decision) {
@@ -169,13 +177,14 @@ impl Tally {
         }
     }
 
-    fn hold(&mut self, subject: &Subject, lane: Lane, amounts: &Amounts) -> Vec<Leg> {
+    pub(super) fn hold(&mut self, subject: &Subject, lane: Lane, amounts: &Amounts) -> Vec<Leg> {
         let places: Vec<_> = self.asks(subject, lane, amounts).collect();
         let mut legs = Vec::with_capacity(places.len());
         for (place, amount) in places {
             let Some(amount) = amount else { continue };
+            let unit = self.unit_at(place);
             let Some(balance) = self.lineages.balance(place) else { continue };
-            legs.push(Leg { place, amount, stretch: balance.stretch() });
+            legs.push(Leg::new(place, unit, amount, balance.stretch()));
             balance.hold(amount);
         }
         legs

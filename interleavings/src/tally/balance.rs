@@ -181,6 +181,7 @@ impl Balance {
             if idle {
                 self.skip(until_ms, rule);
             }
+            self.skip_in_debt(until_ms, rule);
         }
         if let Some(Rule::Bucket { amount, per_ms, .. }) = self.given() {
             let parts =
@@ -235,6 +236,17 @@ impl Balance {
             self.stretch += 1;
             self.epoch_first = self.stretch;
         }
+    }
+
+    /// Skips epochs whose whole amount repays debt, but for the last one. An absurd debt takes millions of them.
+    fn skip_in_debt(&mut self, until_ms: u64, rule: Rule) {
+        let Rule::Period { limit: limit @ 1.., every, carry_debt: true, .. } = rule else { return };
+        let Some(end_ms) = self.epoch_end_ms.filter(|end_ms| *end_ms < until_ms) else { return };
+        let Some(length_ms) = every.end_after(end_ms).map(|next_ms| next_ms - end_ms) else { return };
+        let repaying = u64::try_from(self.debt / i128::from(limit) - 2).unwrap_or(0);
+        let epochs = repaying.min((until_ms - end_ms) / length_ms);
+        self.debt -= i128::from(epochs) * i128::from(limit);
+        self.epoch_end_ms = Some(end_ms + epochs * length_ms);
     }
 
     fn begin_epoch(&mut self, carried: i128, end_ms: Option<u64>) {

@@ -121,6 +121,7 @@ impl Tally {
         let changed = self.frozen.contains(&key);
         self.frozen.retain(|frozen| *frozen != key);
         if changed {
+            self.protections.unfrozen += 1;
             self.owe(News::Unfrozen(key));
         }
         if *answer != (Answer::Unfrozen { changed }) {

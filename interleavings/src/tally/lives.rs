@@ -4,6 +4,7 @@ use holdfast_ledger::answer::{Answer, Receipt, Refusal, State};
 use holdfast_ledger::command::{Release, Renew, ReportUnknown, Start};
 use holdfast_ledger::{Amounts, ReservationId, Unit};
 
+use super::neighbours::Ceiling;
 use super::news::Why;
 use super::{AHEAD_MS, CORRECTION_MS, Estimate, KnownId, Life, Tally, receipt, refusal};
 use crate::facts::Route;
@@ -47,9 +48,9 @@ impl Tally {
         due.sort_unstable();
         for (_, id, state) in due {
             match state {
-                State::UsageUnknown => self.set_state(id, state),
+                State::UsageUnknown => self.make_unknown(id),
                 _ => {
-                    self.end(id, State::Expired, Amounts::NONE, 0);
+                    self.end(id, State::Expired, Amounts::NONE, &[], 0);
                     self.note(Why::Booked);
                 }
             }
@@ -70,22 +71,32 @@ impl Tally {
         self.known.get_mut(&id)?.life.as_mut()
     }
 
-    /// Ends a reservation and its holds, with `actual` as usage. True: debt remains.
-    pub(super) fn end(&mut self, id: ReservationId, state: State, actual: Amounts, revision: u64) -> bool {
+    /// Ends a reservation and its holds, with `actual` as usage. `excess`: the disputed part on each leg. True: debt remains.
+    pub(super) fn end(
+        &mut self,
+        id: ReservationId,
+        state: State,
+        actual: Amounts,
+        excess: &[u64],
+        revision: u64,
+    ) -> bool {
         let (clock_ms, forget_at_ms) = (self.clock_ms, self.forget_at_ms(id.time_ms()));
+        let stays = self.life(id).is_some_and(|life| {
+            life.estimate == Estimate::Open
+                && self.refusal_at(Ceiling::Estimates, Some(life.tenant)).is_none()
+        });
         let Some(known) = self.known.get_mut(&id) else { return false };
         known.ended_at_ms = Some(clock_ms);
+        known.forget_at_ms = Some(forget_at_ms.max(if stays { clock_ms + CORRECTION_MS } else { 0 }));
         let Some(life) = known.life.as_mut() else { return false };
-        let corrected_until_ms = if life.estimate == Estimate::Open { clock_ms + CORRECTION_MS } else { 0 };
-        known.forget_at_ms = Some(forget_at_ms.max(corrected_until_ms));
         (life.state, life.actual, life.ended_revision) = (state, actual, Some(revision));
-        life.spent = actual;
         let mut in_debt = false;
-        for leg in &life.legs {
-            let unit = unit_of(&life.facts, self.lineages.at(leg.place).limit);
-            let spent = if unit == Unit::Slots { 0 } else { actual.get(unit).unwrap_or(0) };
+        for (at, leg) in life.legs.iter_mut().enumerate().filter(|(_, leg)| !leg.has_returned) {
+            leg.unbooked = excess.get(at).copied().unwrap_or(0);
+            leg.spent =
+                if leg.unit == Unit::Slots { 0 } else { actual.get(leg.unit).unwrap_or(0) - leg.unbooked };
             if let Some(balance) = self.lineages.balance(leg.place) {
-                balance.end(leg.stretch, leg.amount, spent);
+                balance.end(leg.stretch, leg.amount, leg.spent);
                 in_debt |= balance.debt > 0;
             }
         }
@@ -155,15 +166,22 @@ impl Tally {
         }
     }
 
-    pub(super) fn on_release(&mut self, release: &Release, answer: &Answer, revision: u64) {
+    /// `tenant`: that of the caller, if a caller sends it.
+    pub(super) fn on_release(
+        &mut self,
+        release: &Release,
+        tenant: Option<usize>,
+        answer: &Answer,
+        revision: u64,
+    ) {
         let id = release.id;
         if self.remembered(id).is_none_or(|known| known.life.is_none()) {
-            return self.on_close(id, answer);
+            return self.on_close(id, tenant, answer);
         }
         let Some(life) = self.life(id) else { return };
         match life.state_at(self.clock_ms) {
             State::Reserved | State::Expiring => {
-                self.end(id, State::Released, Amounts::NONE, revision);
+                self.end(id, State::Released, Amounts::NONE, &[], revision);
                 self.expect_receipt("release", id, answer, State::Released);
             }
             State::Released => self.expect_receipt("release", id, answer, State::Released),
@@ -172,9 +190,12 @@ impl Tally {
     }
 
     /// Checks the release of an id without a reservation: closed, never used, or no longer stored.
-    fn on_close(&mut self, id: ReservationId, answer: &Answer) {
+    fn on_close(&mut self, id: ReservationId, tenant: Option<usize>, answer: &Answer) {
         let (too_old, ahead) = (id.time_ms() < self.floor_ms, id.time_ms() > self.clock_ms + AHEAD_MS);
         let is_closed = self.remembered(id).is_some();
+        if !is_closed && self.judge_ceilings(&[Ceiling::Remembered], id, tenant, answer) {
+            return;
+        }
         let right = match answer {
             Answer::Tombstone { .. } => is_closed || !(too_old || ahead),
             Answer::Refused(Refusal::IdTooOld { .. }) => !is_closed && too_old,
@@ -191,7 +212,8 @@ impl Tally {
             );
         } else if let (Answer::Tombstone { .. }, false) = (answer, is_closed) {
             let forget_at_ms = Some(self.forget_at_ms(id.time_ms()));
-            self.known.insert(id, KnownId { life: None, ended_at_ms: Some(self.clock_ms), forget_at_ms });
+            self.known
+                .insert(id, KnownId { life: None, tenant, ended_at_ms: Some(self.clock_ms), forget_at_ms });
         }
     }
 
@@ -227,7 +249,7 @@ impl Tally {
                 self.expect_conflict("report unknown", id, answer);
             }
             Some(_) if matches!(state, State::Started | State::UsageUnknown) => {
-                self.set_state(id, State::UsageUnknown);
+                self.make_unknown(id);
                 self.expect_receipt("report unknown", id, answer, State::UsageUnknown);
             }
             _ => self.expect_wrong_state("report unknown", id, answer, state),
@@ -271,7 +293,7 @@ impl Tally {
     }
 }
 
-/// The unit that a limit had when a reservation was admitted.
+/// The unit of a limit in a plan.
 pub(super) fn unit_of(facts: &crate::facts::Plan, limit: &str) -> Unit {
     facts.limits.iter().find(|known| known.id == limit).map_or(Unit::Requests, |known| known.unit)
 }

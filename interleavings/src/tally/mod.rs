@@ -9,12 +9,14 @@ mod decisions;
 mod generations;
 mod lineages;
 mod lives;
+mod neighbours;
 mod news;
 mod refusals;
 mod settlements;
 mod shadow;
 mod shards;
 mod sums;
+mod unknowns;
 mod waits;
 
 use std::collections::BTreeMap;
@@ -31,6 +33,7 @@ use holdfast_ledger::{Amounts, ReservationId, Unit};
 
 pub use balance::Balance;
 pub use lineages::{Lineages, Place};
+pub use neighbours::Protections;
 use news::Why;
 
 use super::facts::{Plan as Facts, Record};
@@ -48,6 +51,8 @@ const CORRECTION_MS: u64 = 24 * 3_600_000;
 pub(super) struct KnownId {
     /// `None`: a tombstone.
     life: Option<Life>,
+    /// `None`: a tombstone that no caller has made.
+    tenant: Option<usize>,
     ended_at_ms: Option<u64>,
     /// When the ledger removes it; `None`: it is open.
     forget_at_ms: Option<u64>,
@@ -70,10 +75,46 @@ struct Life {
     expires_at_ms: u64,
     operation: Option<String>,
     actual: Amounts,
-    /// The booked usage of each unit. It is more than `actual` if an estimate was corrected upwards.
-    spent: Amounts,
     estimate: Estimate,
     ended_revision: Option<u64>,
+    /// Whether a gateway runs or has measured it.
+    by_gateway: bool,
+    unknown_since_ms: Option<u64>,
+    settled_as_held: bool,
+}
+
+impl Life {
+    /// A reservation without legs and without an end of its hold.
+    fn new(
+        subject: &refusals::Subject,
+        lane: Lane,
+        facts: Arc<Facts>,
+        digest: [u8; 32],
+        amounts: Amounts,
+        revision: u64,
+    ) -> Life {
+        Life {
+            tenant: subject.tenant,
+            user: subject.user,
+            route: subject.route,
+            lane,
+            facts,
+            digest,
+            key: None,
+            amounts,
+            legs: Vec::new(),
+            revision,
+            state: State::Reserved,
+            expires_at_ms: u64::MAX,
+            operation: None,
+            actual: Amounts::NONE,
+            estimate: Estimate::No,
+            ended_revision: None,
+            by_gateway: false,
+            unknown_since_ms: None,
+            settled_as_held: false,
+        }
+    }
 }
 
 /// Whether a settlement was estimated.
@@ -88,8 +129,21 @@ enum Estimate {
 #[derive(Clone, Copy, Debug)]
 struct Leg {
     place: Place,
+    unit: Unit,
     amount: u64,
     stretch: u32,
+    /// Whether it held slots that returned while the usage was unknown.
+    has_returned: bool,
+    /// All usage that was booked on it. A correction downwards does not lower it.
+    spent: u64,
+    /// The part of the usage that is disputed or voided here.
+    unbooked: u64,
+}
+
+impl Leg {
+    fn new(place: Place, unit: Unit, amount: u64, stretch: u32) -> Leg {
+        Leg { place, unit, amount, stretch, has_returned: false, spent: 0, unbooked: 0 }
+    }
 }
 
 /// The harness's own count.
@@ -114,6 +168,10 @@ pub struct Tally {
     /// Operators' charges, and usage over the amounts of shards, by unit.
     charged: [u128; 4],
     shards: shards::Shards,
+    disputes: BTreeMap<ReservationId, neighbours::Dispute>,
+    /// The subjects that went past their bounds since the ledger was last asked for their neighbours.
+    past_bounds: Vec<refusals::Frozen>,
+    protections: Protections,
     found: Vec<Found>,
 }
 
@@ -136,6 +194,9 @@ impl Tally {
             adjusted: BTreeMap::new(),
             charged: [0; 4],
             shards: shards::Shards::default(),
+            disputes: BTreeMap::new(),
+            past_bounds: Vec::new(),
+            protections: Protections::default(),
             found: Vec::new(),
         }
     }
@@ -143,6 +204,11 @@ impl Tally {
     /// The violations so far.
     pub fn found(&self) -> &[Found] {
         &self.found
+    }
+
+    /// How often the rules for neighbours were applied.
+    pub fn protections(&self) -> Protections {
+        self.protections
     }
 
     fn find(&mut self, kind: Kind, detail: impl FnOnce() -> String) {
@@ -175,6 +241,7 @@ impl Tally {
         self.lineages.advance(self.clock_ms);
         self.note(Why::Time);
         self.expire();
+        self.serve_unknowns();
         self.expire_shards();
         self.note(Why::Woken);
     }
@@ -188,10 +255,10 @@ impl Tally {
     /// Checks a command with its answer and revision.
     fn observe(&mut self, command: &Command, answer: &Answer, revision: u64) {
         match command {
-            Command::Reserve(reserve) => self.on_reserve(reserve, answer, revision),
+            Command::Reserve(reserve) => self.on_reserve(reserve, false, answer, revision),
             Command::Start(start) => self.on_start(start, answer),
             Command::Settle(settle) => self.on_settle(settle, answer, revision),
-            Command::Release(release) => self.on_release(release, answer, revision),
+            Command::Release(release) => self.on_release(release, None, answer, revision),
             Command::Renew(renew) => self.on_renew(renew, answer),
             Command::ReportUnknown(report) => self.on_report_unknown(report, answer),
             Command::PublishPlan(publish) => self.on_publish(publish, answer),
@@ -206,9 +273,9 @@ impl Tally {
             Command::IssueShard(issue) => self.on_issue_shard(issue, answer),
             Command::CloseShard(close) => self.on_close_shard(close, answer),
             Command::SetShardKey(set) => self.on_set_shard_key(set, answer),
-            Command::Sent { .. } | Command::Report(_) | Command::ResolveDispute(_) => {
-                unreachable!("no actor sends it")
-            }
+            Command::Sent { by, command } => self.on_sent(by, command, answer, revision),
+            Command::Report(report) => self.on_report(report, false, answer, revision),
+            Command::ResolveDispute(resolve) => self.on_resolve_dispute(resolve, answer),
             // These commands do not change balances.
             Command::SetForwardingCredential(_)
             | Command::SetWebhook(_)
@@ -228,10 +295,13 @@ impl Tally {
         self.known.get(&id)?.life.as_ref().map(|life| life.state)
     }
 
-    /// What a reservation was settled with; `None`: it was not settled.
+    /// What a reservation was settled or corrected with; `None`: it was not settled.
     pub fn spent(&self, id: ReservationId) -> Option<Amounts> {
         let life = self.known.get(&id)?.life.as_ref()?;
-        matches!(life.state, State::Settled | State::SettledWithDebt).then_some(life.spent)
+        match life.estimate {
+            Estimate::Corrected(actual) => Some(actual),
+            _ => is_settled(life.state).then_some(life.actual),
+        }
     }
 
     /// Ledger time at which a reservation ended, ms.

@@ -1,11 +1,12 @@
 //! Predicts events: each occurs once and in time, and their numbers have no gap.
 
-use holdfast_ledger::ReservationId;
 use holdfast_ledger::answer::Tier;
+use holdfast_ledger::dispute::DisputeStep;
 use holdfast_ledger::event::{Event, EventKind};
 use holdfast_ledger::ids::{AdjustmentId, ShardId};
 use holdfast_ledger::record::LineageKey;
 use holdfast_ledger::shard::{ShardKeyId, ShardStep};
+use holdfast_ledger::{Amounts, ReservationId};
 
 use super::balance::Passed;
 use super::decisions::LADDER;
@@ -21,6 +22,8 @@ pub(super) enum News {
     Forgiven(Place, u128),
     BoostEnded(Place, AdjustmentId),
     Breached(ReservationId),
+    /// With the largest amount of each unit on one lineage.
+    Dispute(ReservationId, DisputeStep, Amounts),
     Frozen(Frozen),
     Unfrozen(Frozen),
     Resolved(ReservationId),
@@ -189,6 +192,7 @@ impl Tally {
             EventKind::Forgiven { lineage, amount } => News::Forgiven(place(lineage)?, *amount),
             EventKind::BoostEnded { lineage, boost } => News::BoostEnded(place(lineage)?, *boost),
             EventKind::Breached { reservation, .. } => News::Breached(*reservation),
+            EventKind::Dispute(event) => News::Dispute(event.id, event.step, event.amounts),
             EventKind::Frozen { scope, .. } => News::Frozen(Subject::of_freeze(scope)?.key()),
             EventKind::Unfrozen { scope, .. } => News::Unfrozen(Subject::of_freeze(scope)?.key()),
             EventKind::UnknownResolved { reservation, .. } => News::Resolved(*reservation),
@@ -202,7 +206,6 @@ impl Tally {
             EventKind::ShardRunTwice(twice) => News::RunTwice(twice.shard, twice.reservation),
             EventKind::Crossed { .. }
             | EventKind::WebhookSet { .. }
-            | EventKind::Dispute(_)
             | EventKind::CredentialSet { .. }
             | EventKind::RulesRaised { .. } => return None,
         })

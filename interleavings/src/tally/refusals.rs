@@ -1,9 +1,9 @@
 //! Predicts admissions with their tier and amounts, and checks refusals.
 
 use holdfast_ledger::answer::{Answer, Reason, Refusal, Rejection, Tier};
-use holdfast_ledger::command::Reserve;
+use holdfast_ledger::command::{Request, Reserve};
 use holdfast_ledger::record::{FreezeScope, Lane};
-use holdfast_ledger::{Amounts, Unit};
+use holdfast_ledger::{Amounts, ReservationId, Unit};
 
 use super::{AHEAD_MS, Place, Tally};
 use crate::found::Kind;
@@ -57,7 +57,10 @@ impl Subject {
     }
 
     pub(super) fn of_reserve(reserve: &Reserve) -> Option<Subject> {
-        let request = &reserve.request;
+        Subject::of_request(&reserve.request)
+    }
+
+    pub(super) fn of_request(request: &Request) -> Option<Subject> {
         let user = request.user.as_ref().map(|user| user.as_str());
         Subject::of(request.tenant.as_str(), user, request.route.as_str())
     }
@@ -83,13 +86,20 @@ impl Tally {
         })
     }
 
-    pub(super) fn expect(&self, reserve: &Reserve) -> Expected {
-        let time_ms = reserve.id.time_ms();
-        if time_ms < self.floor_ms {
-            return Expected::TooOld;
+    /// The refusal of a new id that is too old or in the future.
+    pub(super) fn refusal_of_id(&self, id: ReservationId) -> Option<Refusal> {
+        let (floor_ms, latest_ms) = (self.floor_ms, self.clock_ms + AHEAD_MS);
+        if id.time_ms() < floor_ms {
+            return Some(Refusal::IdTooOld { floor_ms });
         }
-        if time_ms > self.clock_ms + AHEAD_MS {
-            return Expected::InFuture;
+        (id.time_ms() > latest_ms).then_some(Refusal::IdInFuture { latest_ms })
+    }
+
+    pub(super) fn expect(&self, reserve: &Reserve) -> Expected {
+        match self.refusal_of_id(reserve.id) {
+            Some(Refusal::IdTooOld { .. }) => return Expected::TooOld,
+            Some(_) => return Expected::InFuture,
+            None => {}
         }
         let Some(subject) = Subject::of_reserve(reserve) else { return Expected::Invalid };
         let Some(route) = self.plan.as_ref().and_then(|plan| plan.route(subject.route)) else {
@@ -111,7 +121,13 @@ impl Tally {
         Expected::Decided(lane, self.decide(reserve, &subject, lane, amounts))
     }
 
-    fn decide(&self, reserve: &Reserve, subject: &Subject, lane: Lane, asked: Amounts) -> Decision {
+    pub(super) fn decide(
+        &self,
+        reserve: &Reserve,
+        subject: &Subject,
+        lane: Lane,
+        asked: Amounts,
+    ) -> Decision {
         let frozen = |user| self.frozen.contains(&(subject.tenant, user, subject.route));
         if frozen(None) || frozen(subject.user) {
             return Decision::Frozen;

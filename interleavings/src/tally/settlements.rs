@@ -1,12 +1,9 @@
-//! Predicts settlements (exact, estimated and corrected, or resolved by an operator) and freezes after a breach.
+//! Predicts settlements: exact, estimated and corrected, or resolved by an operator.
 
 use holdfast_ledger::answer::{Answer, Refusal, State};
 use holdfast_ledger::command::{Correct, ResolveUnknown, Settle};
-use holdfast_ledger::plan::Level;
-use holdfast_ledger::record::Lane;
 use holdfast_ledger::{Amounts, ReservationId, Unit};
 
-use super::lives::unit_of;
 use super::news::News;
 use super::{Estimate, Tally, is_settled, receipt, refusal};
 use crate::found::Kind;
@@ -31,6 +28,9 @@ impl Tally {
             return self.expect_invalid("settle", id, answer);
         }
         let actual = booked(&life.amounts, &settle.actual, settle.estimated);
+        if life.settled_as_held {
+            return self.correct_usage(id, actual, answer);
+        }
         if is_settled(state) {
             let same = life.actual == actual && (life.estimate != Estimate::No) == settle.estimated;
             let ended_revision = life.ended_revision;
@@ -41,28 +41,46 @@ impl Tally {
             }
             return;
         }
-        if settle.estimated && state == State::UsageUnknown {
-            return self.expect_wrong_state("settle", id, answer, state);
-        }
         if let (true, Some(life)) = (settle.estimated, self.life_mut(id)) {
             life.estimate = Estimate::Open;
         }
-        self.settle_known(id, actual, answer, revision);
+        self.settle_known(id, actual, false, answer, revision);
     }
 
-    fn settle_known(&mut self, id: ReservationId, actual: Amounts, answer: &Answer, revision: u64) {
-        let in_debt = self.end(id, State::Settled, actual, revision);
-        self.settled(id, in_debt, answer);
+    /// Books usage and checks the answer. `is_stated`: an operator gives the usage.
+    pub(super) fn settle_known(
+        &mut self,
+        id: ReservationId,
+        actual: Amounts,
+        is_stated: bool,
+        answer: &Answer,
+        revision: u64,
+    ) {
+        let ended = self.book_usage(id, actual, is_stated, revision);
+        self.expect_receipt("settle", id, answer, ended);
         if receipt(answer).is_some_and(|receipt| receipt.actual != Some(actual)) {
             self.unexpected(Kind::DoubleSettle, "settle", id, answer, "a receipt with the reported usage");
         }
-        self.freeze_at_breach(id, &actual, None);
     }
 
-    fn settled(&mut self, id: ReservationId, in_debt: bool, answer: &Answer) {
+    /// Ends a reservation with its usage, and returns its state.
+    pub(super) fn book_usage(
+        &mut self,
+        id: ReservationId,
+        actual: Amounts,
+        is_stated: bool,
+        revision: u64,
+    ) -> State {
+        let overrun = self.judge_overrun(id, &actual, None, is_stated);
+        let in_debt = self.end(id, State::Settled, actual, &overrun.excess, revision);
+        self.follow_overrun(id, &overrun);
+        self.settled(id, in_debt)
+    }
+
+    fn settled(&mut self, id: ReservationId, in_debt: bool) -> State {
         let ended = if in_debt { State::SettledWithDebt } else { State::Settled };
         self.set_state(id, ended);
-        self.expect_receipt("settle", id, answer, ended);
+        ended
     }
 
     pub(super) fn on_correct(&mut self, correct: &Correct, answer: &Answer) {
@@ -82,11 +100,17 @@ impl Tally {
         if is_foreign(&life.amounts, &correct.actual) {
             return self.expect_invalid("correct", id, answer);
         }
-        let before = life.actual;
-        let mut actual = before;
-        for (unit, amount) in before.iter().filter(|(unit, _)| *unit != Unit::Slots) {
+        let mut actual = life.actual;
+        for (unit, amount) in life.actual.iter().filter(|(unit, _)| *unit != Unit::Slots) {
             actual.set(unit, Some(correct.actual.get(unit).unwrap_or(amount)));
         }
+        self.correct_usage(id, actual, answer);
+    }
+
+    /// Checks a correction, or a settlement that counts as one.
+    fn correct_usage(&mut self, id: ReservationId, actual: Amounts, answer: &Answer) {
+        let Some(life) = self.life(id) else { return };
+        let (state, before) = (life.state, life.actual);
         let known = match life.estimate {
             Estimate::Open => return self.correct_estimate(id, before, actual, answer),
             Estimate::Corrected(known) => known,
@@ -99,25 +123,31 @@ impl Tally {
     }
 
     fn correct_estimate(&mut self, id: ReservationId, before: Amounts, actual: Amounts, answer: &Answer) {
+        let overrun = self.judge_overrun(id, &actual, Some(&before), false);
         let forget_at_ms = Some(self.forget_at_ms(id.time_ms()));
         let Some(known) = self.known.get_mut(&id) else { return };
         known.forget_at_ms = known.forget_at_ms.max(forget_at_ms);
         let Some(life) = known.life.as_mut() else { return };
         life.estimate = Estimate::Corrected(actual);
-        for (unit, amount) in actual.iter() {
-            life.spent.set(unit, life.spent.get(unit).max(Some(amount)));
-        }
-        let mut in_debt = false;
-        for leg in &life.legs {
-            let unit = unit_of(&life.facts, self.lineages.at(leg.place).limit);
+        let (mut in_debt, mut taken_back) = (false, Vec::new());
+        for (at, leg) in life.legs.iter_mut().enumerate() {
+            let (before, actual) = (before.get(leg.unit).unwrap_or(0), actual.get(leg.unit).unwrap_or(0));
+            // Less usage first takes back what the leg has never booked.
+            let (booked_before, less) =
+                (before - leg.unbooked, leg.unbooked.min(before.saturating_sub(actual)));
+            leg.unbooked = leg.unbooked - less + overrun.excess.get(at).unwrap_or(&0);
+            leg.spent += (actual - leg.unbooked).saturating_sub(booked_before);
+            taken_back.push(less);
             let Some(balance) = self.lineages.balance(leg.place) else { continue };
-            if unit != Unit::Slots {
-                balance.correct(leg.stretch, before.get(unit).unwrap_or(0), actual.get(unit).unwrap_or(0));
+            if leg.unit != Unit::Slots {
+                balance.correct(leg.stretch, booked_before, actual - leg.unbooked);
             }
             in_debt |= balance.debt > 0;
         }
-        self.settled(id, in_debt, answer);
-        self.freeze_at_breach(id, &actual, Some(&before));
+        self.withdraw(id, &taken_back);
+        self.follow_overrun(id, &overrun);
+        let ended = self.settled(id, in_debt);
+        self.expect_receipt("correct", id, answer, ended);
     }
 
     pub(super) fn on_resolve(&mut self, resolve: &ResolveUnknown, answer: &Answer, revision: u64) {
@@ -138,7 +168,7 @@ impl Tally {
         match state {
             State::UsageUnknown => {
                 self.owe(News::Resolved(id));
-                self.settle_known(id, actual, answer, revision);
+                self.settle_known(id, actual, true, answer, revision);
             }
             _ if is_settled(state) && life.actual == actual => {
                 self.expect_receipt("resolve", id, answer, state)
@@ -152,38 +182,6 @@ impl Tally {
         if !matches!(refusal(answer), Some(Refusal::Invalid { .. })) {
             self.unexpected(Kind::Lifecycle, word, id, answer, "a refusal as invalid");
         }
-    }
-
-    /// Freezes the narrowest level of a reservation whose usage exceeds its route or limits. In the shadow lane this only causes an
-    /// event. `before`: the usage that was booked before; `None`: the held amounts.
-    fn freeze_at_breach(&mut self, id: ReservationId, actual: &Amounts, before: Option<&Amounts>) {
-        let Some(life) = self.life(id) else { return };
-        let Some(terms) = life.terms() else { return };
-        let tokens = actual.get(Unit::Tokens).unwrap_or(0);
-        let grew = before.is_none_or(|before| tokens > before.get(Unit::Tokens).unwrap_or(0));
-        let past_cap = grew && terms.execution_tokens_max.is_some_and(|most| tokens > most);
-        let plan = self.plan.as_ref();
-        let past_debt = life.legs.iter().any(|leg| {
-            let row = self.lineages.at(leg.place);
-            let limit = plan.and_then(|plan| plan.limits.iter().find(|limit| limit.id == row.limit));
-            let unit = unit_of(&life.facts, row.limit);
-            let of_route = terms.debt_tokens_max.filter(|_| unit == Unit::Tokens);
-            let most = limit.and_then(|limit| limit.overdraft_max).or(of_route);
-            let known = before.map_or(leg.amount, |before| before.get(unit).unwrap_or(0));
-            let overran = actual.get(unit).is_some_and(|actual| actual > known);
-            let debt = row.balance.as_ref().map_or(0, |balance| balance.debt);
-            overran && most.is_some_and(|most| debt > i128::from(most))
-        });
-        if !(past_cap || past_debt) {
-            return;
-        }
-        let narrowest = life.legs.iter().map(|leg| self.lineages.at(leg.place).level()).max();
-        let key = (life.tenant, life.user.filter(|_| narrowest == Some(Level::User)), life.route);
-        let freezes = life.lane == Lane::Enforced && narrowest > Some(Level::Global);
-        if freezes && !self.frozen.contains(&key) {
-            self.frozen.push(key);
-        }
-        self.owe(News::Breached(id));
     }
 }
 

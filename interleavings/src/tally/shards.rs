@@ -294,8 +294,9 @@ impl Tally {
         let places: Vec<_> = self.asks(&subject, Lane::Enforced, more).collect();
         let mut legs = Vec::new();
         for (place, amount) in places {
+            let unit = self.unit_at(place);
             let (Some(amount), Some(balance)) = (amount, self.lineages.balance(place)) else { continue };
-            legs.push(Leg { place, amount, stretch: balance.stretch() });
+            legs.push(Leg::new(place, unit, amount, balance.stretch()));
             balance.lend(amount);
         }
         let expires_at_ms = self.clock_ms + ttl_ms;

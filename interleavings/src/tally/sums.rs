@@ -1,6 +1,5 @@
 //! Compares the tally's balances with the ledger's quotas, and its sums with the ledger's columns.
 
-use holdfast_ledger::answer::State;
 use holdfast_ledger::plan::Level;
 use holdfast_ledger::query::{AuditReport, QuotaLine};
 use holdfast_ledger::record::Lane;
@@ -21,12 +20,14 @@ impl Tally {
             for line in lines {
                 let of_user = user.filter(|_| line.level == Level::User);
                 let place = (line.limit.as_str(), line.lane, tenant, of_user);
-                let mut rows = self.lineages.iter().map(|(_, row)| row);
-                let row = rows.find(|row| (row.limit, row.lane, row.tenant, row.user) == place);
-                if let Some((row, balance)) =
-                    row.and_then(|row| row.balance.as_ref().map(|found| (row, found)))
+                let row = self
+                    .lineages
+                    .iter()
+                    .find(|(_, row)| (row.limit, row.lane, row.tenant, row.user) == place);
+                if let Some((at, row)) = row
+                    && let Some(balance) = &row.balance
                 {
-                    differences.extend(differ(row, balance, line));
+                    differences.extend(differ(row, balance, self.disputed_on(at), line));
                 }
             }
         };
@@ -62,16 +63,10 @@ impl Tally {
         let (mut held, mut spent) = ([0u128; 4], [0u128; 4]);
         for life in self.known.values().filter_map(|known| known.life.as_ref()) {
             for leg in &life.legs {
-                let limit = self.lineages.at(leg.place).limit;
-                let limit = life.facts.limits.iter().find(|known| known.id == limit);
-                let unit = limit.map_or(Unit::Requests, |limit| limit.unit);
-                match life.state {
-                    state if state.is_open() => held[unit as usize] += u128::from(leg.amount),
-                    State::Settled | State::SettledWithDebt if unit != Unit::Slots => {
-                        spent[unit as usize] += u128::from(life.spent.get(unit).unwrap_or(0));
-                    }
-                    _ => {}
+                if life.state.is_open() && !leg.has_returned {
+                    held[leg.unit as usize] += u128::from(leg.amount);
                 }
+                spent[leg.unit as usize] += u128::from(leg.spent);
             }
         }
         for (spent, charged) in spent.iter_mut().zip(self.charged) {
@@ -101,7 +96,7 @@ impl Tally {
 }
 
 /// The difference between a quota line and the balance.
-fn differ(row: &Lineage, balance: &Balance, line: &QuotaLine) -> Option<(Kind, String)> {
+fn differ(row: &Lineage, balance: &Balance, disputed: i128, line: &QuotaLine) -> Option<(Kind, String)> {
     let unlimited = balance.is_unlimited();
     let available = (!unlimited).then(|| balance.available());
     let shown = (
@@ -109,14 +104,15 @@ fn differ(row: &Lineage, balance: &Balance, line: &QuotaLine) -> Option<(Kind, S
         i128::from(line.held),
         i128::from(line.debt),
         i128::from(line.in_shards),
+        i128::from(line.disputed),
     );
-    let counted = (available, balance.held, balance.debt, balance.in_shards());
+    let counted = (available, balance.held, balance.debt, balance.in_shards(), disputed);
     if shown == counted {
         return None;
     }
     let kind = if shown.2 < counted.2 { Kind::ForgottenDebt } else { Kind::Conservation };
     let detail = format!(
-        "{} of tenant {:?} user {:?} ({:?}): the ledger shows (remaining, held, debt, in shards) {shown:?}, expected {counted:?}",
+        "{} of tenant {:?} user {:?} ({:?}): the ledger shows (remaining, held, debt, in shards, disputed) {shown:?}, expected {counted:?}",
         row.limit, row.tenant, row.user, row.lane
     );
     Some((kind, detail))

@@ -7,8 +7,10 @@ use holdfast_client::core::{
 };
 use holdfast_ledger::ReservationId;
 use holdfast_ledger::answer::Answer;
+use holdfast_ledger::command::Sender;
 use holdfast_proto::answers::Decided;
 
+use super::cheats::Cheat;
 use super::proxied::Proxied;
 use super::reconciling::Reconciling;
 
@@ -17,12 +19,13 @@ pub enum Driver {
     Life(Box<Life>),
     Proxied(Box<Proxied>),
     Call(Box<CommandCall>),
-    Shard(Box<ShardCall>),
+    Shard(Box<LedgerCall>),
     Reconciling(Box<Reconciling>),
+    Cheat(Box<Cheat>),
 }
 
-/// A call about emergency shards.
-pub struct ShardCall {
+/// A call with a command in the ledger's own type: about emergency shards, or of a caller that cheats.
+pub struct LedgerCall {
     pub command: holdfast_ledger::Command,
     call: Call,
     /// How the call ended. `None` while it is under way.
@@ -56,6 +59,8 @@ pub enum NextAction {
 pub struct Actor {
     pub gateway: usize,
     pub driver: Driver,
+    /// Who the ledger is told has sent its commands.
+    pub sender: Option<Sender>,
     pub serial: u32,
     /// The current attempt, and the member that it was sent to.
     pub waiting: Option<(u32, usize)>,
@@ -76,6 +81,7 @@ impl Actor {
         Actor {
             gateway,
             driver,
+            sender: None,
             serial: 0,
             waiting: None,
             due_ms: None,
@@ -137,7 +143,7 @@ impl Actor {
         (self.waiting, self.due_ms, self.turn) = (None, None, None);
     }
 
-    /// The command to send. `None` for calls about shards.
+    /// The command to send. `None` for a [`LedgerCall`].
     pub fn outgoing(&self) -> Option<Command> {
         match &self.driver {
             Driver::Life(life) => life.outgoing().map(|command| command.into_owned()),
@@ -146,7 +152,7 @@ impl Actor {
             Driver::Reconciling(reconciling) => {
                 reconciling.call.as_ref().map(|call| call.outgoing().into_owned())
             }
-            Driver::Shard(_) => None,
+            Driver::Shard(_) | Driver::Cheat(_) => None,
         }
     }
 
@@ -179,11 +185,8 @@ impl Actor {
                     reconciling.call.as_mut().map(|call| call.on_reply(now_ms, reply, decided, random));
                 next.map_or(NextAction::Idle, |next| reconciling.follow(next, now_ms))
             }
-            Driver::Shard(call) => {
-                call.answer = answer;
-                let step = call.call.on_reply(now_ms, reply, random);
-                call.follow(step)
-            }
+            Driver::Shard(call) => call.on_reply(now_ms, reply, answer, random),
+            Driver::Cheat(cheat) => cheat.call.on_reply(now_ms, reply, answer, random),
         }
     }
 
@@ -197,20 +200,27 @@ impl Actor {
             }
             Driver::Call(call) => of_call(call.resume(now_ms)),
             Driver::Shard(call) => call.resume(now_ms),
+            Driver::Cheat(cheat) => cheat.call.resume(now_ms),
             Driver::Proxied(proxied) => proxied.resume(now_ms),
             Driver::Reconciling(reconciling) => reconciling.resume(now_ms),
         }
     }
 }
 
-impl ShardCall {
+impl LedgerCall {
     /// Makes a call that ends at `deadline_ms` at the latest.
     pub fn new(command: holdfast_ledger::Command, deadline_ms: u64) -> Self {
-        ShardCall { command, call: Call::new(Kind::Repeatable, deadline_ms), verdict: None, answer: None }
+        LedgerCall { command, call: Call::new(Kind::Repeatable, deadline_ms), verdict: None, answer: None }
     }
 
     pub fn resume(&mut self, now_ms: u64) -> NextAction {
         let step = self.call.resume(now_ms);
+        self.follow(step)
+    }
+
+    fn on_reply(&mut self, now_ms: u64, reply: Reply, answer: Option<Answer>, random: u64) -> NextAction {
+        self.answer = answer;
+        let step = self.call.on_reply(now_ms, reply, random);
         self.follow(step)
     }
 

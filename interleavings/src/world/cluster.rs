@@ -103,7 +103,8 @@ impl Member {
 
     /// Whether this member has a reserve with this id that is not committed yet.
     pub fn has_under_way(&self, id: ReservationId) -> bool {
-        let is_it = |command: &Command| matches!(command, Command::Reserve(reserve) if reserve.id == id);
+        let is_it =
+            |command: &Command| matches!(command.plain(), Command::Reserve(reserve) if reserve.id == id);
         self.queue.iter().any(|proposal| is_it(&proposal.command))
             || self.uncommitted.iter().any(|entry| entry.commands.iter().any(is_it))
     }
@@ -196,6 +197,7 @@ impl Cluster {
             (Some(answers), None) => {
                 let (stamp_ms, revision_before) = (entry.header.stamp_ms, committed.revision_before);
                 self.tally.follow(stamp_ms, revision_before, &entry.commands, &answers, &effects);
+                self.found.extend(self.tally.ask_for_neighbours(&member.book));
                 add_archived(&mut self.archived_spent, &effects);
                 committed.first = Some((digest, answers.clone()));
                 answers

@@ -12,12 +12,17 @@ use super::actors::{Actor, Driver};
 use super::cluster::Proposal;
 use crate::found::Kind;
 use crate::plans::named;
+use crate::run::USAGE_UNKNOWN_P99_MS_MAX;
 
 /// Most steps until a world without faults must have ended.
 const CONVERGE_STEPS_MAX: u32 = 4_000;
 
 /// Largest difference between a leader's clock and the world's clock, with a reserve, ms.
 const CLOCKS_APART_MS: u64 = 1_000;
+
+/// How long after the healing somebody gives receipts, if the routes should end unknown usage, ms. It is longer than usage may stay
+/// unknown, so that receipts cannot hide routes that do not end it.
+const RECEIPTS_AFTER_MS: u64 = USAGE_UNKNOWN_P99_MS_MAX * 3 / 2;
 
 /// The kinds of ordinary steps.
 #[derive(Clone, Copy)]
@@ -106,7 +111,12 @@ impl World<'_> {
         });
         let dues = self.actors.iter().filter(|actor| actor.is_alive()).filter_map(|actor| actor.due_ms);
         let held_up = self.held_up.iter().map(|(until_ms, _)| *until_ms);
-        let next_ms = dues.chain(timer).chain(held_up).filter(|due_ms| *due_ms > self.now_ms).min();
+        let next_ms = dues
+            .chain(timer)
+            .chain(held_up)
+            .chain(self.receipts_at_ms)
+            .filter(|due_ms| *due_ms > self.now_ms)
+            .min();
         self.now_ms = next_ms.unwrap_or(self.now_ms + 1);
         self.tick();
     }
@@ -158,6 +168,7 @@ impl World<'_> {
 
     fn heal(&mut self) {
         self.healed = true;
+        self.receipts_at_ms = Some(self.now_ms + if self.trusts_routes { RECEIPTS_AFTER_MS } else { 0 });
         self.tell(|| "everything heals".to_owned());
         for member in 0..self.cluster.members.len() {
             if self.cluster.members[member].cut {
@@ -171,8 +182,8 @@ impl World<'_> {
         self.messages.extend(self.held_up.drain(..).map(|(_, message)| message));
     }
 
-    /// Call this if no ordinary step is possible. Operators end reservations that no actor will end. If there are none, time
-    /// passes. Returns true if the world has ended.
+    /// Call this if no ordinary step is possible. Operators end reservations that neither an actor nor their route ends. If there are
+    /// none, time passes. Returns true if the world has ended.
     fn resolve(&mut self, resolved: &mut BTreeSet<ReservationId>) -> bool {
         let unowned: Vec<_> = self
             .cluster
@@ -185,8 +196,9 @@ impl World<'_> {
             .map(|(id, _, operation)| (id, operation.map(str::to_owned)))
             .collect();
         for (id, operation) in unowned {
-            let (Some(operation), true) = (operation, resolved.insert(id)) else { continue };
             self.judge_unowned(id);
+            let is_due = self.receipts_at_ms.is_some_and(|at_ms| at_ms <= self.now_ms);
+            let (Some(operation), true) = (operation, is_due && resolved.insert(id)) else { continue };
             let tokens = self.truths.iter().find(|truth| truth.id == id).map_or(0, |truth| truth.tokens);
             let actual = match tokens {
                 0 => Amounts::NONE,
@@ -244,12 +256,16 @@ impl World<'_> {
         let settled = matches!(state, Some(State::Settled | State::SettledWithDebt));
         let held_later = tally.ended_at_ms(id).is_some_and(|ended_ms| ended_ms > over_ms + CLOCKS_APART_MS);
         let right = match end {
+            // The caller's id or key found what a gateway runs. It is not for the caller to end.
+            _ if tally.is_gateways(id) && self.shared.contains(&id) => true,
             // Another caller used the id. The released reservation must not stay held until it expires.
             End::Released if self.shared.contains(&id) => !(state == Some(State::Expired) && held_later),
             _ if self.shared.contains(&id) => true,
             End::Unavailable(_) | End::Invalid(_) => state.is_none(),
             // After this conclusion nothing may be held, now or later.
             End::Refused(_) | End::Released => !settled && !held_later,
+            // The route ended the reservation while the gateway had no answer.
+            End::NotStarted(_) | End::EndRefused(_) if tally.stands_as_held(id) => true,
             End::NotStarted(_) => !settled,
             End::Settled | End::Unknown | End::Forgotten => settled,
             End::EndRefused(_) => false,

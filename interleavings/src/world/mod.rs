@@ -5,6 +5,7 @@
 //! all accounts are compared.
 
 mod actors;
+mod cheats;
 mod cluster;
 mod converge;
 mod network;
@@ -21,14 +22,14 @@ use std::sync::Arc;
 
 use holdfast_client::core::Routes;
 use holdfast_ledger::adjust::Adjust;
-use holdfast_ledger::command::Reserve;
+use holdfast_ledger::command::{Reserve, Sender};
 use holdfast_ledger::{ReservationId, Unit};
 use parking_lot::Mutex;
 
 use super::choices::Choices;
 use super::found::{Found, Kind};
-use super::plans::{FAMILIES, Family, unit_of_limit};
-use super::tally::Tally;
+use super::plans::{Family, Variant, unit_of_limit};
+use super::tally::{Protections, Tally};
 use actors::Actor;
 use cluster::Cluster;
 use network::Message;
@@ -50,6 +51,8 @@ pub struct WorldReport {
     pub counts: Counts,
     /// How long the outcomes of calls were unknown to their gateways, in ms of simulated time.
     pub unknown_ms: Vec<u64>,
+    /// How long usage was unknown to the ledger, in ms of simulated time in which the world ran.
+    pub usage_unknown_ms: Vec<u64>,
     /// Largest distance of a waiting tenant from its weighted share of a gateway's slots, in thousandths of the bound in
     /// docs/fairness.md.
     pub fairness_max: u64,
@@ -119,6 +122,10 @@ pub struct Counts {
     pub shards: u64,
     /// Requests that ran on a shard.
     pub offline: u64,
+    /// Commands of callers that cheat.
+    pub cheats: u64,
+    /// What the ledger did to protect neighbours.
+    pub protections: Protections,
 }
 
 impl Counts {
@@ -150,6 +157,8 @@ impl Counts {
         self.reconciled += other.reconciled;
         self.shards += other.shards;
         self.offline += other.offline;
+        self.cheats += other.cheats;
+        self.protections.add(&other.protections);
     }
 }
 
@@ -185,7 +194,7 @@ struct World<'a> {
     /// Delayed messages, with the times of their delivery, ms.
     held_up: Vec<(u64, Message)>,
     /// Commands that were sent. Some are repeated late.
-    sent: Vec<holdfast_client::Command>,
+    sent: Vec<(holdfast_client::Command, Option<Sender>)>,
     /// Ids that several callers have used. The conclusion of one caller may not hold for them.
     shared: Vec<ReservationId>,
     truths: Vec<Truth>,
@@ -199,15 +208,35 @@ struct World<'a> {
     rushes_left: u32,
     late_left: u32,
     operator_left: u32,
+    has_cheats: bool,
+    cheats_left: u32,
+    floods_left: u32,
+    verdicts_left: u32,
+    /// The number of ids that cheats have made.
+    cheats_ids: u64,
+    /// Whether the routes are meant to end unknown usage, so that nobody hurries to give a receipt.
+    trusts_routes: bool,
+    /// When somebody gives receipts for usage that is still unknown, ms. Set when the world heals.
+    receipts_at_ms: Option<u64>,
+    /// The long jumps of time in the part with faults, from and to, ms.
+    standstills_ms: Vec<(u64, u64)>,
     emergencies: Emergencies,
     healed: bool,
     report: WorldReport,
     script: Option<Script>,
 }
 
+/// The families of a variant.
+pub type Families = fn(Variant) -> &'static [Family];
+
 /// Simulates the world of these choices. Writes its steps to `script`, if there is one.
 pub fn play(choices: &mut Choices, script: Option<Script>) -> WorldReport {
-    let mut world = World::new(choices, script);
+    play_with(Variant::families, choices, script)
+}
+
+/// The same with other plans for each variant.
+pub fn play_with(families: Families, choices: &mut Choices, script: Option<Script>) -> WorldReport {
+    let mut world = World::new(families, choices, script);
     world.publish_first();
     if world.family.lives_on_grants {
         world.adjust_first();
@@ -222,8 +251,7 @@ pub fn play(choices: &mut Choices, script: Option<Script>) -> WorldReport {
 }
 
 impl<'a> World<'a> {
-    fn new(choices: &'a mut Choices, script: Option<Script>) -> Self {
-        let family = &FAMILIES[choices.index(FAMILIES.len())];
+    fn new(families: Families, choices: &'a mut Choices, script: Option<Script>) -> Self {
         let members = 1 + choices.index(3);
         let gateways = 1 + choices.index(3);
         let trouble = Trouble {
@@ -236,6 +264,14 @@ impl<'a> World<'a> {
             restores: choices.chance(50),
             deaths: choices.chance(15),
         };
+        let variant = match choices.below(20) {
+            19 => Variant::Small,
+            // A gateway that dies may lose its journal.
+            drawn if drawn >= 17 || trouble.deaths => Variant::Settling,
+            _ => Variant::Plain,
+        };
+        let family = &families(variant)[choices.index(families(variant).len())];
+        let cheats_left = if choices.chance(25) { 1 + choices.below(3) } else { 0 };
         let names = || (0..members).map(|member| format!("m{member}:1"));
         let routes = (0..gateways).map(|_| Routes::new(names().collect(), choices.spread())).collect();
         let requests_left = 2 + choices.below(6);
@@ -269,6 +305,14 @@ impl<'a> World<'a> {
             rushes_left,
             late_left: 3,
             operator_left: 3,
+            has_cheats: cheats_left > 0,
+            cheats_left,
+            floods_left: u32::from(variant == Variant::Small),
+            verdicts_left: cheats_left,
+            cheats_ids: 0,
+            trusts_routes: variant != Variant::Plain,
+            receipts_at_ms: None,
+            standstills_ms: Vec::new(),
             emergencies: Emergencies::new(family, gateways),
             healed: false,
             report: WorldReport::default(),
@@ -305,6 +349,13 @@ impl<'a> World<'a> {
     }
 
     fn end(mut self) -> WorldReport {
+        self.report.counts.protections = self.cluster.tally.protections();
+        for (since_ms, until_ms) in self.cluster.tally.unknown_spans_ms() {
+            let within =
+                |(from_ms, to_ms): &(u64, u64)| until_ms.min(*to_ms).saturating_sub(since_ms.max(*from_ms));
+            let still_ms: u64 = self.standstills_ms.iter().map(within).sum();
+            self.report.usage_unknown_ms.push(until_ms - since_ms - still_ms);
+        }
         self.report.found.append(&mut self.cluster.found);
         self.report.found.extend(self.cluster.tally.found().iter().cloned());
         self.report

@@ -3,7 +3,7 @@
 use holdfast_client::core::{Advice, Reply, advice};
 use holdfast_client::limits::{ATTEMPT_TIMEOUT, CALL_DEADLINE};
 use holdfast_ledger::answer::Answer;
-use holdfast_ledger::command::{Command, Start};
+use holdfast_ledger::command::{Command, Request, Sender, Start};
 use holdfast_proto::answers::{Decided, Done};
 use holdfast_proto::{ErrorReason, Failure, LeaderHint};
 
@@ -34,7 +34,12 @@ enum Body {
 impl World<'_> {
     /// Adds an actor and starts what it needs first.
     pub fn enter(&mut self, gateway: usize, driver: Driver, next: NextAction) {
-        self.actors.push(Actor::new(gateway, driver));
+        self.enter_as(None, gateway, driver, next);
+    }
+
+    /// The same for an actor whose commands have a sender.
+    pub fn enter_as(&mut self, sender: Option<Sender>, gateway: usize, driver: Driver, next: NextAction) {
+        self.actors.push(Actor { sender, ..Actor::new(gateway, driver) });
         self.follow(self.actors.len() - 1, next);
     }
 
@@ -56,11 +61,12 @@ impl World<'_> {
         let member = member_of(self.routes[gateway].pick());
         let command = match (&self.actors[place].driver, self.actors[place].outgoing()) {
             (Driver::Shard(call), _) => call.command.clone(),
+            (Driver::Cheat(cheat), _) => cheat.call.command.clone(),
             (_, Some(outgoing)) => {
                 if self.late_left > 0 {
-                    self.sent.push(outgoing.clone());
+                    self.sent.push((outgoing.clone(), self.actors[place].sender.clone()));
                 }
-                Command::from(outgoing)
+                Command::from(outgoing).sent_by(self.actors[place].sender.as_ref())
             }
             (_, None) => return,
         };
@@ -90,7 +96,9 @@ impl World<'_> {
         if !self.healed && self.choices.chance(self.trouble.repeat_percent) {
             self.report.counts.repeated += 1;
             // A second copy of a reserve counts as another caller with the same id.
-            if let Body::Request { command: Command::Reserve(reserve), .. } = &message.body {
+            if let Body::Request { command, .. } = &message.body
+                && let Command::Reserve(reserve) = command.plain()
+            {
                 self.shared.push(reserve.id);
             }
             self.messages.push(Message { body: message.body.clone(), ..message });
@@ -155,7 +163,7 @@ impl World<'_> {
     /// reserve, so it learns of the start only from a later command.
     fn start_with(&self, origin: Origin, place: usize, command: &Command) -> Option<Command> {
         let (Driver::Proxied(proxied), Command::Reserve(reserve)) =
-            (&self.actors[origin.actor].driver, command)
+            (&self.actors[origin.actor].driver, command.plain())
         else {
             return None;
         };
@@ -166,7 +174,7 @@ impl World<'_> {
 
     /// The refusal of a first attempt from the leader's applied state, without a log entry.
     fn refuse_fast(&self, place: usize, command: &Command) -> Option<Failure> {
-        let Command::Reserve(reserve) = command else { return None };
+        let Command::Reserve(reserve) = command.plain() else { return None };
         let member = &self.cluster.members[place];
         if reserve.attempt != 1 || member.has_under_way(reserve.id) {
             return None;
@@ -216,6 +224,12 @@ impl World<'_> {
         // Nobody waits for a second or late answer.
         if !actor.is_alive() || actor.waiting != Some((origin.serial, member)) {
             return;
+        }
+        if let (Driver::Cheat(cheat), Reply::Done) = (&mut self.actors[place].driver, &reply)
+            && std::mem::take(&mut cheat.loses_answer)
+        {
+            self.report.counts.lost += 1;
+            return self.tell(|| "lost: the answer to a report".to_owned());
         }
         self.on_reply(place, member, reply, brought);
     }
@@ -284,28 +298,31 @@ fn brought(answer: Answer, revision: u64) -> Option<Brought> {
     Some(Brought::Decided(Decided { revision, digest: None, done, quota: Vec::new() }))
 }
 
+fn asked(request: &Request) -> String {
+    let user = request.user.as_ref().map_or("nobody", |user| user.as_str());
+    let amounts: Vec<_> = request.amounts.iter().map(|(unit, amount)| format!("{amount} {unit}")).collect();
+    format!("{}/{user} on {}: {}", request.tenant, request.route, amounts.join(", "))
+}
+
 /// A short description of a command.
 pub fn words(command: &Command) -> String {
     match command {
         Command::Reserve(reserve) => {
-            let request = &reserve.request;
-            let user = request.user.as_ref().map_or("nobody", |user| user.as_str());
-            let amounts: Vec<_> =
-                request.amounts.iter().map(|(unit, amount)| format!("{amount} {unit}")).collect();
             let key = reserve.key.as_ref().map_or(String::new(), |key| format!(" as {key}"));
             format!(
-                "reserve {}{key} for {}/{user} on {}: {} (attempt {})",
+                "reserve {}{key} for {} (attempt {})",
                 reserve.id,
-                request.tenant,
-                request.route,
-                amounts.join(", "),
+                asked(&reserve.request),
                 reserve.attempt
             )
         }
-        Command::Sent { .. }
-        | Command::Report(_)
-        | Command::ResolveDispute(_)
-        | Command::SetForwardingCredential(_) => format!("{command:?}"),
+        Command::Sent { by: Sender::Gateway, command } => format!("its own {}", words(command)),
+        Command::Sent { by: Sender::Caller(tenant), command } => format!("{tenant}'s {}", words(command)),
+        Command::Report(report) => {
+            let key = report.key.as_ref().map_or(String::new(), |key| format!(" as {key}"));
+            format!("report {}{key} of {}", report.id, asked(&report.request))
+        }
+        Command::ResolveDispute(resolve) => format!("decide dispute {}: {:?}", resolve.id, resolve.verdict),
         Command::Start(start) => format!("start {} as {}", start.id, start.operation),
         Command::Settle(settle) => {
             let amounts: Vec<_> =
@@ -334,7 +351,9 @@ pub fn words(command: &Command) -> String {
         Command::AdvanceWebhook(advance) => {
             format!("the webhook of {} got {}", advance.tenant, advance.cursor)
         }
-        Command::SetCredential(set) => format!("set credential {}", set.id),
+        Command::SetCredential(set) | Command::SetForwardingCredential(set) => {
+            format!("set credential {}", set.id)
+        }
         Command::RemoveCredential(remove) => format!("remove credential {}", remove.id),
         Command::RegisterGateway(register) => format!("register gateway {}", register.name),
         Command::IssueShard(issue) => format!("issue shard {}: {:?}", issue.id, issue.amounts),

@@ -58,7 +58,7 @@ impl World<'_> {
         Command::SetTenant(SetTenant { tenant, record, expected_generation: None, actor })
     }
 
-    fn unfreeze_command(&mut self) -> Option<Command> {
+    pub fn unfreeze_command(&mut self) -> Option<Command> {
         let (tenant, user, route) = self.cluster.tally.frozen().first().copied()?;
         Some(Command::Unfreeze(Unfreeze {
             scope: FreezeScope::of_route(
@@ -209,6 +209,10 @@ impl World<'_> {
         }
         self.report.counts.corrections += 1;
         let id = estimated[self.choices.index(estimated.len())];
+        if self.cluster.tally.stands_as_held(id) {
+            // The late settlement of its gateway would have been the one correction.
+            self.shared.push(id);
+        }
         let tokens = [0, 50, 250, 400, 700, 1_500][self.choices.index(6)];
         let actual = match self.choices.below(4) {
             0 => Amounts::NONE,

@@ -3,7 +3,7 @@
 use holdfast_client::Command;
 use holdfast_client::core::{CommandCall, End, Stage};
 use holdfast_client::limits::CALL_DEADLINE;
-use holdfast_ledger::command::{Release, Settle, Start};
+use holdfast_ledger::command::{Release, Sender, Settle, Start};
 use holdfast_ledger::ids::OperationId;
 use holdfast_ledger::{Amounts, ReservationId, Unit};
 
@@ -109,6 +109,9 @@ impl World<'_> {
     }
 
     pub fn draw_usage(&mut self, held: u64) -> u64 {
+        if self.has_cheats && self.choices.chance(10) {
+            return self.draw_absurd_tokens();
+        }
         match self.choices.below(12) {
             part @ 0..8 => held * u64::from(8 - part) / 8,
             8 => 0,
@@ -129,9 +132,13 @@ impl World<'_> {
 
     /// Starts a single call.
     pub fn call(&mut self, gateway: usize, command: Command, attempts: u32) {
+        self.call_as(None, gateway, command, attempts);
+    }
+
+    fn call_as(&mut self, sender: Option<Sender>, gateway: usize, command: Command, attempts: u32) {
         let mut call = CommandCall::new(command, self.now_ms + CALL_MS[0], attempts);
         let due = of_call(call.resume(self.now_ms));
-        self.enter(gateway, Driver::Call(Box::new(call)), due);
+        self.enter_as(sender, gateway, Driver::Call(Box::new(call)), due);
     }
 
     /// Sends an earlier command again, sometimes with other content and sometimes much later.
@@ -142,7 +149,7 @@ impl World<'_> {
         }
         self.report.counts.late += 1;
         let which = self.choices.index(self.sent.len());
-        let mut command = self.sent[which].clone();
+        let (mut command, sender) = self.sent[which].clone();
         let other = self.choices.chance(50);
         let mut attempts = 0;
         match &mut command {
@@ -179,7 +186,7 @@ impl World<'_> {
         }
         let gateway = self.choices.index(self.routes.len());
         self.tell(|| format!("late: {}", words(&command.clone().into())));
-        self.call(gateway, command, attempts);
+        self.call_as(sender, gateway, command, attempts);
     }
 
     /// Publishes the first plan before any request arrives.
@@ -199,6 +206,7 @@ impl World<'_> {
         self.give_slot_back(place);
         self.on_shard_call(place);
         self.on_proxied(place);
+        self.on_cheat(place);
         match self.actors[place].life().map(|life| life.stage()) {
             Some(Stage::Over(End::Settled)) => self.report.counts.settled += 1,
             Some(Stage::Over(End::Refused(_))) => self.report.counts.refused += 1,

@@ -3,7 +3,7 @@
 
 use holdfast_client::core::{Asked, CommandCall, Next, Operation, OperationEnd, OperationStep};
 use holdfast_client::{CallError, Command, Decided, Done};
-use holdfast_ledger::command::{Release, Request, Reserve};
+use holdfast_ledger::command::{Release, Request, Reserve, Sender};
 use holdfast_ledger::{Amounts, ReservationId, Unit};
 
 use super::actors::{Driver, NextAction};
@@ -159,7 +159,7 @@ impl World<'_> {
         let at_once = reserve.key.is_none() && !self.shared.contains(&reserve.id) && self.choices.chance(50);
         let mut proxied = Proxied::new(reserve, at_once, deadline_ms);
         let due = proxied.resume(self.now_ms);
-        self.enter(gateway, Driver::Proxied(Box::new(proxied)), due);
+        self.enter_as(Some(Sender::Gateway), gateway, Driver::Proxied(Box::new(proxied)), due);
     }
 
     /// Continues the request: it gets its slot, its caller hangs up, or the upstream answers.
@@ -242,6 +242,8 @@ impl World<'_> {
         let spent = tally.spent(id);
         let right = match has_used {
             true => spent.is_some(),
+            // The gateway lost its journal, or was cut off until the ledger had forgotten the reservation.
+            false if tally.stands_as_held(id) => true,
             false => spent.is_none_or(|spent| spent.get(Unit::Tokens).unwrap_or(0) == 0),
         };
         if !right && !self.shared.contains(&id) {

@@ -1,7 +1,7 @@
 //! New requests: their tenants, amounts, ids and idempotency keys.
 
 use holdfast_client::core::Life;
-use holdfast_ledger::command::{Request, Reserve};
+use holdfast_ledger::command::{Request, Reserve, Sender};
 use holdfast_ledger::{Amounts, ReservationId, Unit};
 
 use super::World;
@@ -49,9 +49,10 @@ impl World<'_> {
 
     fn ask(&mut self, gateway: usize, reserve: Reserve) {
         let call_ms = CALL_MS[self.choices.index(2)];
+        let sender = Sender::Caller(reserve.request.tenant.clone());
         let (life, step) = Life::begin(reserve, call_ms, self.now_ms);
         let due = of_life(&life, step);
-        self.enter(gateway, Driver::Life(Box::new(life)), due);
+        self.enter_as(Some(sender), gateway, Driver::Life(Box::new(life)), due);
     }
 
     /// Usually a new request. A request with an idempotency key often repeats an earlier one with another id, or uses the same
@@ -78,7 +79,7 @@ impl World<'_> {
         reserve
     }
 
-    fn draw_request(&mut self) -> Request {
+    pub fn draw_request(&mut self) -> Request {
         let choices = &mut *self.choices;
         let tenant = TENANT_IDS[usize::from(choices.chance(25))].clone();
         let user = [Some(0), Some(1), None][choices.index(3)].map(|user: usize| USER_IDS[user].clone());

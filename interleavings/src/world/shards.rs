@@ -19,7 +19,7 @@ use holdfast_ledger::{Amounts, Command, Unit};
 use holdfast_proto::ErrorReason;
 
 use super::World;
-use super::actors::{Driver, ShardCall};
+use super::actors::{Driver, LedgerCall};
 use super::program::CALL_MS;
 use super::requests::KEYS;
 use crate::found::Kind;
@@ -244,7 +244,7 @@ impl World<'_> {
 
     fn call_shards(&mut self, which: usize, command: Command) {
         let now_ms = self.now_ms;
-        let mut call = ShardCall::new(command, now_ms + CALL_MS[1]);
+        let mut call = LedgerCall::new(command, now_ms + CALL_MS[1]);
         let due = call.resume(now_ms);
         let gateway = self.emergencies.processes[which].gateway;
         self.emergencies.processes[which].call = Some((self.actors.len(), now_ms));

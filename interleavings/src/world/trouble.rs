@@ -5,6 +5,10 @@ use super::World;
 use super::reconciling::written_down;
 use crate::facts::DAY_MS;
 
+/// The longest step of time that counts as waiting, ms. Longer jumps serve to reach the ends of epochs and far timers: the whole
+/// world stands still in them, with its messages and its leader.
+const PAUSE_MS_MAX: u64 = 65_000;
+
 /// The faults, and the unusual actions of clients and operators.
 #[derive(Clone, Copy)]
 enum Mishap {
@@ -22,7 +26,7 @@ enum Mishap {
 }
 
 impl World<'_> {
-    /// Does one step. Most are ordinary steps, some are new requests, passing time or faults.
+    /// Does one step. Most are ordinary steps, some are new requests, passing time, faults or cheats.
     pub fn step(&mut self) {
         self.report.counts.steps += 1;
         let routines = self.routines();
@@ -30,7 +34,10 @@ impl World<'_> {
         let arrives = 4 * u32::from(self.requests_left > 0);
         let time = if going_on > 0 { 1 } else { 4 };
         let mishaps = 1;
-        let mut drawn = self.choices.below(going_on + arrives + time + mishaps);
+        let cheats = u32::from(self.cheats_left > 0);
+        let floods = u32::from(self.floods_left > 0);
+        let verdicts = u32::from(self.needs_verdict());
+        let mut drawn = self.choices.below(going_on + arrives + time + mishaps + cheats + floods + verdicts);
         for (routine, weight) in routines {
             if drawn < weight {
                 return self.go_on(routine);
@@ -40,9 +47,19 @@ impl World<'_> {
         if drawn < arrives {
             self.arrive();
         } else if drawn < arrives + time {
+            let before_ms = self.now_ms;
             self.pass_time();
-        } else {
+            if self.now_ms - before_ms > PAUSE_MS_MAX {
+                self.standstills_ms.push((before_ms, self.now_ms));
+            }
+        } else if drawn < arrives + time + mishaps {
             self.go_wrong();
+        } else if drawn < arrives + time + mishaps + cheats {
+            self.cheat();
+        } else if drawn < arrives + time + mishaps + cheats + floods {
+            self.flood();
+        } else {
+            self.give_verdict();
         }
     }
 
@@ -87,7 +104,7 @@ impl World<'_> {
             55 | 56 => 3_000,
             57 => 9_000,
             58 => 31_000,
-            _ if self.choices.chance(50) => 65_000,
+            _ if self.choices.chance(50) => PAUSE_MS_MAX,
             _ => DAY_MS,
         };
         self.now_ms += ms;

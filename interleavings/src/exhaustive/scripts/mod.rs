@@ -7,6 +7,7 @@ mod expiry;
 mod generations;
 mod identity;
 mod keys;
+mod neighbours;
 mod operators;
 mod rollouts;
 
@@ -29,6 +30,7 @@ pub fn all() -> Vec<Script> {
         epochs::scripts(),
         operators::scripts(),
         rollouts::scripts(),
+        neighbours::scripts(),
     ]
     .into_iter()
     .flatten()
@@ -37,7 +39,7 @@ pub fn all() -> Vec<Script> {
 
 /// A plan with these limits. Holds last 8 s plus a grace period of 0.5 s, operations 30 s, and ids are valid for 20 s.
 fn plan(limits: Vec<Limit>) -> Plan {
-    Plan { id_window_ms: 20_000, grace_ms: 500, routes: ROUTES.map(route).into(), limits }
+    Plan { id_window_ms: 20_000, grace_ms: 500, routes: ROUTES.map(route).into(), limits, ceilings: None }
 }
 
 /// A lifetime limit on a tenant's tokens.

@@ -1,0 +1,137 @@
+//! Judges usage beyond a hold before it is booked: whether it is a breach, and how much of it shared limits dispute.
+
+use holdfast_ledger::plan::Level;
+use holdfast_ledger::record::Lane;
+use holdfast_ledger::{Amounts, ReservationId, Unit};
+
+use crate::facts::{Route, Rule};
+use crate::tally::news::News;
+use crate::tally::{Balance, Leg, Life, Tally};
+
+/// What a booking does besides being booked.
+#[derive(Default)]
+pub(in crate::tally) struct Overrun {
+    /// Whether it passes a maximum of the plan.
+    is_breach: bool,
+    /// False for a small overrun on a global limit that others have put in debt.
+    is_guilty: bool,
+    /// The disputed part on each leg. Empty: there is none.
+    pub(in crate::tally) excess: Vec<u64>,
+}
+
+impl Balance {
+    /// How much it can book until its debt is more than `debt`. `None`: it never has debt.
+    fn room_until(&self, debt: u64) -> Option<i128> {
+        (!self.is_unlimited()).then(|| (self.available() + i128::from(debt) - self.debt).max(0))
+    }
+
+    /// What it gives in an epoch, or in the time of its rate.
+    fn own_amount(&self) -> Option<u64> {
+        match self.given()? {
+            Rule::Bucket { amount, .. } => Some(amount),
+            Rule::Period { limit, .. } | Rule::Slots { limit } => Some(limit),
+            Rule::Unlimited { .. } => None,
+        }
+    }
+}
+
+/// A route's `execution_max` and `debt_max` of a unit.
+fn maxima(route: &Route, unit: Unit) -> (Option<u64>, Option<u64>) {
+    if unit == Unit::Tokens { (route.execution_tokens_max, route.debt_tokens_max) } else { (None, None) }
+}
+
+impl Tally {
+    /// Judges the usage `actual` of a reservation. `estimate`: the usage that it replaces; `None`: it replaces the hold.
+    /// `is_stated`: an operator gives the usage.
+    pub(in crate::tally) fn judge_overrun(
+        &self,
+        id: ReservationId,
+        actual: &Amounts,
+        estimate: Option<&Amounts>,
+        is_stated: bool,
+    ) -> Overrun {
+        let mut overrun = Overrun::default();
+        let Some((life, route)) = self.life(id).and_then(|life| Some((life, life.terms()?))) else {
+            return overrun;
+        };
+        let booked = |unit| estimate.unwrap_or(&life.amounts).get(unit).unwrap_or(0);
+        let used = |unit| actual.get(unit).unwrap_or(0);
+        let over = |unit| used(unit).saturating_sub(booked(unit));
+        let is_new = estimate.is_none() || over(Unit::Tokens) > 0;
+        if is_new && route.execution_tokens_max.is_some_and(|most| used(Unit::Tokens) > most) {
+            (overrun.is_breach, overrun.is_guilty) = (true, true);
+        }
+        for (at, leg) in life.legs.iter().enumerate().filter(|(_, leg)| over(leg.unit) > 0) {
+            let (row, booked, over) = (self.lineages.at(leg.place), booked(leg.unit), over(leg.unit));
+            if self.room_until_breach(leg, route).is_some_and(|room| i128::from(over) > room) {
+                let was_in_debt = row.balance.as_ref().is_some_and(|balance| balance.debt > 0);
+                overrun.is_breach = true;
+                overrun.is_guilty |= !(row.level() == Level::Global && was_in_debt && over <= booked);
+            }
+            let is_shared = match row.level() {
+                Level::Global => true,
+                // What a gateway has measured or an operator has stated is real, so its own tenant pays for it.
+                Level::Tenant => life.user.is_some() && !life.by_gateway && !is_stated,
+                Level::User => false,
+            };
+            if is_shared && life.lane == Lane::Enforced {
+                let allowed = self.allowed_on(leg, life, route, booked).unwrap_or(i128::MAX);
+                if let Ok(excess @ 1..) = u64::try_from(i128::from(over) - allowed) {
+                    overrun.excess.resize(life.legs.len(), 0);
+                    overrun.excess[at] = excess;
+                }
+            }
+        }
+        overrun
+    }
+
+    /// How much a leg's lineage can book within the plan's maximum of debt. `None`: any amount.
+    fn room_until_breach(&self, leg: &Leg, route: &Route) -> Option<i128> {
+        let row = self.lineages.at(leg.place);
+        let limit = self.plan.as_ref()?.limits.iter().find(|limit| limit.id == row.limit);
+        let most = limit.and_then(|limit| limit.overdraft_max).or(maxima(route, leg.unit).1)?;
+        row.balance.as_ref()?.room_until(most)
+    }
+
+    /// The most that a shared limit books beyond `booked`. `None`: nothing protects it.
+    fn allowed_on(&self, shared: &Leg, life: &Life, route: &Route, booked: u64) -> Option<i128> {
+        if [None, life.user].iter().any(|user| self.frozen.contains(&(life.tenant, *user, life.route))) {
+            return Some(0);
+        }
+        let (execution_max, debt_max) = maxima(route, shared.unit);
+        let legs = || life.legs.iter().filter(|leg| leg.unit == shared.unit);
+        let by_execution = execution_max.map(|most| i128::from(most.saturating_sub(booked)));
+        let by_debt = legs().filter_map(|leg| self.room_until_breach(leg, route));
+        let level = self.lineages.at(shared.place).level();
+        let narrower = legs().map(|leg| self.lineages.at(leg.place)).filter(|row| row.level() > level);
+        let by_own_amount = narrower.filter(|_| debt_max.is_none()).filter_map(|row| {
+            let balance = row.balance.as_ref()?;
+            let own = balance.own_amount()?;
+            match execution_max {
+                // One booking within `execution_max` is believed. The next one is not, if it finds so much debt.
+                Some(_) => (balance.debt > i128::from(own)).then_some(0),
+                None => balance.room_until(own),
+            }
+        });
+        by_debt.chain(by_own_amount).chain(by_execution).min()
+    }
+
+    /// Opens the dispute of a booking, and freezes its subject after a breach. Nobody is frozen in the shadow lane, or if only
+    /// global limits apply.
+    pub(in crate::tally) fn follow_overrun(&mut self, id: ReservationId, overrun: &Overrun) {
+        self.dispute(id, &overrun.excess);
+        let Some(life) = self.life(id) else { return };
+        let (key, is_enforced) = ((life.tenant, life.user, life.route), life.lane == Lane::Enforced);
+        let has_own = life.legs.iter().any(|leg| self.lineages.at(leg.place).level() > Level::Global);
+        if is_enforced && (overrun.is_breach || !overrun.excess.is_empty()) {
+            self.past_bounds.push(key);
+        }
+        if overrun.is_guilty && is_enforced && has_own && !self.frozen.contains(&key) {
+            self.frozen.push(key);
+        }
+        if overrun.is_breach {
+            self.protections.breaches += 1;
+            self.owe(News::Breached(id));
+        }
+    }
+}

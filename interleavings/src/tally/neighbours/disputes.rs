@@ -1,0 +1,102 @@
+//! Disputed usage that waits for an operator, and the operator's verdict. No tenant of a world has so many disputes that the ledger
+//! adds them up.
+
+use holdfast_ledger::answer::{Answer, Refusal};
+use holdfast_ledger::dispute::{DisputeStep, ResolveDispute, Verdict};
+use holdfast_ledger::{Amounts, ReservationId};
+
+use crate::found::Kind;
+use crate::tally::news::News;
+use crate::tally::{Place, Tally};
+
+/// The disputed usage of one reservation or report.
+#[derive(Clone, Debug, Default)]
+pub(in crate::tally) struct Dispute {
+    bookings: u64,
+    /// The amount on each leg of the reservation.
+    amounts: Vec<u64>,
+}
+
+impl Tally {
+    /// The disputes that wait for an operator, each with its number of bookings.
+    pub fn disputes(&self) -> impl Iterator<Item = (ReservationId, u64)> {
+        self.disputes.iter().map(|(id, dispute)| (*id, dispute.bookings))
+    }
+
+    /// What waits for an operator on a lineage.
+    pub(in crate::tally) fn disputed_on(&self, place: Place) -> i128 {
+        let legs =
+            self.disputes.iter().filter_map(|(id, of)| Some(self.life(*id)?.legs.iter().zip(&of.amounts)));
+        legs.flatten().filter(|(leg, _)| leg.place == place).map(|(_, amount)| i128::from(*amount)).sum()
+    }
+
+    /// Adds the excess of a booking, by leg.
+    pub(super) fn dispute(&mut self, id: ReservationId, excess: &[u64]) {
+        if excess.is_empty() {
+            return;
+        }
+        self.protections.disputed += 1;
+        let dispute = self.disputes.entry(id).or_default();
+        dispute.bookings += 1;
+        dispute.amounts.resize(excess.len(), 0);
+        dispute.amounts.iter_mut().zip(excess).for_each(|(amount, more)| *amount += more);
+        if dispute.bookings == 1 {
+            self.owe_dispute(id, DisputeStep::Opened, excess);
+        }
+    }
+
+    /// Removes what a correction takes back, by leg.
+    pub(in crate::tally) fn withdraw(&mut self, id: ReservationId, taken_back: &[u64]) {
+        let Some(dispute) = self.disputes.get_mut(&id) else { return };
+        dispute.amounts.iter_mut().zip(taken_back).for_each(|(amount, less)| *amount -= less);
+        if dispute.amounts.iter().all(|amount| *amount == 0) {
+            self.disputes.remove(&id);
+            self.owe_dispute(id, DisputeStep::Voided, taken_back);
+        }
+    }
+
+    fn owe_dispute(&mut self, id: ReservationId, step: DisputeStep, by_leg: &[u64]) {
+        let mut largest = Amounts::NONE;
+        for (leg, amount) in self.life(id).into_iter().flat_map(|life| &life.legs).zip(by_leg) {
+            largest.set(leg.unit, largest.get(leg.unit).max(Some(*amount).filter(|amount| *amount > 0)));
+        }
+        self.owe(News::Dispute(id, step, largest));
+    }
+
+    pub(in crate::tally) fn on_resolve_dispute(&mut self, resolve: &ResolveDispute, answer: &Answer) {
+        let id = resolve.id;
+        let expected = match (self.disputes.get(&id).cloned(), resolve.verdict) {
+            (None, _) => Answer::Refused(Refusal::NoDispute),
+            (Some(Dispute { bookings, .. }), Verdict::Confirm { bookings: seen }) if seen != bookings => {
+                Answer::Refused(Refusal::DisputeGrew { bookings })
+            }
+            (Some(dispute), verdict) => {
+                self.disputes.remove(&id);
+                if verdict == Verdict::Void {
+                    self.protections.voided += 1;
+                    self.owe_dispute(id, DisputeStep::Voided, &dispute.amounts);
+                } else {
+                    self.protections.confirmed += 1;
+                    self.owe_dispute(id, DisputeStep::Confirmed, &dispute.amounts);
+                    self.confirm(id, &dispute.amounts);
+                }
+                Answer::DisputeResolved
+            }
+        };
+        if *answer != expected {
+            self.unexpected(Kind::Lifecycle, "resolve dispute", id, answer, &format!("{expected:?}"));
+        }
+    }
+
+    /// Books disputed amounts as usage, in the stretch of the hold.
+    fn confirm(&mut self, id: ReservationId, amounts: &[u64]) {
+        let Some(life) = self.known.get_mut(&id).and_then(|known| known.life.as_mut()) else { return };
+        for (leg, amount) in life.legs.iter_mut().zip(amounts).filter(|(_, amount)| **amount > 0) {
+            leg.spent += amount;
+            leg.unbooked -= amount;
+            if let Some(balance) = self.lineages.balance(leg.place) {
+                balance.correct(leg.stretch, 0, *amount);
+            }
+        }
+    }
+}

@@ -1,0 +1,145 @@
+//! What protects callers and tenants from each other: the mark of a gateway, reports, disputed usage and shares of ceilings.
+
+mod breaches;
+mod ceilings;
+mod disputes;
+mod reports;
+
+use holdfast_ledger::answer::{Answer, Reason, Refusal};
+use holdfast_ledger::command::{Command, Request, Reserve, Sender};
+use holdfast_ledger::record::Lane;
+use holdfast_ledger::{Amounts, Book, ReservationId, Unit};
+
+pub(super) use ceilings::Ceiling;
+pub(super) use disputes::Dispute;
+
+use super::refusals::{Decision, Subject};
+use super::{Tally, refusal};
+use crate::found::{Found, Kind};
+use crate::plans::{TENANT_IDS, TENANTS, USER_IDS, named};
+
+/// How often the ledger has applied each of these rules.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize)]
+pub struct Protections {
+    /// Commands of callers on what a gateway runs.
+    pub meddled: u64,
+    /// Reports that were booked.
+    pub reports: u64,
+    /// Reports that came again, under their id or their key.
+    pub reports_repeated: u64,
+    /// Bookings past a maximum of the plan.
+    pub breaches: u64,
+    /// Freezes that operators lifted.
+    pub unfrozen: u64,
+    /// Bookings with an excess on a shared limit.
+    pub disputed: u64,
+    /// Disputes that operators confirmed.
+    pub confirmed: u64,
+    /// Disputes that operators voided.
+    pub voided: u64,
+    /// Commands that were refused at a ceiling, or at their tenant's share of it.
+    pub at_ceiling: u64,
+    /// Reservations with unknown usage whose slots returned.
+    pub slots_returned: u64,
+    /// Reservations with unknown usage that were settled as held.
+    pub settled_as_held: u64,
+}
+
+impl Protections {
+    /// Adds the counts of another world.
+    pub fn add(&mut self, other: &Protections) {
+        self.meddled += other.meddled;
+        self.reports += other.reports;
+        self.reports_repeated += other.reports_repeated;
+        self.breaches += other.breaches;
+        self.unfrozen += other.unfrozen;
+        self.disputed += other.disputed;
+        self.confirmed += other.confirmed;
+        self.voided += other.voided;
+        self.at_ceiling += other.at_ceiling;
+        self.slots_returned += other.slots_returned;
+        self.settled_as_held += other.settled_as_held;
+    }
+}
+
+impl Tally {
+    /// Checks a command that has a sender.
+    pub(super) fn on_sent(&mut self, by: &Sender, command: &Command, answer: &Answer, revision: u64) {
+        let is_gateways = |id: &ReservationId| self.remembered(*id).is_some() && self.is_gateways(*id);
+        match (by, command, command.reservation().filter(is_gateways)) {
+            (Sender::Gateway, Command::Reserve(reserve), _) => {
+                self.on_reserve(reserve, true, answer, revision)
+            }
+            (Sender::Gateway, Command::Report(report), _) => self.on_report(report, true, answer, revision),
+            (Sender::Caller(_), _, Some(id)) => {
+                self.protections.meddled += 1;
+                if refusal(answer) != Some(&Refusal::RunByGateway) {
+                    self.find(Kind::CallerChanged, || {
+                        format!("a gateway runs {id}, but a caller's {command:?} gets {answer:?}")
+                    });
+                }
+            }
+            (Sender::Caller(tenant), Command::Release(release), None) => {
+                let tenant = TENANTS.iter().position(|name| *name == tenant.as_str());
+                self.on_release(release, tenant, answer, revision);
+            }
+            _ => self.observe(command, answer, revision),
+        }
+    }
+
+    /// Whether a gateway has made a reservation for a request that it runs itself.
+    pub fn is_gateways(&self, id: ReservationId) -> bool {
+        self.life(id).is_some_and(|life| life.by_gateway)
+    }
+
+    /// The reservations that gateways have made and that can still change.
+    pub fn run_by_gateways(&self) -> impl Iterator<Item = (ReservationId, usize)> {
+        self.known.iter().filter_map(|(id, known)| {
+            let life = known.life.as_ref().filter(|life| life.by_gateway)?;
+            (life.state.is_open() || life.estimate == super::Estimate::Open).then_some((*id, life.tenant))
+        })
+    }
+
+    /// Asks a ledger at the tally's revision whether it still admits the neighbours of those who have just gone past their bounds.
+    /// A world ends at its first violation, so it would be over before a neighbour's own request came.
+    pub fn ask_for_neighbours(&mut self, book: &Book) -> Option<Found> {
+        std::mem::take(&mut self.past_bounds).into_iter().find_map(|(tenant, user, route)| {
+            let other_tenant = Subject { tenant: (tenant + 1) % TENANTS.len(), user: None, route };
+            let other_user =
+                user.map(|user| Subject { tenant, user: Some((user + 1) % USER_IDS.len()), route });
+            [other_tenant].into_iter().chain(other_user).find_map(|neighbour| {
+                let said = self.wrongly_refused(book, &neighbour)?;
+                let (neighbour, culprit) = (neighbour.key(), (tenant, user, route));
+                let detail =
+                    format!("{neighbour:?} is refused since {culprit:?} went past its bounds: {said}");
+                Some(Found::new(Kind::Neighbour, detail))
+            })
+        })
+    }
+
+    /// The ledger's refusal of the smallest request, if the limit or the freeze that it names has no reason to refuse.
+    fn wrongly_refused(&self, book: &Book, subject: &Subject) -> Option<String> {
+        let request = Request {
+            tenant: TENANT_IDS[subject.tenant].clone(),
+            user: subject.user.map(|user| USER_IDS[user].clone()),
+            route: named(subject.route),
+            model: None,
+            region: None,
+            amounts: Amounts::NONE.with(Unit::Tokens, 1),
+            minimum: Amounts::NONE,
+            hold_ttl_ms: None,
+        };
+        // No world uses this id.
+        let (id, request_digest) = (ReservationId::from_parts(self.clock_ms, 0), request.digest());
+        let reserve = Reserve { id, attempt: 1, key: None, request, request_digest };
+        let Refusal::Rejected(said) = book.preview(&reserve, self.clock_ms)? else { return None };
+        let is_named = |(place, _): &(_, Reason)| self.lineages.at(*place).limit == said.limit.as_str();
+        let has_reason = match self.decide(&reserve, subject, Lane::Enforced, reserve.request.amounts_asked())
+        {
+            Decision::Frozen => true,
+            Decision::Refused(no) => said.reason != Reason::Frozen && no.iter().any(is_named),
+            Decision::Admitted(..) | Decision::Undecided => false,
+        };
+        (!has_reason).then(|| format!("{said:?}"))
+    }
+}

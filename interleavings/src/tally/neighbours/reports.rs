@@ -1,0 +1,71 @@
+//! Predicts reports: each is booked once and whole, as a settlement that held nothing.
+
+use holdfast_ledger::answer::{Answer, Refusal, State};
+use holdfast_ledger::command::Report;
+use holdfast_ledger::record::Lane;
+use holdfast_ledger::{Amounts, ReservationId, Unit};
+
+use super::Ceiling;
+use crate::found::Kind;
+use crate::tally::refusals::Subject;
+use crate::tally::{Life, Tally, receipt, refusal};
+
+impl Tally {
+    pub(in crate::tally) fn on_report(
+        &mut self,
+        report: &Report,
+        by_gateway: bool,
+        answer: &Answer,
+        revision: u64,
+    ) {
+        let (id, request) = (report.id, &report.request);
+        if let Some(found) = self.find_known(id, &request.tenant, report.key.as_ref()) {
+            return self.judge_repeated_report(report, found, answer);
+        }
+        let (Some(subject), Some(facts)) = (Subject::of_request(request), self.plan.clone()) else { return };
+        if let Some(expected) = self.refusal_of_id(id) {
+            if refusal(answer) != Some(&expected) {
+                // The ledger may have booked and forgotten a report that is too old.
+                self.unexpected(Kind::DoubleSettle, "report", id, answer, &format!("{expected:?}"));
+            }
+            return;
+        }
+        if self.judge_ceilings(&[Ceiling::Remembered], id, Some(subject.tenant), answer) {
+            return;
+        }
+        let Some(route) = facts.route(subject.route) else { return };
+        let is_enforced = route.rollout.enforces(subject.route, subject.tenant, subject.user);
+        let lane = if is_enforced { Lane::Enforced } else { Lane::Shadow };
+        let (mut held, mut used) = (Amounts::NONE, Amounts::NONE);
+        for (unit, default) in [(Unit::Requests, 1), (Unit::Tokens, 0)] {
+            let amount = Some(request.amounts.get(unit).unwrap_or(default)).filter(|amount| *amount > 0);
+            used.set(unit, amount);
+            held.set(unit, amount.map(|_| 0));
+        }
+        let life = Life {
+            key: report.key.clone(),
+            legs: self.hold(&subject, lane, &held),
+            state: State::Started,
+            operation: Some(id.to_string()),
+            by_gateway,
+            ..Life::new(&subject, lane, facts, report.digest(), held, revision)
+        };
+        self.admit(id, life);
+        self.protections.reports += 1;
+        self.settle_known(id, used, false, answer, revision);
+    }
+
+    /// Checks the answer for a known id or key: the first receipt, or a conflict.
+    fn judge_repeated_report(&mut self, report: &Report, found: ReservationId, answer: &Answer) {
+        self.protections.reports_repeated += 1;
+        let right = match self.life(found) {
+            None => refusal(answer) == Some(&Refusal::WrongState { state: State::Released }),
+            Some(life) if life.digest == report.digest() => receipt(answer)
+                .is_some_and(|receipt| (receipt.id, receipt.ended_revision) == (found, life.ended_revision)),
+            Some(_) => matches!(refusal(answer), Some(Refusal::Conflict { .. })),
+        };
+        if !right {
+            self.unexpected(Kind::DoubleSettle, "report", report.id, answer, &format!("a repeat of {found}"));
+        }
+    }
+}
