@@ -73,6 +73,15 @@ impl World {
         World { cluster, ledger, seen, upstream, directory: tempfile::tempdir().unwrap() }
     }
 
+    /// Starts the only node again with the newest rules, and puts them in force.
+    pub async fn upgrade(&mut self) {
+        self.cluster.stop(0);
+        self.cluster.configs[0].rules_version = holdfast_proto::ledger::rules::RULES_VERSION_MAX;
+        self.cluster.start(0);
+        eventually("the upgrade is finished", async || self.ledger.finish_upgrade("test", true).await.ok())
+            .await;
+    }
+
     /// Makes a credential for a tenant or `tenant/user`. Returns the value of `Authorization`.
     pub async fn key(&self, id: &str, who: &str) -> String {
         let (tenant, user) = who.split_once('/').map_or((who, None), |(tenant, user)| (tenant, Some(user)));

@@ -13,6 +13,7 @@ mod keys;
 mod limits;
 mod messages;
 mod names;
+mod neighbours;
 mod on_shards;
 mod outages;
 mod paths;

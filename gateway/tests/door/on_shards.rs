@@ -12,7 +12,7 @@ use crate::door::schemas::Schemas;
 use crate::door::shards::{POOL, ROUTE, cut_off_soon};
 use crate::world::{Door, World, plan};
 
-fn started() -> Value {
+pub fn started() -> Value {
     json!({"route": "chat", "amounts": {"tokens": 10}, "start": {}})
 }
 
@@ -23,7 +23,7 @@ fn has(shard: &v1::ShardEntry, unit: v1::Unit, least: u64) -> bool {
 }
 
 /// Reserves and settles until the gateway has a shard for 10 requests, 5 of them at a time. Returns how many it has made.
-async fn warm(world: &World, door: &Door) -> u64 {
+pub async fn warm(world: &World, door: &Door) -> u64 {
     eventually("the gateway is registered", async || {
         let known = world.ledger.shard_keys().await.ok()?.gateways;
         known.iter().any(|gateway| gateway.name == "a").then_some(())
@@ -47,7 +47,7 @@ async fn warm(world: &World, door: &Door) -> u64 {
 }
 
 /// Whether nothing can be reserved under an id any more. A start tells this and has no effect.
-async fn is_closed(world: &World, id: ReservationId) -> bool {
+pub async fn is_closed(world: &World, id: ReservationId) -> bool {
     let start = Command::Start(Start { id, operation: operation_of(id).unwrap() });
     let answer = world.ledger.submit(start).await;
     matches!(answer, Err(CallError::Rejected(failure)) if failure.reason == ErrorReason::WrongState)
@@ -66,6 +66,7 @@ async fn a_reservation_begins_on_a_shard_and_moves_to_the_ledger() {
     let answer = reserve(&door, "acme", ended, started()).await;
     let first = with(200, &answer);
     schemas.check("Receipt", &first);
+    assert_eq!(first["schema"], "limitReservation.v1");
     assert_eq!((&first["state"], &first["operation"]), (&json!("STARTED"), &json!(ended.to_string())));
     assert_eq!(first["holdfast"]["shard"], answer.headers["x-holdfast-shard"].to_str().unwrap());
     assert_eq!(with(200, &reserve(&door, "acme", ended, started()).await), first, "a repetition");

@@ -38,6 +38,11 @@ pub async fn show(door: &Door, who: &str, id: ReservationId) -> Answer {
     ask(door, who, "GET", &format!("/v1/reservations/{id}"), "").await
 }
 
+pub async fn report(door: &Door, who: &str, id: ReservationId, tokens: u64) -> Answer {
+    let body = json!({"id": id.to_string(), "route": "chat", "used": {"tokens": tokens}});
+    ask(door, who, "POST", "/v1/usage", body).await
+}
+
 /// The document of an answer with this status.
 pub fn with(status: u16, answer: &Answer) -> Value {
     assert_eq!(answer.status.as_u16(), status, "{}", answer.text);
@@ -293,10 +298,7 @@ async fn a_limit_refuses_as_it_does_elsewhere() {
 async fn usage_is_booked_once_whatever_the_limits_say() {
     let world = World::new(&plan("", TOKENS)).await;
     let (one, other) = (world.door("a", |_| {}).await, world.door("b", |_| {}).await);
-    let report = async |door: &Door, id: ReservationId, tokens: u64| {
-        let body = json!({"id": id.to_string(), "route": "chat", "used": {"tokens": tokens}});
-        ask(door, "acme", "POST", "/v1/usage", body).await
-    };
+    let report = async |door: &Door, id: ReservationId, tokens: u64| report(door, "acme", id, tokens).await;
     let (first, second, third) = (new_id(&world), new_id(&world), new_id(&world));
     for door in [&one, &one, &other] {
         assert_eq!(with(200, &report(door, first, 700).await)["state"], "SETTLED");
@@ -307,9 +309,12 @@ async fn usage_is_booked_once_whatever_the_limits_say() {
     // The limit is in debt, so it admits nothing. The usage counts all the same.
     let schemas = Schemas::of(&one).await;
     for door in [&one, &one, &other] {
-        let charged = with(200, &report(door, third, 500).await);
-        schemas.check("Receipt", &charged);
-        assert_eq!((&charged["charged"], &charged["actual"]["tokens"]), (&json!(true), &json!(500)));
+        let booked = with(200, &report(door, third, 500).await);
+        schemas.check("Receipt", &booked);
+        assert_eq!(
+            (&booked["schema"], &booked["actual"]["tokens"]),
+            (&json!("limitReservation.v1"), &json!(500))
+        );
     }
     assert_eq!(refusal(&report(&other, third, 501).await), refused(409, "CONFLICT"));
     let used = async |wanted: u64| {

@@ -3,6 +3,7 @@
 pub mod asking;
 mod at_once;
 mod limits;
+mod neighbours;
 mod outages;
 mod reports;
 mod shards;

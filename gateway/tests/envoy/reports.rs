@@ -3,7 +3,7 @@
 use futures_util::future::join_all;
 use holdfast_gateway::{EnvoyCount, EnvoyUnit, GatewayConfig};
 
-use crate::cluster::eventually;
+use crate::cluster::{Cluster, eventually};
 use crate::envoy::asking::{Asked, Code, Said, request, told};
 use crate::world::{World, plan};
 
@@ -83,12 +83,12 @@ async fn case_105_the_same_report_is_booked_once() {
     .await;
 }
 
-/// The ledger remembers a limited number of adjustments, so many reports are charged together.
+/// Before rules version 10, reports become adjustments. The ledger remembers a limited number of adjustments, so many reports are charged together.
 #[tokio::test(flavor = "multi_thread")]
 async fn reports_on_used_up_limits_are_added_up() {
     let limits = "  tenant: { scope: tenant, unit: tokens, period: { limit: 1000, every: lifetime } }\n\
                   \x20 user: { scope: user, unit: tokens, period: { limit: 10, every: lifetime } }\n";
-    let world = World::new(&plan("", limits)).await;
+    let world = World::with(Cluster::found(1, |node| node.rules_version = 9), &plan("", limits)).await;
     let envoy = Asked::new(&world, count_tokens).await;
     let ada: &[_] = &[("tenant", "acme"), ("user", "ada"), ("usage", "tokens")];
     let descriptors = [ada];

@@ -11,10 +11,12 @@ use crate::envoy::reports::count_tokens;
 use crate::world::{World, plan};
 
 const ROUTE: &str = "    on_unavailable: shard
+    execution_max: { tokens: 1000 }
     emergency: { per_gateway_max: { requests: 10, tokens: 1000 }, total_max: { requests: 20, tokens: 2000 } }
 ";
 const POOLS: &str = "  requests: { scope: tenant, unit: requests, period: { limit: 1000, every: lifetime } }
   tokens: { scope: tenant, unit: tokens, period: { limit: 10000, every: lifetime } }
+  all: { scope: global, unit: tokens, period: { limit: 5000, every: lifetime } }
 ";
 /// Only Envoy names this route.
 const TOKENS: Said<'_> = &[("tenant", "acme"), ("route", "search"), ("usage", "tokens")];
@@ -84,7 +86,16 @@ async fn case_52_envoy_gets_answers_from_a_shard() {
     assert!(offline.get() <= 10, "{}", offline.get());
 
     world.cluster.start(0);
-    eventually("the ledger is back", async || (ask().await == (true, false)).then_some(())).await;
+    eventually("the report is booked", async || {
+        let lines = world.ledger.quota("acme", None).await.ok()?.lines;
+        lines.iter().any(|line| line.used >= 5_000).then_some(())
+    })
+    .await;
+    // Field case 202: the report was a breach, and other tenants go on.
+    eventually("the global limit is open", async || {
+        (envoy.count(&[&[("tenant", "beta"), ("usage", "tokens")]], 0).await == Code::Ok).then_some(())
+    })
+    .await;
     envoy.stop().await;
     eventually("the book is exact", async || {
         let requests = world.line("acme", None, "requests").await;
