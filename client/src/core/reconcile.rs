@@ -164,7 +164,7 @@ impl Reconcile {
                 self.submit(Stage::Release, Command::Release(Release { id: self.id }))
             }
             (Stage::Release, _) if is_soon_valid(self.id, &failure) => ReconcileStep::End(Reconciled::Later),
-            // An estimate cannot settle unknown usage.
+            // Before rules version 10, an estimate cannot settle unknown usage.
             (Stage::Settle, Some(State::UsageUnknown)) => self.ask(Stage::Resolving),
             // The start arrived after all.
             (Stage::Release, Some(State::Started | State::UsageUnknown)) => self.written(),

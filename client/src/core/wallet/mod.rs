@@ -152,6 +152,23 @@ impl Wallet {
         Err(refusal)
     }
 
+    /// Lets each shard of a subject admit so much less. For usage that the ledger learns from a report: the shards do not book it,
+    /// and give it back when they are closed. Returns the shards.
+    pub fn set_aside(
+        &mut self,
+        subject: &ShardSubject,
+        user: Option<&UserId>,
+        used: &Amounts,
+    ) -> Vec<ShardId> {
+        let ids: Vec<ShardId> = self.by_subject.get(subject).into_iter().flatten().copied().collect();
+        for id in &ids {
+            if let Some(shard) = self.shards.get_mut(id) {
+                shard.set_aside(user, used);
+            }
+        }
+        ids
+    }
+
     /// Starts a run. Call this before the work begins. Refused if its hold or its shard has expired; release the run then. A
     /// run that was started before stays as it is, even if it has ended.
     pub fn start(&mut self, run: RunId, named: Option<NamedRun>, now_ms: u64) -> Result<(), RunRefusal> {

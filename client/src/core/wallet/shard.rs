@@ -23,6 +23,8 @@ pub(super) struct Shard {
     ended: BTreeMap<u64, RunEnd>,
     /// What each user holds, has used or has lost, by unit.
     users: BTreeMap<UserId, [u128; 4]>,
+    /// What is available but must not be given out, by unit.
+    aside: [u128; 4],
     named: Vec<NamedRun>,
 }
 
@@ -37,6 +39,7 @@ impl Shard {
             open: BTreeMap::new(),
             ended: BTreeMap::new(),
             users: BTreeMap::new(),
+            aside: [0; 4],
             named: Vec::new(),
         };
         shard.adopt(terms, asked_at_ms);
@@ -67,10 +70,13 @@ impl Shard {
         if self.is_over(now_ms) {
             return Some(WalletRefusal::Expired);
         }
-        let overdrawn = Unit::ALL.into_iter().find(|unit| self.columns[*unit as usize].over > 0);
+        let is_short = |unit: Unit, amount: u64| {
+            u128::from(amount) + self.aside[unit as usize] > self.columns[unit as usize].available
+        };
+        let overdrawn =
+            Unit::ALL.into_iter().find(|unit| self.columns[*unit as usize].over > 0 || is_short(*unit, 0));
         let lacking = || {
-            let lacks =
-                |(unit, amount): &(Unit, u64)| u128::from(*amount) > self.columns[*unit as usize].available;
+            let lacks = |(unit, amount): &(Unit, u64)| is_short(*unit, *amount);
             amounts.iter().find(lacks).map(|(unit, _)| unit)
         };
         if let Some(unit) = overdrawn.or_else(lacking) {
@@ -82,6 +88,23 @@ impl Shard {
             most.is_some_and(|most| had[*unit as usize] + u128::from(*amount) > most.into())
         };
         amounts.iter().find(too_much).filter(|_| user.is_some()).map(|(unit, _)| WalletRefusal::UserMax(unit))
+    }
+
+    /// See [`Wallet::set_aside`](super::Wallet::set_aside).
+    pub(super) fn set_aside(&mut self, user: Option<&UserId>, used: &Amounts) {
+        for (unit, amount) in used.iter().filter(|(unit, amount)| *amount > 0 && *unit != Unit::Slots) {
+            let mut amount = u128::from(amount);
+            if let Some((user, most)) = user.zip(self.terms.per_user_max.get(unit)) {
+                let had = &mut self.users.entry(user.clone()).or_default()[unit as usize];
+                let left = u128::from(most).saturating_sub(*had);
+                *had += amount;
+                // One user takes no more from the others than the plan allows it.
+                amount = amount.min(left);
+            }
+            if self.terms.allocated.get(unit).is_some() {
+                self.aside[unit as usize] += amount;
+            }
+        }
     }
 
     /// Holds the amounts of a request that [`Shard::refusal`] lets through. Returns the number of the run.
