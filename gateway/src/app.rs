@@ -12,7 +12,6 @@ use tokio_util::task::TaskTracker;
 use crate::admission::Admission;
 use crate::api::{Known, OnShards};
 use crate::config::{ConfigProblem, GatewayConfig};
-use crate::envoy::{Charges, Source};
 use crate::identity::Credentials;
 use crate::journal::Journal;
 use crate::limits::QUOTA_READS_MAX;
@@ -22,6 +21,7 @@ use crate::operations::{OperationReceipts, Operations};
 use crate::policy::Latest;
 use crate::proxy::{Background, Replays, Upstreams};
 use crate::reach::Reach;
+use crate::reports::Reports;
 use crate::serve::ServeError;
 use crate::shards::{ShardJournal, Shards};
 use crate::traffic::Traffic;
@@ -43,10 +43,8 @@ pub(crate) struct App {
     pub(crate) admission: Admission,
     /// Emergency shards, used while the ledger does not answer.
     pub(crate) shards: Arc<Shards>,
-    /// Usage that Envoy reported and that is not charged yet.
-    pub(crate) charges: Arc<Charges>,
-    /// The same for usage that came over the JSON API.
-    pub(crate) reports: Arc<Charges>,
+    /// Usage that happened without a hold.
+    pub(crate) reports: Arc<Reports>,
     /// Reservations of callers of the JSON API.
     pub(crate) known: Known,
     /// Reservations that emergency shards have admitted.
@@ -123,10 +121,16 @@ impl App {
             ShardJournal::new(Arc::clone(&journal)),
             &left,
         );
-        let charges =
-            |source: Source| Charges::new(Arc::clone(&journal), &left, &client, Arc::clone(&metrics), source);
-        let (charges, reports) = (charges(Source::ENVOY), charges(Source::API));
         let traffic = Arc::new(Traffic::new(&ceilings));
+        let reports = Reports::new(
+            &journal,
+            &left,
+            &client,
+            policy.clone(),
+            Arc::clone(&reach),
+            Arc::clone(&traffic),
+            Arc::clone(&metrics),
+        );
         let admission = Admission::new(
             &client,
             policy,
@@ -148,7 +152,6 @@ impl App {
             )),
             admission,
             shards,
-            charges,
             reports,
             known: Known::new(),
             on_shards: OnShards::new(&ceilings),

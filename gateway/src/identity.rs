@@ -28,6 +28,8 @@ pub enum Caller {
         tenant: TenantId,
         /// The user. If `None`, limits of the user level do not apply.
         user: Option<UserId>,
+        /// Whether its key is for forwarded requests only, so that it can neither reserve nor report.
+        forward_only: bool,
     },
     /// An operator of the platform. Operators cannot use forwarded paths.
     Operator(ActorName),
@@ -156,7 +158,7 @@ impl Credentials {
             holdfast_tls::Role::Caller => {
                 let tenant = peer.name.parse::<TenantId>();
                 let tenant = tenant.map_err(|error| refused(format!("names a tenant that {error}")))?;
-                Caller::Tenant { tenant, user: None }
+                Caller::Tenant { tenant, user: None, forward_only: false }
             }
             holdfast_tls::Role::Operator | holdfast_tls::Role::Admin => Caller::Operator(name()?),
             holdfast_tls::Role::Gateway => Caller::Gateway(name()?),
@@ -242,7 +244,11 @@ fn caller_of(found: &CredentialEntry) -> Result<Caller, ErrorAnswer> {
         |error: IdError| ErrorAnswer::ledger_unavailable(&format!("the credential {:?} {error}", found.id));
     if let Some(tenant) = &found.tenant {
         let user = found.user.as_ref().map(|user| user.parse().map_err(strange)).transpose()?;
-        return Ok(Caller::Tenant { tenant: tenant.parse().map_err(strange)?, user });
+        return Ok(Caller::Tenant {
+            tenant: tenant.parse().map_err(strange)?,
+            user,
+            forward_only: found.forward_only,
+        });
     }
     let name: ActorName = found.id.parse().map_err(strange)?;
     match found.role() {
@@ -274,7 +280,7 @@ fn bearer(headers: &HeaderMap) -> Option<&str> {
 /// Only in dev mode: the headers name the tenant and the user. A caller without them is an operator.
 fn by_headers(headers: &HeaderMap) -> Result<Arc<Caller>, ErrorAnswer> {
     let caller = match name_in(headers, "X-Tenant")? {
-        Some(tenant) => Caller::Tenant { tenant, user: name_in(headers, "X-User")? },
+        Some(tenant) => Caller::Tenant { tenant, user: name_in(headers, "X-User")?, forward_only: false },
         None => Caller::Operator("dev".parse().map_err(|error| ErrorAnswer::invalid(&format!("{error}")))?),
     };
     Ok(Arc::new(caller))
@@ -308,6 +314,7 @@ mod tests {
         let zoe = Caller::Tenant {
             tenant: "auth0|acme".parse().unwrap(),
             user: Some("_Zoë, \"元\"".parse().unwrap()),
+            forward_only: false,
         };
         assert_eq!(*by("_Zoë, \"元\"".as_bytes()).unwrap(), zoe);
         for wrong in [&b"Zo\xeb"[..], b"", b"{zoe}", b"a\tb", &[b'x'; 257]] {
@@ -326,7 +333,8 @@ mod tests {
             credentials.caller(headers, Some(&peer)).await.ok().map(|caller| (*caller).clone())
         };
         let (own, none) = (Some("prod"), HeaderMap::new());
-        let tenant = Caller::Tenant { tenant: "auth0|acme".parse().unwrap(), user: None };
+        let tenant =
+            Caller::Tenant { tenant: "auth0|acme".parse().unwrap(), user: None, forward_only: false };
         assert_eq!(of(own, &none, Role::Caller, "auth0|acme").await, Some(tenant));
         let operator = Caller::Operator("ada".parse().unwrap());
         assert_eq!(of(own, &none, Role::Admin, "ada").await, Some(operator));

@@ -228,11 +228,22 @@ pub const ENVOY_SILENCE: Duration = Duration::from_millis(500);
 /// Pause between two checks whether the ledger answers again.
 pub const ENVOY_CHECK_PAUSE: Duration = Duration::from_millis(100);
 
-/// How long the gateway asks the ledger to reserve for usage that Envoy reports after an answer. An election takes up to 2.3 s. After
-/// that, the usage is charged when the ledger answers again, which takes longer if many users have reported.
-pub const ENVOY_REPORT_DEADLINE: Duration = Duration::from_secs(3);
+/// How long one attempt to book a report may take, if no caller waits for it. An election takes up to 2.3 s.
+pub const REPORT_DEADLINE: Duration = Duration::from_secs(3);
 
-/// The same report has the same adjustment ids at all gateways for this long, so that a retry by Envoy charges nothing twice. Must
+/// Reports that may wait to be booked. At less than a kilobyte each, with usual names, this is 500 MB.
+pub const REPORTS_WAITING_MAX: u64 = 500_000;
+
+/// A round of waiting reports ends with the tenant that brings it to so many.
+pub const REPORTS_AT_ONCE: usize = 256;
+
+/// Waiting reports of one tenant in a round.
+pub const REPORTS_PER_TURN: usize = 64;
+
+/// How long the waiting reports of a tenant pause after one of them has failed.
+pub const REPORT_PAUSE: Duration = Duration::from_secs(1);
+
+/// Before rules version 10: the same report has the same adjustment ids at all gateways for this long, so that a retry by Envoy charges nothing twice. Must
 /// be less than the shortest time for which the ledger remembers ids.
 pub const ENVOY_REPORT_WINDOW_MS: u64 = 5_000;
 

@@ -29,6 +29,8 @@ pub(crate) struct Metrics {
     pub(crate) envoy_invalid: Family<Reason, Counter>,
     /// Usage that Envoy reported and that was not booked.
     pub(crate) envoy_lost: Counter,
+    /// The same for all usage whose sender could not be told.
+    pub(crate) reports_lost: Counter,
     /// Time from asking the ledger for an admission to its answer.
     pub(crate) admission_seconds: Histogram,
     /// Time from asking the upstream to the first byte of its answer.
@@ -123,6 +125,7 @@ impl Metrics {
             decisions: Family::default(),
             envoy_invalid: Family::default(),
             envoy_lost: Counter::default(),
+            reports_lost: Counter::default(),
             admission_seconds: fast(),
             first_byte_seconds: slow(),
             ledger_unavailable: Counter::default(),
@@ -161,6 +164,8 @@ impl Metrics {
         r.register("envoy_invalid", invalid, self.envoy_invalid.clone());
         let lost = "Reports of Envoy about used amounts that were not booked";
         r.register("envoy_lost", lost, self.envoy_lost.clone());
+        let lost = "Reports of Envoy and overruns on emergency shards that were not booked";
+        r.register("reports_lost", lost, self.reports_lost.clone());
         let admission = "Time from asking the ledger for an admission to its answer";
         r.register_with_unit("admission", admission, Unit::Seconds, self.admission_seconds.clone());
         let first_byte = "Time from asking the upstream to the first byte of its answer";

@@ -154,7 +154,6 @@ impl Gateway {
         begin(Arc::clone(&app.operations).reconcile(stop.clone()).boxed());
         begin(Arc::clone(&app.shards).keep(stop.clone()).boxed());
         begin(api::hand_over(Arc::clone(&app), stop.clone()).boxed());
-        begin(Arc::clone(&app.charges).run(stop.clone()).boxed());
         begin(Arc::clone(&app.reports).run(stop.clone()).boxed());
         let reporting = traffic::report(
             Arc::clone(&app.traffic),

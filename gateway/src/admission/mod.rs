@@ -98,8 +98,14 @@ impl Admission {
         metrics: Arc<Metrics>,
         traffic: Arc<Traffic>,
     ) -> Self {
-        let client = client.with_quotas().with_fast_failure();
+        // No caller may end what this gateway admits.
+        let client = client.as_gateway().with_quotas().with_fast_failure();
         Admission { client, policy, reach, shards, metrics, traffic, refused: RefusedCallers::new() }
+    }
+
+    /// Whether the ledger answers this port, and how many of its calls wait.
+    pub(crate) fn reach(&self) -> &Reach {
+        &self.reach
     }
 
     /// The latest policy that this gateway knows. `None` until it has read the plan.

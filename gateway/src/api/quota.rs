@@ -51,7 +51,7 @@ pub(super) async fn get(
 fn may_see(caller: &Caller, tenant: &TenantId, user: Option<&UserId>) -> bool {
     match caller {
         Caller::Operator(_) | Caller::Gateway(_) | Caller::Observer(_) => true,
-        Caller::Tenant { tenant: own, user: own_user } => {
+        Caller::Tenant { tenant: own, user: own_user, .. } => {
             own == tenant && (own_user.is_none() || user.is_none() || own_user.as_ref() == user)
         }
     }
@@ -130,6 +130,7 @@ mod tests {
     #[test]
     fn everybody_sees_what_is_theirs() {
         let caller = |user: Option<&str>| Caller::Tenant {
+            forward_only: false,
             tenant: "acme".parse().unwrap(),
             user: user.map(|user| user.parse().unwrap()),
         };

@@ -103,7 +103,7 @@ impl Asked {
         let (used, reported) = hits(names, questions, request);
         let mut amounts = Amounts::NONE;
         for (unit, hits) in used.iter() {
-            // A report must be booked even if less quota is left, so it reserves only the minimum.
+            // A report is booked even if less quota is left, so it needs only the minimum.
             let least = if reported.get(unit).is_some() { 1 } else { hits.max(1) };
             amounts.set(unit, Some(least));
         }
@@ -125,21 +125,26 @@ impl Asked {
     ///
     /// During an upgrade, the ledger cannot take such names yet. With the ids it counts each tenant and user by itself.
     pub(super) fn use_ids(&mut self) -> bool {
-        let Request { tenant, user, route, model, region, .. } = &mut self.request;
-        let changed = [
-            use_id(tenant),
-            user.as_mut().is_some_and(use_id),
-            use_id(route),
-            model.as_mut().is_some_and(use_id),
-            region.as_mut().is_some_and(use_id),
-        ];
-        changed.contains(&true)
+        use_ids(&mut self.request)
     }
 
     /// Whether Envoy only asks if the subject could be admitted now.
     pub(super) fn is_question(&self) -> bool {
         self.used.iter().all(|(_, amount)| amount == 0)
     }
+}
+
+/// See [`Asked::use_ids`].
+pub(crate) fn use_ids(request: &mut Request) -> bool {
+    let Request { tenant, user, route, model, region, .. } = request;
+    let changed = [
+        use_id(tenant),
+        user.as_mut().is_some_and(use_id),
+        use_id(route),
+        model.as_mut().is_some_and(use_id),
+        region.as_mut().is_some_and(use_id),
+    ];
+    changed.contains(&true)
 }
 
 /// Replaces a name that does not have the syntax of an id. The same name always gets the same id.

@@ -5,9 +5,7 @@
 //! while it runs. docs/envoy.md says how to configure Envoy, and what the descriptors mean.
 
 mod answer;
-mod charges;
 mod descriptors;
-mod notices;
 mod outage;
 mod patience;
 mod reports;
@@ -26,7 +24,7 @@ use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 
 use self::api::service::ratelimit::v3::rate_limit_service_server::{RateLimitServiceServer, SERVICE_NAME};
-pub(crate) use self::charges::{Charges, Source};
+pub(crate) use self::descriptors::use_ids;
 use crate::admission::Admission;
 use crate::app::App;
 use crate::config::Ledger;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use holdfast_ceiling::{Ceiling, Full, Permit};
 use holdfast_client::core::OperationEnd;
-use holdfast_client::{Amounts, ErrorReason, Reservation};
+use holdfast_client::{Amounts, ErrorReason, Failure, Reservation};
 use holdfast_proto::ledger::command;
 use holdfast_proto::ledger::plan::OnUnavailable;
 use holdfast_proto::ledger::record::Lane;
@@ -21,10 +21,9 @@ use super::api::service::ratelimit::v3::rate_limit_response::Code;
 use super::api::service::ratelimit::v3::rate_limit_service_server::RateLimitService;
 use super::api::service::ratelimit::v3::{RateLimitRequest, RateLimitResponse};
 use super::descriptors::{Asked, Invalid, Questions};
-use super::notices::Notices;
 use super::outage::Outage;
 use super::patience::patience;
-use super::reports::{self, Lost};
+use super::reports;
 use crate::access::check_envoy;
 use crate::admission::{Admission, Admitted, AtOnce, Refusal};
 use crate::answer::ErrorAnswer;
@@ -32,8 +31,11 @@ use crate::app::App;
 use crate::config::operation_id;
 use crate::limits::ENVOY_BOOKING_MAX;
 use crate::metrics::{Outcome, Reason};
+use crate::notices::Notices;
 use crate::policy::Policy;
 use crate::shards::{NotStarted, ShardRun};
+
+const BOOKED_LATER: &str = "usage that Envoy reported will be booked later";
 
 /// Envoy's rate limit service.
 pub(super) struct Decisions {
@@ -43,7 +45,7 @@ pub(super) struct Decisions {
     /// Permits for admitted requests. A request holds its permit until it is settled.
     booking: Ceiling,
     questions: Questions,
-    notices: Arc<Notices>,
+    notices: Notices,
 }
 
 /// Why no limit has decided about a request.
@@ -57,7 +59,14 @@ pub(super) enum Undecided {
 impl Decisions {
     pub(super) fn new(app: Arc<App>, admission: Admission, outage: Arc<Outage>) -> Self {
         let booking = app.metrics.ceilings.add("envoy_bookings", ENVOY_BOOKING_MAX as u64);
-        Decisions { app, admission, outage, booking, questions: Questions::new(), notices: Arc::default() }
+        Decisions {
+            app,
+            admission,
+            outage,
+            booking,
+            questions: Questions::new(),
+            notices: Notices::default(),
+        }
     }
 
     async fn decide(
@@ -72,8 +81,7 @@ impl Decisions {
             Ok(place) => place,
             Err(full) => {
                 if !asked.reported.is_empty() {
-                    let lost = Lost::whole(self.admission.policy().as_deref(), &asked, full.to_string());
-                    note_lost(&self.app, &self.notices, &lost);
+                    reports::book_later(&self.app, &asked, self.outage.lasts().is_some()).await;
                 }
                 return self.at_ceiling(&asked, full);
             }
@@ -113,6 +121,7 @@ impl Decisions {
                     _ => self.without_decision(&asked, why),
                 }
             }
+            Err(Refusal::Busy(failure)) if failure.is_over_share() => self.past_share(&asked, &failure),
             Err(Refusal::Busy(failure)) => self.without_decision(&asked, failure.to_string()),
             Err(Refusal::Full(full)) => self.at_ceiling(&asked, full),
             Err(Refusal::KeyConflict) => {
@@ -164,13 +173,20 @@ impl Decisions {
         Ok(answer)
     }
 
-    /// Refuses a tenant that has its share, also on an `open` route. Otherwise its own flood would make its requests free. In an
-    /// outage and in the shadow lane, the plan decides.
+    /// The answer if a ceiling of this gateway has refused. In an outage, the plan decides.
     fn at_ceiling(&self, asked: &Asked, full: Full) -> Result<RateLimitResponse, Undecided> {
-        let lane = self.admission.policy().and_then(|policy| policy.lane(&asked.request));
-        match full.is_share && lane != Some(Lane::Shadow) && self.outage.lasts().is_none() {
-            true => Ok(undecided(asked.shown.len(), &ErrorAnswer::limiter_busy(&full.into()))),
+        match full.is_share && self.outage.lasts().is_none() {
+            true => self.past_share(asked, &full.into()),
             false => self.without_decision(asked, full.to_string()),
+        }
+    }
+
+    /// Refuses a tenant that has its share, also on an `open` route. Otherwise its own flood would make its requests free. The
+    /// shadow lane refuses nobody.
+    fn past_share(&self, asked: &Asked, failure: &Failure) -> Result<RateLimitResponse, Undecided> {
+        match self.admission.policy().and_then(|policy| policy.lane(&asked.request)) {
+            Some(Lane::Shadow) => self.without_decision(asked, failure.to_string()),
+            _ => Ok(undecided(asked.shown.len(), &ErrorAnswer::limiter_busy(failure))),
         }
     }
 
@@ -267,21 +283,27 @@ impl Decisions {
         let policy = self.admission.policy();
         let passes = policy.is_some_and(|policy| passes(&policy, &asked.request));
         let descriptors = asked.shown.len();
-        let (app, notices, outage) =
-            (Arc::clone(&self.app), Arc::clone(&self.notices), Arc::clone(&self.outage));
-        let (tell, decided) = oneshot::channel();
-        self.app.tasks.spawn(async move {
-            if let Err(lost) = reports::book(&app, &outage, asked, tell).await {
-                note_lost(&app, &notices, &lost);
-            }
-            drop(place);
+        let (app, outage) = (Arc::clone(&self.app), Arc::clone(&self.outage));
+        // The calls of one tenant must not fill the connection to the ledger.
+        let turn = self.admission.reach().enter(Some(&asked.request.tenant));
+        let decided = self.app.tasks.spawn(async move {
+            let is_cut_off = outage.lasts().is_some();
+            let decided = match turn.is_ok() && !is_cut_off {
+                true => reports::book(&app, &outage, &asked).await,
+                false => {
+                    reports::book_later(&app, &asked, is_cut_off).await;
+                    Err(Undecided::Unavailable(BOOKED_LATER.to_owned()))
+                }
+            };
+            drop((turn, place));
+            decided
         });
         match timeout_at(until, decided).await.ok().and_then(Result::ok) {
             Some(Ok(code)) => Ok(without_numbers(code, descriptors)),
             Some(Err(Undecided::Invalid(wrong))) => Err(Undecided::Invalid(wrong)),
             _ if passes => Ok(without_numbers(Code::Ok, descriptors)),
             Some(Err(why)) => Err(why),
-            None => Err(Undecided::Unavailable("usage that Envoy reported will be booked later".to_owned())),
+            None => Err(Undecided::Unavailable(BOOKED_LATER.to_owned())),
         }
     }
 
@@ -322,20 +344,6 @@ impl Decisions {
         } else {
             Ok(unavailable(request.descriptors.len(), &why))
         }
-    }
-}
-
-/// Notes that usage which Envoy has reported is not booked.
-fn note_lost(app: &App, notices: &Notices, Lost { why, usage }: &Lost) {
-    app.metrics.envoy_lost.inc();
-    match notices.due("lost") {
-        Some(reports) => tracing::error!(
-            reports,
-            why,
-            usage,
-            "usage that Envoy reported was not booked; charge these limits with `holdfast adjust`"
-        ),
-        None => tracing::debug!(why, usage, "usage that Envoy reported was not booked"),
     }
 }
 

@@ -51,10 +51,12 @@ impl Space {
     pub(crate) const SHARD_RUNS: Space = Space(3);
     /// Reports about closed shards that the ledger has not confirmed, by shard id.
     pub(crate) const SHARD_CLOSES: Space = Space(4);
-    /// Usage that Envoy reported and that the ledger has not charged yet, by a number.
+    /// Usage that Envoy reported before rules version 10, and that the ledger has not charged yet, by a number.
     pub(crate) const ENVOY_CHARGES: Space = Space(5);
     /// The same for usage that came over the JSON API.
     pub(crate) const API_CHARGES: Space = Space(6);
+    /// Reports that the ledger has not booked yet, by a number.
+    pub(crate) const REPORTS: Space = Space(7);
 }
 
 /// An entry that an earlier run of the gateway left.

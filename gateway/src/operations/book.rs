@@ -1,8 +1,8 @@
 //! Settles requests that run elsewhere. Envoy asks whether a request may run and never reports its end, so its usage is booked
-//! when it is admitted. Callers of the JSON API report usage.
+//! when it is admitted.
 
 use holdfast_client::core::OperationEnd;
-use holdfast_client::{Amounts, Reservation, ReservationId};
+use holdfast_client::{Amounts, Reservation};
 use holdfast_proto::ledger::ids::OperationId;
 
 use super::record::Record;
@@ -23,15 +23,6 @@ impl Operations {
         let written = self.journal.put(kept.id, &kept.record).await;
         if self.try_to_end(kept.id, &mut kept.record).await.is_over() && written.is_ok() {
             self.over(&mut kept).await;
-        }
-    }
-
-    /// Settles a reservation that may be started, and whose settlement the ledger has not confirmed. The reconciler does this as soon
-    /// as it can, and the journal keeps it until then.
-    pub(crate) async fn settle_later(&self, id: ReservationId, operation: &OperationId, used: Amounts) {
-        let kept = self.keep(id, Record::new(operation, Some(OperationEnd::used(used))));
-        if let Err(error) = self.journal.put(id, &kept.record).await {
-            tracing::error!(%id, %error, "a settlement cannot be written to the journal");
         }
     }
 }

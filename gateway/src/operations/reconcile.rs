@@ -52,10 +52,7 @@ impl Operations {
         let left = std::mem::take(&mut *self.left.lock());
         for (id, record) in left {
             let fresh = LeftOperation { record, due: now, pause: RECONCILE_INTERVAL };
-            if waiting.insert(id, fresh).is_some() {
-                // A report of usage came twice, and the journal has one record.
-                self.metrics.journal_operations.dec();
-            }
+            waiting.insert(id, fresh);
         }
         let age =
             |waiting: &LeftOperation| unix_ms().saturating_sub(waiting.record.began_ms) as f64 / 1_000.0;

@@ -94,7 +94,7 @@ async fn handle(
         )));
     }
     let caller = app.credentials.caller(&head.headers, head.extensions.get()).await?;
-    let Caller::Tenant { tenant, user } = caller.as_ref() else {
+    let Caller::Tenant { tenant, user, .. } = caller.as_ref() else {
         let detail = "the credential is not a tenant's; use a tenant's credential (in dev mode: X-Tenant)";
         return Err(ErrorAnswer::new(StatusCode::FORBIDDEN, "no_tenant", detail));
     };

@@ -20,10 +20,11 @@ use std::sync::Arc;
 
 use holdfast_client::core::keeper::{Keeper, Place, ShardCaps, ShardPlan};
 use holdfast_client::core::wallet::{ShardFigures, ShardState, Wallet};
-use holdfast_client::{Client, Rejection, Unit};
+use holdfast_client::{Amounts, Client, Rejection, Unit};
 use holdfast_proto::ledger::command::Request;
-use holdfast_proto::ledger::ids::{RouteName, ShardId};
+use holdfast_proto::ledger::ids::{RouteName, ShardId, UserId};
 use holdfast_proto::ledger::plan::{Emergency, Level, OnUnavailable, Shape};
+use holdfast_proto::ledger::shard::ShardSubject;
 use parking_lot::{Mutex, MutexGuard};
 
 use self::clock::Clock;
@@ -177,13 +178,21 @@ impl Shards {
                 keeper.admitted(&subject, &request.amounts_asked(), now_ms);
                 drop(book);
                 self.metrics.shard_admissions.inc();
-                Ok(ShardRun::new(Arc::clone(self), run, request.amounts_asked()))
+                Ok(ShardRun::new(Arc::clone(self), run, request.clone(), subject))
             }
             Err(refusal) => {
                 drop(book);
                 self.metrics.shard_refusals.inc();
                 Err(refusal.to_string())
             }
+        }
+    }
+
+    /// Lets the shards of a subject admit so much less, because of usage that is reported to the ledger apart from them.
+    pub(crate) fn set_aside(&self, subject: &ShardSubject, user: Option<&UserId>, used: &Amounts) {
+        let ShardsState { wallet, keeper, .. } = &mut *self.book();
+        for id in wallet.iter_mut().flat_map(|wallet| wallet.set_aside(subject, user, used)) {
+            keeper.used(subject, id);
         }
     }
 

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use holdfast_client::core::OperationEnd;
 use holdfast_client::core::wallet::{NamedRun, Run, RunRefusal};
 use holdfast_client::{Amounts, Tier};
+use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::ShardId;
+use holdfast_proto::ledger::shard::ShardSubject;
 
 use super::Shards;
 use super::close::named_run;
@@ -17,6 +19,8 @@ use crate::journal::JournalError;
 pub(crate) struct ShardRun {
     shards: Arc<Shards>,
     run: Run,
+    request: Request,
+    subject: ShardSubject,
     /// The record that the journal has, or that is being written.
     record: StoredRun,
     stage: RunStage,
@@ -45,13 +49,23 @@ impl std::fmt::Debug for ShardRun {
 }
 
 impl ShardRun {
-    pub(super) fn new(shards: Arc<Shards>, run: Run, held: Amounts) -> ShardRun {
+    pub(super) fn new(shards: Arc<Shards>, run: Run, request: Request, subject: ShardSubject) -> ShardRun {
+        let held = request.amounts_asked();
         let record = StoredRun { amounts: Some(held.into()), has_ended: false, named: None };
-        ShardRun { shards, run, record, stage: RunStage::Held }
+        ShardRun { shards, run, request, subject, record, stage: RunStage::Held }
     }
 
     pub(crate) fn shard(&self) -> ShardId {
         self.run.id.shard
+    }
+
+    pub(crate) fn request(&self) -> &Request {
+        &self.request
+    }
+
+    /// [`Shards::set_aside`] for the subject of this request.
+    pub(crate) fn set_aside(&self, used: &Amounts) {
+        self.shards.set_aside(&self.subject, self.request.user.as_ref(), used);
     }
 
     pub(crate) fn tier(&self) -> Tier {
@@ -80,7 +94,8 @@ impl ShardRun {
         Err(NotStarted::Shard(why))
     }
 
-    /// Books the usage of the request on the shard.
+    /// Books the usage of the request on the shard. If it may be more than is held, use
+    /// [`Reports::end_on_shard`](crate::reports::Reports::end_on_shard).
     pub(crate) fn end(mut self, end: OperationEnd) {
         let id = self.run.id;
         let booked = self.shards.with_wallet(|wallet, _| {

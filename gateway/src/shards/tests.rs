@@ -6,8 +6,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use holdfast_client::core::OperationEnd;
-use holdfast_client::core::wallet::{Fence, NamedRun, ShardEnd, ShardSubject, Terms, Wallet};
+use holdfast_client::core::wallet::{Fence, NamedRun, Run, ShardEnd, ShardSubject, Terms, Wallet};
 use holdfast_client::{Amounts, Client, Tier, Unit, v1};
+use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::ShardId;
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
@@ -58,12 +59,20 @@ async fn issue(shards: &Shards, id: ShardId) {
     shards.with_wallet(|wallet, now_ms| wallet.take(terms, now_ms)).unwrap().unwrap();
 }
 
+fn shard_run(shards: &Arc<Shards>, run: Run, amounts: Amounts) -> ShardRun {
+    let subject = subject(run.id.shard.0);
+    let (tenant, route, minimum) = (subject.tenant.clone(), subject.route.clone(), Amounts::NONE);
+    let request =
+        Request { tenant, user: None, route, model: None, region: None, amounts, minimum, hold_ttl_ms: None };
+    ShardRun::new(Arc::clone(shards), run, request, subject)
+}
+
 /// Admits a request and brings it to a random state. Returns it if it is still running.
 async fn run(shards: &Arc<Shards>, id: ShardId, random: &mut ChaCha8Rng) -> Option<ShardRun> {
     let held = Amounts::NONE.with(Unit::Requests, 1).with(Unit::Tokens, random.random_range(1..60));
     let held = held.with(Unit::Slots, 1);
     let admitted = shards.with_wallet(|wallet, now_ms| wallet.admit(&subject(id.0), None, held, now_ms));
-    let mut run = ShardRun::new(Arc::clone(shards), admitted.unwrap().ok()?, held);
+    let mut run = shard_run(shards, admitted.unwrap().ok()?, held);
     let how = random.random_range(0..6);
     if how == 0 {
         return None;
@@ -181,7 +190,7 @@ async fn what_cannot_be_written_down_does_not_start() {
     journal.close().await;
     let held = Amounts::NONE.with(Unit::Requests, 1);
     let admitted = shards.with_wallet(|wallet, now_ms| wallet.admit(&subject(1), None, held, now_ms));
-    let mut run = ShardRun::new(Arc::clone(&shards), admitted.unwrap().unwrap(), held);
+    let mut run = shard_run(&shards, admitted.unwrap().unwrap(), held.with(Unit::Slots, 1));
     assert!(matches!(run.start(None).await, Err(NotStarted::Journal(_))));
     drop(run);
     let end = shards.with_wallet(|wallet, now_ms| wallet.close(ShardId(1), now_ms)).unwrap().unwrap();

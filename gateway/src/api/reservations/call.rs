@@ -57,6 +57,9 @@ impl FromRequest<Arc<App>> for Call {
         let caller = head.extensions.get::<Arc<Caller>>().cloned();
         let caller =
             caller.ok_or_else(|| problem::of_identity(ErrorAnswer::unauthenticated("no credential")))?;
+        if matches!(*caller, Caller::Tenant { forward_only: true, .. }) && !head.method.is_safe() {
+            return Err(problem::forward_only());
+        }
         let wants_quota = wants_quota(head.uri.query())?;
         let body = arrive(Duration::from_millis(app.config.requests.arrival_ms), &head.headers, body).await?;
         Ok(Call { app: Arc::clone(app), caller, body, wants_quota })
@@ -103,6 +106,9 @@ impl Call {
     /// The client for calls that the caller waits for.
     pub(super) fn client(&self) -> Client {
         let client = self.app.client.with_deadline(self.app.reach.deadline).with_fast_failure();
+        // The ledger refuses a tenant's commands on what a gateway runs itself.
+        let client =
+            self.caller.tenant().into_iter().fold(client, |client, tenant| client.for_caller(tenant));
         if self.wants_quota { client.with_quotas() } else { client }
     }
 

@@ -75,7 +75,7 @@ impl Call {
     pub(super) fn may_see(&self, subject: &Subject) -> bool {
         match self.caller.as_ref() {
             Caller::Operator(_) | Caller::Gateway(_) | Caller::Observer(_) => true,
-            Caller::Tenant { tenant, user } => {
+            Caller::Tenant { tenant, user, .. } => {
                 *tenant == subject.tenant && (user.is_none() || *user == subject.user)
             }
         }
@@ -87,7 +87,7 @@ impl Call {
         tenant: Option<TenantId>,
         user: Option<UserId>,
     ) -> Result<(TenantId, Option<UserId>), ErrorAnswer> {
-        let Caller::Tenant { tenant: own, user: own_user } = self.caller.as_ref() else {
+        let Caller::Tenant { tenant: own, user: own_user, .. } = self.caller.as_ref() else {
             return Ok((tenant.ok_or_else(|| problem::missing("tenant"))?, user));
         };
         if tenant.is_some_and(|named| named != *own) {

@@ -152,11 +152,15 @@ async fn settle(Id(id): Id, call: Call) -> Result<Response, ErrorAnswer> {
     let actual = fields.amounts("used")?.ok_or_else(|| missing("used"))?;
     let estimated = fields.get::<bool>("estimated")?.unwrap_or(false);
     if let Some(mut found) = call.on_shard(id).await {
-        if let Some(used) = found.settle(actual, estimated, call.now_ms()).map_err(of_call)? {
-            let request = found.request();
-            call.app.traffic.used(&request.tenant, request.model.as_ref(), used);
-        }
-        return Ok(found.answer());
+        // It goes on if the caller hangs up.
+        let settled = call.app.tasks.clone().spawn(async move {
+            let used = found.settle(&call.app.reports, actual, estimated, call.now_ms()).await;
+            if let Some(used) = used.map_err(of_call)? {
+                call.app.traffic.counted(found.request(), used);
+            }
+            Ok(found.answer())
+        });
+        return settled.await.unwrap_or_else(|error| Err(problem::unknown(&error.to_string())));
     }
     let (whose, client) = (call.own(id).await?, call.client());
     let settled = match whose.operation {

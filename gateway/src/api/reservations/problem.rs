@@ -37,6 +37,12 @@ pub(super) fn denied(what: &str) -> ErrorAnswer {
     refused(StatusCode::FORBIDDEN, "other_subject", ErrorReason::Denied, detail)
 }
 
+/// The credential is for forwarded requests only.
+pub(super) fn forward_only() -> ErrorAnswer {
+    let detail = "this key is for forwarded requests only; it can neither reserve, nor end a reservation, nor report usage";
+    refused(StatusCode::FORBIDDEN, "forward_only", ErrorReason::Denied, detail)
+}
+
 /// The request was refused or is invalid. Nothing was changed.
 pub(super) fn refused(
     status: StatusCode,
@@ -98,6 +104,7 @@ fn of_failure(failure: &Failure) -> ErrorAnswer {
     let (status, code) = match failure.reason {
         ErrorReason::Invalid => return invalid(wrong_fields(failure)),
         ErrorReason::NotFound => return absent(),
+        ErrorReason::Denied if failure.is_run_by_gateway() => (StatusCode::FORBIDDEN, "run_by_gateway"),
         ErrorReason::Conflict => (StatusCode::CONFLICT, "conflict"),
         ErrorReason::WrongState => (StatusCode::CONFLICT, "wrong_state"),
         ErrorReason::IdTooOld => (StatusCode::UNPROCESSABLE_ENTITY, "id_too_old"),

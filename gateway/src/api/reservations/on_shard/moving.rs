@@ -50,7 +50,8 @@ async fn tell(app: Arc<App>, entry: Entry) -> bool {
     if !found.has_news() {
         return true;
     }
-    let client = app.client.with_deadline(HAND_OVER_DEADLINE);
+    // A caller has chosen the id, and it may be that of a request which a gateway runs.
+    let client = app.client.with_deadline(HAND_OVER_DEADLINE).for_caller(&found.subject().tenant);
     let told = match found.state() {
         State::Reserved | State::Started => move_there(&app, &client, &mut found).await,
         State::Settled | State::Released => close_there(&client, &found).await,

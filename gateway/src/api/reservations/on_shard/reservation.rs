@@ -19,6 +19,7 @@ use serde_json::json;
 
 use super::Asked;
 use crate::limits::REPLAY_TTL;
+use crate::reports::{Origin, Reports};
 use crate::shards::{NotStarted, ShardRun};
 
 /// A reservation that an emergency shard has admitted.
@@ -171,8 +172,10 @@ impl OnShard {
     }
 
     /// Ends the reservation with what was used. Returns what was booked, or `None` if an earlier call has booked it.
-    pub(crate) fn settle(
+    /// Do not cancel it: a repetition would report the overrun again.
+    pub(crate) async fn settle(
         &mut self,
+        reports: &Reports,
         said: Amounts,
         estimated: bool,
         now_ms: u64,
@@ -183,9 +186,14 @@ impl OnShard {
             let is_same = self.actual == Some(used) && self.estimated == estimated;
             return if is_same { Ok(None) } else { Err(refused(Refusal::Conflict { state })) };
         }
-        let run = self.run.take_if(|_| state == State::Started);
+        let run = self.run.as_ref().filter(|_| state == State::Started);
         let run = run.ok_or_else(|| refused(Refusal::WrongState { state }))?;
-        run.end(if estimated { OperationEnd::guessed(said) } else { OperationEnd::used(said) });
+        let within =
+            reports.split_overrun(run, OperationEnd { actual: said, estimated }, Origin::CallerOverrun).await;
+        let within = within.map_err(|full| CallError::Unavailable(full.into()))?;
+        if let Some(run) = self.run.take() {
+            run.end(within);
+        }
         (self.actual, self.estimated) = (Some(used), estimated);
         self.end(State::Settled, now_ms);
         Ok(Some(used))

@@ -10,7 +10,7 @@ use crate::limits::ENVOY_NOTICE_PAUSE;
 
 /// The problems that the log has lines about.
 #[derive(Default)]
-pub(super) struct Notices(Mutex<BTreeMap<&'static str, Notice>>);
+pub(crate) struct Notices(Mutex<BTreeMap<&'static str, Notice>>);
 
 #[derive(Default)]
 struct Notice {
@@ -21,7 +21,7 @@ struct Notice {
 
 impl Notices {
     /// Notes a request with a problem. If a line is due, returns how many requests it is about.
-    pub(super) fn due(&self, problem: &'static str) -> Option<u64> {
+    pub(crate) fn due(&self, problem: &'static str) -> Option<u64> {
         let mut notices = self.0.lock();
         let notice = notices.entry(problem).or_default();
         notice.requests += 1;
