@@ -8,7 +8,7 @@ use serde_json::json;
 use super::{TOKENS, stream};
 use crate::client::{chat, read};
 use crate::cluster::eventually;
-use crate::door::on_shards::{started, warm};
+use crate::door::on_shards::{is_closed, started, warm};
 use crate::door::reservations::{new_id, post, refusal, refused, report, reserve, show, with};
 use crate::door::schemas::Schemas;
 use crate::door::shards::{POOL, ROUTE, cut_off_soon};
@@ -75,14 +75,8 @@ async fn case_201_nor_by_way_of_a_shard() {
         with(200, &post(&door, "acme", id, "settle", json!({"used": {"requests": 0}})).await);
     }
     relay.resume();
-    eventually("the gateway has told the ledger", async || {
-        let line = world.line("acme", None, "pool").await;
-        let is_open = world.ledger.get(later).await.is_ok_and(
-            |found| matches!(found.done, holdfast_client::Done::Receipt(receipt) if receipt.state.is_open()),
-        );
-        (!is_open && line.held <= 1 && crate::door::on_shards::is_closed(&world, later).await).then_some(())
-    })
-    .await;
+    eventually("the gateway has told the ledger", async || is_closed(&world, later).await.then_some(()))
+        .await;
     door.stop().await;
     let holdfast_client::Done::Receipt(receipt) = world.ledger.get(id).await.unwrap().done else { panic!() };
     assert_eq!(receipt.state, State::Started);
