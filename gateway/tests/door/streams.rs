@@ -152,7 +152,12 @@ async fn case_27_a_long_stream_is_renewed() {
         world.ledger.get(answer.headers["x-holdfast-reservation"].to_str().unwrap().parse().unwrap()).await;
     let holdfast_client::Done::Receipt(receipt) = receipt.unwrap().done else { panic!("it was admitted") };
     assert_eq!(receipt.state, holdfast_client::State::Settled);
-    assert!(receipt.extras.is_none(), "the usage was never unknown, and is not an estimate: {receipt:?}");
+    let only_its_mark = holdfast_proto::ledger::answer::Extras { by_gateway: true, ..Default::default() };
+    assert_eq!(
+        receipt.extras.as_deref(),
+        Some(&only_its_mark),
+        "the usage was never unknown, and is not an estimate"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
