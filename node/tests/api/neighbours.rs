@@ -50,7 +50,7 @@ fn report(used: u64) -> Report {
 
 fn receipt(decided: Result<Decided, CallError>) -> Receipt {
     match decided.unwrap().done {
-        Done::Reservation(receipt) => Receipt::clone(&receipt),
+        Done::Receipt(receipt) => Receipt::clone(&receipt),
         other => panic!("{other:?}"),
     }
 }
