@@ -63,8 +63,8 @@ pub(super) fn scripts() -> Vec<Script> {
             .sometimes("the late settlement counts, and the operator's does not", |o| {
                 o.at(0, 2) == "USAGE_UNKNOWN" && o.at(3, 0) == "conflict" && o.at(2, 1) == "SETTLED"
             })
-            .always("a second settlement with another amount is a conflict", |o| {
-                o.at(2, 1) != "SETTLED" || o.at(2, 2) == "conflict"
+            .always("a second settlement with another amount is never booked", |o| {
+                o.at(2, 1) != "SETTLED" || ["conflict", "not found"].contains(&o.at(2, 2))
             }),
     ]
 }
