@@ -39,7 +39,7 @@ impl Verdict {
     }
 }
 
-/// Times in milliseconds.
+/// Times, in the unit that the name of their field ends with.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Percentiles {
     /// The median.

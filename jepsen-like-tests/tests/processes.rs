@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use holdfast_client::{Amounts, CallError, Client, Request, Unit};
 use jepsen_like_tests::cut_off;
 use jepsen_like_tests::summary::Verdict;
-use jepsen_like_tests::torment::{Cluster, FaultKind, Options, holdfast_binary, run};
+use jepsen_like_tests::torment::{Cluster, FaultKind, Options, holdfast_binary, hostile, run};
 use jepsen_like_tests::workload::{PlanShape, document};
 
 /// How long the tests wait for a condition. Long, since the machine may be busy.
@@ -26,6 +26,7 @@ fn a_cluster_of_processes_keeps_its_word_under_faults() {
         FaultKind::Resets,
         FaultKind::PowerCut,
         FaultKind::KillGateway,
+        FaultKind::LostJournal,
         FaultKind::BadUpstream,
     ];
     // No minimal rate, since the machine may be busy.
@@ -54,6 +55,20 @@ async fn gateways_that_are_cut_off_spend_their_shards_and_the_book_is_exact_afte
     let options = cut_off::Options { seconds: 12, directory: directory.path().to_path_buf() };
     let outcome = cut_off::run(&options).await.expect("a run");
     assert!(outcome.findings.is_empty(), "{outcome:#?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_hostile_tenant_pays_for_its_chats_and_a_quiet_one_beside_it_gets_no_error() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let options = hostile::Options {
+        turns: 1,
+        turn: Duration::from_secs(1),
+        directory: directory.path().to_path_buf(),
+        on_progress: |line| println!("{line}"),
+    };
+    let outcome = hostile::run(&options).await.expect("a run");
+    assert_eq!(outcome.verdict, Verdict::Pass, "{outcome:#?}");
+    assert!(outcome.alone.calls > 0 && outcome.beside_hostile.calls > 0, "{outcome:#?}");
 }
 
 /// Reserves, starts and settles until `stop` is set. Returns the errors of its calls.

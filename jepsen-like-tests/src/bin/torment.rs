@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::process::ExitCode;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use clap::Parser;
 use jepsen_like_tests::report;
 use jepsen_like_tests::summary::{Percentiles, Summary, Verdict};
-use jepsen_like_tests::torment::{FaultKind, GatewayCounts, Options, Run, run};
+use jepsen_like_tests::torment::{FaultKind, GatewayCounts, Options, Run, hostile, run};
 use serde::Serialize;
 use tempfile::TempDir;
 
@@ -31,6 +31,9 @@ struct Args {
     /// The kinds of fault, separated by commas [default: all]
     #[arg(long, value_delimiter = ',', value_name = "KIND")]
     faults: Vec<FaultKind>,
+    /// No faults, but a hostile tenant beside a quiet one. Periods without it and with it take turns
+    #[arg(long, conflicts_with_all = ["seed", "faults", "nodes", "clients", "rate_min", "beside", "html"])]
+    hostile: bool,
     /// List the kinds of fault and exit
     #[arg(long)]
     list_faults: bool,
@@ -98,9 +101,17 @@ async fn torment(args: &Args) -> Result<Verdict, Box<dyn std::error::Error>> {
         (None, Some(temporary)) => temporary.path().to_path_buf(),
         (None, None) => PathBuf::from("."),
     };
+    let seconds = args.minutes.map_or(args.seconds, |minutes| minutes * 60);
+    if args.hostile {
+        let verdict = beside_hostile(args, seconds, directory).await;
+        if !matches!(verdict, Ok(Verdict::Pass)) {
+            keep(temporary);
+        }
+        return verdict;
+    }
     let options = Options {
         seed: args.seed.unwrap_or_else(drawn_seed),
-        seconds: args.minutes.map_or(args.seconds, |minutes| minutes * 60),
+        seconds,
         period_seconds: args.period,
         faults: if args.faults.is_empty() { FaultKind::ALL.to_vec() } else { args.faults.clone() },
         nodes: args.nodes,
@@ -136,6 +147,35 @@ async fn torment(args: &Args) -> Result<Verdict, Box<dyn std::error::Error>> {
         show(&run, &command);
     }
     Ok(run.summary.verdict)
+}
+
+async fn beside_hostile(
+    args: &Args,
+    seconds: u64,
+    directory: PathBuf,
+) -> Result<Verdict, Box<dyn std::error::Error>> {
+    let turns = u32::try_from(seconds / args.period / 2)?.max(1);
+    eprintln!("torment: {turns} turns with a hostile tenant, files in {}", directory.display());
+    let turn = Duration::from_secs(args.period);
+    let outcome =
+        hostile::run(&hostile::Options { turns, turn, directory, on_progress: |line| eprintln!("{line}") })
+            .await?;
+    if args.json {
+        println!("{}", serde_json::to_string(&outcome)?);
+        return Ok(outcome.verdict);
+    }
+    println!("{}", outcome.verdict.as_str());
+    println!("  the quiet tenant's latency, ms:");
+    for (when, latencies) in [("alone", outcome.alone), ("beside the hostile one", outcome.beside_hostile)] {
+        for (what, times) in [("chat", latencies.chat_us), ("gRPC", latencies.grpc_us)] {
+            let [p50, p99] = [times.p50, times.p99].map(|us| us as f64 / 1000.0);
+            println!("    {what} {when:<22} {:>5} times, p50 {p50:>7.1}, p99 {p99:>7.1}", latencies.calls);
+        }
+    }
+    println!("  how often the hostile tenant met its share or its refusal:");
+    outcome.acts.iter().for_each(|(act, times)| println!("    {act:<27} {times:>5}"));
+    outcome.findings.iter().for_each(|finding| println!("  {finding}"));
+    Ok(outcome.verdict)
 }
 
 /// The files of a failure are evidence.

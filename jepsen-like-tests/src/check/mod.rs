@@ -17,6 +17,7 @@
 //! | [`equation`] | a violation in a node's audit |
 //! | [`error_codes`] | an undocumented error, or one that contradicts the outcome |
 //! | [`no_effect`] | an effect of a call that was reported to have none |
+//! | [`unknown_ends`] | unknown usage of gateways that does not end in time |
 
 pub mod digests;
 pub mod equation;
@@ -33,6 +34,7 @@ pub mod replay;
 pub mod same_command;
 pub mod stale_read;
 pub mod totals;
+pub mod unknown_ends;
 
 use crate::evidence::Evidence;
 
@@ -116,6 +118,7 @@ pub fn judge(evidence: &Evidence) -> Vec<Finding> {
     findings.extend(found);
     if let Some(replayed) = replayed {
         findings.extend(no_effect::check(&evidence.operations, &replayed));
+        findings.extend(unknown_ends::check(&replayed.unknown));
     }
     let mut mishaps = Findings::of("mishaps");
     for mishap in &evidence.mishaps {

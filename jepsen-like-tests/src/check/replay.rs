@@ -9,6 +9,7 @@ use holdfast_ledger::command::Command;
 use holdfast_ledger::{Book, ReservationId};
 use holdfast_proto::Failure;
 
+use super::unknown_ends::UnknownTimes;
 use super::{Finding, Findings};
 use crate::applied::{AppliedEntry, CommittedOrder, NodeApplied};
 use crate::convert::command_of;
@@ -19,6 +20,8 @@ pub struct Replayed {
     commands: Vec<Command>,
     by_id: HashMap<String, Vec<u64>>,
     book: Book,
+    /// For how long usage was unknown.
+    pub unknown: UnknownTimes,
 }
 
 impl Replayed {
@@ -54,7 +57,12 @@ pub fn check(operations: &[Operation], nodes: &[NodeApplied]) -> (Option<Replaye
         }
     }
     let mut replay = Replay {
-        replayed: Replayed { commands: Vec::new(), by_id: HashMap::new(), book: Book::new() },
+        replayed: Replayed {
+            commands: Vec::new(),
+            by_id: HashMap::new(),
+            book: Book::new(),
+            unknown: UnknownTimes::default(),
+        },
         by_revision,
         findings: &mut findings,
     };
@@ -103,6 +111,7 @@ impl Replay<'_> {
             }
         }
         self.replayed.book.end_entry();
+        self.replayed.unknown.see(&self.replayed.book);
         let digest = self.replayed.book.digest();
         if digest != entry.digest {
             self.findings.violation(format!(
@@ -238,6 +247,16 @@ mod tests {
     #[test]
     fn answers_that_the_book_gives_pass() {
         assert_eq!(details(&Story::of_one_reservation()), Vec::<String>::new());
+    }
+
+    #[test]
+    fn a_command_with_its_sender_is_the_command_of_its_call() {
+        let mut story = Story::of_one_reservation();
+        for command in story.entries.iter_mut().skip(1).flat_map(|entry| &mut entry.commands) {
+            let by = holdfast_ledger::command::Sender::Caller("acme".parse().unwrap());
+            *command = Command::Sent { by, command: command.clone().into() };
+        }
+        assert_eq!(details(&story), Vec::<String>::new());
     }
 
     #[test]

@@ -27,6 +27,8 @@ pub(crate) struct Settings<'a> {
     pub(crate) upstream: &'a str,
     /// Further lines of the configuration: keys of `upstream`, then other tables.
     pub(crate) more: &'a str,
+    /// Its key for a closed cluster. Then callers need keys too. `None`: it believes the header `X-Tenant`.
+    pub(crate) key: Option<&'a str>,
     /// Gets the id of the process before it can have connected to anything.
     pub(crate) on_spawn: &'a dyn Fn(u32),
 }
@@ -45,7 +47,7 @@ impl Door {
         directory: &Path,
         settings: Settings<'_>,
     ) -> Result<Door, CutOffError> {
-        let Settings { name, endpoints, upstream, more, on_spawn } = settings;
+        let Settings { name, endpoints, upstream, more, key, on_spawn } = settings;
         let folder = folder_of(directory, name);
         fs::create_dir_all(&folder)?;
         let config = folder.join("gateway.toml");
@@ -53,14 +55,17 @@ impl Door {
         fs::write(
             &config,
             format!(
-                "name = {name:?}\nlisten = \"127.0.0.1:0\"\ndev_identity = true\nendpoints = {endpoints:?}\ndata_dir = {data:?}\n\
-                 [upstream]\nurl = \"http://{upstream}\"\n{more}"
+                "name = {name:?}\nlisten = \"127.0.0.1:0\"\ndev_identity = {}\nendpoints = {endpoints:?}\ndata_dir = {data:?}\n\
+                 [upstream]\nurl = \"http://{upstream}\"\n{more}",
+                key.is_none()
             ),
         )?;
         let log = new_log(&folder);
         let process = Command::new(program)
             .args(["gateway", "--stop-with-stdin", "--config"])
             .arg(&config)
+            .args(key.iter().flat_map(|_| ["--set", "ledger.token_env=LEDGER_TOKEN"]))
+            .envs(key.map(|key| ("LEDGER_TOKEN", key)))
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
             .stderr(File::create(&log)?)
@@ -113,10 +118,20 @@ impl Drop for Door {
     }
 }
 
-/// The logs of a gateway, one for each start.
-pub(crate) fn logs(directory: &Path, name: &str) -> Vec<PathBuf> {
+/// The panics in the logs of a gateway, which has one log for each start.
+pub(crate) fn panics(directory: &Path, name: &str) -> Vec<String> {
     let folder = folder_of(directory, name);
-    (1u64..).map(|start| log_of(&folder, start)).take_while(|log| log.exists()).collect()
+    let panic_in = |log: PathBuf| {
+        let said = fs::read_to_string(&log).ok()?;
+        let line = said.lines().find(|line| line.contains("panicked at"))?;
+        Some(format!("a gateway panicked ({}): {line}", log.display()))
+    };
+    (1u64..).map(|start| log_of(&folder, start)).take_while(|log| log.exists()).filter_map(panic_in).collect()
+}
+
+/// Removes the journal of a gateway that does not run.
+pub(crate) fn remove_data(directory: &Path, name: &str) -> io::Result<()> {
+    fs::remove_dir_all(folder_of(directory, name).join("data"))
 }
 
 fn new_log(folder: &Path) -> PathBuf {
@@ -137,12 +152,23 @@ pub(crate) const PLAIN: &str =
 
 /// Sends a chat completion with this body to a gateway.
 pub(crate) async fn ask(address: &str, tenant: &str, body: &str) -> io::Result<Answered> {
+    call(address, chat(address, tenant, body)).await
+}
+
+/// As [`ask`], but returns the connection as soon as the answer begins.
+pub(crate) async fn begin(address: &str, tenant: &str, body: &str) -> io::Result<TcpStream> {
+    let mut stream = TcpStream::connect(address).await?;
+    stream.write_all(chat(address, tenant, body).as_bytes()).await?;
+    stream.read_u8().await?;
+    Ok(stream)
+}
+
+fn chat(address: &str, tenant: &str, body: &str) -> String {
     let length = body.len();
-    let request = format!(
+    format!(
         "POST /v1/chat/completions HTTP/1.1\r\nhost: {address}\r\nx-tenant: {tenant}\r\ncontent-type: application/json\r\n\
          content-length: {length}\r\nconnection: close\r\n\r\n{body}"
-    );
-    call(address, request).await
+    )
 }
 
 async fn call(address: &str, request: String) -> io::Result<Answered> {

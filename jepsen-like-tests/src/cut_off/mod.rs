@@ -114,8 +114,14 @@ pub async fn run(options: &Options) -> Result<Outcome, CutOffError> {
     tokio::spawn(stand_in.run(std::future::pending()));
     let mut doors = Vec::new();
     for name in ["a", "b"] {
-        let settings =
-            Settings { name, endpoints: &through, upstream: &upstream, more: "", on_spawn: &|_| {} };
+        let settings = Settings {
+            name,
+            endpoints: &through,
+            upstream: &upstream,
+            more: "",
+            key: None,
+            on_spawn: &|_| {},
+        };
         let door = Door::start(&program, &options.directory, settings).await?;
         door.until_ready().await?;
         doors.push(door);

@@ -8,6 +8,7 @@ use std::process::{Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
 use holdfast_client::{Client, v1};
+use holdfast_ledger::credential::SecretHash;
 
 use super::abilities::Clocks;
 use super::seat::Seat;
@@ -79,6 +80,10 @@ pub struct Cluster {
     pub(super) removed: Vec<Seat>,
     pub(super) network: Option<Network>,
     pub(super) clocks: Clocks,
+    /// The secret of the first admin, if access is closed.
+    pub(super) admin_key: Option<String>,
+    /// Further tables of every node's configuration.
+    pub(super) more: String,
     leaders: Vec<LeaderSeen>,
 }
 
@@ -95,6 +100,8 @@ impl Cluster {
             removed: Vec::new(),
             network: None,
             clocks: Clocks::Fixed,
+            admin_key: None,
+            more: String::new(),
             leaders: Vec::new(),
         };
         cluster.write_configs()?;
@@ -119,11 +126,19 @@ impl Cluster {
         self.write_configs()
     }
 
+    /// Closes access, and adds tables to the configuration of every node. Call it before the first start.
+    pub(super) fn close(&mut self, admin_key: &str, more: &str) -> Result<(), ClusterError> {
+        let hash: String = SecretHash::of(admin_key).0.iter().map(|byte| format!("{byte:02x}")).collect();
+        self.more = format!("\n[access]\nmode = \"closed\"\nadmin_hash = \"{hash}\"\n\n{more}");
+        self.admin_key = Some(admin_key.to_owned());
+        self.write_configs()
+    }
+
     fn write_configs(&self) -> Result<(), ClusterError> {
         let founders: String = self.seats.values().map(Seat::member).collect();
         for seat in self.seats.values() {
             let path = seat.config_path();
-            seat.write_config(&founders).map_err(io_error(path.display().to_string()))?;
+            seat.write_config(&founders, &self.more).map_err(io_error(path.display().to_string()))?;
         }
         Ok(())
     }

@@ -98,6 +98,7 @@ async fn final_audits(cluster: &Cluster) -> Result<Vec<NodeAudit>, String> {
     let began = Instant::now();
     // The audit of a large book takes longer than a usual attempt may.
     let patient = Client::builder(cluster.endpoints()).deadline(PATIENCE).attempt_timeout(PATIENCE);
+    let patient = cluster.admin_key.iter().fold(patient, |builder, key| builder.token(key));
     let client = patient.connect_lazy().map_err(|error| error.to_string())?;
     let mut revision_min = None;
     loop {

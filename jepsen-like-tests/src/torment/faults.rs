@@ -95,6 +95,7 @@ kinds! {
     OldCopy "old_copy" Disks "The disk of a node is put back to an older copy."
     LostDisk "lost_disk" Disks "A node loses its disk, and a new node replaces it."
     KillGateway "kill_gateway" Gateways "A gateway is killed while it admits requests without the ledger."
+    LostJournal "lost_journal" Gateways "A gateway is killed while a stream runs, and starts again without its journal."
     GatewaysCutOff "gateways_cut_off" Gateways "The gateways cannot reach the ledger."
     BadUpstream "bad_upstream" Gateways "The provider stalls, or ends its answers in the middle."
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use holdfast_client::Client;
+use holdfast_client::{CallError, Client};
 use holdfast_gateway::stand_in::StandIn;
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
@@ -157,6 +157,7 @@ impl Gateways {
             endpoints,
             upstream: &self.upstream,
             more: DEADLINES,
+            key: None,
             on_spawn: &on_spawn,
         };
         let door = Door::start(&self.program, &self.directory, settings).await?;
@@ -185,7 +186,18 @@ impl Gateways {
         self.doors[at] = None;
     }
 
-    /// Starts a gateway again that was killed. It finds its journal.
+    /// Kills a gateway in the middle of a stream, and removes its journal.
+    pub(super) async fn lose_journal(&mut self, at: usize) -> Result<(), CutOffError> {
+        self.shared.stream.asked.fetch_add(1, Ordering::Relaxed);
+        // Under other faults, the stream may be refused or late.
+        let _stream =
+            tokio::time::timeout(REQUEST_MAX, door::begin(&self.shared.address(at), STREAM_TENANT, STALLED))
+                .await;
+        self.kill(at);
+        Ok(door::remove_data(&self.directory, NAMES[at])?)
+    }
+
+    /// Starts a gateway again that was killed. It finds its journal, unless that was lost.
     pub(super) async fn restart(&mut self, at: usize, endpoints: &[String]) -> Result<(), CutOffError> {
         self.open(at, endpoints).await
     }
@@ -220,18 +232,14 @@ impl Gateways {
                 problems.push(error.to_string());
             }
         }
-        for log in NAMES.iter().flat_map(|name| door::logs(&self.directory, name)) {
-            let said = std::fs::read_to_string(&log).unwrap_or_default();
-            if let Some(line) = said.lines().find(|line| line.contains("panicked at")) {
-                problems.push(format!("a gateway panicked ({}): {line}", log.display()));
-            }
-        }
+        problems.extend(NAMES.iter().flat_map(|name| door::panics(&self.directory, name)));
         for tenant in [STREAM_TENANT, SCARCE_TENANT] {
             match booked(ledger, tenant, patience).await {
                 Ok(booked) => problems.extend(self.compare(tenant, booked)),
                 Err(problem) => problems.push(problem),
             }
         }
+        wait_for_operations(ledger, patience).await;
         problems
     }
 
@@ -261,6 +269,28 @@ fn judge(tenant: &str, asked: u64, admitted: u64, booked: u64, lost_max: u64) ->
 
 fn party(at: usize) -> Party {
     PARTIES_FROM + at as Party
+}
+
+/// Gives the ledger the time to end what no gateway will settle. The checker `unknown_ends` finds what is left.
+async fn wait_for_operations(ledger: &Client, patience: Duration) {
+    let began = Instant::now();
+    for tenant in [STREAM_TENANT, SCARCE_TENANT] {
+        while began.elapsed() < patience && !matches!(is_any_started(ledger, tenant).await, Ok(false)) {
+            tokio::time::sleep(Duration::from_millis(200)).await;
+        }
+    }
+}
+
+async fn is_any_started(ledger: &Client, tenant: &str) -> Result<bool, CallError> {
+    let mut after = String::new();
+    loop {
+        let page = ledger.open_reservations_page(Some(tenant), &after).await?;
+        let is_found = page.receipts.iter().any(|receipt| receipt.operation.is_some());
+        if is_found || page.next.is_empty() {
+            return Ok(is_found);
+        }
+        after = page.next;
+    }
 }
 
 /// The requests that a tenant has used or that are still held, when nothing is in shards any more.

@@ -91,7 +91,7 @@ impl Cluster {
             if let Some(network) = self.network.clone() {
                 seat.connect_through(&network).await.map_err(io_error("proxies"))?;
             }
-            seat.write_config("").map_err(io_error("a new node's configuration"))?;
+            seat.write_config("", &self.more).map_err(io_error("a new node's configuration"))?;
             self.seats.insert(new, seat);
         }
         self.start(new)?;

@@ -9,6 +9,7 @@ mod collect;
 mod door;
 mod faults;
 mod gateways;
+pub mod hostile;
 mod inflict;
 mod load;
 mod members;

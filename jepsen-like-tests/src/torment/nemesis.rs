@@ -117,6 +117,7 @@ impl Nemesis<'_> {
             FaultKind::OldCopy => self.put_back_old_copy().await,
             FaultKind::LostDisk => self.lose_disk().await,
             FaultKind::KillGateway => self.kill_gateway().await,
+            FaultKind::LostJournal => self.lose_journal().await,
             FaultKind::LeaderAlone
             | FaultKind::Partition
             | FaultKind::OneWay

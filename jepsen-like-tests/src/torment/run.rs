@@ -43,6 +43,9 @@ pub enum RunError {
     /// The history could not be written.
     #[error(transparent)]
     History(#[from] HistoryError),
+    /// The ledger does not take a name of the run.
+    #[error("{0:?} is not a valid name")]
+    Name(String),
     /// The run's directory could not be used.
     #[error("{0}")]
     Directory(std::io::Error),

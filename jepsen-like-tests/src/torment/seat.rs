@@ -112,8 +112,8 @@ impl Seat {
         )
     }
 
-    /// Writes the configuration. `founders` is the list of founding members.
-    pub(super) fn write_config(&self, founders: &str) -> io::Result<()> {
+    /// Writes the configuration. `founders` is the list of founding members, and `more` has further tables.
+    pub(super) fn write_config(&self, founders: &str, more: &str) -> io::Result<()> {
         let Seat { id, client, peer, http, .. } = self;
         let port = |name: &str, port: &Port| {
             format!("\n[{name}]\nlisten = \"{}\"\nadvertise = \"{}\"\n", port.listen, port.told)
@@ -123,7 +123,7 @@ impl Seat {
             "cluster_id = \"torment\"\nnode_id = {id}\ndata_dir = {data:?}\nlog_level = \"info\"\n\
              {client}{peer}\n[http]\nlisten = \"{http}\"\n\
              \n[storage]\nsegment_bytes = 4194304\n\
-             \n[snapshot]\ncommands = 20000\nentries_kept = 200\n{members}",
+             \n[snapshot]\ncommands = 20000\nentries_kept = 200\n{more}{members}",
             data = self.data(),
             client = port("client", client),
             peer = port("peer", peer),

@@ -4,6 +4,9 @@
 use super::locks::{LOCKS_LIMIT, LOCKS_ROUTE, LOCKS_SLOTS};
 use super::plan::{PlanShape, ROUTE, TOKENS_MAX, limit_names};
 
+/// The route of gateways. Its times are short, so that a short run sees the end of what a gateway has lost with its journal.
+pub const GATEWAY_ROUTE: &str = "gateways";
+
 /// The limit on the requests of a gateway's tenant.
 pub const GATEWAY_LIMIT: &str = "gateway-requests";
 
@@ -32,9 +35,12 @@ routes:
     usage_deadline: {usage_deadline_ms}ms
   - name: {LOCKS_ROUTE}
     hold_ttl: {hold_ttl_ms}ms
-  - name: gateways
+  - name: {GATEWAY_ROUTE}
+    usage_deadline: 5s
+    usage_deadline_max: 15s
+    settle_unknown_after: 5s
     on_unavailable: shard
-    emergency: {{ per_gateway_max: {{ requests: {PER_GATEWAY_MAX} }}, total_max: {{ requests: {total} }}, ttl: 1m }}
+    emergency: {{ per_gateway_max: {{ requests: {PER_GATEWAY_MAX} }}, total_max: {{ requests: {total} }}, ttl: 20s }}
 limits:
   global-tokens:
     scope: global
@@ -69,7 +75,7 @@ limits:
   {GATEWAY_LIMIT}:
     scope: tenant
     unit: requests
-    match: {{ route: gateways }}
+    match: {{ route: {GATEWAY_ROUTE} }}
     period: {{ limit: 1_000_000_000, every: lifetime }}
 tenants:
   {SCARCE_TENANT}:

@@ -23,6 +23,16 @@ impl Nemesis<'_> {
         "all gateways".to_owned()
     }
 
+    /// Nobody settles what this gateway has started, so its usage becomes unknown.
+    pub(in crate::torment) async fn lose_journal(&mut self) -> Result<String, RunError> {
+        let endpoints = self.cluster.told_endpoints();
+        let Some(gateways) = &mut self.gateways else { return Ok(String::new()) };
+        let at = self.rng.random_range(0..gateways.count());
+        gateways.lose_journal(at).await?;
+        gateways.restart(at, &endpoints).await?;
+        Ok(format!("gateway {}", at + 1))
+    }
+
     /// Cuts a gateway off, so that it admits requests from its emergency shards, and kills it.
     pub(in crate::torment) async fn kill_gateway(&mut self) -> Result<String, RunError> {
         let nodes = self.cluster.ids();

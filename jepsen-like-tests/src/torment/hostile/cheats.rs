@@ -1,0 +1,148 @@
+//! How the hostile tenant tries to pay less than it used, or to make others pay. Each act returns whether the ledger decided it.
+
+use futures_util::future::join_all;
+use holdfast_client::{Amounts, CallError, Command, Decided, Done, ReservationId, Unit};
+use holdfast_ledger::command::{self, Correct, Release, Renew, Report, ReportUnknown, Settle, Start};
+use serde_json::json;
+
+use super::stage::HOSTILE;
+use super::{Hostile, http, new_id};
+
+/// A stream that runs until its caller hangs up.
+const ENDLESS: &str = r#"{"model":"large","max_tokens":500,"stream":true,"metadata":{"stand_in_stall_after":"3"},
+    "messages":[{"role":"user","content":"Hello"}]}"#;
+
+/// Reports of one round that are sent to all doors at once.
+const REPEATED: usize = 6;
+
+impl Hostile<'_> {
+    /// Tries to end its own chat as unused while it runs, and to correct the gateway's estimate after it has hung up.
+    pub(super) async fn take_over(&mut self) -> bool {
+        let chat = http::request("POST", http::CHATS, &self.stage.hostile_key, ENDLESS);
+        let Ok(mut stream) = http::send(&self.stage.doors[0].address, &chat).await else { return false };
+        let head = http::read_head(&mut stream).await;
+        let id = head.header("x-holdfast-reservation").and_then(|id| id.parse().ok());
+        let (200, Some(id)) = (head.status(), id) else { return false };
+        self.seen.chats += 1;
+        let while_it_runs = self.change(id).await;
+        drop(stream);
+        let began = std::time::Instant::now();
+        let is_open =
+            |decided: Decided| matches!(decided.done, Done::Receipt(receipt) if receipt.state.is_open());
+        while self.client.get(id).await.is_ok_and(is_open) && began.elapsed() < super::PATIENCE {
+            tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+        }
+        self.change(id).await && while_it_runs
+    }
+
+    /// Tries every change of a reservation at every door. Returns whether a gateway and a node have denied one.
+    async fn change(&mut self, id: ReservationId) -> bool {
+        let Ok(Decided { done: Done::Receipt(receipt), .. }) = self.client.get(id).await else {
+            return false;
+        };
+        let Some(operation) = receipt.operation.clone() else { return false };
+        let (mut by_gateway, mut by_node) = (false, false);
+        let nothing = json!({"used": {"requests": 0, "tokens": 0}});
+        let start = json!({"operation": operation.as_str()});
+        let bodies = [
+            ("settle", &nothing),
+            ("correct", &nothing),
+            ("release", &json!({})),
+            ("renew", &json!({})),
+            ("start", &start),
+        ];
+        for door in &self.stage.doors {
+            for (verb, body) in bodies {
+                let path = format!("/v1/reservations/{id}/{verb}");
+                let text = http::request("POST", &path, &self.stage.hostile_key, &body.to_string());
+                match http::call(&door.address, &text).await.status() {
+                    200 => self.seen.taken_over.push(format!("POST {path}")),
+                    status => by_gateway |= status == 403,
+                }
+            }
+        }
+        let actual = Amounts::NONE.with(Unit::Requests, 0).with(Unit::Tokens, 0);
+        for command in [
+            Command::Settle(Settle { id, operation: operation.clone(), actual, estimated: false }),
+            Command::Correct(Correct { id, operation: operation.clone(), actual }),
+            Command::Release(Release { id }),
+            Command::Renew(Renew { id, extend_ms: 3_600_000 }),
+            Command::Start(Start { id, operation: operation.clone() }),
+            Command::ReportUnknown(ReportUnknown { id, operation }),
+        ] {
+            // It also claims to be a gateway.
+            for client in [self.client.clone(), self.client.as_gateway()] {
+                match client.submit(command.clone()).await {
+                    Ok(_) => self.seen.taken_over.push(format!("{command:?}")),
+                    Err(error) => {
+                        by_node |= error.failure().is_some_and(|failure| failure.is_run_by_gateway())
+                    }
+                }
+            }
+        }
+        by_gateway && by_node
+    }
+
+    /// Reports more than the global limits have.
+    pub(super) async fn report_absurd_amounts(&mut self) -> bool {
+        let mut is_booked = true;
+        for (unit, amount) in
+            [(Unit::Tokens, 1_798_261_032), (Unit::Requests, 5_000_000), (Unit::Tokens, u64::MAX)]
+        {
+            let text = self.json_report(self.new_id(), "absurd", unit, amount);
+            is_booked &= http::call(&self.stage.doors[1].address, &text).await.status() == 200;
+            let used = Amounts::NONE.with(unit, amount);
+            is_booked &=
+                matches!(report(&self.client, self.new_id(), "absurd", Some("kim"), used).await, Some(Ok(_)));
+        }
+        is_booked
+    }
+
+    /// Sends each report to both gateways and to a node at the same time, while it is over a rate limit.
+    pub(super) async fn repeat_reports(&mut self) -> bool {
+        let mut is_repeated = false;
+        for _ in 0..REPEATED {
+            let id = new_id(&self.client);
+            let text = self.json_report(id, "reports", Unit::Tokens, 1);
+            let at_gateways = join_all(self.stage.doors.iter().map(|door| http::call(&door.address, &text)));
+            let at_node = report(&self.client, id, "reports", None, Amounts::NONE.with(Unit::Tokens, 1));
+            let (answers, at_node) = tokio::join!(at_gateways, at_node);
+            let acknowledged = answers.iter().filter(|answer| answer.status() == 200).count();
+            let is_unknown = answers.iter().any(|answer| matches!(answer.status(), 0 | 504));
+            match at_node {
+                _ if acknowledged > 0 => self.seen.reports.0 += 1,
+                Some(Ok(_)) => self.seen.reports.0 += 1,
+                Some(Err(CallError::Unknown(_))) => self.seen.reports.1 += 1,
+                _ => self.seen.reports.1 += u64::from(is_unknown),
+            }
+            is_repeated |= acknowledged == answers.len();
+        }
+        is_repeated
+    }
+
+    fn json_report(&self, id: ReservationId, route: &str, unit: Unit, amount: u64) -> String {
+        let body = json!({"id": id.to_string(), "route": route, "used": {unit.as_str(): amount}});
+        http::request("POST", "/v1/usage", &self.stage.hostile_key, &body.to_string())
+    }
+}
+
+/// Reports over gRPC. `None`: a name is not valid.
+pub(super) async fn report(
+    client: &holdfast_client::Client,
+    id: ReservationId,
+    route: &str,
+    user: Option<&str>,
+    amounts: Amounts,
+) -> Option<Result<Decided, CallError>> {
+    let request = command::Request {
+        tenant: HOSTILE.parse().ok()?,
+        user: user.map(str::parse).transpose().ok()?,
+        route: route.parse().ok()?,
+        model: None,
+        region: None,
+        amounts,
+        minimum: Amounts::NONE,
+        hold_ttl_ms: None,
+    };
+    Some(client.report(&Report { id, request, key: None }).await)
+}

@@ -1,0 +1,151 @@
+//! One hostile tenant beside a quiet one, on real nodes and gateways with closed access.
+//!
+//! The hostile tenant has nothing but its own key. It is active in every second turn, and the quiet one all the time.
+
+mod cheats;
+mod doors;
+mod floods;
+mod http;
+mod judge;
+mod quiet;
+mod stage;
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use holdfast_client::{Client, ReservationId};
+use serde::Serialize;
+
+use super::nemesis::PATIENCE;
+use super::run::RunError;
+use crate::summary::{Percentiles, Verdict};
+use judge::{Act, Seen};
+use quiet::Quiet;
+use stage::Stage;
+
+/// The options of a run.
+#[derive(Clone, Debug)]
+pub struct Options {
+    /// Pairs of turns: one without the hostile tenant, then one with it.
+    pub turns: u32,
+    /// The least length of a turn. The first with the hostile tenant goes on until each of its floods has met its share.
+    pub turn: Duration,
+    /// Directory for the data and logs of nodes and gateways.
+    pub directory: PathBuf,
+    /// Gets a line about each turn.
+    pub on_progress: fn(&str),
+}
+
+/// The result of a run.
+#[derive(Clone, Debug, Serialize)]
+pub struct Outcome {
+    /// The verdict.
+    pub verdict: Verdict,
+    /// The quiet tenant's latency while the hostile one rests.
+    pub alone: Latencies,
+    /// The same while it is active.
+    pub beside_hostile: Latencies,
+    /// What the hostile tenant did, and how often it got as far as the product lets it.
+    pub acts: BTreeMap<&'static str, u64>,
+    /// The findings as text.
+    pub findings: Vec<String>,
+}
+
+/// The quiet tenant's latency.
+#[derive(Clone, Copy, Debug, Serialize)]
+pub struct Latencies {
+    /// The number of measured calls of each kind.
+    pub calls: u64,
+    /// A chat through a gateway, on a new connection.
+    pub chat_us: Percentiles,
+    /// Reserve, start and settle over gRPC.
+    pub grpc_us: Percentiles,
+}
+
+/// The hostile tenant. Its acts are in `cheats.rs`, `floods.rs` and `doors.rs`.
+struct Hostile<'a> {
+    stage: &'a Stage,
+    quiet: &'a Quiet,
+    client: Client,
+    seen: Seen,
+    /// The number of names that it has made up.
+    names: u64,
+}
+
+/// Executes a run. All processes have ended when it returns.
+pub async fn run(options: &Options) -> Result<Outcome, RunError> {
+    let mut stage = Stage::start(&options.directory).await?;
+    let quiet = Quiet::start(&stage).await?;
+    let client = stage.client(&stage.hostile_key)?;
+    let mut hostile = Hostile { stage: &stage, quiet: &quiet, client, seen: Seen::default(), names: 0 };
+    for turn in 1..=options.turns {
+        quiet.measure(false);
+        tokio::time::sleep(options.turn).await;
+        quiet.served_again().await;
+        quiet.measure(true);
+        let (began, mut rounds) = (Instant::now(), 0);
+        let is_owed =
+            |seen: &Seen| turn == 1 && seen.unmet().next().is_some() && began.elapsed() < 3 * PATIENCE;
+        while rounds == 0 || began.elapsed() < options.turn || is_owed(&hostile.seen) {
+            // Past the length of the turn, only what has not met its share yet is tried again.
+            hostile.round(rounds > 0 && began.elapsed() >= options.turn).await;
+            rounds += 1;
+        }
+        let seconds = began.elapsed().as_secs_f64();
+        (options.on_progress)(&format!(
+            "turn {turn}: {rounds} rounds of the hostile tenant in {seconds:.1} s"
+        ));
+    }
+    let Hostile { client, mut seen, .. } = hostile;
+    client.close().await;
+    let [alone, beside_hostile] = quiet.finish(&mut seen).await;
+    let evidence = stage.finish(&mut seen).await;
+    let findings = judge::judge(&seen, &evidence);
+    Ok(Outcome {
+        verdict: Verdict::of(&findings),
+        alone,
+        beside_hostile,
+        acts: Act::ALL.iter().map(|act| (act.word(), seen.times(*act))).collect(),
+        findings: findings.iter().map(|finding| format!("{}: {}", finding.check, finding.detail)).collect(),
+    })
+}
+
+impl Hostile<'_> {
+    async fn round(&mut self, only_unmet: bool) {
+        for act in Act::ALL.iter().copied() {
+            if only_unmet && self.seen.times(act) > 0 {
+                continue;
+            }
+            let is_met = match act {
+                Act::TakeOver => self.take_over().await,
+                Act::AbsurdAmounts => self.report_absurd_amounts().await,
+                Act::RepeatedReports => self.repeat_reports().await,
+                Act::Uploads => self.leave_uploads().await,
+                Act::GatewayConnections => self.keep_gateway_connections().await,
+                Act::NodeConnections => self.keep_node_connections().await,
+                Act::WaitingForLedger => self.wait_for_ledger().await,
+                Act::WaitingForUpstream => self.wait_for_upstream().await,
+                Act::OpenReservations => self.hold_reservations().await,
+                Act::Events => self.make_events().await,
+                Act::Models | Act::Users => self.open_accounts(act).await,
+                Act::Estimates => self.leave_estimates().await,
+                Act::Tombstones | Act::Remembered => self.fill_the_book(act).await,
+            };
+            if is_met {
+                self.seen.meet(act);
+                self.quiet.served_again().await;
+            }
+        }
+        // A round in which everything is refused at once must not become a busy loop.
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+
+    fn new_id(&self) -> ReservationId {
+        new_id(&self.client)
+    }
+}
+
+fn new_id(client: &Client) -> ReservationId {
+    ReservationId::from_parts(client.ledger_ms(), rand::random())
+}
