@@ -213,7 +213,7 @@ impl Exchange {
             Some(NamedRun { key: name, request_digest: self.request.digest() })
         });
         match run.start(named).await {
-            Ok(()) => Ok(Counted::ByShard(run)),
+            Ok(()) => Ok(Counted::ByShard(Box::new(run))),
             Err(NotStarted::Shard(why)) => Err(ErrorAnswer::ledger_unavailable(&why)),
             Err(NotStarted::Journal(error)) => Err(journal_failed(&error)),
         }
@@ -235,7 +235,7 @@ pub(super) enum Counted {
     /// Its reservation in the ledger.
     ByLedger(Box<Running>),
     /// An emergency shard.
-    ByShard(ShardRun),
+    ByShard(Box<ShardRun>),
 }
 
 /// Renews a hold until the future is dropped. Returns if the ledger refuses a renewal.

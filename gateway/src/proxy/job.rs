@@ -95,7 +95,7 @@ impl Job {
         let quota = match counted {
             Counted::ByLedger(running) => app.operations.end(running, ending).await,
             Counted::ByShard(run) => {
-                Box::pin(app.reports.end_on_shard(run, ending)).await;
+                Box::pin(app.reports.end_on_shard(*run, ending)).await;
                 None
             }
             Counted::Not => None,

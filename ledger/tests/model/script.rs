@@ -203,7 +203,10 @@ impl Script {
         let mut random = ChaCha8Rng::seed_from_u64(seed);
         let scale = if random.random_ratio(1, 8) { Scale::Edge } else { Scale::Small };
         let shape = random.random_range(0..1 << 40);
-        let documents = (0..VARIANTS).map(|variant| document(shape, variant, scale)).collect();
+        // The long log has the same plans under earlier rules, so this key is added here.
+        let ends = if random.random_bool(0.5) { "name: r0, settle_unknown_after: 20s," } else { "name: r0," };
+        let documents =
+            (0..VARIANTS).map(|variant| document(shape, variant, scale).replace("name: r0,", ends)).collect();
         let mut script = Script { documents, shape, scale, steps: Vec::new() };
         let model = Model::default();
         let mut writer = Writer {

@@ -264,7 +264,7 @@ impl Response {
         tally.end(app, &end, None);
         match counted {
             Counted::ByLedger(running) => drop(app.operations.end(running, end).await),
-            Counted::ByShard(run) => app.reports.end_on_shard(run, end).await,
+            Counted::ByShard(run) => app.reports.end_on_shard(*run, end).await,
             Counted::Not => {}
         }
     }
