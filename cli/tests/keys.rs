@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use holdfast_client::{CallError, ErrorReason};
 
-use crate::common::node::{Node, Site};
+use crate::common::node::{Node, Site, eventually};
 use crate::common::{Answer, program};
 
 /// The holder of a secret: key, tenant, user, operator. `None`: the secret is not valid.
@@ -147,4 +147,20 @@ fn a_new_node_is_closed_and_its_first_admin_makes_the_others() {
     for secret in [&admin, &own, &eyes] {
         assert!(!said.contains(secret.trim()), "{said}");
     }
+}
+
+#[test]
+fn an_expired_key_is_listed_so_and_needs_a_new_end() {
+    let folder = tempfile::tempdir().unwrap();
+    let site = Site::new(folder.path(), "");
+    let node = site.start(&["--bootstrap"]);
+    created(&node, &["old", "--operator", "--expires-in", "3s"]);
+    eventually("the key has expired", || {
+        let list = node.ask_text(&["key", "list"]);
+        if list.contains("expired") { Ok(()) } else { Err(list) }
+    });
+    let refused = node.ask(&["key", "rotate", "old"]);
+    assert!(refused.code == 1 && refused.stderr.contains("--expires-in"), "{}", refused.stderr);
+    node.ask(&["key", "rotate", "old", "--expires-in", "1d"]).document();
+    assert!(!node.ask_text(&["key", "list"]).contains("expired"));
 }

@@ -89,6 +89,7 @@ fn disputed_usage_is_shown_everywhere_until_it_is_voided() {
 
     // The commands that it prints work.
     let said = node.ask_text(&["disputed", "void", &id, "--reason", "a timestamp"]);
+    assert!(said.contains("stays spent on these shared limits: all."), "{said}");
     let reserve = "reserve beta --route chat --amount tokens=1";
     for command in said.lines().filter_map(|line| line.strip_prefix("  holdfast ")) {
         assert_eq!(node.ask(&words(reserve)).code, 3, "before {command}");

@@ -109,7 +109,7 @@ async fn calls_by_id(client: Client, reserve: Reserve) -> Result<(), CallError> 
     Ok(())
 }
 
-/// The layer for services.
+/// Reports, disputed usage, and who sends a command.
 #[expect(dead_code, reason = "that it compiles is the test")]
 async fn neighbours(
     client: Client,
@@ -124,6 +124,8 @@ async fn neighbours(
     Ok(())
 }
 
+/// The layer for services.
+#[expect(dead_code, reason = "that it compiles is the test")]
 fn layered<S>(client: &Client, inner: S) -> Reserving<S> {
     let layer = ReserveLayer::new(client, |_| Some(Request::new("t", "r")));
     layer.settle_with(|response| response.extensions.get::<Used>().map(|used| used.0)).layer(inner)

@@ -160,7 +160,10 @@ fn disputed_text(disputed: &BTreeMap<i32, u128>, money: &Money) -> String {
     }
     let sums: Vec<String> =
         disputed.iter().map(|(unit, sum)| money.sum_with_unit(*unit, &sum.to_string())).collect();
-    format!("\ndisputed, on all accounts together: {}. `holdfast disputed list` shows it\n", sums.join(", "))
+    format!(
+        "\ndisputed, on all accounts together: {}. Usage counts here once for each shared limit; `holdfast disputed list` shows it\n",
+        sums.join(", ")
+    )
 }
 
 fn text(audited: &[Audited]) -> String {

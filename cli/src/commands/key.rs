@@ -121,6 +121,9 @@ async fn rotate(settings: &Settings, client: &Client, id: CredentialId, expires_
     let Some(entry) = find(client, &id).await? else {
         return Err(Failure::failed(format!("there is no key {id}; `holdfast key list` shows all keys")));
     };
+    if expires_in.is_none() && has_expired(&entry) {
+        return Err(Failure::failed(format!("key {id} has expired; give it a new end with --expires-in")));
+    }
     let holder = Holder::try_from(&entry).map_err(|error| Failure::failed(format!("key {id}: {error}")))?;
     set(
         settings,
@@ -132,6 +135,10 @@ async fn rotate(settings: &Settings, client: &Client, id: CredentialId, expires_
         entry.forward_only,
     )
     .await
+}
+
+fn has_expired(entry: &v1::CredentialEntry) -> bool {
+    entry.expires_at_ms.is_some_and(|end_ms| end_ms <= at_ms())
 }
 
 fn until_ms(expires_in: Option<u64>) -> Option<u64> {
@@ -223,7 +230,12 @@ fn row(entry: &v1::CredentialEntry) -> [String; 8] {
         instant(entry.set_at_ms),
         entry.actor.clone(),
         entry.expires_at_ms.map(instant).unwrap_or_default(),
-        if entry.forward_only { "forward only" } else { "" }.to_owned(),
+        match (has_expired(entry), entry.forward_only) {
+            (true, _) => "expired",
+            (false, true) => "forward only",
+            (false, false) => "",
+        }
+        .to_owned(),
     ]
 }
 

@@ -30,7 +30,7 @@ pub struct Subject {
     /// The tenant
     #[arg(long)]
     tenant: TenantId,
-    /// The user [default: the whole tenant]
+    /// The user [default: the whole tenant]. A freeze of a user is lifted only with this flag
     #[arg(long)]
     user: Option<UserId>,
     /// Only this model [default: all models]
@@ -78,7 +78,10 @@ pub async fn run(settings: &Settings, command: Command) -> Outcome {
                 answer.revision,
                 answer.changed,
                 &unfreeze.scope,
-                ["no longer frozen", "not frozen"],
+                [
+                    "no longer frozen",
+                    "not frozen under exactly these names; `holdfast quota TENANT --user USER` shows a user's freezes",
+                ],
             )
         }
     }

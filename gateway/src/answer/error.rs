@@ -116,7 +116,8 @@ impl ErrorAnswer {
     }
 
     fn overloaded(code: &'static str, who: &str, failure: &Failure) -> Self {
-        let detail = format!("{who} is busy: {}; try again later", failure.message);
+        let why = failure.message.trim_end_matches("; try again later");
+        let detail = format!("{who} is busy: {why}; try again later");
         let ceiling = failure.facts.metadata.get("ceiling").map(|name| ("ceiling", name.as_str()));
         let members =
             [("reason", ErrorReason::Overloaded.as_str()), ("effect", "none")].into_iter().chain(ceiling);

@@ -1,5 +1,7 @@
 //! `holdfast disputed`: usage that shared limits have not booked, and an operator's decision on it.
 
+use std::collections::BTreeSet;
+
 use holdfast_client::{CallError, Client, ErrorReason};
 use holdfast_ledger::dispute::{ResolveDispute, Verdict};
 use holdfast_ledger::ids::{ReservationId, TenantId};
@@ -213,10 +215,17 @@ fn what_stays(voided: &[v1::Dispute]) -> Option<String> {
     };
     let route = first.route.as_deref().filter(|_| voided.iter().all(|other| other.route == first.route));
     let route = route.map_or_else(|| "ROUTE".to_owned(), argument);
+    let accounts = voided.iter().flat_map(|dispute| &dispute.amounts);
+    let shared: BTreeSet<&str> =
+        accounts.filter_map(|of| Some(of.subject.as_ref()?.limit.as_str())).collect();
+    let shared = Vec::from_iter(shared).join(", ");
     Some(format!(
         "The subject's own debt and its freeze stay. These commands show the debt, end it, and lift the freeze:\n  \
          holdfast quota {tenant}{user}\n  \
          holdfast adjust LIMIT --tenant {tenant}{user} --correct AMOUNT --reason TEXT\n  \
-         holdfast route unfreeze {route} --tenant {tenant}{user} --reason TEXT\n"
+         holdfast route unfreeze {route} --tenant {tenant}{user} --reason TEXT\n\
+         The part of the usage that was not disputed stays spent on these shared limits: {shared}.\n\
+         `holdfast get ID` shows the usage and the disputed part. Take back the difference with the same `adjust` command,\n\
+         without --user. For a global limit, also leave out --tenant.\n"
     ))
 }

@@ -124,6 +124,7 @@ async fn a_tenant_past_its_share_of_the_ledger_is_refused_also_on_an_open_route(
         {
             assert_eq!((answer.status.as_u16(), &answer.headers["retry-after"]), (503, &1.into()));
             assert!(answer.text.contains("share of open_reservations"), "{}", answer.text);
+            assert!(!answer.text.contains("later; try again"), "{}", answer.text);
         }
     }
     assert_eq!(world.seen.count(), 0);
