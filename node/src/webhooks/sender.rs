@@ -60,6 +60,8 @@ pub(crate) struct Sender {
     courses: Option<Courses>,
     under_way: JoinSet<TaskResult>,
     recording: bool,
+    /// The last index of the log when this node began to lead.
+    inherited_index: Option<u64>,
     record_after: Instant,
     began: Instant,
 }
@@ -73,6 +75,7 @@ impl Sender {
             courses: None,
             under_way: JoinSet::new(),
             recording: false,
+            inherited_index: None,
             record_after: now,
             began: now,
         }
@@ -114,10 +117,22 @@ impl Sender {
     /// allowed, and all of these events are committed.
     fn follow_leadership(&mut self) {
         match (self.cx.node.seems_to_lead(), self.courses.is_some()) {
-            (true, false) => self.begin(),
-            (false, true) => self.end(),
-            _ => {}
+            (true, false) => {
+                if self.has_caught_up() {
+                    self.begin();
+                }
+            }
+            (false, _) => self.end_if_begun(),
+            (true, true) => {}
         }
+    }
+
+    /// Whether the book has all entries that the log had when this node began to lead. Until then, its cursors may be old.
+    fn has_caught_up(&mut self) -> bool {
+        let status = self.cx.node.status();
+        let last_index = status.last_index.unwrap_or(0);
+        // Another leader may have cut the log between two looks.
+        status.applied_index.unwrap_or(0) >= last_index.min(*self.inherited_index.get_or_insert(last_index))
     }
 
     fn begin(&mut self) {
@@ -128,8 +143,11 @@ impl Sender {
         self.courses = Some(courses);
     }
 
-    fn end(&mut self) {
-        self.courses = None;
+    fn end_if_begun(&mut self) {
+        self.inherited_index = None;
+        if self.courses.take().is_none() {
+            return;
+        }
         self.under_way = JoinSet::new();
         self.recording = false;
         self.cx.deliveries.tell(BTreeMap::new(), 0);
