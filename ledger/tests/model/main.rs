@@ -27,6 +27,7 @@ mod windows;
 
 use std::collections::BTreeSet;
 
+use holdfast_ledger::answer::State;
 use holdfast_ledger::record::Lane;
 use holdfast_ledger::{Answer, Refusal};
 
@@ -171,7 +172,7 @@ fn a_wrong_answer_is_reported_and_the_script_shrunk() {
     fn off_by_one(_: usize, answer: &mut Answer) {
         if let Answer::Reservation(receipt) = answer {
             let mut wrong = (**receipt).clone();
-            wrong.expires_at_ms += u64::from(wrong.started_at_ms.is_some());
+            wrong.expires_at_ms += u64::from(wrong.state == State::Started);
             *answer = Answer::Reservation(wrong.into());
         }
     }

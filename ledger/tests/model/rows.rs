@@ -56,6 +56,8 @@ impl Reservation {
     pub fn sketch(&self, now: u64) -> Verdict {
         let mut receipt = self.receipt.clone();
         receipt.state = self.state_at(now);
+        // A report of nothing has no usage on its receipt.
+        receipt.actual.take_if(|actual| actual.is_empty());
         Verdict::Receipt(Box::new(receipt))
     }
 }
