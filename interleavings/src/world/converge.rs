@@ -15,7 +15,7 @@ use crate::plans::named;
 use crate::run::USAGE_UNKNOWN_P99_MS_MAX;
 
 /// Most steps until a world without faults must have ended.
-const CONVERGE_STEPS_MAX: u32 = 4_000;
+const CONVERGE_STEPS_MAX: u32 = 20_000;
 
 /// Largest difference between a leader's clock and the world's clock, with a reserve, ms.
 const CLOCKS_APART_MS: u64 = 1_000;

@@ -61,8 +61,11 @@ impl Tally {
         if is_new && route.execution_tokens_max.is_some_and(|most| used(Unit::Tokens) > most) {
             (overrun.is_breach, overrun.is_guilty) = (true, true);
         }
-        for (at, leg) in life.legs.iter().enumerate().filter(|(_, leg)| over(leg.unit) > 0) {
-            let (row, booked, over) = (self.lineages.at(leg.place), booked(leg.unit), over(leg.unit));
+        // With a minimum, a leg in the shadow lane may hold less than the caller was granted.
+        let on_leg = |leg: &Leg| estimate.map_or(leg.amount, |_| booked(leg.unit));
+        for (at, leg) in life.legs.iter().enumerate().filter(|(_, leg)| used(leg.unit) > on_leg(leg)) {
+            let (row, booked, over) =
+                (self.lineages.at(leg.place), on_leg(leg), used(leg.unit) - on_leg(leg));
             if self.room_until_breach(leg, route).is_some_and(|room| i128::from(over) > room) {
                 let was_in_debt = row.balance.as_ref().is_some_and(|balance| balance.debt > 0);
                 overrun.is_breach = true;
