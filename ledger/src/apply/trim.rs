@@ -1,4 +1,4 @@
-//! Keeping the history of generations bounded, before rules version 6. Later versions do it bit by bit (`book/catch_up.rs`).
+//! Keeping the history of generations bounded, before rules version 6. Later versions do it bit by bit (`book/catch_up/`).
 
 use crate::book::{Book, SharedMap, hash_plan, hash_tenant};
 use crate::limits::{PLANS_KEPT_MAX, PLANS_KEPT_MIN, TENANT_VERSIONS_KEPT_MAX};

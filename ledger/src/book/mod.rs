@@ -103,7 +103,6 @@ mod history;
 mod id_index;
 mod index;
 mod judge;
-mod kept_plans;
 mod keys;
 pub(crate) mod lineage;
 mod losses;

@@ -3,6 +3,8 @@
 //! A lineage that nobody uses needs every plan and record since its last touch. So while there are too many of them, each entry
 //! touches some of the lineages that are furthest behind, and drops what no lineage needs any more.
 
+mod kept_plans;
+
 use crate::answer::Refusal;
 use crate::book::generations::weight;
 use crate::book::{Book, hash_plan, hash_tenant};

@@ -1,5 +1,7 @@
 //! Connections to one member.
 
+mod refusals;
+
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -18,9 +20,9 @@ use tonic::metadata::{Ascii, MetadataValue};
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request, Status};
 
+use self::refusals::Refusals;
 use crate::limits::{HEADER_BYTES_MAX, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT};
 use crate::link::{OpenError, Stream, Wire, status_text};
-use crate::refusals::Refusals;
 
 /// The metadata with the credential.
 pub(crate) const AUTHORIZATION: &str = "authorization";

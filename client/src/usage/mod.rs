@@ -1,5 +1,8 @@
 //! Who uses how much, and who is refused: top users of a limit, global limits, and what gateways have counted.
 
+mod disputes;
+mod reports;
+
 use holdfast_proto::ledger::traffic::TRAFFIC_HOUR_MS;
 use holdfast_proto::v1::{self, methods};
 
