@@ -100,7 +100,7 @@ fn what_makes_no_key_is_refused_before_a_secret_is_shown() {
     assert_eq!(node.ask(&["key", "list"]).document()["keys"].as_array().unwrap().len(), 0);
 }
 
-/// The way of docs/access.md from nothing to a closed node with a key of one's own.
+/// The way of docs/operate/access.md from nothing to a closed node with a key of one's own.
 #[test]
 fn a_new_node_is_closed_and_its_first_admin_makes_the_others() {
     let folder = tempfile::tempdir().unwrap();

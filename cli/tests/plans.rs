@@ -130,9 +130,9 @@ fn the_sample_plans_have_no_warning() {
     assert_warns(include_str!("../plans/three-level.yaml"), &[]);
     assert_warns(include_str!("../plans/bench.yaml"), &[]);
     for page in [
-        include_str!("../../docs/plan.md"),
-        include_str!("../../docs/gateway.md"),
-        include_str!("../../docs/install.md"),
+        include_str!("../../docs/reference/plan.md"),
+        include_str!("../../docs/guides/gateway.md"),
+        include_str!("../../docs/start/install.md"),
     ] {
         let (_, rest) = page.split_once("```yaml\nschema: admissionBudget.v1").unwrap();
         assert_warns(&format!("schema: admissionBudget.v1{}", rest.split_once("```").unwrap().0), &[]);

@@ -26,7 +26,7 @@ pub enum CallError {
 }
 
 impl CallError {
-    /// The reason, as listed in docs/errors.md; `None` if the outcome is unknown.
+    /// The reason, as listed in docs/reference/errors.md; `None` if the outcome is unknown.
     pub fn reason(&self) -> Option<ErrorReason> {
         self.failure().map(|failure| failure.reason)
     }

@@ -3,7 +3,7 @@
 //! The gateway identifies the caller by a credential and estimates the request. Then it **reserves** the amounts in the ledger,
 //! **starts** the reservation, forwards the request, and **settles** with what the provider counted. Callers see in each answer
 //! how much of their quota is used, and get a cheaper model before they are refused. A refusal names the limit and when to come
-//! back. docs/gateway.md says how to run a gateway.
+//! back. docs/guides/gateway.md says how to run a gateway.
 //!
 //! # Architecture invariants
 //!

@@ -172,7 +172,7 @@ impl Gateway {
         app.metrics.access_open.set((app.config.access.mode == AccessMode::Open).into());
         if app.config.access.mode == AccessMode::Open {
             tracing::warn!(
-                "access is open: /metrics, /openapi.json, the page /usage and Envoy's port need no credential; docs/access.md says how \
+                "access is open: /metrics, /openapi.json, the page /usage and Envoy's port need no credential; docs/operate/access.md says how \
                  to close it (access.mode)"
             );
         }

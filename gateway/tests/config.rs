@@ -5,14 +5,14 @@ use holdfast_gateway::{CompletionBound, ConfigProblem, Dialect, EnvoyCount, Envo
 use holdfast_proto::ledger::plan::Plan;
 
 /// The page with the table of all keys.
-const KEYS: &str = include_str!("../../docs/gateway-keys.md");
+const KEYS: &str = include_str!("../../docs/reference/gateway-keys.md");
 /// The page with the first day.
-const MANUAL: &str = include_str!("../../docs/gateway.md");
+const MANUAL: &str = include_str!("../../docs/guides/gateway.md");
 /// The other pages with configurations of a gateway.
 const OTHERS: [&str; 3] = [
-    include_str!("../../docs/clients.md"),
-    include_str!("../../docs/envoy.md"),
-    include_str!("../../docs/upstreams.md"),
+    include_str!("../../docs/guides/clients.md"),
+    include_str!("../../docs/guides/envoy.md"),
+    include_str!("../../docs/guides/upstreams.md"),
 ];
 
 /// The code blocks of a page in one language.
@@ -49,24 +49,24 @@ fn the_document_tells_every_key_and_its_default() {
     for (key, default) in values(&GatewayConfig::default()) {
         // The default of `paths` is too long for a table.
         let row = if key == "paths" { "| `paths` | ".into() } else { format!("| `{key}` | `{default}` |") };
-        assert!(KEYS.contains(&row), "docs/gateway-keys.md lacks {row}");
+        assert!(KEYS.contains(&row), "docs/reference/gateway-keys.md lacks {row}");
     }
     for key in &known {
-        assert!(KEYS.contains(&format!("| `{key}` | ")), "docs/gateway-keys.md lacks {key}");
+        assert!(KEYS.contains(&format!("| `{key}` | ")), "docs/reference/gateway-keys.md lacks {key}");
     }
     let (_, table) = KEYS.split_once("| key | default | meaning |\n").unwrap();
     for row in table.lines().take_while(|line| line.starts_with('|')).skip(1) {
         let key = row.split('`').nth(1).unwrap();
         // This table takes any tenant as a key.
         let is_known = key == "upstream.tenant_keys" || known.iter().any(|known| known == key);
-        assert!(is_known, "docs/gateway-keys.md tells of {key}, which does not exist");
+        assert!(is_known, "docs/reference/gateway-keys.md tells of {key}, which does not exist");
     }
 
     let paths = blocks(KEYS, "toml")[0];
     assert_eq!(
         load(paths, [], []),
         Ok(GatewayConfig::default()),
-        "the built-in paths in docs/gateway-keys.md"
+        "the built-in paths in docs/reference/gateway-keys.md"
     );
 }
 

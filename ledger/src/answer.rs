@@ -391,12 +391,12 @@ pub enum Refusal {
     },
     /// A configured ceiling of the book is reached; nothing is evicted for it.
     Overloaded {
-        /// The ceiling's name in docs/limits.md.
+        /// The ceiling's name in docs/reference/limits.md.
         ceiling: &'static str,
     },
     /// More than half of a ceiling is used, and the tenant has its share of it.
     OverShare {
-        /// The ceiling's name in docs/limits.md.
+        /// The ceiling's name in docs/reference/limits.md.
         ceiling: &'static str,
     },
     /// A limit refused.

@@ -1,4 +1,4 @@
-//! Disputed usage: the part of a breach that limits which others share have not booked. docs/ledger-rules.md has the rules.
+//! Disputed usage: the part of a breach that limits which others share have not booked. docs/reference/ledger-rules.md has the rules.
 
 use std::sync::Arc;
 

@@ -200,7 +200,7 @@ pub struct Counts {
     pub oldest_unknown_ms: Option<u64>,
 }
 
-/// How much of a ceiling of the book is used. docs/limits.md explains each.
+/// How much of a ceiling of the book is used. docs/reference/limits.md explains each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CeilingUse {
     /// Its name.
@@ -241,7 +241,7 @@ pub struct Violation {
     pub detail: String,
 }
 
-/// The rules that can be violated. `docs/invariants.md` explains them.
+/// The rules that can be violated. `docs/internals/invariants.md` explains them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ViolatedRule {
     /// The equation.

@@ -4,7 +4,7 @@
 use holdfast_node::config::{Layer, NodeConfig, env_name, keys, load};
 
 const SAMPLE: &str = include_str!("../../scripts/holdfast.toml");
-const DOCUMENT: &str = include_str!("../../docs/configuration.md");
+const DOCUMENT: &str = include_str!("../../docs/reference/configuration.md");
 
 fn problems(file: &str) -> Vec<String> {
     problems_of(file, &[], [])
@@ -51,10 +51,10 @@ fn the_sample_names_every_key() {
 fn the_document_tells_every_key_and_its_default() {
     for (key, default) in holdfast_config::values(&NodeConfig::default()) {
         let row = format!("| `{key}` | `{default}` |");
-        assert!(DOCUMENT.contains(&row), "docs/configuration.md lacks {row}");
+        assert!(DOCUMENT.contains(&row), "docs/reference/configuration.md lacks {row}");
     }
     let rows = DOCUMENT.lines().filter(|line| line.starts_with("| `")).count();
-    assert_eq!(rows, keys().len(), "docs/configuration.md tells of keys that do not exist");
+    assert_eq!(rows, keys().len(), "docs/reference/configuration.md tells of keys that do not exist");
 }
 
 #[test]

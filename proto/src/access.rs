@@ -1,7 +1,7 @@
 //! Who may call what: the roles, and the table of the roles that each call and each route needs.
 //!
 //! Nodes and gateways check the table before they serve a call. Tests compare it with the definitions of all services and with the
-//! gateway's OpenAPI document. docs/access.md explains the roles.
+//! gateway's OpenAPI document. docs/operate/access.md explains the roles.
 
 use std::fmt;
 

@@ -67,7 +67,7 @@ impl Certificate {
         })
     }
 
-    /// The bytes to sign. docs/emergency.md has the layout.
+    /// The bytes to sign. docs/concepts/emergency.md has the layout.
     pub fn signed_bytes(&self) -> Vec<u8> {
         let mut out = Bytes::default();
         out.text(HEADING);

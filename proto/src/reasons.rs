@@ -1,6 +1,6 @@
 //! The reasons of errors: their meaning, and what a caller may conclude from each.
 //!
-//! docs/errors.md has the same table. A test compares them.
+//! docs/reference/errors.md has the same table. A test compares them.
 
 use std::fmt;
 use std::str::FromStr;
@@ -207,7 +207,7 @@ impl ErrorReason {
         }
     }
 
-    /// The table of docs/errors.md, one row for each reason.
+    /// The table of docs/reference/errors.md, one row for each reason.
     pub fn markdown_table() -> String {
         let mut table = String::from(
             "| reason | gRPC code | retryable | certainly no effect | RetryInfo | meaning |\n\

@@ -1,7 +1,7 @@
 //! Unary calls.
 //!
 //! A message type has code of its own only for reading and writing it. What gRPC does besides is compiled once, for bytes, and
-//! not again for every method. The generated clients and servers use this module (`codegen/`).
+//! not again for every method. The generated clients and servers use this module (`proto/codegen/`).
 
 use std::convert::Infallible;
 use std::marker::PhantomData;

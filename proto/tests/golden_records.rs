@@ -1,5 +1,5 @@
 //! The bytes of every snapshot row. If a test here fails, the stored format has changed: then also change the format's version
-//! and docs/format.md.
+//! and docs/internals/format.md.
 
 use std::fmt::Write;
 use std::sync::Arc;

@@ -8,7 +8,7 @@
 # add `authorization: { credentials_file: FILE }` to the jobs; with TLS also `scheme: https` and `tls_config: { ca_file: ca.pem }`.
 #
 # critical: capacity is refused, or soon will be. warning: look at it today.
-# docs/metrics.md and docs/gateway.md explain the metrics, docs/operate.md what to do.
+# docs/reference/metrics.md and docs/guides/gateway.md explain the metrics, docs/operate/runbook.md what to do.
 groups:
   - name: holdfast-nodes
     rules:
@@ -46,13 +46,13 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} has an older copy of its disk, and no vote until it has caught up"
-          description: "See `A disk was put back to an older copy` in docs/operate.md."
+          description: "See `A disk was put back to an older copy` in docs/operate/runbook.md."
       - alert: HoldfastCopiedDisk
         expr: holdfast_raft_copied_disks > 0
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} refuses a process that runs with a copy of a member's disk"
-          description: "See `Two copies of one disk` in docs/operate.md."
+          description: "See `Two copies of one disk` in docs/operate/runbook.md."
       - alert: HoldfastLedgersDiffer
         expr: increase(holdfast_digest_mismatches_total[15m]) > 0
         labels: { severity: critical }
@@ -72,21 +72,21 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} accepts no commands because of its clock"
-          description: "See `Wrong clock` in docs/operate.md."
+          description: "See `Wrong clock` in docs/operate/runbook.md."
       - alert: HoldfastDiskLow
         expr: holdfast_disk_low == 1
         for: 1m
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} soon stops, because its disk is nearly full"
-          description: "See `Full disk` in docs/operate.md."
+          description: "See `Full disk` in docs/operate/runbook.md."
       - alert: HoldfastDiskFillsUp
         expr: predict_linear(holdfast_disk_free_bytes[6h], 24 * 3600) < 0
         for: 30m
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }}: the disk is full within a day, if it goes on like this"
-          description: "See `Full disk` in docs/operate.md."
+          description: "See `Full disk` in docs/operate/runbook.md."
       - alert: HoldfastSlowDisk
         expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(holdfast_log_sync_seconds_bucket[5m]))) > 0.1
         for: 10m
@@ -107,14 +107,14 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }}: {{ $labels.ceiling }} is {{ $value | humanizePercentage }} full"
-          description: "When it is full, all tenants are refused. docs/limits.md says who can fill it."
+          description: "When it is full, all tenants are refused. docs/reference/limits.md says who can fill it."
       - alert: HoldfastCeilingRefuses
         expr: rate(holdfast_ceiling_refusals_total[2m]) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} keeps refusing because of {{ $labels.ceiling }}"
-          description: "It is full, or a tenant has its share of it (docs/limits.md)."
+          description: "It is full, or a tenant has its share of it (docs/reference/limits.md)."
       - alert: HoldfastCertificateEnds
         expr: holdfast_certificate_expires_seconds < 14 * 24 * 3600 or holdfast_gateway_certificate_expires_seconds < 14 * 24 * 3600
         labels: { severity: warning }
@@ -209,14 +209,14 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }}: {{ $labels.ceiling }} is {{ $value | humanizePercentage }} full"
-          description: "When it is full, all tenants wait or are refused. docs/limits.md says who can fill it."
+          description: "When it is full, all tenants wait or are refused. docs/reference/limits.md says who can fill it."
       - alert: HoldfastGatewayCeilingRefuses
         expr: rate(holdfast_gateway_ceiling_refusals_total{ceiling!~"replay_.*|traffic_.*"}[2m]) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} keeps refusing because of {{ $labels.ceiling }}"
-          description: "It is full, or a tenant has its share of it (docs/limits.md)."
+          description: "It is full, or a tenant has its share of it (docs/reference/limits.md)."
       - alert: HoldfastGatewaySameName
         expr: holdfast_gateway_shards_fenced == 1
         labels: { severity: warning }

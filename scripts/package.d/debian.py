@@ -46,7 +46,7 @@ def completions(program):
 def package(program, manual, parts, licences, version, glibc, epoch, level):
     """The name and the bytes of the package."""
     documents = "/usr/share/doc/holdfast"
-    changes = f"holdfast ({version}) stable; urgency=medium\n\n  * Release {version}; docs/upgrades.md has the changes.\n\n"
+    changes = f"holdfast ({version}) stable; urgency=medium\n\n  * Release {version}; docs/operate/upgrades.md has the changes.\n\n"
     maintainer = f"{os.environ.get('DEBFULLNAME', 'Holdfast maintainers')} <{os.environ.get('DEBEMAIL', 'maintainers@holdfast.example')}>"
     changes += f" -- {maintainer}  {time.strftime('%a, %d %b %Y %H:%M:%S +0000', time.gmtime(epoch))}\n"
     items = [
@@ -61,7 +61,7 @@ def package(program, manual, parts, licences, version, glibc, epoch, level):
         Item(f"{documents}/changelog.gz", gzipped(changes.encode())),
         Item(f"{documents}/licences.gz", gzipped(licences)),
         Item(f"{documents}/parts.cdx.json", parts),
-        copy(f"{documents}/install.md", "docs/install.md"),
+        copy(f"{documents}/install.md", "docs/start/install.md"),
         *(copy(f"{documents}/examples/{file.name}", file) for file in sorted(pathlib.Path("scripts/ops").glob("*.*"))),
     ]
     files = [item for item in items if item.data is not None]

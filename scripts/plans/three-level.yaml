@@ -1,5 +1,5 @@
 # Three levels (global, tenant, user), each with a rate and a total.
-# docs/plan.md explains every key. Check your changes with `holdfast plan check FILE`.
+# docs/reference/plan.md explains every key. Check your changes with `holdfast plan check FILE`.
 schema: admissionBudget.v1
 currency: CNY
 

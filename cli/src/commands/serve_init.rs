@@ -83,7 +83,7 @@ fn write_new(path: &Path, text: &str) -> std::io::Result<()> {
 fn text_of(config: &NodeConfig) -> String {
     let defaults = values(&NodeConfig::default());
     let mut text = String::from(
-        "# A Holdfast node. docs/configuration.md explains every key; a key that is missing here has its default.\n\
+        "# A Holdfast node. docs/reference/configuration.md explains every key; a key that is missing here has its default.\n\
          # The other members have the same cluster_id, members and access.admin_hash.\n",
     );
     let is_written =
@@ -105,7 +105,7 @@ fn next_steps(file: &Path, secret: Option<&str>) -> String {
          2. Start the members: holdfast serve --config {file} --bootstrap\n\
          3. Make a key of your own: HOLDFAST_TOKEN=$(cat {secret}) holdfast key create NAME --admin\n\
          4. Remove {secret}, and access.admin_hash from the configurations. The secret works until the members have restarted.\n\n\
-         With certificates (docs/tls.md), set tls.crl too. Then two commands on the machine of the authority take the access of a lost \
+         With certificates (docs/operate/tls.md), set tls.crl too. Then two commands on the machine of the authority take the access of a lost \
          certificate:\n\n   \
          holdfast cert revoke admin-ada.pem\n   \
          scp ca.crl root@MEMBER:/etc/holdfast/      (to every member and gateway)\n"

@@ -30,7 +30,7 @@ const SECRET_BYTES: usize = 32;
 /// Commands on webhooks.
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
-    /// Send a tenant's events to a URL from now on, signed (see docs/webhooks.md)
+    /// Send a tenant's events to a URL from now on, signed (see docs/guides/webhooks.md)
     Set {
         /// The tenant
         tenant: TenantId,

@@ -1,4 +1,4 @@
-//! Runs the commands of docs/operate.md against real nodes.
+//! Runs the commands of docs/operate/runbook.md against real nodes.
 
 mod backup;
 mod clocks;

@@ -1,6 +1,6 @@
-//! Reads docs/operate.md.
+//! Reads docs/operate/runbook.md.
 
-const PAGE: &str = include_str!("../../../docs/operate.md");
+const PAGE: &str = include_str!("../../../docs/operate/runbook.md");
 
 /// The headings of the page's sections.
 pub fn sections() -> impl Iterator<Item = &'static str> {
@@ -10,7 +10,7 @@ pub fn sections() -> impl Iterator<Item = &'static str> {
 fn text(section: &str) -> &'static str {
     let (_, rest) = PAGE
         .split_once(&format!("\n## {section}\n"))
-        .unwrap_or_else(|| panic!("docs/operate.md has no section {section:?}"));
+        .unwrap_or_else(|| panic!("docs/operate/runbook.md has no section {section:?}"));
     rest.split_once("\n## ").map_or(rest, |(text, _)| text)
 }
 

@@ -27,7 +27,7 @@ pub enum Kind {
 pub enum Reply {
     /// The member executed the call. The driver has the payload.
     Done,
-    /// The member answered with a reason of docs/errors.md.
+    /// The member answered with a reason of docs/reference/errors.md.
     Failed(Failure),
     /// The attempt was certainly not sent: there was no connection or no room, or the deadline passed first.
     NotSent(Failure),

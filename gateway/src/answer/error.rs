@@ -28,7 +28,7 @@ const FROZEN: &str = "such requests are frozen for you, by an operator or after 
 #[derive(Clone, Debug)]
 pub struct ErrorAnswer {
     status: StatusCode,
-    /// The error code for programs. docs/clients.md lists all codes.
+    /// The error code for programs. docs/guides/clients.md lists all codes.
     code: &'static str,
     /// The message for people.
     detail: String,

@@ -2,7 +2,7 @@
 //! used, but never that a request has ended.
 //!
 //! So this port promises less than the HTTP port. A request counts as what Envoy says, is settled at once, and holds no slot
-//! while it runs. docs/envoy.md says how to configure Envoy, and what the descriptors mean.
+//! while it runs. docs/guides/envoy.md says how to configure Envoy, and what the descriptors mean.
 
 mod answer;
 mod descriptors;

@@ -93,7 +93,7 @@ impl Shards {
                 ?tenant, ?route, model = model.as_ref().map(|name| name.as_str()),
                 region = region.as_ref().map(|name| name.as_str()), why = %failure,
                 "the ledger refused an emergency shard, so these requests get 503 while it is out of reach. The gateway asks again; \
-                 docs/emergency.md says how much a limit gives"
+                 docs/concepts/emergency.md says how much a limit gives"
             );
         }
     }

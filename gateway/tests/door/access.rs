@@ -43,7 +43,7 @@ async fn without_a_credential_a_closed_gateway_answers_only_probes() {
     assert_eq!(chat.status, 403);
 }
 
-/// The steps of docs/access.md.
+/// The steps of docs/operate/access.md.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_is_closed_while_a_gateway_serves() {
     let mut world = World::new(&plan("", TOKENS)).await;

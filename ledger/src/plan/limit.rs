@@ -137,7 +137,7 @@ pub enum Rule {
     },
 }
 
-/// Thresholds of the ratio of used to given, in percent (docs/ledger.md, "Tiers and refusals").
+/// Thresholds of the ratio of used to given, in percent (docs/concepts/ledger.md, "Tiers and refusals").
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ladder {
     /// From here on the tier is DEGRADED_LIGHT, with one alert event; default 80.

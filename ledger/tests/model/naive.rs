@@ -400,7 +400,7 @@ impl Model {
         (granted, cut)
     }
 
-    /// The refusal by a limit, if there is one. The order of reporting is that of docs/ledger-rules.md.
+    /// The refusal by a limit, if there is one. The order of reporting is that of docs/reference/ledger-rules.md.
     fn reject(&self, plan: &Plan, route: &Route, request: &Request, asked: Amounts) -> Option<No> {
         let now = self.clock_ms;
         let generation = self.generation();

@@ -149,7 +149,7 @@ impl Context {
     /// Describes what anyone who reaches this member's ports can access, one sentence per item.
     fn open(&self) -> Vec<String> {
         let ports = crate::serve::open(self.certificates.as_ref());
-        let access = "Access is open: callers need no credential (docs/access.md)";
+        let access = "Access is open: callers need no credential (docs/operate/access.md)";
         let access = (!self.access.is_closed).then_some(access);
         ports.into_iter().chain(access).map(str::to_owned).collect()
     }

@@ -1,7 +1,7 @@
 //! Backups of the whole ledger: a member sends one, and a new cluster begins with it.
 //!
 //! A backup file is a head and a snapshot of the book in the format of the node's own snapshots. Layout:
-//! docs/format.md.
+//! docs/internals/format.md.
 //!
 //! # Architecture invariants
 //!

@@ -1,7 +1,7 @@
 //! The configuration of a node: its keys, their defaults and their checks.
 //!
 //! The crate `holdfast-config` loads it, as it does a gateway's. What each key means to an operator is written in
-//! `docs/configuration.md`; `scripts/holdfast.toml` holds the defaults.
+//! `docs/reference/configuration.md`; `scripts/holdfast.toml` holds the defaults.
 
 mod access;
 mod address;

@@ -246,7 +246,7 @@ impl<R: AsyncRuntime> NodeHandle<R> {
 fn problem(member: NodeId) -> String {
     format!(
         "a second process runs with a copy of the disk of node {member}, and the members refuse it. Stop that process \
-         (docs/operate.md)"
+         (docs/operate/runbook.md)"
     )
 }
 

@@ -276,7 +276,7 @@ impl WitnessState {
         Some(format!(
             "this node's disk was put back to an older copy: it lacks log entries up to {until} that this node had \
              acknowledged. The node has no vote until a leader has sent them. If no member can lead, start {holders} with \
-             their newest disks. If that is impossible, restore a backup into a new cluster (docs/operate.md)"
+             their newest disks. If that is impossible, restore a backup into a new cluster (docs/operate/runbook.md)"
         ))
     }
 }

@@ -140,7 +140,7 @@ impl Running {
         let access = Access::new(&config.access, &metrics);
         if !access.is_closed {
             tracing::warn!(
-                "access is open: everybody who reaches client.listen or http.listen may do everything; docs/access.md says how to \
+                "access is open: everybody who reaches client.listen or http.listen may do everything; docs/operate/access.md says how to \
                  close it (access.mode)"
             );
         }

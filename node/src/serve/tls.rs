@@ -24,11 +24,11 @@ pub(super) fn certificates(config: &NodeConfig) -> Result<Option<Certificates>, 
 pub(crate) fn open(certificates: Option<&Certificates>) -> Option<&'static str> {
     match certificates.map(Certificates::mode) {
         None => Some(
-            "The ports have no TLS: everybody who reaches them can listen, and can pretend to be a member (docs/tls.md)",
+            "The ports have no TLS: everybody who reaches them can listen, and can pretend to be a member (docs/operate/tls.md)",
         ),
         Some(Mode::Optional) => Some(
             "The ports also accept connections without TLS; set tls.mode to \"required\" when all members, gateways and \
-             programs use it (docs/tls.md)",
+             programs use it (docs/operate/tls.md)",
         ),
         Some(Mode::Required) => None,
     }

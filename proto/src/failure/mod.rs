@@ -18,7 +18,7 @@ use crate::v1;
 /// Why a call failed. The facts are boxed, so that a failure is cheap to move.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
-    /// The reason. docs/errors.md explains what a caller may conclude from it.
+    /// The reason. docs/reference/errors.md explains what a caller may conclude from it.
     pub reason: ErrorReason,
     /// Text for people.
     pub message: String,

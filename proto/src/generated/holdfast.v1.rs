@@ -277,7 +277,7 @@ pub struct ShardRun {
     #[prost(bytes = "bytes", tag = "2")]
     pub request_digest: ::prost::bytes::Bytes,
 }
-/// The kinds of adjustment. docs/ledger-rules.md explains their effect on the balance.
+/// The kinds of adjustment. docs/reference/ledger-rules.md explains their effect on the balance.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AdjustmentKind {
     #[prost(oneof = "adjustment_kind::Kind", tags = "1, 2, 3, 4, 5, 6, 7")]
@@ -343,13 +343,13 @@ pub struct BookDigest {
     #[prost(bytes = "bytes", tag = "2")]
     pub digest: ::prost::bytes::Bytes,
 }
-/// Why a command on a stream failed, with the same facts as the status of a unary call. docs/errors.md lists the reasons.
+/// Why a command on a stream failed, with the same facts as the status of a unary call. docs/reference/errors.md lists the reasons.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Failure {
     /// The gRPC code.
     #[prost(int32, tag = "1")]
     pub code: i32,
-    /// The reason, from the table in docs/errors.md.
+    /// The reason, from the table in docs/reference/errors.md.
     #[prost(string, tag = "2")]
     pub reason: ::prost::alloc::string::String,
     /// Text for people.
@@ -847,7 +847,7 @@ pub struct Event {
     /// The revision of the command that caused it. For an event of a timer: of the last command before it.
     #[prost(uint64, tag = "3")]
     pub revision: u64,
-    /// The kind, for example `CROSSED` or `PLAN_PUBLISHED`. docs/ledger-rules.md lists all kinds.
+    /// The kind, for example `CROSSED` or `PLAN_PUBLISHED`. docs/reference/ledger-rules.md lists all kinds.
     #[prost(string, tag = "4")]
     pub kind: ::prost::alloc::string::String,
     /// The subject of the event, if it has one.
@@ -3708,7 +3708,7 @@ impl LossyChange {
         }
     }
 }
-/// The roles of holders that are neither a tenant nor an operator. docs/access.md says what each may do.
+/// The roles of holders that are neither a tenant nor an operator. docs/operate/access.md says what each may do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum HolderRole {
@@ -6624,7 +6624,7 @@ pub mod shard_answer {
         Refused(super::Failure),
     }
 }
-/// The signed certificate of a shard. docs/emergency.md defines the signed bytes.
+/// The signed certificate of a shard. docs/concepts/emergency.md defines the signed bytes.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ShardCertificate {
     #[prost(string, tag = "1")]
@@ -7365,7 +7365,7 @@ pub mod backups_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// Backups of the whole ledger. docs/format.md has the format of the file.
+    /// Backups of the whole ledger. docs/internals/format.md has the format of the file.
     #[derive(Debug, Clone)]
     pub struct BackupsClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -7516,7 +7516,7 @@ pub mod backups_server {
             tonic::Status,
         >;
     }
-    /// Backups of the whole ledger. docs/format.md has the format of the file.
+    /// Backups of the whole ledger. docs/internals/format.md has the format of the file.
     #[derive(Debug)]
     pub struct BackupsServer<T> {
         inner: Arc<T>,

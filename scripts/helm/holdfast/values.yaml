@@ -18,10 +18,10 @@ nodes:
   storage: { size: 20Gi, class: "" }
   resources:
     requests: { cpu: 500m, memory: 1Gi }
-  # Further keys of docs/configuration.md, as TOML.
+  # Further keys of docs/reference/configuration.md, as TOML.
   config: ""
 
-# The secret with the files of `holdfast cert`; docs/install.md says how to make it. It has ca.pem, node-1 and so on for each node,
+# The secret with the files of `holdfast cert`; docs/start/install.md says how to make it. It has ca.pem, node-1 and so on for each node,
 # gateway-pods, and admin-kubectl for commands in the pods: each as .pem and .key.
 # Empty: no TLS, and everybody who reaches a node may do everything. That is for trials.
 tls:
@@ -31,7 +31,7 @@ tls:
 
 gateway:
   replicas: 2
-  # Keys of docs/gateway-keys.md, as TOML. The chart sets listen, name, endpoints and data_dir.
+  # Keys of docs/reference/gateway-keys.md, as TOML. The chart sets listen, name, endpoints and data_dir.
   config: |
     [[upstreams]]
     name = "openai"

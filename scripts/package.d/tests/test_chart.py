@@ -105,8 +105,8 @@ def play(made, place):
 
 
 def certificates(folder, image):
-    """The secret that docs/install.md makes for the chart."""
-    page = pathlib.Path("docs/install.md").read_text().split("## Kubernetes")[1].split("\n## ")[0]
+    """The secret that docs/start/install.md makes for the chart."""
+    page = pathlib.Path("docs/start/install.md").read_text().split("## Kubernetes")[1].split("\n## ")[0]
     commands = [line for line in page.splitlines() if "holdfast cert " in line and "`" not in line]
     commands.append(commands[1].replace("0 1 2", "3").replace("holdfast-$n.", "holdfast-1."))  # for the replaced node
     subprocess.run(["bash", "-ec", f"holdfast() {{ {image}{PROGRAM} \"$@\"; }}\n" + "\n".join(commands)],

@@ -1,4 +1,4 @@
-"""Does what docs/install.md says, word by word, on five machines: copies of this one that share a network of their own."""
+"""Does what docs/start/install.md says, word by word, on five machines: copies of this one that share a network of their own."""
 
 import pathlib
 import re
@@ -58,7 +58,7 @@ elif sys.argv[1:3] == ["enable", "--now"]:
 
 
 def run(made):
-    first_day, *others = pathlib.Path("docs/install.md").read_text().split("\n## ")
+    first_day, *others = pathlib.Path("docs/start/install.md").read_text().split("\n## ")
     (lost,) = [section for section in others if section.startswith("If a certificate is lost")]
     script = "\n".join([commands(first_day), BEFORE_THE_LOSS, commands(lost), AFTER_THE_LOSS])
     with scratch() as place:
@@ -84,7 +84,7 @@ def run(made):
         if done.returncode != 0 or "HTTP/1.1 200 OK" not in said or "x-quota-limit: 1000000" not in said:
             for log in sorted(place.glob("*/root/var/log/holdfast*.log")):
                 print(f"== {log.relative_to(place)}", *log.read_text().splitlines()[-8:], sep="\n")
-            sys.exit(f"docs/install.md does not lead to a first request:\n{said[-6000:]}")
+            sys.exit(f"docs/start/install.md does not lead to a first request:\n{said[-6000:]}")
 
 
 def commands(section):

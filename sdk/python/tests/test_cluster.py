@@ -26,7 +26,7 @@ import holdfast
 # The nodes may be slow on a busy machine.
 DEADLINE_S = 120
 PROGRAM = os.environ.get("HOLDFAST_BIN")
-DOCS = Path(__file__).parents[3] / "docs/sdk.md"
+DOCS = Path(__file__).parents[3] / "docs/guides/sdk.md"
 PLAN = """
 schema: admissionBudget.v1
 routes:

@@ -2,7 +2,7 @@
 export class HoldfastError extends Error {
     /** The id of the reservation or the report. */
     id;
-    /** The reason, as listed in docs/errors.md. */
+    /** The reason, as listed in docs/reference/errors.md. */
     reason;
     /** The status of the gateway's answer. */
     httpStatus;

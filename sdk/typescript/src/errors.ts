@@ -12,7 +12,7 @@ export interface Facts {
 export abstract class HoldfastError extends Error {
   /** The id of the reservation or the report. */
   readonly id: string | undefined;
-  /** The reason, as listed in docs/errors.md. */
+  /** The reason, as listed in docs/reference/errors.md. */
   readonly reason: string | undefined;
   /** The status of the gateway's answer. */
   readonly httpStatus: number | undefined;

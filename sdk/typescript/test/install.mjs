@@ -1,4 +1,4 @@
-// Installs the package as a new user does, and runs the quick start of docs/sdk.md.
+// Installs the package as a new user does, and runs the quick start of docs/guides/sdk.md.
 import { execFile } from "node:child_process";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -20,7 +20,7 @@ export function emptyFolder(t) {
 
 /** Installs the package from a folder or an archive. Returns what the quick start prints with this gateway. */
 export async function quickStart(t, source, url) {
-  const page = readFileSync(join(repository, "docs/sdk.md"), "utf8");
+  const page = readFileSync(join(repository, "docs/guides/sdk.md"), "utf8");
   const [code] = /(?<=^```js\n)import [^`]* from "holdfast";\n.*?(?=^```)/ms.exec(page);
   const cwd = emptyFolder(t);
   await run("npm", ["install", "--offline", "--no-audit", "--no-fund", source], { cwd });

@@ -2,7 +2,7 @@
 //!
 //! The caller makes the id of a reservation, and repeats a request without an answer under the same id, perhaps at another
 //! gateway. So nothing is undone when a caller hangs up, and nothing here depends on what this gateway remembers. The exception are
-//! reservations that an [emergency shard](on_shard) has admitted. docs/http-api.md is the contract.
+//! reservations that an [emergency shard](on_shard) has admitted. docs/reference/http-api.md is the contract.
 
 mod call;
 mod fields;

@@ -1,4 +1,4 @@
-//! What callers of this API are told about failures. docs/http-api.md has the table.
+//! What callers of this API are told about failures. docs/reference/http-api.md has the table.
 //!
 //! An answer with 503 says that nothing was done. If something may have been done, the status is 504.
 

@@ -1,4 +1,4 @@
-//! The ceilings of the book, and each tenant's share of them. docs/limits.md lists them.
+//! The ceilings of the book, and each tenant's share of them. docs/reference/limits.md lists them.
 //!
 //! A share binds only while more than half of its ceiling is used. So one tenant can have half of the book, and the other half
 //! stays for those that have little.

@@ -1,4 +1,4 @@
-//! Reads YAML documents into plans and tenant records. `docs/plan.md` describes the format, key by key.
+//! Reads YAML documents into plans and tenant records. `docs/reference/plan.md` describes the format, key by key.
 //!
 //! Reading continues after a problem, and its work grows only with the length of the document. `yaml` bounds the text, `reader`
 //! collects problems with their lines, and each topic has its own file.

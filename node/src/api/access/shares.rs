@@ -1,4 +1,4 @@
-//! What the key of a tenant can fill in a node, and the tenant's share of it. docs/limits.md has the table.
+//! What the key of a tenant can fill in a node, and the tenant's share of it. docs/reference/limits.md has the table.
 //!
 //! While access is open, no caller is known, so only the whole of each ceiling binds.
 

@@ -1,6 +1,6 @@
 //! The history index: ended reservations, events and statements that are no longer in the book.
 //!
-//! The index is stored in sled, which may lose or damage data (docs/dependencies.md has figures). So the index never holds the
+//! The index is stored in sled, which may lose or damage data (docs/internals/dependencies.md has figures). So the index never holds the
 //! only copy of important data, and no decision uses it. Its own thread writes it after apply. An error, a panic or a full queue
 //! may lose history, but never stops the node. The index always knows from which revision on it is complete.
 //!

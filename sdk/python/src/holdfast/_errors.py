@@ -24,7 +24,7 @@ class HoldfastError(Exception):
         self.id = id
         """The id of the reservation or the report."""
         self.reason = reason
-        """The reason, as listed in docs/errors.md."""
+        """The reason, as listed in docs/reference/errors.md."""
         self.status = status
         """The HTTP status of the gateway's answer."""
         self.retry_after = retry_after

@@ -1,0 +1,32 @@
+//! Interleavings, a part of tier 1 in `docs/internals/testing.md`: a million small simulated clusters (*worlds*), each derived from a seed
+//! and a number.
+//!
+//! A world has a few gateways and a few members, with faults between them. The gateways are the client crate's own state machines
+//! ([`holdfast_client::core`]), and each member has a real ledger. Only the network, the result of Raft (the committed order and
+//! lost entries) and time are simulated. All choices come from one tape of numbers ([`Choices`]). So the seed and the number
+//! repeat a world exactly, and a shorter tape makes a failing world shorter.
+//!
+//! A [`Tally`](tally::Tally) gets the committed commands with their answers. It shares no code with the ledger and predicts every
+//! decision.
+//!
+//! [`exhaustive`] plays every order of small scripts with the same parts, and [`mutants`] checks that deliberate bugs are found.
+
+pub mod choices;
+pub mod exhaustive;
+pub mod facts;
+pub mod found;
+pub mod lanes;
+pub mod mutants;
+pub mod parked;
+pub mod plans;
+pub mod report;
+pub mod run;
+pub mod seed;
+pub mod shrink;
+pub mod tally;
+pub mod world;
+
+pub use choices::Choices;
+pub use found::{Found, Kind};
+pub use run::{Failing, Options, Report, run};
+pub use world::{Script, WorldReport, play};

@@ -1,0 +1,116 @@
+//! Writes the Rust code of the `.proto` files: `cargo run -p holdfast-codegen` after a change of a definition.
+//!
+//! The generated files are committed, so a build of Holdfast needs neither `protoc` nor the crates that generate code. A test
+//! checks that they match the definitions.
+
+mod unary;
+
+use std::error::Error;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use prost::Message as _;
+
+/// Writes the generated files of one package into a directory.
+type Generate = fn(&Path) -> Result<(), Box<dyn Error>>;
+
+/// Output directory of each package, relative to the top of the repository.
+const PACKAGES: [(&str, Generate); 2] =
+    [("proto/src/generated", holdfast), ("gateway/src/envoy/generated", envoy)];
+
+/// All files of package `holdfast.v1`. A file that is missing here is not compiled.
+const HOLDFAST: [&str; 15] = [
+    "common",
+    "ledger",
+    "fast",
+    "quotas",
+    "usage",
+    "plans",
+    "operations",
+    "members",
+    "upgrades",
+    "emergency",
+    "backup",
+    "history",
+    "raft",
+    "storage",
+    "snapshot",
+];
+
+fn main() -> Result<(), Box<dyn Error>> {
+    for (place, generate) in PACKAGES {
+        let place = repository().join(place);
+        fs::create_dir_all(&place)?;
+        generate(&place)?;
+        println!("written: {}", place.display());
+    }
+    Ok(())
+}
+
+fn repository() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
+}
+
+fn holdfast(out: &Path) -> Result<(), Box<dyn Error>> {
+    let files = HOLDFAST.map(|name| format!("holdfast/v1/{name}.proto"));
+    let descriptors = protox::compile(files, [repository().join("proto/proto")])?;
+    // For gRPC reflection, without comments and source positions.
+    let mut bare = descriptors.clone();
+    for file in &mut bare.file {
+        file.source_code_info = None;
+    }
+    fs::write(out.join("descriptors.bin"), bare.encode_to_vec())?;
+    // `Bytes` fields share the buffer of the received message instead of copying it.
+    // A webhook contains a secret, so it gets no derived `Debug`: see proto/src/webhooks.rs.
+    tonic_prost_build::configure()
+        .bytes(".")
+        .skip_debug(["holdfast.v1.Webhook"])
+        // Released, and no longer derived by itself since the message has a list.
+        .type_attribute("holdfast.v1.QuotaLine", "#[derive(Eq, Hash)]")
+        .out_dir(out)
+        .compile_fds(descriptors)?;
+    let code = out.join("holdfast.v1.rs");
+    fs::write(&code, unary::shorten(fs::read_to_string(&code)?, &bare)?)?;
+    Ok(())
+}
+
+/// Envoy's rate limit service.
+fn envoy(out: &Path) -> Result<(), Box<dyn Error>> {
+    let descriptors =
+        protox::compile(["envoy/service/ratelimit/v3/rls.proto"], [repository().join("gateway/proto")])?;
+    // The packages refer to each other, so one file includes them as a module tree.
+    tonic_prost_build::configure().include_file("mod.rs").out_dir(out).compile_fds(descriptors)?;
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use std::collections::BTreeMap;
+
+    use super::*;
+
+    fn files(place: &Path) -> BTreeMap<String, Vec<u8>> {
+        let entries = fs::read_dir(place).unwrap().map(Result::unwrap);
+        entries
+            .map(|entry| (entry.file_name().into_string().unwrap(), fs::read(entry.path()).unwrap()))
+            .collect()
+    }
+
+    #[test]
+    fn the_committed_code_is_what_the_definitions_say() {
+        for (place, generate) in PACKAGES {
+            let fresh = tempfile::tempdir().unwrap();
+            generate(fresh.path()).unwrap();
+            let (committed, fresh) = (files(&repository().join(place)), files(fresh.path()));
+            assert!(committed.keys().eq(fresh.keys()), "{place} has {:?}", committed.keys());
+            for (name, content) in fresh {
+                let same = committed[&name] == content;
+                assert!(
+                    same,
+                    "{place}/{name} is out of date: run cargo run -p holdfast-codegen, and commit it"
+                );
+            }
+        }
+    }
+}
