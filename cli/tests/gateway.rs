@@ -137,10 +137,10 @@ fn a_gateway_configuration_is_checked_with_what_goes_over_it() {
 fn case_136_a_check_lists_what_is_forwarded() {
     let check = |args: &[&str]| {
         let mut command = program();
-        command.args(["gateway", "--check", "--upstream", "https://api.example.com/v1"]).args(args);
+        command.args(["gateway", "--check", "--upstream", "https://api.my.internal/v1"]).args(args);
         Answer::of(command.stdin(Stdio::null()).output().unwrap())
     };
-    let line = "forwards POST /v1/chat/completions to https://api.example.com/v1/chat/completions, route chat.generate";
+    let line = "forwards POST /v1/chat/completions to https://api.my.internal/v1/chat/completions, route chat.generate";
     let text = check(&[]).stdout;
     assert!(text.contains("this configuration is fine") && text.contains(line), "{text}");
     assert_eq!(check(&["--json"]).document()["summary"][0], line);

@@ -24,7 +24,7 @@ fn certificates_are_made_and_renewed_with_the_same_key() {
     assert!(early.code == 1 && early.stderr.contains("holdfast cert authority"), "{}", early.stderr);
 
     assert_eq!(make(&["authority", "--cluster", "prod"]).document()["new_key"], true);
-    let node = ["node", "1", "--address", "10.0.0.1,node-1.example.org"];
+    let node = ["node", "1", "--address", "10.0.0.1,node-1.my.internal"];
     let made = make(&node).document();
     assert_eq!(
         (&made["holder"], &made["new_key"]),
@@ -39,7 +39,7 @@ fn certificates_are_made_and_renewed_with_the_same_key() {
     assert_eq!(make(&node).document()["new_key"], false);
     assert!(read("node-1.key") == key && read("node-1.pem") != cert);
 
-    make(&["gateway", "gw-1", "--address", "gw.example.org"]).document();
+    make(&["gateway", "gw-1", "--address", "gw.my.internal"]).document();
     make(&["person", "ada", "--role", "operator"]).document();
 
     let lost = make(&["revoke", "gateway-gw-1.pem"]).document();
@@ -51,7 +51,7 @@ fn certificates_are_made_and_renewed_with_the_same_key() {
     );
     let again = make(&["revoke", revoked["serial"].as_str().unwrap()]).document();
     assert_eq!(again["revoked"][0]["was_revoked"], true);
-    assert_eq!(make(&["gateway", "gw-1", "--address", "gw.example.org"]).document()["new_key"], true);
+    assert_eq!(make(&["gateway", "gw-1", "--address", "gw.my.internal"]).document()["new_key"], true);
     for (wrong, why) in [("ada", "neither a file nor a serial number"), ("ca.pem", "the authority itself")] {
         let refused = make(&["revoke", wrong]);
         assert!(refused.code == 1 && refused.stderr.contains(why), "{}", refused.stderr);

@@ -342,7 +342,7 @@ mod tests {
             assert_eq!(of(own, &none, role, "3").await, None, "{role} at {own:?}");
         }
         // A request from a web page that the certificate's holder has opened.
-        let of_page = HeaderMap::from_iter([(ORIGIN, HeaderValue::from_static("https://example.org"))]);
+        let of_page = HeaderMap::from_iter([(ORIGIN, HeaderValue::from_static("https://my.internal"))]);
         assert_eq!(of(own, &of_page, Role::Admin, "ada").await, None);
     }
 

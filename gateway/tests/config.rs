@@ -182,13 +182,13 @@ fn case_136_another_path_leaves_the_built_in_ones() {
 
 #[test]
 fn case_124_the_summary_names_what_is_sent_where() {
-    let url = "[upstream]\nurl = \"https://me:secret@api.example.com:8443/v1beta/openai/\"\n";
+    let url = "[upstream]\nurl = \"https://me:secret@api.my.internal:8443/v1beta/openai/\"\n";
     let config: GatewayConfig = load(url, [], []).unwrap();
     let summary = config.summary();
     assert_eq!(summary.len(), 8);
     assert_eq!(
         summary[0],
-        "forwards POST /v1/chat/completions to https://api.example.com:8443/v1beta/openai/chat/completions, \
+        "forwards POST /v1/chat/completions to https://api.my.internal:8443/v1beta/openai/chat/completions, \
          route chat.generate"
     );
     let lonely = "answers POST /v1/messages with 404: no upstream of this gateway speaks Anthropic's API; ";

@@ -109,8 +109,8 @@ mod tests {
 
     #[test]
     fn addresses_and_keys_by_their_form() {
-        assert!(WebhookUrl::new("https://example.org/hooks?key=1").is_ok());
-        assert_eq!(WebhookUrl::new("ftp://example.org"), Err(UrlError::Scheme));
+        assert!(WebhookUrl::new("https://my.internal/hooks?key=1").is_ok());
+        assert_eq!(WebhookUrl::new("ftp://my.internal"), Err(UrlError::Scheme));
         assert_eq!(WebhookUrl::new(""), Err(UrlError::Scheme));
         assert_eq!(WebhookUrl::new("https://a b"), Err(UrlError::BadCharacter(' ')));
         assert_eq!(WebhookUrl::new("https://ex\u{e4}mple"), Err(UrlError::BadCharacter('\u{e4}')));
@@ -123,10 +123,10 @@ mod tests {
 
     #[test]
     fn neither_a_key_nor_a_query_is_shown() -> Result<(), UrlError> {
-        let url = WebhookUrl::new("https://example.org/hooks?key=hidden")?;
+        let url = WebhookUrl::new("https://my.internal/hooks?key=hidden")?;
         let shown =
             format!("{:?}", WebhookSecret::new(b"hidden hidden hidden hidden").map(|secret| (url, secret)));
-        assert!(shown.contains("example.org/hooks") && !shown.contains("hidden"), "{shown}");
+        assert!(shown.contains("my.internal/hooks") && !shown.contains("hidden"), "{shown}");
         Ok(())
     }
 }

@@ -143,31 +143,31 @@ mod tests {
 
     #[test]
     fn addresses_that_cannot_be_sent_to_are_refused_by_name() {
-        for url in ["https://example.org/hooks?a=b", "http://127.0.0.1:8080", "https://[::1]:1/"] {
+        for url in ["https://my.internal/hooks?a=b", "http://127.0.0.1:8080", "https://[::1]:1/"] {
             assert!(set(url, 24).is_ok(), "{url}");
         }
         for (url, word) in [
-            ("example.org", "http://"),
+            ("my.internal", "http://"),
             ("https://", "URL"),
             ("https:///path", "URL"),
-            ("https://kim:pw@example.org", "password"),
-            ("https://example.org:99999/", "port"),
-            ("https://example.org:0/", "port"),
-            ("https://example.org/#x", "fragment"),
+            ("https://kim:pw@my.internal", "password"),
+            ("https://my.internal:99999/", "port"),
+            ("https://my.internal:0/", "port"),
+            ("https://my.internal/#x", "fragment"),
         ] {
             let error = set(url, 24).unwrap_err();
             assert_eq!(error.field, "webhook.url", "{url}");
             assert!(error.problem.contains(word), "{url}: {error:?}");
         }
         for length in [0, 23, 65] {
-            assert_eq!(set("https://example.org", length).unwrap_err().field, "webhook.secret");
+            assert_eq!(set("https://my.internal", length).unwrap_err().field, "webhook.secret");
         }
     }
 
     #[test]
     fn the_wire_shows_no_secret() {
-        let url = "https://example.org/?key=hidden".to_owned();
+        let url = "https://my.internal/?key=hidden".to_owned();
         let shown = format!("{:?}", v1::Webhook { url, secret: b"hidden"[..].into() });
-        assert!(shown.contains("example.org") && !shown.contains("hidden"), "{shown}");
+        assert!(shown.contains("my.internal") && !shown.contains("hidden"), "{shown}");
     }
 }

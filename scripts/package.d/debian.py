@@ -47,7 +47,8 @@ def package(program, manual, parts, licences, version, glibc, epoch, level):
     """The name and the bytes of the package."""
     documents = "/usr/share/doc/holdfast"
     changes = f"holdfast ({version}) stable; urgency=medium\n\n  * Release {version}; docs/operate/upgrades.md has the changes.\n\n"
-    maintainer = f"{os.environ.get('DEBFULLNAME', 'Holdfast maintainers')} <{os.environ.get('DEBEMAIL', 'maintainers@holdfast.example')}>"
+    # Debian requires a mail address, and the project has none. So the package names whoever builds it.
+    maintainer = f"{os.environ.get('DEBFULLNAME', 'Local build')} <{os.environ.get('DEBEMAIL', 'root@localhost')}>"
     changes += f" -- {maintainer}  {time.strftime('%a, %d %b %Y %H:%M:%S +0000', time.gmtime(epoch))}\n"
     items = [
         copy("/usr/bin/holdfast", program, 0o755),

@@ -208,7 +208,7 @@ mod tests {
 
     #[test]
     fn addresses_have_no_port_and_people_are_no_servers() {
-        for good in ["node-1.example.org", "10.0.0.1", "::1", "*.example.org"] {
+        for good in ["node-1.my.internal", "10.0.0.1", "::1", "*.my.internal"] {
             assert_eq!(host(good), Ok(good.to_owned()));
         }
         for bad in ["", "10.0.0.1:7401", "https://a", "a b"] {

@@ -28,7 +28,7 @@ pub struct Args {
     #[arg(
         long,
         value_name = "URL",
-        help = "Where requests are forwarded to, for example https://api.example.com"
+        help = "Where requests are forwarded to, for example https://api.my.internal"
     )]
     upstream: Option<String>,
     /// Check the configuration, list every problem, and exit

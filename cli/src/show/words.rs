@@ -64,7 +64,7 @@ mod tests {
     #[test]
     fn names_have_quotes_unless_they_are_ids() {
         assert_eq!(name(""), "");
-        assert_eq!(name("ada@example.com"), "ada@example.com");
+        assert_eq!(name("ada@my.internal"), "ada@my.internal");
         assert_eq!(name("=1+1"), "\"=1+1\"");
         assert_eq!(name("a \"b\" | c"), "\"a \\\"b\\\" | c\"");
         assert_eq!(argument("acme"), "acme");

@@ -35,7 +35,7 @@ impl GatewayConfig {
             }
         }
         for (at, origin) in self.cors_origins.iter().enumerate().filter(|(_, origin)| !is_origin(origin)) {
-            let problem = format!("is {origin:?}; must be an origin such as https://app.example.com, or *");
+            let problem = format!("is {origin:?}; must be an origin such as https://app.my.internal, or *");
             findings.say(&format!("cors_origins[{at}]"), problem);
         }
     }

@@ -48,7 +48,7 @@ pub struct GatewayConfig {
     pub log_level: String,
     /// The longest `Retry-After` that callers are told, ms; 0: no limit.
     pub retry_after_max_ms: u64,
-    /// Origins whose web pages may call the gateway, such as `https://app.example.com`; `*`: all.
+    /// Origins whose web pages may call the gateway, such as `https://app.my.internal`; `*`: all.
     pub cors_origins: Vec<String>,
     /// Whether the built-in paths are forwarded too if `paths` names none of them.
     pub built_in_paths: bool,
@@ -131,7 +131,7 @@ impl Configuration for GatewayConfig {
     fn sample() -> Self {
         let mut sample = GatewayConfig::default();
         sample.paths.iter_mut().for_each(|rule| rule.methods = vec![Method::Get]);
-        sample.cors_origins = vec!["https://app.example.com".into()];
+        sample.cors_origins = vec!["https://app.my.internal".into()];
         let (key, value) = ("usage".into(), "tokens".into());
         sample.envoy.counts = vec![EnvoyCount { key, value, unit: EnvoyUnit::Tokens, reported: true }];
         let upstream = Upstream {

@@ -145,7 +145,7 @@ impl Upstream {
                 && uri.query().is_none()
         });
         if !is_url {
-            return Some(format!("is {url:?}; must be a URL such as https://api.example.com"));
+            return Some(format!("is {url:?}; must be a URL such as https://api.my.internal"));
         }
         let end = if self.dialect == Dialect::Anthropic { "/messages" } else { "/chat/completions" };
         let base = url.trim_end_matches('/').strip_suffix(end)?;

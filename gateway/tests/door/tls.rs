@@ -126,7 +126,7 @@ async fn certificates_are_enough_for_callers_the_gateway_and_a_closed_cluster() 
     for (who, line, headers, status) in [
         (&acme, "GET /api/quota/acme", "", 200),
         (&acme, "GET /api/quota/beta", "", 404),
-        (&acme, "GET /api/quota/acme", "origin: https://example.org\r\n", 401),
+        (&acme, "GET /api/quota/acme", "origin: https://my.internal\r\n", 401),
         (&acme, "GET /metrics", "", 403),
         (&observer, "GET /metrics", "", 200),
         (&observer, "GET /api/usage", "", 200),

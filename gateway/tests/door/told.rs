@@ -83,7 +83,7 @@ async fn case_123_a_wrong_path_is_answered_with_the_right_one() {
 #[tokio::test(flavor = "multi_thread")]
 async fn case_123_pages_of_configured_origins_may_call() {
     let world = World::new(&plan("", REQUESTS)).await;
-    let page = "https://app.example.com";
+    let page = "https://app.my.internal";
     let door = world.door("a", |config| config.cors_origins = vec![page.into()]).await;
     let closed = world.door("b", |_| {}).await;
     let ask = |origin: &'static str| {

@@ -58,7 +58,7 @@ mod tests {
 
     #[test]
     fn addresses_are_read_and_shown_alike_or_refused() {
-        for good in ["127.0.0.1:7401", "[::1]:7401", "node-1.example.org:0", "localhost:65535"] {
+        for good in ["127.0.0.1:7401", "[::1]:7401", "node-1.my.internal:0", "localhost:65535"] {
             assert_eq!(good.parse::<Address>().map(|address| address.to_string()), Ok(good.to_owned()));
         }
         for bad in ["", "localhost", "localhost:", "localhost:65536", ":7401", "a b:1", "::1:7401", "x..y:1"]

@@ -287,7 +287,7 @@ mod tests {
     fn only_addresses_that_others_can_connect_to_are_believed() {
         for good in [
             addresses("10.0.0.1:1", "10.0.0.1:2", ""),
-            addresses("node-1:1", "node-1.example.org:2", "node-1:3"),
+            addresses("node-1:1", "node-1.my.internal:2", "node-1:3"),
             addresses("127.0.0.1:1", "127.0.0.1:2", "localhost:3"),
         ] {
             assert!(good.are_usable(), "{good:?}");

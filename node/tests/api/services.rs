@@ -123,7 +123,7 @@ async fn plans_are_published_by_generation_listed_and_compared() {
     let request = |expected_generation| v1::PublishRequest {
         expected_generation,
         document: edited.clone(),
-        actor: "ops@example.org".into(),
+        actor: "ops@my.internal".into(),
         force: false,
     };
     let stale = plans.publish(request(Some(generation + 7))).await.unwrap_err();
@@ -139,7 +139,7 @@ async fn plans_are_published_by_generation_listed_and_compared() {
     let list = plans.list(v1::ListPlansRequest::default()).await.unwrap().into_inner();
     let generations: Vec<_> = list.plans.iter().map(|head| head.generation).collect();
     assert_eq!(generations, [generation + 1, generation]);
-    assert_eq!(list.plans[0].actor, "ops@example.org");
+    assert_eq!(list.plans[0].actor, "ops@my.internal");
 
     let side = |plan| Some(v1::PlanRef { plan: Some(plan) });
     let diff = v1::DiffPlansRequest {
@@ -247,7 +247,7 @@ async fn a_plan_is_rolled_back_and_drains() {
     let roll_back = |generation, expected_generation| v1::RollbackRequest {
         generation,
         expected_generation,
-        actor: "ops@example.org".into(),
+        actor: "ops@my.internal".into(),
     };
     assert_invalid(plans.rollback(roll_back(0, None)).await, "generation");
     let unknown = failure(&plans.rollback(roll_back(second + 5, None)).await.unwrap_err());

@@ -327,11 +327,11 @@ async fn a_webhook_that_is_removed_gets_nothing_more_and_a_wrong_one_is_refused(
     let mut plans = Plans::new(channel.clone());
     let before = numbers(&channel, "acme").await;
     for (url, length, field) in [
-        ("ftp://example.org", 32, "webhook.url"),
-        ("https://kim:pw@example.org", 32, "webhook.url"),
+        ("ftp://my.internal", 32, "webhook.url"),
+        ("https://kim:pw@my.internal", 32, "webhook.url"),
         ("https://", 32, "webhook.url"),
-        ("https://example.org", 23, "webhook.secret"),
-        ("https://example.org", 65, "webhook.secret"),
+        ("https://my.internal", 23, "webhook.secret"),
+        ("https://my.internal", 65, "webhook.secret"),
     ] {
         let wrong = v1::Webhook { url: url.into(), secret: vec![1; length].into() };
         let request = v1::SetWebhookRequest { webhook: Some(wrong), ..webhook("acme", "") };

@@ -150,13 +150,13 @@ mod tests {
     #[test]
     fn names_are_read_as_they_were_written() {
         for role in Role::ALL {
-            let name = if role == Role::Node { "3" } else { "ada@example.org" };
+            let name = if role == Role::Node { "3" } else { "ada@my.internal" };
             let peer = Peer { cluster: "prod".into(), role, name: name.into() };
             assert_eq!(Peer::from_uri(&peer.uri()), Some(Ok(peer.clone())));
             assert_eq!(peer.node_number(), (role == Role::Node).then_some(3));
         }
         assert_eq!(Peer::node("prod", 3).uri(), "holdfast://prod/node/3");
-        assert_eq!(Peer::from_uri("https://example.org/"), None);
+        assert_eq!(Peer::from_uri("https://my.internal/"), None);
     }
 
     #[test]
