@@ -7,7 +7,7 @@ use holdfast_proto::ledger::plan::Plan;
 /// The page with the table of all keys.
 const KEYS: &str = include_str!("../../docs/reference/gateway-keys.md");
 /// The page with the first day.
-const MANUAL: &str = include_str!("../../docs/guides/gateway.md");
+const MANUAL: &str = include_str!("../../docs/start/first-day.md");
 /// The other pages with configurations of a gateway.
 const OTHERS: [&str; 3] = [
     include_str!("../../docs/guides/clients.md"),

@@ -1,6 +1,7 @@
-//! Reads docs/operate/runbook.md.
+//! Reads docs/operate/runbook.md, and the sections of docs/start/install.md that set up its cluster.
 
 const PAGE: &str = include_str!("../../../docs/operate/runbook.md");
+const INSTALL: &str = include_str!("../../../docs/start/install.md");
 
 /// The headings of the page's sections.
 pub fn sections() -> impl Iterator<Item = &'static str> {
@@ -8,9 +9,9 @@ pub fn sections() -> impl Iterator<Item = &'static str> {
 }
 
 fn text(section: &str) -> &'static str {
-    let (_, rest) = PAGE
-        .split_once(&format!("\n## {section}\n"))
-        .unwrap_or_else(|| panic!("docs/operate/runbook.md has no section {section:?}"));
+    let heading = format!("\n## {section}\n");
+    let found = PAGE.split_once(&heading).or_else(|| INSTALL.split_once(&heading));
+    let (_, rest) = found.unwrap_or_else(|| panic!("neither page has a section {section:?}"));
     rest.split_once("\n## ").map_or(rest, |(text, _)| text)
 }
 

@@ -16,7 +16,23 @@ use crate::operate::machine::Machine;
 use crate::operate::page;
 
 /// The sections of the page that these tests run.
-pub const SECTIONS: &[&str] = &["First start", "Upgrade", "Full disk"];
+pub const SECTIONS: &[&str] = &["Upgrade", "Full disk"];
+
+/// The first start of a node. The install page does the same over ssh, which scripts/package.d/tests/test_install.py runs.
+const BOOTSTRAP: [&str; 5] = [
+    "holdfast serve --check --config /etc/holdfast/holdfast.toml",
+    "sudo systemctl set-environment HOLDFAST_BOOTSTRAP=1",
+    "sudo systemctl enable --now holdfast",
+    "sudo systemctl unset-environment HOLDFAST_BOOTSTRAP",
+    "export HOLDFAST_ENDPOINTS=10.0.0.1:7401,10.0.0.2:7401,10.0.0.3:7401",
+];
+
+/// What follows on one machine when all nodes run.
+const PLAN_AND_GATEWAY: [&str; 3] = [
+    "holdfast status",
+    "holdfast plan apply scripts/plans/three-level.yaml",
+    "sudo systemctl enable --now holdfast-gateway",
+];
 
 const MIB: u64 = 1 << 20;
 
@@ -47,14 +63,12 @@ fn a_cluster_is_started_and_upgraded_and_a_full_disk_is_mended() {
     full_disk(&mut machines, held, disk.as_ref());
 }
 
-/// A machine with the configuration of the page.
+/// A machine with the configuration of the install page, but with open access and without TLS.
 fn machine(folder: &Path, number: usize, network: &str) -> Machine {
     let machine = Machine::new(folder.join(number.to_string()), network.to_owned());
-    let own = |line: &str| match line.contains(".listen") {
-        true => line.replace("10.0.0.1", &format!("10.0.0.{number}")) + "\n",
-        false => line.replace("node_id = 1", &format!("node_id = {number}")) + "\n",
-    };
-    let node: String = page::configuration("First start").lines().map(own).collect();
+    let is_kept = |line: &&str| !line.starts_with("tls.") && !line.starts_with("access.");
+    let own = |line: &str| line.replace('N', &number.to_string()) + "\n";
+    let node: String = page::configuration("First start").lines().filter(is_kept).map(own).collect();
     let sizes = format!(
         "storage.segment_bytes = {MIB}\nstorage.free_bytes_min = {FREE_MIN}\nsnapshot.log_bytes = {}\n",
         32 * MIB
@@ -79,14 +93,12 @@ fn run(machine: &mut Machine, commands: &[String]) {
 }
 
 fn first_start(machines: &mut [Machine]) {
-    let commands = page::commands("First start");
-    let export = commands.iter().position(|command| command.starts_with("export")).unwrap();
-    let (on_each, on_one) = commands.split_at(export);
+    let install = page::commands("Without the package");
     for machine in machines.iter_mut() {
-        run(machine, on_each);
-        run(machine, &on_one[..1]);
+        run(machine, &install);
+        run(machine, &BOOTSTRAP.map(str::to_owned));
     }
-    run(&mut machines[0], on_one);
+    run(&mut machines[0], &PLAN_AND_GATEWAY.map(str::to_owned));
 }
 
 /// A node with a client that hangs needs some seconds to stop in order.

@@ -58,9 +58,10 @@ elif sys.argv[1:3] == ["enable", "--now"]:
 
 
 def run(made):
-    first_day, *others = pathlib.Path("docs/start/install.md").read_text().split("\n## ")
-    (lost,) = [section for section in others if section.startswith("If a certificate is lost")]
-    script = "\n".join([commands(first_day), BEFORE_THE_LOSS, commands(lost), AFTER_THE_LOSS])
+    sections = pathlib.Path("docs/start/install.md").read_text().split("\n## ")
+    (first_start,) = [section for section in sections if section.startswith("First start")]
+    (lost,) = [section for section in sections if section.startswith("If a certificate is lost")]
+    script = "\n".join([commands(first_start), BEFORE_THE_LOSS, commands(lost), AFTER_THE_LOSS])
     with scratch() as place:
         for name in [OWN, *HOSTS]:
             (place / name).mkdir()
