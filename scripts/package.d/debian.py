@@ -46,7 +46,7 @@ def completions(program):
 def package(program, manual, parts, licences, version, glibc, epoch, level):
     """The name and the bytes of the package."""
     documents = "/usr/share/doc/holdfast"
-    changes = f"holdfast ({version}) stable; urgency=medium\n\n  * Release {version}; docs/operate/upgrades.md has the changes.\n\n"
+    changes = f"holdfast ({version}) stable; urgency=medium\n\n  * Release {version}; CHANGELOG.md in the source has the changes.\n\n"
     # Debian requires a mail address, and the project has none. So the package names whoever builds it.
     maintainer = f"{os.environ.get('DEBFULLNAME', 'Local build')} <{os.environ.get('DEBEMAIL', 'root@localhost')}>"
     changes += f" -- {maintainer}  {time.strftime('%a, %d %b %Y %H:%M:%S +0000', time.gmtime(epoch))}\n"
