@@ -289,9 +289,18 @@ fn anchor(heading: &str) -> String {
 
 #[test]
 fn links_between_pages_lead_to_a_file_and_a_heading() {
-    let mut pages = vec![root().join("README.md"), root().join("ARCHITECTURE.md")];
-    let docs = std::fs::read_dir(root().join("docs")).unwrap().map(|entry| entry.unwrap().path());
-    pages.extend(docs.filter(|path| path.extension().is_some_and(|extension| extension == "md")));
+    let at_the_top = ["README.md", "ARCHITECTURE.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md"];
+    let mut pages = at_the_top.map(|name| root().join(name)).to_vec();
+    let mut folders = vec![root().join("docs")];
+    while let Some(folder) = folders.pop() {
+        for path in std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {
+            if path.is_dir() {
+                folders.push(path);
+            } else if path.extension().is_some_and(|extension| extension == "md") {
+                pages.push(path);
+            }
+        }
+    }
     let mut wrong = Vec::new();
     for page in &pages {
         let text = prose(page).join("\n");
