@@ -10,21 +10,22 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::admission::Admission;
-use crate::api::{Known, OnShards};
+use crate::admission::journal::Journal;
+use crate::admission::operations::{OperationReceipts, Operations};
+use crate::admission::policy::Latest;
+use crate::admission::reach::Reach;
+use crate::admission::reports::Reports;
+use crate::admission::shards::{ShardJournal, Shards};
+use crate::admission::traffic::Traffic;
+use crate::api::{OnShards, Owners};
 use crate::config::{ConfigProblem, GatewayConfig};
 use crate::identity::Credentials;
-use crate::journal::Journal;
 use crate::limits::QUOTA_READS_MAX;
+use crate::llm::estimator_digest;
 use crate::metrics::Metrics;
-use crate::openai::estimator_digest;
-use crate::operations::{OperationReceipts, Operations};
-use crate::policy::Latest;
-use crate::proxy::{Background, Replays, Upstreams};
-use crate::reach::Reach;
-use crate::reports::Reports;
+use crate::proxy::{Background, Replays, StoredIds};
 use crate::serve::ServeError;
-use crate::shards::{ShardJournal, Shards};
-use crate::traffic::Traffic;
+use crate::upstream::Upstreams;
 
 /// The shared state of one gateway.
 pub(crate) struct App {
@@ -46,16 +47,17 @@ pub(crate) struct App {
     /// Usage that happened without a hold.
     pub(crate) reports: Arc<Reports>,
     /// Reservations of callers of the JSON API.
-    pub(crate) known: Known,
+    pub(crate) owners: Owners,
     /// Reservations that emergency shards have admitted.
     pub(crate) on_shards: OnShards,
     /// What the gateway needs after a crash.
     pub(crate) journal: Arc<Journal>,
     pub(crate) operations: Arc<Operations>,
     pub(crate) upstreams: Upstreams,
+    pub(crate) stored_ids: StoredIds,
     pub(crate) background: Background,
     /// Memory for request bodies that are not forwarded yet.
-    pub(crate) room: Ceiling,
+    pub(crate) body_memory: Ceiling,
     /// Calls of `/api/quota` that are being answered.
     pub(crate) quota_reads: Ceiling,
     pub(crate) replays: Replays,
@@ -71,7 +73,7 @@ pub(crate) struct App {
 }
 
 impl App {
-    /// Opens the journal. Does not ask the ledger yet. [`crate::policy::follow`] keeps `policy` up to date.
+    /// Opens the journal. Does not ask the ledger yet. [`crate::admission::policy::follow`] keeps `policy` up to date.
     pub(crate) fn open(
         config: GatewayConfig,
         policy: Latest,
@@ -153,14 +155,15 @@ impl App {
             admission,
             shards,
             reports,
-            known: Known::new(),
+            owners: Owners::new(),
             on_shards: OnShards::new(&ceilings),
             reach,
             journal,
             operations,
+            stored_ids: StoredIds::new(upstreams.keepers.clone()),
             upstreams,
             background: Background::new(&ceilings),
-            room: ceilings.add("body_bytes", config.requests.bodies_bytes_max),
+            body_memory: ceilings.add("body_bytes", config.requests.bodies_bytes_max),
             quota_reads: ceilings.add("quota_reads", QUOTA_READS_MAX),
             replays: Replays::new(&ceilings),
             metrics,

@@ -14,42 +14,36 @@
 //! - No lock is held across an await, every queue is bounded, no stream is buffered whole.
 //! - This crate knows neither Raft nor the internals of the book.
 
-mod access;
 mod admission;
 mod answer;
 mod api;
 mod app;
 mod breaker;
 mod config;
-mod connection;
-mod door;
 mod envoy;
-mod gen_ai;
+mod http;
 mod identity;
-mod journal;
+mod lazy_timeout;
 pub mod limits;
+pub mod llm;
+mod log_throttle;
 mod metrics;
-mod notices;
-pub mod openai;
-mod operations;
-mod policy;
+mod moved;
 mod proxy;
-mod reach;
-mod reports;
 mod serve;
-mod shards;
-pub mod stand_in;
-mod traffic;
+mod upstream;
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
+pub use admission::journal::JournalError;
+pub use admission::operations::{NoReceipts, OperationReceipts};
 pub use config::{
     Access, AccessMode, CompletionBound, ConfigProblem, Dialect, Envoy, EnvoyCount, EnvoyUnit, GatewayConfig,
     Ledger, Method, PathRule, Problem, Requests, Upstream,
 };
-pub use journal::JournalError;
-pub use openai::estimator_digest;
-pub use operations::{NoReceipts, OperationReceipts};
+pub use llm::estimator_digest;
+#[doc(hidden)]
+pub use moved::{openai, stand_in};
 pub use serve::{Gateway, ServeError};
 
 /// The wall clock, in milliseconds since the Unix epoch.

@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+#[doc(hidden)]
+pub use crate::moved::limits::*;
+
 /// Largest server-sent event that the gateway reads, bytes. A completion chunk has a few hundred bytes. A chunk with an image has
 /// a few million.
 pub const EVENT_BYTES_MAX: usize = 8 << 20;
@@ -26,11 +29,11 @@ pub const ANSWER_PARTS_WAITING: usize = 16;
 pub const GATHERED_BYTES_MAX: usize = 16 << 10;
 
 /// How long the gateway waits for the end of a stream after its last event.
-pub const DONE_PATIENCE: Duration = Duration::from_millis(50);
+pub const DONE_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// How long an answer waits for its settlement, so that the next quota call includes it. After that, the settlement continues
 /// in the background.
-pub const SETTLE_PATIENCE: Duration = Duration::from_millis(500);
+pub const SETTLE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// How often the gateway looks for operations whose end was not confirmed and that no task works on.
 pub const RECONCILE_INTERVAL: Duration = Duration::from_secs(2);
@@ -80,14 +83,14 @@ pub const TWO_STEPS_AFTER_REFUSAL: u8 = 16;
 pub const UNUSED_ENDINGS_MAX: usize = 256;
 
 /// How long a removal waits for other changes to be written with it.
-pub const JOURNAL_FORGET_PATIENCE: Duration = Duration::from_millis(100);
+pub const JOURNAL_FORGET_DELAY: Duration = Duration::from_millis(100);
 
 /// The journal is rewritten when its removed entries exceed its live entries by this many bytes. At 5 000 requests per second of
 /// about 200 bytes each, this happens four times a minute.
 pub const JOURNAL_FORGOTTEN_BYTES_MAX: u64 = 16 << 20;
 
 /// How long the gateway waits for sled to release the first release's journal after closing it.
-pub const JOURNAL_RELEASE_PATIENCE: Duration = Duration::from_secs(10);
+pub const JOURNAL_RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Memory that sled may use to read the first release's journal, bytes.
 pub const JOURNAL_CACHE_BYTES: u64 = 16 << 20;
@@ -159,7 +162,7 @@ pub const RETRY_WORTHWHILE: Duration = Duration::from_secs(60);
 pub const REFUSAL_BYTES_MAX: usize = 16 << 10;
 
 /// How long the gateway waits for the text of an upstream's error. The caller waits too.
-pub const REFUSAL_PATIENCE: Duration = Duration::from_secs(1);
+pub const REFUSAL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The maximum number of characters of an upstream's error that the log shows.
 pub const REFUSAL_CHARS_MAX: usize = 300;
@@ -174,7 +177,7 @@ pub const UPSTREAM_PAUSE: Duration = Duration::from_secs(10);
 pub const UPSTREAM_MODELS_LEARNED_MAX: usize = 1_000;
 
 /// How long the gateway waits for the list of models of one of several upstreams.
-pub const MODELS_PATIENCE: Duration = Duration::from_secs(10);
+pub const MODELS_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Pause before the gateway asks a provider for the first time whether a background response has ended, ms.
 pub const RESPONSE_PAUSE_MS: u64 = 500;
@@ -183,7 +186,7 @@ pub const RESPONSE_PAUSE_MS: u64 = 500;
 pub const RESPONSE_PAUSE_MAX: Duration = Duration::from_secs(15);
 
 /// How long the provider may take to answer.
-pub const RESPONSE_PATIENCE: Duration = Duration::from_secs(30);
+pub const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Background responses that the gateway follows at the same time. Each has a task, and takes some kilobytes.
 pub const RESPONSES_MAX: u64 = 100_000;
@@ -289,7 +292,7 @@ pub const TRAFFIC_PARTS: usize = 8;
 pub const TRAFFIC_ROWS_MAX: u64 = 4_000;
 
 /// How long the gateway waits for the ledger to take the last traffic report when it stops.
-pub const TRAFFIC_LAST_PATIENCE: Duration = Duration::from_secs(2);
+pub const TRAFFIC_LAST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Pause between two traffic reports while the rules version in force does not support reports. So the gateway begins to report
 /// at most this long after `holdfast upgrade finish`.

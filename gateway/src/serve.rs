@@ -22,17 +22,17 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use crate::admission::journal::JournalError;
+use crate::admission::operations::{NoReceipts, OperationReceipts};
+use crate::admission::policy;
+use crate::admission::traffic;
 use crate::api;
 use crate::app::App;
 use crate::config::{AccessMode, ConfigProblem, GatewayConfig};
-use crate::door::Door;
 use crate::envoy;
-use crate::journal::JournalError;
+use crate::http::listener::Listener;
 use crate::limits::END_DEADLINE;
-use crate::operations::{NoReceipts, OperationReceipts};
-use crate::policy;
 use crate::proxy;
-use crate::traffic;
 
 /// Why a gateway did not start, or why it ended.
 #[derive(Debug, thiserror::Error)]
@@ -188,9 +188,10 @@ impl Gateway {
         };
         let bounds = app.config.requests.clone();
         let seats = Seats::new(app.metrics.ceilings.add("connections", bounds.connections_max.into()));
-        let door = Door { bounds, seats, acceptor: http, paths: Arc::new(api::Paths::new(Arc::clone(&app))) };
+        let port =
+            Listener { bounds, seats, acceptor: http, paths: Arc::new(api::Paths::new(Arc::clone(&app))) };
         let failed = tokio::select! {
-            connections = door.serve(listener, shutdown) => {
+            connections = port.serve(listener, shutdown) => {
                 drain(&app, connections).await;
                 None
             }

@@ -1,7 +1,7 @@
 //! A running stand-in and its client.
 
 use bytes::Bytes;
-use holdfast_gateway::stand_in::{Seen, StandIn};
+use holdfast_stand_in::{Seen, StandIn};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use hyper::{HeaderMap, Request, StatusCode};

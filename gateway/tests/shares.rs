@@ -15,13 +15,13 @@ use tokio::time::timeout;
 
 use crate::client::read;
 use crate::cluster::{Cluster, PATIENCE, eventually};
-use crate::envoy::asking::Asked;
+use crate::envoy::client::EnvoyClient;
 use crate::world::{Door, World, plan};
 
 const TOKENS: &str = "  tokens: { scope: tenant, unit: tokens, period: { limit: 1_000_000, every: day } }\n";
 
 /// No request and no connection ends by time while a test runs.
-fn patient(config: &mut GatewayConfig) {
+fn long_deadlines(config: &mut GatewayConfig) {
     (config.requests.arrival_ms, config.requests.idle_ms) = (3_600_000, 3_600_000);
 }
 
@@ -67,7 +67,7 @@ async fn case_207_unfinished_uploads_of_a_frozen_tenant_leave_memory_for_others(
     let freeze = Freeze { scope, actor: "test".parse().unwrap(), reason: "abuse".into() };
     world.ledger.freeze(&freeze).await.unwrap();
     let adjust = |config: &mut GatewayConfig| {
-        patient(config);
+        long_deadlines(config);
         (config.requests.body_bytes_max, config.requests.bodies_bytes_max) = (4_096, 40_960);
     };
     let door = world.door("a", adjust).await;
@@ -94,7 +94,7 @@ async fn case_207_unfinished_uploads_of_a_frozen_tenant_leave_memory_for_others(
 async fn a_tenant_cannot_take_all_connections() {
     let world = World::new(&plan("", TOKENS)).await;
     let adjust = |config: &mut GatewayConfig| {
-        patient(config);
+        long_deadlines(config);
         config.requests.connections_max = 20;
     };
     let door = world.door("a", adjust).await;
@@ -117,7 +117,7 @@ async fn a_tenant_cannot_take_all_connections() {
 async fn connections_that_name_nobody_keep_no_tenant_out() {
     let world = World::new(&plan("", TOKENS)).await;
     let adjust = |config: &mut GatewayConfig| {
-        patient(config);
+        long_deadlines(config);
         config.requests.connections_max = 8;
     };
     let door = world.door("a", adjust).await;
@@ -165,7 +165,7 @@ async fn a_flood_through_envoy_does_not_make_requests_of_an_open_route_free() {
     let (mut world, followers) = with_followers(&plan("    on_unavailable: open\n", TOKENS)).await;
     let adjust =
         |config: &mut GatewayConfig| (config.ledger.waiting_max, config.envoy.deadline_ms) = (10, 30_000);
-    let envoy = Asked::new(&world, adjust).await;
+    let envoy = EnvoyClient::new(&world, adjust).await;
     world.cluster.stop_all(&followers);
     let mut flood: FuturesUnordered<_> = (0..12).map(|_| envoy.ask(&[&[("tenant", "acme")]], 1)).collect();
     for _ in 0..6 {

@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use holdfast_client::{Client, v1};
-use holdfast_gateway::stand_in::{Seen, StandIn};
 use holdfast_gateway::{Gateway, GatewayConfig, OperationReceipts, ServeError};
 use holdfast_proto::ledger::command::SetCredential;
 use holdfast_proto::ledger::credential::{Credential, Holder, SecretHash};
+use holdfast_stand_in::{Seen, StandIn};
 use http_body_util::Full;
 use hyper::Request;
 use hyper::body::Incoming;

@@ -33,6 +33,7 @@ const EVERYWHERE: &[&str] = &[
     "node/tests",
     "node/benches",
     "gateway/src",
+    "gateway/stand-in/src",
     "gateway/tests",
     "cli/src",
     "cli/tests",

@@ -12,11 +12,11 @@ use tokio::time::timeout;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::{Admission, Admitted, Refusal};
+use crate::admission::operations::Announced;
+use crate::admission::reach::NotAsked;
 use crate::app::App;
 use crate::config::operation_id;
 use crate::limits::{JOURNAL_SHARE_OF_DEADLINE, REFUSED_CALLERS, TWO_STEPS_AFTER_REFUSAL};
-use crate::operations::Announced;
-use crate::reach::NotAsked;
 
 /// A reservation whose operation is in the journal already.
 pub(crate) struct AtOnce {
@@ -85,16 +85,17 @@ impl Admission {
         began: Instant,
         deadline: Duration,
     ) -> Option<Result<Admitted, Refusal>> {
-        let patience = deadline / JOURNAL_SHARE_OF_DEADLINE;
-        let policy = self.policy().filter(|_| app.operations.can_announce(patience))?;
-        let _place = match self.reach.enter(Some(&request.tenant)) {
-            Ok(place) => place,
+        let journal_timeout = deadline / JOURNAL_SHARE_OF_DEADLINE;
+        let policy = self.policy().filter(|_| app.operations.can_announce(journal_timeout))?;
+        let _permit = match self.reach.enter(Some(&request.tenant)) {
+            Ok(permit) => permit,
             Err(NotAsked::Busy(full)) => return Some(Err(Refusal::Full(full))),
             Err(NotAsked::Away) => return None,
         };
         let id = ReservationId::from_parts(self.client.ledger_ms(), rand::random());
         let name = operation_id(&app.config.name, id).ok()?;
-        let mut operation = timeout(patience, app.operations.announce(id, name.clone())).await.ok()?.ok()?;
+        let mut operation =
+            timeout(journal_timeout, app.operations.announce(id, name.clone())).await.ok()?.ok()?;
         let client = self.client.with_deadline(deadline.saturating_sub(began.elapsed()));
         operation.may_be_held = true;
         let outcome = client.reserve_started_brief(id, request.clone(), name).await;

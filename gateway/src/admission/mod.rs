@@ -2,6 +2,13 @@
 //! how many requests wait for the ledger.
 
 mod at_once;
+pub(crate) mod journal;
+pub(crate) mod operations;
+pub(crate) mod policy;
+pub(crate) mod reach;
+pub(crate) mod reports;
+pub(crate) mod shards;
+pub(crate) mod traffic;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -13,11 +20,11 @@ use holdfast_proto::ledger::command;
 use holdfast_proto::ledger::plan::OnUnavailable;
 use holdfast_proto::v1::QuotaLine;
 
+use self::policy::{Latest, Policy};
+use self::reach::{NotAsked, Reach};
+use self::shards::{ShardRun, Shards};
+use self::traffic::Traffic;
 use crate::metrics::Metrics;
-use crate::policy::{Latest, Policy};
-use crate::reach::{NotAsked, Reach};
-use crate::shards::{ShardRun, Shards};
-use crate::traffic::Traffic;
 pub(crate) use at_once::AtOnce;
 use at_once::RefusedCallers;
 
@@ -156,7 +163,7 @@ impl Admission {
     ) -> Result<Admitted, Refusal> {
         let policy =
             self.policy().ok_or_else(|| Refusal::Unavailable("the plan was not read yet".to_owned()))?;
-        let _place = self.reach.enter(Some(&request.tenant)).map_err(|why| match why {
+        let _permit = self.reach.enter(Some(&request.tenant)).map_err(|why| match why {
             NotAsked::Busy(full) => Refusal::Full(full),
             NotAsked::Away => Refusal::Unavailable(why.as_str().to_owned()),
         })?;

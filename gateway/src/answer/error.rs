@@ -16,9 +16,9 @@ use serde_json::{Map, Value, json};
 use super::style::anthropic_type;
 use super::{Standing, Style};
 use crate::admission::Refusal;
+use crate::admission::policy::Policy;
 use crate::limits::RETRY_WORTHWHILE;
-use crate::openai::BodyError;
-use crate::policy::Policy;
+use crate::llm::BodyError;
 
 /// The message for frozen requests. It names both possible reasons, since the ledger does not say which one applies.
 const FROZEN: &str = "such requests are frozen for you, by an operator or after a breach of the plan; an operator has to lift \
@@ -173,12 +173,12 @@ impl ErrorAnswer {
 
     /// The tokens and the money that the caller has left, if a smaller request could be admitted. If a global limit has refused,
     /// the amounts are unknown and left empty.
-    pub(crate) fn room(&self) -> Option<Amounts> {
+    pub(crate) fn remaining(&self) -> Option<Amounts> {
         let refusal = self.refusal.as_ref()?;
         let no = refusal.rejection.as_ref()?;
         let by_size = matches!(no.unit, Unit::Tokens | Unit::Micros)
             && matches!(no.reason, Reason::NeverFits | Reason::Held | Reason::Spent);
-        by_size.then(|| refusal.standing.room(no.limit.as_str()))
+        by_size.then(|| refusal.standing.remaining(no.limit.as_str()))
     }
 
     /// Whether the client may try again by itself. Official SDKs ignore long waits, and would come back at once.

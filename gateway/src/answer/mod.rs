@@ -8,3 +8,25 @@ mod style;
 pub use error::ErrorAnswer;
 pub(crate) use quota::Standing;
 pub use style::Style;
+
+/// The maximum number of characters of a caller's text that a message shows.
+const SHOWN_CHARS_MAX: usize = 200;
+
+/// A path or another text of a caller, as a message shows it.
+pub(crate) fn shown(path: &str) -> String {
+    let mut shown: String = path.chars().take(SHOWN_CHARS_MAX).collect();
+    if shown.len() < path.len() {
+        shown.push('…');
+    }
+    shown
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_text_is_cut() {
+        assert_eq!(shown(&"/é".repeat(1_000)).chars().count(), SHOWN_CHARS_MAX + 1);
+    }
+}

@@ -11,7 +11,7 @@ use holdfast_proto::ledger::{self, Amounts};
 use holdfast_proto::v1::{QuotaLine, Unit};
 
 use super::{Style, headers};
-use crate::policy::{Counted, Policy};
+use crate::admission::policy::{Counted, Policy};
 use crate::unix_ms;
 
 /// What is left of the limits that count a request.
@@ -117,15 +117,15 @@ impl Standing {
     }
 
     /// The smallest remaining amounts of tokens and money over all limits. Empty if `refused_by` is not one of these limits.
-    pub(crate) fn room(&self, refused_by: &str) -> Amounts {
-        let mut room = Amounts::NONE;
+    pub(crate) fn remaining(&self, refused_by: &str) -> Amounts {
+        let mut remaining = Amounts::NONE;
         if self.lines.iter().any(|line| line.quota.limit_id == refused_by) {
             for (unit, of) in [(Unit::Tokens, ledger::Unit::Tokens), (Unit::Micros, ledger::Unit::Micros)] {
                 let of_unit = self.lines.iter().filter(|line| line.quota.unit() == unit);
-                room.set(of, of_unit.filter_map(|line| line.quota.remaining).min());
+                remaining.set(of, of_unit.filter_map(|line| line.quota.remaining).min());
             }
         }
-        room
+        remaining
     }
 
     /// The limit that the headers of a unit describe: the limit that refused, or else the limit closest to being used up.
@@ -282,8 +282,8 @@ mod tests {
             line("qps", Level::Tenant, Unit::Requests, 2, Some(3), false),
         ];
         let standing = Standing { lines, ..Standing::default() };
-        assert_eq!(standing.room("day"), Amounts::NONE.with(ledger::Unit::Tokens, 4));
-        assert_eq!(standing.room("all"), Amounts::NONE);
+        assert_eq!(standing.remaining("day"), Amounts::NONE.with(ledger::Unit::Tokens, 4));
+        assert_eq!(standing.remaining("all"), Amounts::NONE);
     }
 
     #[test]

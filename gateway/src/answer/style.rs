@@ -3,7 +3,7 @@
 use axum::http::StatusCode;
 use holdfast_proto::ledger::Unit;
 
-use crate::openai::Form;
+use crate::llm::Form;
 
 /// The format of errors on a path.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

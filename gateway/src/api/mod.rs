@@ -1,12 +1,11 @@
 //! Paths that the gateway answers itself: quotas, usage, operators' corrections, health checks, metrics and the API description.
 
-mod cors;
 mod csv;
 mod page;
 mod probes;
 mod quota;
 mod reservations;
-mod set;
+mod set_quota;
 mod usage;
 
 use std::sync::Arc;
@@ -23,13 +22,13 @@ use futures_util::future::BoxFuture;
 use holdfast_proto::ledger::ReservationId;
 use tower::Service;
 
-use crate::access;
-use crate::answer::{ErrorAnswer, Style};
+use crate::answer::{ErrorAnswer, Style, shown};
 use crate::app::App;
 use crate::config::{Method, PathRule};
+use crate::http::{access, cors};
 use crate::proxy;
 
-pub(crate) use reservations::{Known, OnShards, hand_over, of_identity};
+pub(crate) use reservations::{OnShards, Owners, hand_over, of_identity};
 
 /// The OpenAPI description of these paths.
 const OPENAPI: &str = include_str!("openapi.json");
@@ -72,7 +71,7 @@ fn router(app: Arc<App>) -> Router {
         .route("/api/quota/{tenant}", get(quota::get))
         .route("/api/usage", get(usage::get))
         .route("/usage", get(page::get))
-        .route("/admin/quota/set", post(set::post))
+        .route("/admin/quota/set", post(set_quota::post))
         .route("/metrics", get(probes::metrics))
         .route("/openapi.json", get(describe));
     let rules = app.config.forwarded();
@@ -112,7 +111,7 @@ fn router(app: Arc<App>) -> Router {
             return response;
         }
         let right = proxy::right_path(&asked, &rules);
-        ErrorAnswer::no_path(&proxy::shown(&asked), right.as_deref()).respond(Style::Both)
+        ErrorAnswer::no_path(&shown(&asked), right.as_deref()).respond(Style::Both)
     });
     if !app.config.cors_origins.is_empty() {
         router = router.layer(middleware::from_fn_with_state(Arc::clone(&app), cors::share));

@@ -9,10 +9,10 @@ use axum::response::{IntoResponse, Response};
 use holdfast_proto::ledger::plan::OnUnavailable;
 use holdfast_tls::Certificates;
 
+use crate::admission::policy::Policy;
 use crate::app::App;
 use crate::limits::CLOCK_OFF_MAX;
 use crate::metrics::ByCertificate;
-use crate::policy::Policy;
 
 /// Says that the process works. Checks nothing else, since a restart would not repair what the gateway depends on.
 pub(super) async fn live() -> &'static str {

@@ -43,7 +43,7 @@ pub(super) async fn get(
     if !may_see(&caller, &tenant, user.as_ref()) {
         return Err(ErrorAnswer::not_found());
     }
-    let _place = app.quota_reads.take(caller.tenant(), 1).map_err(ErrorAnswer::gateway_busy)?;
+    let _permit = app.quota_reads.take(caller.tenant(), 1).map_err(ErrorAnswer::gateway_busy)?;
     Ok(Json(document(&app, &tenant, user.as_ref(), &options.after).await?.into()))
 }
 

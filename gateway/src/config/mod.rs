@@ -3,7 +3,7 @@
 //! The crate `holdfast-config` loads it, as it does a node's. `docs/reference/gateway-keys.md` says what each key means to an operator.
 
 mod checks;
-mod doors;
+mod connections;
 mod envoy;
 mod paths;
 mod summary;
@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::limits::{RESPONSE_PAUSE_MS, TRAFFIC_ROUND_MS};
 
-pub use doors::{Access, AccessMode, Ledger, Requests};
+pub use connections::{Access, AccessMode, Ledger, Requests};
 pub use envoy::{Envoy, EnvoyCount, EnvoyUnit};
 pub use holdfast_config::{ConfigProblem, ConfigProblem as Problem};
 pub use paths::{Method, PathRule};

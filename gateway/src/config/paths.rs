@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{Dialect, GatewayConfig};
-use crate::openai::Form;
+use crate::llm::Form;
 
 /// The number of built-in paths in the first release. As in that release, a list that names one of them replaces the built-in
 /// paths.

@@ -2,7 +2,7 @@
 
 use super::paths::built_in_paths;
 use super::{Dialect, GatewayConfig, PathRule, Upstream};
-use crate::openai::Form;
+use crate::llm::Form;
 
 impl GatewayConfig {
     /// Where the requests for a path go.

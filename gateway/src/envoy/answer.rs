@@ -11,16 +11,16 @@ use holdfast_proto::words::Word;
 use super::api::config::core::v3::HeaderValue;
 use super::api::service::ratelimit::v3::RateLimitResponse;
 use super::api::service::ratelimit::v3::rate_limit_response::{Code, DescriptorStatus};
-use super::descriptors::Asked;
+use super::descriptors::DescribedRequest;
 use super::statuses::statuses;
+use crate::admission::policy::Policy;
 use crate::admission::{Admitted, Refusal};
 use crate::answer::{ErrorAnswer, Style};
-use crate::policy::Policy;
 use crate::proxy::standing;
 use crate::unix_ms;
 
 /// The answer to an admitted request.
-pub(super) fn admitted(asked: &Asked, admitted: &Admitted) -> RateLimitResponse {
+pub(super) fn admitted(asked: &DescribedRequest, admitted: &Admitted) -> RateLimitResponse {
     let held = admitted.reserved().unwrap_or_default();
     let lines: Vec<_> = admitted.quota().iter().map(|line| settled(line, &held, &asked.used)).collect();
     let mut headers = HeaderMap::new();
@@ -43,7 +43,11 @@ pub(super) fn admitted(asked: &Asked, admitted: &Admitted) -> RateLimitResponse 
 }
 
 /// The answer to a refused request. Envoy's caller gets the same headers and body as a caller of the HTTP port.
-pub(super) fn refused(asked: &Asked, failure: Failure, policy: Option<Arc<Policy>>) -> RateLimitResponse {
+pub(super) fn refused(
+    asked: &DescribedRequest,
+    failure: Failure,
+    policy: Option<Arc<Policy>>,
+) -> RateLimitResponse {
     let refused_by = failure.facts.rejection.clone();
     let statuses = of_each(asked, &failure.facts.quota, refused_by.as_ref(), policy.as_deref());
     let problem = ErrorAnswer::of_refusal(Refusal::Limit(failure), &asked.request, policy);
@@ -109,7 +113,7 @@ fn settled(line: &QuotaLine, held: &Amounts, used: &Amounts) -> QuotaLine {
 }
 
 fn of_each(
-    asked: &Asked,
+    asked: &DescribedRequest,
     lines: &[QuotaLine],
     refused_by: Option<&Rejection>,
     policy: Option<&Policy>,

@@ -20,7 +20,7 @@ use crate::limits::ENVOY_QUESTIONS_MAX;
 
 /// The request that all descriptors describe together.
 #[derive(Debug)]
-pub(super) struct Asked {
+pub(super) struct DescribedRequest {
     /// What is reserved. The ledger reserves at least 1 of a unit, even for a question that counts nothing.
     pub(super) request: Request,
     /// What is booked.
@@ -79,14 +79,14 @@ impl Questions {
     }
 }
 
-impl Asked {
+impl DescribedRequest {
     /// Makes one request from all descriptors. The error names the key that is wrong.
     pub(super) fn read(
         names: &Envoy,
         region: Option<RegionName>,
         questions: &Questions,
         request: &RateLimitRequest,
-    ) -> Result<Asked, Invalid> {
+    ) -> Result<DescribedRequest, Invalid> {
         let descriptors = &request.descriptors;
         if descriptors.iter().any(|descriptor| descriptor.is_negative_hits) {
             let detail = "is_negative_hits is not supported: counted requests are not given back";
@@ -108,7 +108,7 @@ impl Asked {
             amounts.set(unit, Some(least));
         }
         let (minimum, hold_ttl_ms) = (Amounts::NONE, None);
-        Ok(Asked {
+        Ok(DescribedRequest {
             request: Request { tenant, user, route, model, region, amounts, minimum, hold_ttl_ms },
             // The ledger counts one request if the amount of requests is not given.
             used: used.with(Unit::Requests, used.get(Unit::Requests).unwrap_or(0)),
@@ -134,7 +134,7 @@ impl Asked {
     }
 }
 
-/// See [`Asked::use_ids`].
+/// See [`DescribedRequest::use_ids`].
 pub(crate) fn use_ids(request: &mut Request) -> bool {
     let Request { tenant, user, route, model, region, .. } = request;
     let changed = [
@@ -243,12 +243,12 @@ mod tests {
         RateLimitDescriptor { entries: entries.iter().map(entry).collect(), ..Default::default() }
     }
 
-    fn read_all(descriptors: Vec<RateLimitDescriptor>) -> Result<Asked, Invalid> {
+    fn read_all(descriptors: Vec<RateLimitDescriptor>) -> Result<DescribedRequest, Invalid> {
         let request = RateLimitRequest { descriptors, hits_addend: 0 };
-        Asked::read(&Envoy::default(), None, &Questions::new(), &request)
+        DescribedRequest::read(&Envoy::default(), None, &Questions::new(), &request)
     }
 
-    fn read(descriptors: &[&[(&str, &str)]]) -> Result<Asked, Invalid> {
+    fn read(descriptors: &[&[(&str, &str)]]) -> Result<DescribedRequest, Invalid> {
         read_all(descriptors.iter().map(|entries| descriptor(entries)).collect())
     }
 
@@ -359,7 +359,7 @@ mod tests {
         };
         let read = |descriptors: Vec<RateLimitDescriptor>| {
             let request = RateLimitRequest { descriptors, hits_addend: 0 };
-            Asked::read(&names, None, &Questions::new(), &request).unwrap()
+            DescribedRequest::read(&names, None, &Questions::new(), &request).unwrap()
         };
         let asked = read(vec![with("other", None), with("tokens", Some(0)), with("estimate", Some(70))]);
         let amounts = |requests, tokens, micros| {
@@ -381,7 +381,7 @@ mod tests {
             let entries = [("tenant", "acme"), ("user", user), ("request_id", id)];
             let descriptor = RateLimitDescriptor { hits_addend: Some(hits), ..descriptor(&entries) };
             let request = RateLimitRequest { descriptors: vec![descriptor], hits_addend: 0 };
-            Asked::read(&Envoy::default(), None, &questions, &request).unwrap()
+            DescribedRequest::read(&Envoy::default(), None, &questions, &request).unwrap()
         };
         assert!(read("ada", "1", 5).reported.is_empty());
         assert!(read("ada", "2", 0).is_question());

@@ -5,9 +5,9 @@
 //! while it runs. docs/guides/envoy.md says how to configure Envoy, and what the descriptors mean.
 
 mod answer;
+mod deadline;
 mod descriptors;
 mod outage;
-mod patience;
 mod reports;
 mod service;
 mod statuses;
@@ -26,10 +26,10 @@ use tonic_health::server::HealthReporter;
 use self::api::service::ratelimit::v3::rate_limit_service_server::{RateLimitServiceServer, SERVICE_NAME};
 pub(crate) use self::descriptors::use_ids;
 use crate::admission::Admission;
+use crate::admission::policy::Latest;
 use crate::app::App;
 use crate::config::Ledger;
 use crate::limits::{ENVOY_CLOSING, ENVOY_MESSAGE_BYTES_MAX, ENVOY_STREAMS_MAX, HANDSHAKES_MAX};
-use crate::policy::Latest;
 use outage::Outage;
 use service::Decisions;
 
@@ -74,7 +74,7 @@ pub(crate) async fn serve(
         }
         outage.watch().await
     };
-    let patience = async {
+    let grace_period = async {
         closed.cancelled().await;
         sleep(ENVOY_CLOSING).await;
     };
@@ -82,7 +82,7 @@ pub(crate) async fn serve(
         served = served => if let Err(error) = served {
             tracing::error!(%error, "the port for Envoy has failed; restart the gateway");
         },
-        () = patience => tracing::debug!("a connection of Envoy is still open and is closed now"),
+        () = grace_period => tracing::debug!("a connection of Envoy is still open and is closed now"),
         never = watch => match never {},
     }
 }

@@ -13,8 +13,8 @@ use holdfast_client::{Client, ReservationId};
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
+use crate::admission::reach::Reach;
 use crate::limits::{ENVOY_CHECK_PAUSE, ENVOY_SILENCE};
-use crate::reach::Reach;
 
 /// Whether the ledger is out of reach for Envoy's port.
 pub(super) struct Outage {

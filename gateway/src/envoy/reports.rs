@@ -6,18 +6,18 @@ use holdfast_proto::ledger::ids::IdempotencyKey;
 use sha2::{Digest, Sha256};
 
 use super::api::service::ratelimit::v3::rate_limit_response::Code;
-use super::descriptors::{Asked, Invalid};
+use super::descriptors::{DescribedRequest, Invalid};
 use super::half;
 use super::outage::Outage;
 use super::service::Undecided;
+use crate::admission::reports::{Booked, Origin, Usage};
 use crate::app::App;
-use crate::reports::{Booked, Origin, Usage};
 
 /// Books a report. Returns `OverLimit` if a limit had nothing left before it.
 ///
 /// # Errors
 /// The report is invalid, or it will be booked later.
-pub(super) async fn book(app: &App, outage: &Outage, asked: &Asked) -> Result<Code, Undecided> {
+pub(super) async fn book(app: &App, outage: &Outage, asked: &DescribedRequest) -> Result<Code, Undecided> {
     let usage = usage(app, asked);
     let request = usage.report.request.clone();
     let booked = match app.reports.book_or_wait(usage).await {
@@ -48,7 +48,7 @@ pub(super) async fn book(app: &App, outage: &Outage, asked: &Asked) -> Result<Co
 }
 
 /// Books a report in the background. `is_cut_off`: the ledger is out of reach.
-pub(super) async fn book_later(app: &App, asked: &Asked, is_cut_off: bool) {
+pub(super) async fn book_later(app: &App, asked: &DescribedRequest, is_cut_off: bool) {
     if is_cut_off {
         set_aside(app, asked);
     }
@@ -56,18 +56,18 @@ pub(super) async fn book_later(app: &App, asked: &Asked, is_cut_off: bool) {
 }
 
 /// A shard must not admit what is used already. It does not book the report, which reaches all limits later.
-fn set_aside(app: &App, asked: &Asked) {
+fn set_aside(app: &App, asked: &DescribedRequest) {
     if let Some(policy) = app.admission.policy() {
         app.shards.set_aside(&policy.shard_subject(&asked.request), asked.request.user.as_ref(), &asked.used);
     }
 }
 
-fn usage(app: &App, asked: &Asked) -> Usage {
+fn usage(app: &App, asked: &DescribedRequest) -> Usage {
     app.reports.usage(Request { amounts: asked.used, ..asked.request.clone() }, key(asked), Origin::Envoy)
 }
 
 /// The same for each repetition of a report, also in earlier releases. `None` if Envoy sends no request id.
-fn key(asked: &Asked) -> Option<IdempotencyKey> {
+fn key(asked: &DescribedRequest) -> Option<IdempotencyKey> {
     let request_id = asked.request_id.as_ref()?;
     let mut hash = Sha256::new();
     hash.update(asked.request.digest());

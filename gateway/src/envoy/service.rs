@@ -20,20 +20,20 @@ use super::answer::{admitted, invalid, refused, unavailable, undecided, without_
 use super::api::service::ratelimit::v3::rate_limit_response::Code;
 use super::api::service::ratelimit::v3::rate_limit_service_server::RateLimitService;
 use super::api::service::ratelimit::v3::{RateLimitRequest, RateLimitResponse};
-use super::descriptors::{Asked, Invalid, Questions};
+use super::deadline::answer_timeout;
+use super::descriptors::{DescribedRequest, Invalid, Questions};
 use super::outage::Outage;
-use super::patience::patience;
 use super::reports;
-use crate::access::check_envoy;
+use crate::admission::policy::Policy;
+use crate::admission::shards::{NotStarted, ShardRun};
 use crate::admission::{Admission, Admitted, AtOnce, Refusal};
 use crate::answer::ErrorAnswer;
 use crate::app::App;
 use crate::config::operation_id;
+use crate::http::access::check_envoy;
 use crate::limits::ENVOY_BOOKING_MAX;
+use crate::log_throttle::LogThrottle;
 use crate::metrics::{Outcome, Reason};
-use crate::notices::Notices;
-use crate::policy::Policy;
-use crate::shards::{NotStarted, ShardRun};
 
 const BOOKED_LATER: &str = "usage that Envoy reported will be booked later";
 
@@ -45,7 +45,7 @@ pub(super) struct Decisions {
     /// Permits for admitted requests. A request holds its permit until it is settled.
     booking: Ceiling,
     questions: Questions,
-    notices: Notices,
+    log_throttle: LogThrottle,
 }
 
 /// Why no limit has decided about a request.
@@ -65,7 +65,7 @@ impl Decisions {
             outage,
             booking,
             questions: Questions::new(),
-            notices: Notices::default(),
+            log_throttle: LogThrottle::default(),
         }
     }
 
@@ -75,10 +75,10 @@ impl Decisions {
         until: Instant,
     ) -> Result<RateLimitResponse, Undecided> {
         let region = self.app.region.clone();
-        let mut asked = Asked::read(&self.app.config.envoy, region, &self.questions, request)
+        let mut asked = DescribedRequest::read(&self.app.config.envoy, region, &self.questions, request)
             .map_err(Undecided::Invalid)?;
-        let place = match self.booking.take(Some(&asked.request.tenant), 1) {
-            Ok(place) => place,
+        let permit = match self.booking.take(Some(&asked.request.tenant), 1) {
+            Ok(permit) => permit,
             Err(full) => {
                 if !asked.reported.is_empty() {
                     reports::book_later(&self.app, &asked, self.outage.lasts().is_some()).await;
@@ -87,24 +87,24 @@ impl Decisions {
             }
         };
         if !asked.reported.is_empty() {
-            return self.report(asked, until, place).await;
+            return self.report(asked, until, permit).await;
         }
         let _slots =
             self.admission.policy().and_then(|policy| self.app.shards.running(&asked.request, &policy));
         if self.outage.lasts().is_some() {
-            return self.without_ledger(&asked, until, place).await;
+            return self.without_ledger(&asked, until, permit).await;
         }
         match self.ask(&mut asked, until).await {
             Ok(admission) => {
                 let answer = admitted(&asked, &admission);
                 self.app.traffic.counted(&asked.request, asked.used);
                 if let Some(reservation) = admission.reservation {
-                    self.book(reservation, (!asked.is_question()).then_some(asked.used), place)?;
+                    self.book(reservation, (!asked.is_question()).then_some(asked.used), permit)?;
                 } else if let Some(at_once) = admission.at_once {
                     let (AtOnce { answer, operation }, used) = (*at_once, asked.used);
                     self.app.tasks.spawn(async move {
                         operation.book(answer.state, used).await;
-                        drop(place);
+                        drop(permit);
                     });
                 }
                 Ok(answer)
@@ -117,7 +117,7 @@ impl Decisions {
             Err(Refusal::Unavailable(why)) => {
                 self.outage.suspect();
                 match self.outage.lasts() {
-                    Some(_) if Instant::now() < until => self.without_ledger(&asked, until, place).await,
+                    Some(_) if Instant::now() < until => self.without_ledger(&asked, until, permit).await,
                     _ => self.without_decision(&asked, why),
                 }
             }
@@ -132,7 +132,7 @@ impl Decisions {
     }
 
     /// Asks the ledger. If the rules version in force does not support a name in the request yet, asks again with ids.
-    async fn ask(&self, asked: &mut Asked, until: Instant) -> Result<Admitted, Refusal> {
+    async fn ask(&self, asked: &mut DescribedRequest, until: Instant) -> Result<Admitted, Refusal> {
         loop {
             match self.ask_once(asked, until).await {
                 Err(Refusal::Invalid(failure))
@@ -142,7 +142,7 @@ impl Decisions {
         }
     }
 
-    async fn ask_once(&self, asked: &Asked, until: Instant) -> Result<Admitted, Refusal> {
+    async fn ask_once(&self, asked: &DescribedRequest, until: Instant) -> Result<Admitted, Refusal> {
         let left = until.saturating_duration_since(Instant::now());
         match !asked.is_question() && self.admission.expects_to_admit(&asked.request) {
             true => self.admission.ask_at_once(&self.app, &asked.request, left).await,
@@ -153,9 +153,9 @@ impl Decisions {
     /// Decides while the ledger is out of reach, as the plan says: by an emergency shard, for example.
     async fn without_ledger(
         &self,
-        asked: &Asked,
+        asked: &DescribedRequest,
         until: Instant,
-        place: Permit,
+        permit: Permit,
     ) -> Result<RateLimitResponse, Undecided> {
         let why = "the ledger is out of reach".to_owned();
         let Some(policy) = self.admission.policy() else { return Err(Undecided::Unavailable(why)) };
@@ -167,14 +167,14 @@ impl Decisions {
         let answer = admitted(asked, &admission);
         // A request with 0 hits uses nothing. Dropping its run returns the amounts to the shard.
         if let Some(run) = admission.shard.take().filter(|_| !asked.is_question()) {
-            self.spend(run, asked.used, until, place).await?;
+            self.spend(run, asked.used, until, permit).await?;
         }
         self.app.traffic.counted(&asked.request, asked.used);
         Ok(answer)
     }
 
     /// The answer if a ceiling of this gateway has refused. In an outage, the plan decides.
-    fn at_ceiling(&self, asked: &Asked, full: Full) -> Result<RateLimitResponse, Undecided> {
+    fn at_ceiling(&self, asked: &DescribedRequest, full: Full) -> Result<RateLimitResponse, Undecided> {
         match full.is_share && self.outage.lasts().is_none() {
             true => self.past_share(asked, &full.into()),
             false => self.without_decision(asked, full.to_string()),
@@ -183,7 +183,11 @@ impl Decisions {
 
     /// Refuses a tenant that has its share, also on an `open` route. Otherwise its own flood would make its requests free. The
     /// shadow lane refuses nobody.
-    fn past_share(&self, asked: &Asked, failure: &Failure) -> Result<RateLimitResponse, Undecided> {
+    fn past_share(
+        &self,
+        asked: &DescribedRequest,
+        failure: &Failure,
+    ) -> Result<RateLimitResponse, Undecided> {
         match self.admission.policy().and_then(|policy| policy.lane(&asked.request)) {
             Some(Lane::Shadow) => self.without_decision(asked, failure.to_string()),
             _ => Ok(undecided(asked.shown.len(), &ErrorAnswer::limiter_busy(failure))),
@@ -192,7 +196,11 @@ impl Decisions {
 
     /// Follows the plan for a request that the ledger has not decided about in time. Uses no shard, since the ledger may still answer
     /// other requests.
-    fn without_decision(&self, asked: &Asked, why: String) -> Result<RateLimitResponse, Undecided> {
+    fn without_decision(
+        &self,
+        asked: &DescribedRequest,
+        why: String,
+    ) -> Result<RateLimitResponse, Undecided> {
         let policy = self.admission.policy().filter(|policy| passes(policy, &asked.request));
         let Some(policy) = policy else { return Err(Undecided::Unavailable(why)) };
         let answer = match policy.lane(&asked.request) {
@@ -214,7 +222,7 @@ impl Decisions {
         &self,
         mut reservation: Reservation,
         used: Option<Amounts>,
-        place: Permit,
+        permit: Permit,
     ) -> Result<(), Undecided> {
         // On an error, dropping the reservation releases it.
         let operation = operation_id(&self.app.config.name, reservation.id())
@@ -228,7 +236,7 @@ impl Decisions {
                     let _ = reservation.release().await;
                 }
             }
-            drop(place);
+            drop(permit);
         });
         Ok(())
     }
@@ -240,7 +248,7 @@ impl Decisions {
         mut run: ShardRun,
         used: Amounts,
         until: Instant,
-        place: Permit,
+        permit: Permit,
     ) -> Result<(), Undecided> {
         let (tell, mut started) = oneshot::channel();
         self.app.tasks.spawn(async move {
@@ -251,7 +259,7 @@ impl Decisions {
                 }
                 Err(why) => drop(tell.send(Err(why))),
             }
-            drop(place);
+            drop(permit);
         });
         let started = match timeout_at(until, &mut started).await {
             Ok(started) => started.ok(),
@@ -276,9 +284,9 @@ impl Decisions {
     /// that has not run yet, the answer still limits it.
     async fn report(
         &self,
-        asked: Asked,
+        asked: DescribedRequest,
         until: Instant,
-        place: Permit,
+        permit: Permit,
     ) -> Result<RateLimitResponse, Undecided> {
         let policy = self.admission.policy();
         let passes = policy.is_some_and(|policy| passes(&policy, &asked.request));
@@ -295,7 +303,7 @@ impl Decisions {
                     Err(Undecided::Unavailable(BOOKED_LATER.to_owned()))
                 }
             };
-            drop((turn, place));
+            drop((turn, permit));
             decided
         });
         match timeout_at(until, decided).await.ok().and_then(Result::ok) {
@@ -312,7 +320,7 @@ impl Decisions {
         let (reason, detail) = (wrong.reason, wrong.detail.as_str());
         self.app.metrics.envoy_invalid.get_or_create(&Reason { reason }).inc();
         let is_allowed = self.app.config.envoy.allow_invalid;
-        if let Some(requests) = self.notices.due(reason) {
+        if let Some(requests) = self.log_throttle.due(reason) {
             let done = if is_allowed { "let through UNCOUNTED" } else { "refused" };
             tracing::warn!(requests, reason, detail, "invalid requests of Envoy were {done}");
         }
@@ -330,7 +338,7 @@ impl Decisions {
         why: String,
     ) -> Result<RateLimitResponse, Status> {
         let is_error = self.app.config.envoy.error_if_unavailable;
-        if let Some(requests) = self.notices.due("unavailable") {
+        if let Some(requests) = self.log_throttle.due("unavailable") {
             let done = match is_error {
                 true => {
                     "got an error, so Envoy lets them through uncounted unless its `failure_mode_deny` is true"
@@ -360,7 +368,7 @@ impl RateLimitService for Decisions {
         &self,
         request: Request<RateLimitRequest>,
     ) -> Result<Response<RateLimitResponse>, Status> {
-        let until = Instant::now() + patience(self.app.config.envoy.deadline_ms, request.metadata());
+        let until = Instant::now() + answer_timeout(self.app.config.envoy.deadline_ms, request.metadata());
         let peer = request.extensions().get::<Caller>().and_then(|caller| caller.peer.as_ref());
         if let Err(refused) = check_envoy(&self.app, request.metadata(), peer).await {
             self.app.metrics.decisions.get_or_create(&Outcome { outcome: "denied" }).inc();

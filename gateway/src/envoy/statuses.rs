@@ -9,7 +9,7 @@ use holdfast_proto::ledger::plan::{Level, Period, Shape};
 
 use super::api::service::ratelimit::v3::rate_limit_response::rate_limit::Unit;
 use super::api::service::ratelimit::v3::rate_limit_response::{Code, DescriptorStatus, RateLimit};
-use crate::policy::Counted;
+use crate::admission::policy::Counted;
 
 /// Returns one status for each descriptor. `shown` has the narrowest level that each descriptor names and the unit that it
 /// counts.

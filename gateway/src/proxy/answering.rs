@@ -18,18 +18,18 @@ use hyper::body::Body as _;
 use serde::de::IgnoredAny;
 use tokio::sync::mpsc;
 
-use super::asked::Key;
+use super::coalesce::Coalesced;
 use super::exchange::{Caller, Counted};
-use super::gathered::Gathered;
-use super::headers::for_caller;
 use super::replay::Replays;
+use super::request::Key;
 use super::stored::TenantIds;
-use super::within::within;
 use crate::answer::{ErrorAnswer, Standing};
 use crate::app::App;
 use crate::config::Upstream;
-use crate::limits::DONE_PATIENCE;
-use crate::openai::{Events, Seen};
+use crate::lazy_timeout::lazy_timeout;
+use crate::limits::DONE_TIMEOUT;
+use crate::llm::{Events, Seen};
+use crate::upstream::headers::for_caller;
 
 /// A part of a body, or an error if the body ends too early.
 pub(super) type Part = Result<Bytes, std::io::Error>;
@@ -151,9 +151,9 @@ impl Answering {
     }
 
     /// Records which upstream answers, by its index in the configuration.
-    pub(super) fn answered_by(&mut self, place: usize) {
+    pub(super) fn answered_by(&mut self, index: usize) {
         if let Some(ids) = &mut self.ids {
-            ids.answered_by(place);
+            ids.answered_by(index);
         }
     }
 
@@ -226,11 +226,11 @@ impl Answering {
         let (mut events, mut seen) = (Events::default(), Seen::default());
         let mut rest = BytesMut::new();
         let mut first_token = None;
-        let mut body = Gathered::new(body);
+        let mut body = Coalesced::new(body);
         let is_whole = loop {
             let frame = tokio::select! {
                 biased;
-                frame = within(pause, body.next()) => frame,
+                frame = lazy_timeout(pause, body.next()) => frame,
                 () = parts.closed(), if !is_background || seen.response.is_some() => break false,
                 () = app.cut.cancelled() => break false,
             };
@@ -268,14 +268,18 @@ impl Answering {
             }
             let is_needed = is_background && seen.response.is_none();
             if !part.is_empty()
-                && !matches!(within(unread, parts.send(Ok(self.tagged(part.freeze())))).await, Ok(Ok(())))
+                && !matches!(
+                    lazy_timeout(unread, parts.send(Ok(self.tagged(part.freeze())))).await,
+                    Ok(Ok(()))
+                )
                 && !is_needed
             {
                 return Passed { seen, rest: Bytes::new(), is_whole: false, first_token };
             }
             if seen.done {
                 // The body usually ends right after this. Reading its end allows the connection to be used again.
-                let _ = within(DONE_PATIENCE, async { while let Some(Ok(_)) = body.next().await {} }).await;
+                let _ =
+                    lazy_timeout(DONE_TIMEOUT, async { while let Some(Ok(_)) = body.next().await {} }).await;
                 break true;
             }
         };
@@ -300,7 +304,7 @@ pub(super) async fn collect(mut body: PooledBody, bounds: &Upstream) -> Result<B
     let pause = Duration::from_millis(bounds.pause_ms);
     let mut whole = BytesMut::new();
     loop {
-        match within(pause, body.frame()).await {
+        match lazy_timeout(pause, body.frame()).await {
             Ok(None) => return Ok(whole.freeze()),
             Ok(Some(Ok(frame))) => whole.extend_from_slice(frame.data_ref().map_or(&[][..], |data| data)),
             Ok(Some(Err(error))) => return Err(with_causes(&error)),

@@ -11,9 +11,10 @@ use holdfast_client::{Amounts, Unit};
 use super::answering::Last;
 use super::exchange::Caller;
 use super::job::Job;
-use super::outgoing::{Added, Outgoing, Takes};
-use super::places::UpstreamSlot;
-use super::upstream::Upstream;
+use super::outgoing::{Added, Outgoing};
+use crate::upstream::Takes;
+use crate::upstream::Upstream;
+use crate::upstream::UpstreamSlot;
 
 /// The end of an attempt at one upstream.
 pub(super) struct Attempt {
@@ -56,16 +57,16 @@ impl Job {
     /// Sends the request and passes the answer on. Returns how the operation ended, and what the caller still has to get.
     pub(super) async fn forward(
         &mut self,
-        mut place: UpstreamSlot,
+        mut current: UpstreamSlot,
         mut caller: Caller,
     ) -> (OperationEnd, Last) {
         if self.lists_models() {
-            return Box::pin(self.list_models(place, caller)).await;
+            return Box::pin(self.list_models(current, caller)).await;
         }
         loop {
-            let UpstreamSlot { upstream, slot } = place;
+            let UpstreamSlot { upstream, slot } = current;
             let Attempt { outcome, ending, mut last } = self.attempt(&upstream, caller).await;
-            slot.finish(ending.actual.get(Unit::Tokens).unwrap_or(self.asked.estimate.total()).max(1));
+            slot.finish(ending.actual.get(Unit::Tokens).unwrap_or(self.parsed.estimate.total()).max(1));
             if let Some(name) = upstream.label() {
                 self.app.metrics.count_attempt(name, outcome.label());
             }
@@ -79,7 +80,7 @@ impl Job {
                     if !(OF_ACCOUNT.contains(&word) && upstream.has_key_of(&self.tenant)) {
                         upstream.failed();
                     }
-                    self.next_place(ending.estimated, &mut last).await
+                    self.next_slot(ending.estimated, &mut last).await
                 }
                 _ => None,
             };
@@ -90,7 +91,7 @@ impl Job {
                 next = next.upstream.label(),
                 "the request goes to the next upstream"
             );
-            (place, caller) = (next, waiting);
+            (current, caller) = (next, waiting);
         }
     }
 
@@ -104,7 +105,7 @@ impl Job {
         let mut corrected = None;
         loop {
             let body = self.body.for_upstream(takes);
-            if self.places.is_empty() && added == Added::default() {
+            if self.candidates.is_empty() && added == Added::default() {
                 // The body is not sent again, so its memory is freed right after sending.
                 self.body = Outgoing::default();
             }
@@ -123,8 +124,8 @@ impl Job {
     /// Waits for a slot at the next upstream. `None` if the request must not go on, or if nobody waits for it any more.
     ///
     /// `may_run`: the upstream that has failed may still work on the request.
-    async fn next_place(&mut self, may_run: bool, last: &mut Last) -> Option<UpstreamSlot> {
-        if self.places.is_empty() || (may_run && !self.may_run_twice) {
+    async fn next_slot(&mut self, may_run: bool, last: &mut Last) -> Option<UpstreamSlot> {
+        if self.candidates.is_empty() || (may_run && !self.may_run_twice) {
             return None;
         }
         let app = Arc::clone(&self.app);
@@ -132,7 +133,7 @@ impl Job {
             biased;
             () = last.hung_up() => None,
             () = app.cut.cancelled() => None,
-            place = self.places.next() => place.ok(),
+            slot = self.candidates.next() => slot.ok(),
         }
     }
 

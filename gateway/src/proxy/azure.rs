@@ -18,7 +18,7 @@ use percent_encoding::percent_decode_str;
 
 use super::path::{is_plain, maker_of};
 use crate::config::PathRule;
-use crate::openai::Body;
+use crate::llm::Body;
 
 /// The maximum number of segments of a deployment's name. At Azure it has one, but models of other providers have names such as
 /// `org/model`.

@@ -7,6 +7,7 @@ use std::time::Duration;
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use axum::response::Response;
+use holdfast_ceiling::Permit;
 use holdfast_client::core::wallet::NamedRun;
 use holdfast_client::{CallError, Reservation, Turn};
 use holdfast_proto::ledger::command;
@@ -14,24 +15,24 @@ use holdfast_proto::ledger::ids::OperationId;
 use holdfast_proto::ledger::plan::{Price, Route};
 use tokio::sync::oneshot;
 
+use super::KeyInUse;
 use super::answering::Answering;
-use super::asked::{self, Key, ParsedRequest};
 use super::job::Job;
 use super::outgoing::Outgoing;
-use super::places::{FreeSlot, Places, UpstreamSlot, busy};
+use super::request::{self, Key, ParsedRequest};
 use super::stored::TenantIds;
 use super::tally::UsageTally;
-use super::upstream::Upstream;
-use super::{KeyInUse, Room};
 use crate::admission::Admitted;
+use crate::admission::journal::JournalError;
+use crate::admission::operations::{NotBegun, Running};
+use crate::admission::shards::{NotStarted, ShardRun};
 use crate::answer::{ErrorAnswer, Standing, Style};
 use crate::app::App;
 use crate::config::Dialect;
-use crate::journal::JournalError;
 use crate::limits::RENEW_PAUSE_MIN;
-use crate::openai::{bound_completion, degrade};
-use crate::operations::{NotBegun, Running};
-use crate::shards::{NotStarted, ShardRun};
+use crate::llm::{bound_completion, degrade};
+use crate::upstream::Upstream;
+use crate::upstream::{Candidates, FreeSlot, UpstreamSlot, busy};
 
 /// Receives the answer, or the reason why there is none.
 pub(super) type Caller = oneshot::Sender<Result<Response, ErrorAnswer>>;
@@ -40,7 +41,7 @@ pub(super) type Caller = oneshot::Sender<Result<Response, ErrorAnswer>>;
 pub(super) struct Exchange {
     pub(super) app: Arc<App>,
     pub(super) head: Parts,
-    pub(super) asked: ParsedRequest,
+    pub(super) parsed: ParsedRequest,
     pub(super) request: command::Request,
     /// The API that the request belongs to.
     pub(super) dialect: Dialect,
@@ -53,12 +54,12 @@ pub(super) struct Exchange {
     pub(super) admitted: Admitted,
     pub(super) key: Option<Key>,
     /// The digest by which the gateway recognises a repeated request.
-    pub(super) question: u128,
+    pub(super) fingerprint: u128,
     /// The tags of the tenant's ids, if the request is about objects that the provider stores.
     pub(super) ids: Option<TenantIds>,
     pub(super) in_progress: KeyInUse,
     /// The memory that the body takes until it is sent.
-    pub(super) room: Option<Room>,
+    pub(super) memory: Option<Permit>,
 }
 
 impl Exchange {
@@ -66,7 +67,7 @@ impl Exchange {
     pub(super) async fn run(mut self: Box<Self>, mut caller: Caller) {
         let _in_progress = self.in_progress.take();
         match self.prepare(&mut caller).await {
-            Ok(Some((mut job, counted, place))) => job.run(counted, place, caller).await,
+            Ok(Some((mut job, counted, slot))) => job.run(counted, slot, caller).await,
             Ok(None) => {}
             Err(problem) => drop(caller.send(Err(problem))),
         }
@@ -78,50 +79,51 @@ impl Exchange {
         caller: &mut Caller,
     ) -> Result<Option<(Box<Job>, Counted, UpstreamSlot)>, ErrorAnswer> {
         let standing = standing(&self.admitted, &self.request);
-        let mut standing = standing.in_style(Style::of(self.asked.form));
+        let mut standing = standing.in_style(Style::of(self.parsed.form));
         let policy = Arc::clone(&self.admitted.policy);
         // `None` if a newer plan has the route and this gateway does not know that plan yet.
         let route = policy.route_for(&self.request);
         self.make_do(&mut standing)?;
         self.degrade(route)?;
-        let may_run_twice = self.asked.may_run_twice(&self.head.method);
-        let body = Outgoing::take(&mut self.asked)?;
-        let mut places = self.places(route);
-        let place = match places.next_with(self.free.take()) {
-            Some(place) => Some(place),
-            None => Box::pin(self.turn(&mut places, route, caller)).await.transpose()?,
+        let may_run_twice = self.parsed.may_run_twice(&self.head.method);
+        let body = Outgoing::take(&mut self.parsed)?;
+        let mut candidates = self.candidates(route);
+        let slot = match candidates.next_with(self.free.take()) {
+            Some(slot) => Some(slot),
+            None => Box::pin(self.turn(&mut candidates, route, caller)).await.transpose()?,
         };
-        let Some(place) = place else { return Ok(None) };
+        let Some(slot) = slot else { return Ok(None) };
         let running = self.begin(route).await?;
-        let Exchange { app, head, asked, request, dialect, price, key, question, ids, room, .. } = *self;
-        let of_model = || policy.price(asked.model.as_ref().map_or("", |model| model.as_str()));
+        let Exchange { app, head, parsed, request, dialect, price, key, fingerprint, ids, memory, .. } =
+            *self;
+        let of_model = || policy.price(parsed.model.as_ref().map_or("", |model| model.as_str()));
         let job = Box::new(Job {
-            tally: UsageTally::new(request.tenant.clone(), &asked, price, of_model),
+            tally: UsageTally::new(request.tenant.clone(), &parsed, price, of_model),
             app,
             head,
-            asked,
+            parsed,
             tenant: request.tenant,
             dialect,
-            question,
+            fingerprint,
             hides_usage: body.hides_usage,
             body,
             answering: Answering::new(standing, &running, key, ids),
-            room,
-            places,
+            memory,
+            candidates,
             may_run_twice,
             may_run: false,
             background: None,
         });
-        Ok(Some((job, running, place)))
+        Ok(Some((job, running, slot)))
     }
 
     /// If fewer tokens were granted than the request asks for, shortens the completion to them.
     fn make_do(&mut self, standing: &mut Standing) -> Result<(), ErrorAnswer> {
         let granted = self.admitted.reserved().filter(|_| !self.request.minimum.is_empty());
-        if let Some(most) = granted.and_then(|granted| self.asked.granted(granted, self.price.as_deref()))
-            && let Some(body) = &mut self.asked.body
+        if let Some(most) = granted.and_then(|granted| self.parsed.granted(granted, self.price.as_deref()))
+            && let Some(body) = &mut self.parsed.body
         {
-            bound_completion(self.asked.form, body, most)?;
+            bound_completion(self.parsed.form, body, most)?;
             standing.granted(most);
         }
         Ok(())
@@ -130,47 +132,47 @@ impl Exchange {
     /// Rewrites the request to a cheaper one, if the plan says so for its tier.
     fn degrade(&mut self, route: Option<&Route>) -> Result<(), ErrorAnswer> {
         let rewrite = route.and_then(|route| route.degrade.at(self.admitted.tier()));
-        let (Some(rewrite), Some(body)) = (rewrite, &mut self.asked.body) else { return Ok(()) };
-        let Some(model) = degrade(self.asked.form, body, rewrite)? else { return Ok(()) };
+        let (Some(rewrite), Some(body)) = (rewrite, &mut self.parsed.body) else { return Ok(()) };
+        let Some(model) = degrade(self.parsed.form, body, rewrite)? else { return Ok(()) };
         let home = self.ids.as_ref().map(|ids| ids.home).unwrap_or_default();
         let Ok(upstreams) = self.app.upstreams.for_model(self.dialect, &model, home) else {
             tracing::warn!(
                 model,
                 "the plan degrades a request to a model that no upstream takes for it; the request keeps its own"
             );
-            body.set("model", &self.asked.model.as_ref().map(|model| model.as_str()));
+            body.set("model", &self.parsed.model.as_ref().map(|model| model.as_str()));
             return Ok(());
         };
         self.upstreams = upstreams;
         if let (Some(price), Some(cheaper)) = (&mut self.price, self.admitted.policy.price(&model)) {
             *price = cheaper;
         }
-        self.asked.model = model.parse().ok();
+        self.parsed.model = model.parse().ok();
         Ok(())
     }
 
     /// The upstreams for the request, with the data that their schedulers need.
-    fn places(&mut self, route: Option<&Route>) -> Places {
+    fn candidates(&mut self, route: Option<&Route>) -> Candidates {
         let turn = Turn {
             tenant: self.request.tenant.clone(),
             weight: self.admitted.policy.weight(&self.request.tenant),
             priority: route.map_or(0, |route| route.priority),
-            cost: self.asked.estimate.total().max(1),
+            cost: self.parsed.estimate.total().max(1),
         };
-        Places::new(std::mem::take(&mut self.upstreams), turn)
+        Candidates::new(std::mem::take(&mut self.upstreams), turn)
     }
 
     /// Waits for a slot upstream. `None`: the caller has hung up, and dropping the reservation releases it.
     async fn turn(
         &mut self,
-        places: &mut Places,
+        candidates: &mut Candidates,
         route: Option<&Route>,
         caller: &mut Caller,
     ) -> Option<Result<UpstreamSlot, ErrorAnswer>> {
         let Exchange { app, admitted, .. } = self;
         tokio::select! {
             biased;
-            place = places.next() => Some(place),
+            slot = candidates.next() => Some(slot),
             () = keep(&mut admitted.reservation, route) => Some(Err(busy("the hold ended before its turn came"))),
             () = app.cut.cancelled() => Some(Err(stopping())),
             () = caller.closed() => None,
@@ -222,7 +224,7 @@ impl Exchange {
     /// The operation id: gateway, reservation, and a digest of the request if it has an idempotency key. With the digest, every
     /// gateway can tell whether another request with this key has the same content.
     fn operation(&self, reservation: &Reservation) -> Result<OperationId, ErrorAnswer> {
-        let content = self.key.map(|key| format!("/{}", asked::hex(&key.content))).unwrap_or_default();
+        let content = self.key.map(|key| format!("/{}", request::hex(&key.content))).unwrap_or_default();
         let operation = format!("{}/{}{content}", self.app.config.name, reservation.id());
         operation.parse().map_err(|error| ErrorAnswer::invalid(&format!("operation {error}")))
     }

@@ -11,6 +11,7 @@ use axum::http::header::{CONTENT_ENCODING, CONTENT_TYPE, HeaderMap, RETRY_AFTER}
 use axum::http::request::Parts;
 use axum::response::Response;
 use bytes::Bytes;
+use holdfast_ceiling::Permit;
 use holdfast_client::core::OperationEnd;
 use holdfast_client::{Amounts, TenantId};
 use holdfast_https::PooledBody;
@@ -18,40 +19,41 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use super::answering::{Answering, Last, Part, collect};
-use super::asked::ParsedRequest;
 use super::attempts::{Attempt, Outcome};
 use super::background::{self, RunsAt};
 use super::exchange::{Caller, Counted, stopping};
-use super::outgoing::{Outgoing, Takes};
-use super::places::{Places, UpstreamSlot};
+use super::outgoing::Outgoing;
+use super::request::ParsedRequest;
 use super::tally::UsageTally;
-use super::upstream::{NoAnswer, Upstream};
-use super::{Room, refused};
+use super::upstream_errors;
 use crate::answer::ErrorAnswer;
 use crate::app::App;
 use crate::config::Dialect;
-use crate::gen_ai::provider_of;
 use crate::limits::ANSWER_PARTS_WAITING;
-use crate::openai::{Form, ResponseState, is_error};
+use crate::llm::{Form, ResponseState, is_error};
+use crate::metrics::gen_ai::provider_of;
+use crate::upstream::Takes;
+use crate::upstream::{Candidates, UpstreamSlot};
+use crate::upstream::{NoAnswer, Upstream};
 
 /// A request that runs upstream.
 pub(super) struct Job {
     pub(super) app: Arc<App>,
     pub(super) head: Parts,
-    pub(super) asked: ParsedRequest,
+    pub(super) parsed: ParsedRequest,
     pub(super) tenant: TenantId,
     /// The API of the request.
     pub(super) dialect: Dialect,
     /// The digest by which the gateway recognises a repeated request.
-    pub(super) question: u128,
+    pub(super) fingerprint: u128,
     pub(super) body: Outgoing,
     /// True if the gateway added the request for usage data to a stream. The caller did not ask for them and must not see them.
     pub(super) hides_usage: bool,
     pub(super) answering: Answering,
     /// The memory that the body takes until it is sent.
-    pub(super) room: Option<Room>,
+    pub(super) memory: Option<Permit>,
     /// The upstreams that can be asked if the first one fails.
-    pub(super) places: Places,
+    pub(super) candidates: Candidates,
     /// Whether it does no harm if two upstreams run the request.
     pub(super) may_run_twice: bool,
     /// Whether an upstream that has failed may still work on the request.
@@ -63,29 +65,34 @@ pub(super) struct Job {
 
 impl Job {
     /// Runs the request to its end, also if the caller hangs up.
-    pub(super) async fn run(&mut self, counted: Counted, place: UpstreamSlot, caller: Caller) {
+    pub(super) async fn run(&mut self, counted: Counted, slot: UpstreamSlot, caller: Caller) {
         let app = Arc::clone(&self.app);
         let began = Instant::now();
         app.metrics.running.inc();
         let (mut ending, last) = match &counted {
-            Counted::Not | Counted::ByShard(_) => self.forward(place, caller).await,
+            Counted::Not | Counted::ByShard(_) => self.forward(slot, caller).await,
             Counted::ByLedger(running) => tokio::select! {
-                ended = self.forward(place, caller) => ended,
+                ended = self.forward(slot, caller) => ended,
                 never = app.operations.renew(running.id(), running.usage_deadline_ms()) => match never {},
             },
         };
         app.metrics.running.dec();
         app.metrics.count(last.outcome());
         if let Some(runs_at) = self.background.take() {
-            app.replays.has_answer(self.question);
+            app.replays.has_answer(self.fingerprint);
             // Write the response to the journal before the caller learns its id.
             Box::pin(background::follow(&app, counted, self.tally.clone(), runs_at)).await;
             return last.deliver(&self.answering, &app.replays, &self.tenant).await;
         }
         if !last.is_unanswered() {
-            app.replays.has_answer(self.question);
+            app.replays.has_answer(self.fingerprint);
         } else if ending.estimated
-            && app.replays.left_unanswered(&self.tenant, self.question, began, is_retry(&self.head.headers))
+            && app.replays.left_unanswered(
+                &self.tenant,
+                self.fingerprint,
+                began,
+                is_retry(&self.head.headers),
+            )
         {
             // This request was already charged with the amounts that an earlier attempt held.
             ending = OperationEnd::guessed(self.tally.zero_tokens());
@@ -106,7 +113,7 @@ impl Job {
 
     /// The model that answers, or an empty text.
     pub(super) fn model(&self) -> &str {
-        self.asked.model.as_ref().map_or("", |model| model.as_str())
+        self.parsed.model.as_ref().map_or("", |model| model.as_str())
     }
 
     /// Sends the request to an upstream once, and passes the answer on. `corrected` is set if the upstream refused an earlier
@@ -128,13 +135,13 @@ impl Job {
         }
         let began = Instant::now();
         let first_byte = Duration::from_millis(upstream.config.first_byte_ms);
-        self.tally.provider = upstream.provider.unwrap_or_else(|| provider_of(self.asked.form));
+        self.tally.provider = upstream.provider.unwrap_or_else(|| provider_of(self.parsed.form));
         let sent = tokio::select! {
             biased;
             sent = timeout(first_byte, upstream.send(&self.head, body, &self.tenant, self.dialect)) => sent,
             // The request may still run upstream, and its usage is unknown. The gateway can ask for a background response, but only
             // by the id in its answer.
-            () = caller.closed(), if !self.asked.is_background => {
+            () = caller.closed(), if !self.parsed.is_background => {
                 return Outcome::GivenUp.with((OperationEnd::guessed(Amounts::NONE), Last::Nobody));
             }
             () = app.cut.cancelled() => return Outcome::GivenUp.with(may_run(caller, stopping())),
@@ -165,11 +172,11 @@ impl Job {
             upstream.log_refused_key(&self.tenant, status);
         }
         if let Some(problem) = problem_of(&answer, self.may_run) {
-            let problem = Box::pin(refused::explain(problem, answer, upstream)).await;
+            let problem = Box::pin(upstream_errors::explain(problem, answer, upstream)).await;
             let end = if is_lost(status) { may_run(caller, problem) } else { unused(caller, problem) };
             return Outcome::Failed(failure(status)).with(end);
         }
-        self.answering.answered_by(upstream.place);
+        self.answering.answered_by(upstream.index);
         if !status.is_success() {
             return self.whole(answer, caller, upstream).await;
         }
@@ -178,9 +185,9 @@ impl Job {
         }
         let kind = answer.headers().get(CONTENT_TYPE).map(|value| value.as_bytes());
         let is_stream = kind.is_some_and(|kind| kind.starts_with(b"text/event-stream"));
-        if is_stream || self.places.is_empty() || !self.may_run_twice {
+        if is_stream || self.candidates.is_empty() || !self.may_run_twice {
             // The body is not sent again, so its memory is free.
-            (self.body, self.room) = (Outgoing::default(), None);
+            (self.body, self.memory) = (Outgoing::default(), None);
         }
         if is_stream {
             upstream.answered();
@@ -204,7 +211,7 @@ impl Job {
         let body = tokio::select! {
             biased;
             body = collect(body, &upstream.config) => body,
-            () = caller.closed(), if !self.asked.is_background => {
+            () = caller.closed(), if !self.parsed.is_background => {
                 let ending = refused.unwrap_or(OperationEnd::guessed(Amounts::NONE));
                 return Outcome::GivenUp.with((ending, Last::Nobody));
             }
@@ -229,7 +236,7 @@ impl Job {
             }
         };
         if refused.is_some() {
-            refused::log(head.status, &body, upstream);
+            upstream_errors::log(head.status, &body, upstream);
         }
         let is_forbidden = head.status == StatusCode::FORBIDDEN;
         if is_forbidden && !is_error(&body) {
@@ -237,13 +244,13 @@ impl Job {
         }
         let ending = match refused {
             Some(refused) => refused,
-            None if self.asked.form == Form::Plain => {
-                Box::pin(background::told(&app, upstream.place, &self.head.uri, &body)).await;
+            None if self.parsed.form == Form::Plain => {
+                Box::pin(background::told(&app, upstream.index, &self.head.uri, &body)).await;
                 OperationEnd::used(Amounts::NONE)
             }
             None => {
                 let state =
-                    if self.asked.form == Form::Responses { ResponseState::read(&body) } else { None };
+                    if self.parsed.form == Form::Responses { ResponseState::read(&body) } else { None };
                 let running = state.filter(ResponseState::is_running);
                 self.background = running.and_then(|state| RunsAt::of(upstream, &self.head.uri, &state.id));
                 self.tally.ending_of(&body)
@@ -269,7 +276,7 @@ impl Job {
         let is_encoded = head.headers.contains_key(CONTENT_ENCODING);
         let (parts, waiting) = mpsc::channel::<Part>(ANSWER_PARTS_WAITING);
         let response = self.answering.streamed(head.status, &head.headers, waiting);
-        let is_background = self.asked.is_background;
+        let is_background = self.parsed.is_background;
         if caller.send(Ok(response)).is_err() && !is_background {
             return (OperationEnd::guessed(Amounts::NONE), Last::Nobody);
         }
@@ -279,10 +286,10 @@ impl Job {
             self.answering.pass_on(body, &parts, hides_usage, is_background, &upstream.config, &app);
         let passed = passing.await;
         self.tally.first_token = passed.first_token;
-        let mut ending = match self.asked.form {
+        let mut ending = match self.parsed.form {
             // The request reserved no tokens, so the ledger would refuse token usage.
             Form::Plain => {
-                Box::pin(background::told_by_stream(&app, upstream.place, &self.head.uri, &passed.seen))
+                Box::pin(background::told_by_stream(&app, upstream.index, &self.head.uri, &passed.seen))
                     .await;
                 OperationEnd::used(Amounts::NONE)
             }

@@ -1,28 +1,21 @@
 //! Forwarded requests: identify the caller, estimate, reserve, wait for a slot, forward, and settle.
 
 mod answering;
-mod asked;
 mod attempts;
 mod azure;
 mod background;
+mod coalesce;
 mod exchange;
-mod gathered;
-mod headers;
 mod job;
 mod models;
 mod outgoing;
 mod path;
-mod places;
-mod refused;
 mod replay;
-mod scan_ids;
+mod request;
 mod stored;
-mod tags;
 mod tally;
 mod trace;
-mod upstream;
-mod upstreams;
-mod within;
+mod upstream_errors;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -45,31 +38,31 @@ use tokio::time::Instant;
 use tracing::Instrument;
 
 use crate::admission::Admitted;
-use crate::answer::{ErrorAnswer, Style};
+use crate::admission::policy::{Cost, Policy};
+use crate::answer::{ErrorAnswer, Style, shown};
 use crate::app::App;
 use crate::config::{Dialect, PathRule, Requests};
-use crate::door;
+use crate::http::listener;
 use crate::identity::Caller;
+use crate::lazy_timeout::lazy_timeout;
 use crate::limits::KEY_TRIES_MAX;
-use crate::openai::Form;
-use crate::policy::{Cost, Policy};
-use asked::{Key, ParsedRequest};
+use crate::llm::Form;
+use crate::upstream::{self, FreeSlot, Target};
 use exchange::Exchange;
-use places::FreeSlot;
 use replay::{Begun, InProgress};
-use within::within;
+use request::{Key, ParsedRequest};
 
 pub(crate) use azure::make_usual;
 pub(crate) use background::{Background, resume};
 pub(crate) use exchange::standing;
-pub(crate) use path::{right_path, shown, stored_rule};
+pub(crate) use path::{right_path, stored_rule};
 pub(crate) use replay::Replays;
-pub(crate) use upstreams::Upstreams;
+pub(crate) use stored::StoredIds;
 
 /// Answers a request to a forwarded path.
 pub(crate) async fn forward(app: Arc<App>, rule: &PathRule, request: Request) -> Response {
     let span = trace::span(request.headers());
-    let dialect = upstreams::dialect_of(rule, request.headers());
+    let dialect = upstream::dialect_of(rule, request.headers());
     match Box::pin(handle(&app, rule, dialect, request)).instrument(span).await {
         Ok(response) => response,
         Err(problem) => {
@@ -88,9 +81,9 @@ async fn handle(
 ) -> Result<Response, ErrorAnswer> {
     let (mut head, body) = request.into_parts();
     if !path::is_plain(head.uri.path()) {
-        let asked = path::shown(head.uri.path());
+        let path = shown(head.uri.path());
         return Err(ErrorAnswer::invalid(&format!(
-            "the path {asked} has empty, `.` or `..` segments; remove them"
+            "the path {path} has empty, `.` or `..` segments; remove them"
         )));
     }
     let caller = app.credentials.caller(&head.headers, head.extensions.get()).await?;
@@ -98,28 +91,36 @@ async fn handle(
         let detail = "the credential is not a tenant's; use a tenant's credential (in dev mode: X-Tenant)";
         return Err(ErrorAnswer::new(StatusCode::FORBIDDEN, "no_tenant", detail));
     };
-    door::seat(&mut head.extensions, &caller)?;
-    let mut ids = app.upstreams.stored_ids.of(tenant, rule.form, head.uri.path());
+    listener::seat(&mut head.extensions, &caller)?;
+    let mut ids = app.stored_ids.of(tenant, rule.form, head.uri.path());
     if let Some(ids) = &mut ids {
         head.uri = ids.address(&head.uri)?;
     }
     if rule.form != Form::Plain || ids.is_some() {
         check_encoding(&head.headers)?;
     }
-    let (bytes, room) = arrive(app, tenant, body).await?;
+    let (bytes, memory) = arrive(app, tenant, body).await?;
     let bytes = azure::with_model(&head, bytes);
     let user_name = user.as_ref().map_or("", |user| user.as_str());
     let whose = [tenant.as_str(), user_name, rule.path.as_str()];
     let key = Key::read(&head, &whose, &bytes)?;
-    let question = asked::question(&head, &whose, &bytes);
-    let mut asked =
+    let fingerprint = request::fingerprint(&head, &whose, &bytes);
+    let mut parsed =
         ParsedRequest::read(rule.form, &head.headers, bytes, app.config.requests.completion_tokens)?;
-    asked.take_at_least(rule.min_tokens);
+    parsed.take_at_least(rule.min_tokens);
     if let Some(ids) = &mut ids {
-        ids.claim(&mut asked)?;
+        ids.claim(&mut parsed)?;
     }
     let home = ids.as_ref().map(|ids| ids.home).unwrap_or_default();
-    let upstreams = app.upstreams.for_request(&app.config, dialect, head.uri.path(), &asked, home)?;
+    let target = Target {
+        dialect,
+        path: head.uri.path(),
+        form: parsed.form,
+        model: parsed.model.as_ref(),
+        body: &parsed.bytes,
+        home,
+    };
+    let upstreams = app.upstreams.for_request(&app.config, target)?;
     let policy = app
         .admission
         .awaited_policy()
@@ -130,7 +131,7 @@ async fn handle(
         tenant: tenant.clone(),
         user: user.clone(),
         route,
-        model: asked.model.clone(),
+        model: parsed.model.clone(),
         region: app.region.clone(),
         amounts: Amounts::NONE,
         minimum: Amounts::NONE,
@@ -138,14 +139,14 @@ async fn handle(
     };
     check_estimator(app, &policy, &request)?;
     let price = price_of(&policy, &request, rule.form != Form::Plain)?;
-    (request.amounts, request.minimum) = (asked.amounts(price.as_deref()), asked.minimum(price.as_deref()));
+    (request.amounts, request.minimum) = (parsed.amounts(price.as_deref()), parsed.minimum(price.as_deref()));
     let in_progress = match key.map(|key| app.replays.begin(key)).transpose()? {
         None => None,
         Some(Begun::Now(in_progress)) => Some(in_progress),
         Some(Begun::Answered(response)) => return Ok(response),
     };
-    if asked.is_background {
-        app.background.check_room(tenant).map_err(ErrorAnswer::gateway_busy)?;
+    if parsed.is_background {
+        app.background.check_capacity(tenant).map_err(ErrorAnswer::gateway_busy)?;
     }
     let first = upstreams.first().filter(|_| may_start_at_once(app, &policy, &request, key));
     let free = first.and_then(FreeSlot::at);
@@ -156,15 +157,15 @@ async fn handle(
         }
         None => Box::pin(admit(app, &request, key)).await,
     };
-    let admitted = admitted.map_err(|problem| match problem.room() {
-        Some(room) => problem.with_help(&asked.size_help(room, price.as_deref())),
+    let admitted = admitted.map_err(|problem| match problem.remaining() {
+        Some(remaining) => problem.with_help(&parsed.size_help(remaining, price.as_deref())),
         None => problem,
     })?;
     let slots = app.shards.running(&request, &policy);
     let exchange = Box::new(Exchange {
         app: Arc::clone(app),
         head,
-        asked,
+        parsed,
         request,
         dialect,
         upstreams,
@@ -172,10 +173,10 @@ async fn handle(
         price,
         admitted,
         key,
-        question,
+        fingerprint,
         ids,
         in_progress,
-        room: Some(room),
+        memory: Some(memory),
     });
     // The exchange continues if the caller hangs up, since what runs has to be settled.
     let (answer, answered) = oneshot::channel();
@@ -235,11 +236,9 @@ fn price_of(
     }
 }
 
-/// The memory that a body takes until it is forwarded.
-type Room = Permit;
-
-/// Reads the whole body, within its limits. Takes memory for the bytes that have arrived, not for the announced length.
-async fn arrive(app: &App, tenant: &TenantId, mut body: Body) -> Result<(Bytes, Room), ErrorAnswer> {
+/// Reads the whole body, within its limits. The permit is for the memory of the bytes that have arrived, not for the announced
+/// length.
+async fn arrive(app: &App, tenant: &TenantId, mut body: Body) -> Result<(Bytes, Permit), ErrorAnswer> {
     let Requests { body_bytes_max, arrival_ms, .. } = app.config.requests;
     let too_large = || {
         let detail = format!("the body is too large: it has more than {body_bytes_max} bytes");
@@ -249,23 +248,23 @@ async fn arrive(app: &App, tenant: &TenantId, mut body: Body) -> Result<(Bytes, 
         return Err(too_large());
     }
     let until = Instant::now() + Duration::from_millis(arrival_ms);
-    let (mut whole, mut room) = (BytesMut::new(), app.room.nothing(Some(tenant)));
+    let (mut whole, mut memory) = (BytesMut::new(), app.body_memory.nothing(Some(tenant)));
     loop {
-        let frame = within(until - Instant::now(), body.frame()).await.map_err(|_| {
+        let frame = lazy_timeout(until - Instant::now(), body.frame()).await.map_err(|_| {
             ErrorAnswer::new(StatusCode::REQUEST_TIMEOUT, "body_too_slow", "the body did not arrive in time")
         })?;
-        let Some(frame) = frame else { return Ok((whole.freeze(), room)) };
+        let Some(frame) = frame else { return Ok((whole.freeze(), memory)) };
         let broken = |error| ErrorAnswer::invalid(&format!("the body did not arrive completely: {error}"));
         let Ok(data) = frame.map_err(broken)?.into_data() else { continue };
         let length = (whole.len() + data.len()) as u64;
         if length > body_bytes_max {
             return Err(too_large());
         }
-        let grown = within(until - Instant::now(), room.grow(data.len() as u64)).await;
-        grown.unwrap_or_else(|_| Err(app.room.no_room())).map_err(ErrorAnswer::gateway_busy)?;
+        let grown = lazy_timeout(until - Instant::now(), memory.grow(data.len() as u64)).await;
+        grown.unwrap_or_else(|_| Err(app.body_memory.no_room())).map_err(ErrorAnswer::gateway_busy)?;
         whole.extend_from_slice(&data);
         if body.is_end_stream() {
-            return Ok((whole.freeze(), room));
+            return Ok((whole.freeze(), memory));
         }
     }
 }
@@ -297,7 +296,7 @@ async fn admit(app: &App, request: &command::Request, key: Option<Key>) -> Resul
 /// What an earlier admission under the same key means for this request. `Ok` if it had no effect, so that the request may run.
 fn earlier_outcome(earlier: &Reservation, key: Key) -> Result<(), ErrorAnswer> {
     let receipt = earlier.receipt();
-    let content = asked::hex(&key.content);
+    let content = request::hex(&key.content);
     let other = receipt.operation.as_ref().is_some_and(|operation| !operation.as_str().ends_with(&content));
     if other {
         return Err(ErrorAnswer::key_conflict());

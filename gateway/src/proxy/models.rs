@@ -15,11 +15,11 @@ use tokio::time::timeout;
 use super::answering::{Last, collect};
 use super::exchange::{Caller, stopping};
 use super::job::{Job, bad_upstream};
-use super::places::UpstreamSlot;
-use super::upstream::Upstream;
-use super::upstreams::MODELS_PATH;
 use crate::config::Dialect;
-use crate::limits::MODELS_PATIENCE;
+use crate::limits::MODELS_TIMEOUT;
+use crate::upstream::MODELS_PATH;
+use crate::upstream::Upstream;
+use crate::upstream::UpstreamSlot;
 
 impl Job {
     /// Whether the request asks for the models of several upstreams.
@@ -37,9 +37,9 @@ impl Job {
     ) -> (OperationEnd, Last) {
         let app = Arc::clone(&self.app);
         let UpstreamSlot { upstream, slot } = first;
-        let mut upstreams = self.places.take_all();
+        let mut upstreams = self.candidates.take_all();
         upstreams.push(upstream);
-        upstreams.sort_by_key(|upstream| upstream.place);
+        upstreams.sort_by_key(|upstream| upstream.index);
         if self.dialect == Dialect::Anthropic {
             // Without this limit, the list is split into pages of 20 models.
             self.head.uri = Uri::from_static("/v1/models?limit=1000");
@@ -69,7 +69,7 @@ impl Job {
             let (head, body) = answer.into_parts();
             if head.status.is_success() { collect(body, &upstream.config).await.ok() } else { None }
         };
-        let body = timeout(MODELS_PATIENCE, asked).await.ok().flatten();
+        let body = timeout(MODELS_TIMEOUT, asked).await.ok().flatten();
         let list = body.and_then(|body| models_in(&body));
         if list.is_none() {
             tracing::warn!(

@@ -7,26 +7,14 @@
 use axum::http::StatusCode;
 use bytes::Bytes;
 
-use super::asked::ParsedRequest;
+use super::request::ParsedRequest;
 use crate::config::CompletionBound;
 use crate::limits::REFUSAL_BYTES_MAX;
-use crate::openai::{Body, BodyError, Form, ask_for_usage};
+use crate::llm::{Body, BodyError, Form, ask_for_usage};
+use crate::upstream::Takes;
 
 /// The field of [`Takes::stream_options`].
 const STREAM_OPTIONS: &str = "stream_options";
-
-/// The fields that an upstream accepts for a model.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Takes {
-    pub(super) stream_options: bool,
-    pub(super) bound: CompletionBound,
-}
-
-impl Default for Takes {
-    fn default() -> Self {
-        Takes { stream_options: true, bound: CompletionBound::MaxCompletionTokens }
-    }
-}
 
 /// Fields that the gateway has added.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -51,16 +39,16 @@ impl Outgoing {
     ///
     /// # Errors
     /// If `stream_options` is not an object.
-    pub(super) fn take(asked: &mut ParsedRequest) -> Result<Outgoing, BodyError> {
-        let Some(mut body) = asked.body.take() else {
-            return Ok(Outgoing { bytes: std::mem::take(&mut asked.bytes), ..Outgoing::default() });
+    pub(super) fn take(parsed: &mut ParsedRequest) -> Result<Outgoing, BodyError> {
+        let Some(mut body) = parsed.body.take() else {
+            return Ok(Outgoing { bytes: std::mem::take(&mut parsed.bytes), ..Outgoing::default() });
         };
         let names_options = body.raw(STREAM_OPTIONS).is_some();
-        let hides_usage = asked.streams && ask_for_usage(asked.form, &mut body)?;
+        let hides_usage = parsed.streams && ask_for_usage(parsed.form, &mut body)?;
         let bound = Takes::default().bound.field();
         let added = Added {
             stream_options: hides_usage && !names_options,
-            bound: asked.form == Form::Chat && !asked.is_bounded && body.raw(bound).is_some(),
+            bound: parsed.form == Form::Chat && !parsed.is_bounded && body.raw(bound).is_some(),
         };
         Ok(Outgoing { bytes: body.to_bytes(), added, hides_usage })
     }
@@ -123,17 +111,17 @@ mod tests {
     use axum::http::HeaderMap;
 
     use super::*;
-    use crate::openai::bound_completion;
+    use crate::llm::bound_completion;
 
     const NOTHING: Takes = Takes { stream_options: false, bound: CompletionBound::MaxTokens };
 
     /// The request after a plan has limited its completion to 50 tokens.
     fn outgoing(text: &'static str) -> Outgoing {
-        let mut asked =
+        let mut parsed =
             ParsedRequest::read(Form::Chat, &HeaderMap::new(), Bytes::from_static(text.as_bytes()), 10)
                 .unwrap();
-        bound_completion(Form::Chat, asked.body.as_mut().unwrap(), 50).unwrap();
-        Outgoing::take(&mut asked).unwrap()
+        bound_completion(Form::Chat, parsed.body.as_mut().unwrap(), 50).unwrap();
+        Outgoing::take(&mut parsed).unwrap()
     }
 
     #[test]

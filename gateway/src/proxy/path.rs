@@ -8,16 +8,13 @@ use percent_encoding::percent_decode_str;
 use super::azure;
 use super::stored::{OPERATIONS, is_about_stored};
 use crate::config::PathRule;
-use crate::openai::Form;
+use crate::llm::Form;
 
 /// The maximum number of segments of a wrong path for which the right one is searched.
 const SEGMENTS_MAX: usize = 16;
 
 /// How many layers of encoding a path may have. Decoding each layer costs as much as reading the path.
 const ENCODED_MAX: usize = 8;
-
-/// The maximum number of characters of a path that a message shows.
-const SHOWN_CHARS_MAX: usize = 200;
 
 /// The forwarded path that a caller probably meant: the longest suffix of `asked` that is a forwarded path, with `/v1` added if
 /// needed. This corrects doubled slashes, a trailing slash, and a wrong prefix.
@@ -61,15 +58,6 @@ pub(super) fn maker_of<'a>(path: &str, rules: &'a [PathRule]) -> Option<(&'a Pat
         let is_id = !id.is_empty() && !id.contains('/') && !OPERATIONS.contains(&id);
         is_id.then_some((rule, method))
     })
-}
-
-/// A path as a message shows it.
-pub(crate) fn shown(path: &str) -> String {
-    let mut shown: String = path.chars().take(SHOWN_CHARS_MAX).collect();
-    if shown.len() < path.len() {
-        shown.push('…');
-    }
-    shown
 }
 
 /// Whether every server reads the path in the same way. Some servers resolve `..`, join slashes or decode first. Otherwise a
@@ -133,7 +121,6 @@ mod tests {
             assert_eq!(right(asked), None, "{asked}");
         }
         assert_eq!(right(&"/v1/models".repeat(1_000)), None);
-        assert_eq!(shown(&"/é".repeat(1_000)).chars().count(), SHOWN_CHARS_MAX + 1);
     }
 
     #[test]

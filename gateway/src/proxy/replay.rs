@@ -12,7 +12,7 @@ use holdfast_ceiling::{Ceilings, Recent};
 use holdfast_client::TenantId;
 use parking_lot::Mutex;
 
-use super::asked::Key;
+use super::request::Key;
 use crate::answer::ErrorAnswer;
 use crate::limits::{REPLAY_ANSWER_BYTES_MAX, REPLAY_BYTES_MAX, REPLAY_TTL, UNANSWERED_MAX};
 
@@ -60,7 +60,7 @@ impl Replays {
         }
     }
 
-    /// Records that an attempt got no answer and may still run upstream. `question` is the digest of the request, and `began` is
+    /// Records that an attempt got no answer and may still run upstream. `fingerprint` is the digest of the request, and `began` is
     /// the start of the attempt. Returns whether the attempt repeats an earlier one that was already charged.
     ///
     /// An attempt is a repetition only if it began after the earlier attempt ended, or if its SDK marks it as a retry. Other
@@ -68,21 +68,21 @@ impl Replays {
     pub(super) fn left_unanswered(
         &self,
         tenant: &TenantId,
-        question: u128,
+        fingerprint: u128,
         began: Instant,
         is_retry: bool,
     ) -> bool {
         let (mut unanswered, now) = (self.unanswered.lock(), Instant::now());
-        let earlier = unanswered.get(question, now).copied();
-        unanswered.insert(tenant, question, now, 1, now);
+        let earlier = unanswered.get(fingerprint, now).copied();
+        unanswered.insert(tenant, fingerprint, now, 1, now);
         let is_repeated =
             |ended: Instant| (is_retry || ended <= began) && began.duration_since(ended) < REPLAY_TTL;
         earlier.is_some_and(is_repeated)
     }
 
     /// Records that a request was answered. The next equal request counts as a new request.
-    pub(super) fn has_answer(&self, question: u128) {
-        self.unanswered.lock().remove(question);
+    pub(super) fn has_answer(&self, fingerprint: u128) {
+        self.unanswered.lock().remove(fingerprint);
     }
 
     /// Begins a request with a key, unless the same request is running or was answered.

@@ -10,10 +10,10 @@ use holdfast_proto::ledger::ids::{ModelName, TenantId};
 use holdfast_proto::ledger::plan::{Price, TokenClasses};
 use holdfast_proto::ledger::{Amounts, Unit};
 
-use super::asked::ParsedRequest;
+use super::request::ParsedRequest;
 use crate::app::App;
-use crate::gen_ai::{Measured, Operation, operation_name};
-use crate::openai::{Answer, Estimate, Form, Seen, Usage, read_answer};
+use crate::llm::{Answer, Estimate, Form, Seen, Usage, read_answer};
+use crate::metrics::gen_ai::{Measured, Operation, operation_name};
 
 /// What is known of a request while it runs.
 #[derive(Clone)]
@@ -42,16 +42,16 @@ impl UsageTally {
     /// `price`: `None` if no limit counts money. `of_model`: the price of the model in that case.
     pub(super) fn new(
         tenant: TenantId,
-        asked: &ParsedRequest,
+        parsed: &ParsedRequest,
         price: Option<Arc<Price>>,
         of_model: impl FnOnce() -> Option<Arc<Price>>,
     ) -> UsageTally {
         UsageTally {
             tenant,
-            form: asked.form,
-            model: asked.model.clone(),
-            estimate: asked.estimate,
-            is_bounded: asked.is_bounded,
+            form: parsed.form,
+            model: parsed.model.clone(),
+            estimate: parsed.estimate,
+            is_bounded: parsed.is_bounded,
             counts_money: price.is_some(),
             price: price.or_else(of_model),
             provider: "",
@@ -117,8 +117,8 @@ impl UsageTally {
 
     /// The end of a request whose usage was reported only in part. `unreported`: an estimate of the completion's other tokens.
     fn partly(&mut self, usage: Usage, unreported: u64, tier: Option<&str>) -> OperationEnd {
-        let room = self.completion_max().saturating_sub(usage.classes.completion());
-        OperationEnd::guessed(self.spent(usage.and_output(unreported.min(room)), tier))
+        let remaining = self.completion_max().saturating_sub(usage.classes.completion());
+        OperationEnd::guessed(self.spent(usage.and_output(unreported.min(remaining)), tier))
     }
 
     /// The estimated prompt, and an estimate of the completion by what has arrived of it.

@@ -1,7 +1,7 @@
 //! Requests that the ledger admits and starts in one step.
 
 use crate::cluster::eventually;
-use crate::envoy::asking::{Asked, is_undecided};
+use crate::envoy::client::{EnvoyClient, is_undecided};
 use crate::relay::{Relay, Way};
 use crate::world::plan;
 
@@ -10,7 +10,7 @@ const LIMIT: &str = "  calls: { scope: tenant, unit: requests, period: { limit: 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_request_whose_admission_comes_too_late_costs_nothing() {
     let (world, relay) = Relay::world(&plan("", LIMIT)).await;
-    let envoy = Asked::new(&world, |config| {
+    let envoy = EnvoyClient::new(&world, |config| {
         (config.endpoints, config.envoy.deadline_ms) = (vec![relay.address.clone()], 1_500);
     })
     .await;

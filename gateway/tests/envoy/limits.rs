@@ -7,7 +7,7 @@ use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
 
 use crate::cluster::{Cluster, eventually};
-use crate::envoy::asking::{Asked, Code, Unit, header, request, told};
+use crate::envoy::client::{Code, EnvoyClient, Unit, header, request, told};
 use crate::world::{World, plan};
 
 /// These buckets refill too slowly to matter during a test.
@@ -17,7 +17,7 @@ const LIMITS: &str = "  tenant: { scope: tenant, unit: requests, bucket: { amoun
 #[tokio::test(flavor = "multi_thread")]
 async fn each_descriptor_is_told_where_it_stands() {
     let world = World::new(&plan("", LIMITS)).await;
-    let envoy = Asked::new(&world, |_| {}).await;
+    let envoy = EnvoyClient::new(&world, |_| {}).await;
     let ada: &[_] = &[("tenant", "acme"), ("user", "ada"), ("remote_address", "10.0.0.1")];
     let answer = envoy.ask(&[ada, &[("tenant", "acme")]], 0).await.unwrap();
     assert_eq!(answer.overall_code(), Code::Ok);
@@ -42,7 +42,7 @@ async fn each_descriptor_is_told_where_it_stands() {
 #[tokio::test(flavor = "multi_thread")]
 async fn all_descriptors_are_one_reservation() {
     let world = World::new(&plan("", LIMITS)).await;
-    let envoy = Asked::new(&world, |_| {}).await;
+    let envoy = EnvoyClient::new(&world, |_| {}).await;
     let ask = async |user: &str| {
         envoy.ask(&[&[("tenant", "acme")], &[("tenant", "acme"), ("user", user)]], 1).await.unwrap()
     };
@@ -65,7 +65,7 @@ async fn all_descriptors_are_one_reservation() {
 #[tokio::test(flavor = "multi_thread")]
 async fn case_20_ten_hits_count_ten_however_they_come() {
     let world = World::new(&plan("", LIMITS)).await;
-    let envoy = Asked::new(&world, |_| {}).await;
+    let envoy = EnvoyClient::new(&world, |_| {}).await;
     for hits in [1, 2, 0, 2] {
         assert_eq!(envoy.ask(&[&[("tenant", "acme")]], hits).await.unwrap().overall_code(), Code::Ok);
     }
@@ -79,7 +79,7 @@ async fn case_20_ten_hits_count_ten_however_they_come() {
 #[tokio::test(flavor = "multi_thread")]
 async fn case_12_what_others_hold_is_not_there_for_envoy() {
     let world = World::new(&plan("", LIMITS)).await;
-    let envoy = Asked::new(&world, |_| {}).await;
+    let envoy = EnvoyClient::new(&world, |_| {}).await;
     let held =
         world.ledger.reserve(Request::new("acme", "batch").amount(Counted::Requests, 80)).await.unwrap();
     let refused = envoy.ask(&[&[("tenant", "acme")]], 30).await.unwrap();
@@ -93,7 +93,7 @@ async fn case_12_what_others_hold_is_not_there_for_envoy() {
 async fn case_41_large_amounts_saturate() {
     let large = "  all: { scope: tenant, unit: requests, period: { limit: 30_000_000_000, every: month } }\n";
     let world = World::new(&plan("", large)).await;
-    let envoy = Asked::new(&world, |_| {}).await;
+    let envoy = EnvoyClient::new(&world, |_| {}).await;
     let mut many = request(&[&[("tenant", "acme")]], 1);
     many.descriptors[0].hits_addend = Some(5_000_000_000);
     let answer = envoy.send(many).await.unwrap();
@@ -108,7 +108,7 @@ async fn case_41_large_amounts_saturate() {
 #[tokio::test(flavor = "multi_thread")]
 async fn case_101_every_name_is_counted() {
     let world = World::new(&plan("", LIMITS)).await;
-    let envoy = Asked::new(&world, |config| config.envoy.route = "path".into()).await;
+    let envoy = EnvoyClient::new(&world, |config| config.envoy.route = "path".into()).await;
     let path = ("path", "/api/v1/items");
     for user in ["auth0|5f7c", "_ada", "-x", "Zoë \"元\", a=b"] {
         for left in [4, 3] {
@@ -126,7 +126,7 @@ async fn case_101_every_name_is_counted() {
 async fn case_101_every_name_is_counted_under_earlier_rules() {
     let cluster = Cluster::found(1, |node| node.rules_version = 3);
     let world = World::with(cluster, &plan("", LIMITS)).await;
-    let envoy = Asked::new(&world, |config| config.envoy.route = "path".into()).await;
+    let envoy = EnvoyClient::new(&world, |config| config.envoy.route = "path".into()).await;
     for user in ["auth0|5f7c", "_ada"] {
         for left in (0..5).rev() {
             let names: &[_] = &[("tenant", "acme"), ("user", user), ("path", "/api/v1/items")];
@@ -148,7 +148,7 @@ async fn case_101_every_name_is_counted_under_earlier_rules() {
 #[tokio::test(flavor = "multi_thread")]
 async fn case_101_what_is_no_name_is_refused() {
     let world = World::new(&plan("", LIMITS)).await;
-    let envoy = Asked::new(&world, |_| {}).await;
+    let envoy = EnvoyClient::new(&world, |_| {}).await;
     for user in ["a\nb", " a", "{}", "", "x".repeat(257).as_str()] {
         let refused = envoy.ask(&[&[("tenant", "acme"), ("user", user)]], 1).await.unwrap();
         assert_eq!(told(&refused), [(Code::OverLimit, "", 0)]);
@@ -164,7 +164,7 @@ async fn case_101_what_is_no_name_is_refused() {
 #[tokio::test(flavor = "multi_thread")]
 async fn case_107_what_names_nobody_is_refused() {
     let world = World::new(&plan("", LIMITS)).await;
-    let envoy = Asked::new(&world, |config| config.envoy.user = "person".into()).await;
+    let envoy = EnvoyClient::new(&world, |config| config.envoy.user = "person".into()).await;
     let long = "a".repeat(100_000);
     let mut not_text = request(&[&[("tenant", "acme"), ("person", "")]], 1);
     not_text.descriptors[0].entries[1].value = vec![0xff];
@@ -206,14 +206,14 @@ async fn case_107_what_the_ledger_cannot_count_is_refused_or_allowed() {
     let world = World::new(&one_route).await;
     let acme: &[_] = &[("tenant", "acme"), ("route", "search")];
     let elsewhere: &[_] = &[("tenant", "acme"), ("route", "elsewhere")];
-    let envoy = Asked::new(&world, |_| {}).await;
+    let envoy = EnvoyClient::new(&world, |_| {}).await;
     assert_eq!(envoy.ask(&[acme], 1).await.unwrap().overall_code(), Code::Ok);
     let refused = envoy.ask(&[elsewhere], 1).await.unwrap();
     assert_eq!(told(&refused), [(Code::OverLimit, "", 0)]);
     assert!(String::from_utf8(refused.raw_body).unwrap().contains("elsewhere"));
     envoy.stop().await;
 
-    let envoy = Asked::new(&world, |config| config.envoy.allow_invalid = true).await;
+    let envoy = EnvoyClient::new(&world, |config| config.envoy.allow_invalid = true).await;
     assert_eq!(told(&envoy.ask(&[elsewhere], 1).await.unwrap()), [(Code::Ok, "", u32::MAX)]);
     assert_eq!(envoy.ask(&[&[("user", "ada")]], 1).await.unwrap().overall_code(), Code::Ok);
     assert_eq!(envoy.metric("holdfast_gateway_envoy_invalid_total{reason=\"no_tenant\"}").await, 1);
@@ -224,7 +224,7 @@ async fn case_107_what_the_ledger_cannot_count_is_refused_or_allowed() {
 async fn a_gateway_without_a_plan_is_not_healthy() {
     let mut world = World::new(&plan("", LIMITS)).await;
     world.cluster.stop(0);
-    let envoy = Asked::start(&world, |_| {}).await;
+    let envoy = EnvoyClient::start(&world, |_| {}).await;
     let health = async |service: &str| {
         let request = HealthCheckRequest { service: service.to_owned() };
         HealthClient::new(envoy.channel.clone()).check(request).await.unwrap().into_inner().status()

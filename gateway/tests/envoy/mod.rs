@@ -1,7 +1,7 @@
 //! Tests of the gateway's port for Envoy, with a real node.
 
-pub mod asking;
 mod at_once;
+pub mod client;
 mod limits;
 mod neighbours;
 mod outages;

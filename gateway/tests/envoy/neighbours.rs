@@ -4,13 +4,13 @@ use holdfast_client::Request;
 use holdfast_gateway::GatewayConfig;
 
 use crate::cluster::{Cluster, eventually};
-use crate::envoy::asking::{Asked, Code, header, is_undecided};
+use crate::envoy::client::{Code, EnvoyClient, header, is_undecided};
 use crate::envoy::reports::count_tokens;
 use crate::world::{World, plan};
 
 const TOKENS: &str = "  tokens: { scope: tenant, unit: tokens, period: { limit: 100, every: lifetime } }\n";
 
-async fn report(envoy: &Asked, tenant: &str, id: &str, tokens: u64) -> Code {
+async fn report(envoy: &EnvoyClient, tenant: &str, id: &str, tokens: u64) -> Code {
     envoy.count(&[&[("tenant", tenant), ("usage", "tokens"), ("request_id", id)]], tokens).await
 }
 
@@ -29,7 +29,8 @@ async fn wait_until_used(world: &World, tenant: &str, tokens: u64) {
 #[tokio::test(flavor = "multi_thread")]
 async fn case_203_a_report_at_two_gateways_is_booked_once() {
     let world = World::new(&plan("", TOKENS)).await;
-    let (one, other) = (Asked::new(&world, count_tokens).await, Asked::new(&world, another).await);
+    let (one, other) =
+        (EnvoyClient::new(&world, count_tokens).await, EnvoyClient::new(&world, another).await);
     report(&one, "acme", "", 100).await;
     for id in (0..50).map(|id: u32| id.to_string()) {
         tokio::join!(report(&one, "acme", &id, 10), report(&other, "acme", &id, 10));
@@ -45,7 +46,7 @@ async fn case_201_a_caller_cannot_take_the_key_of_a_report() {
     first.cluster.configs[0].history.enabled = true;
     first.cluster.start(0);
     first.cluster.leader().await;
-    report(&Asked::new(&first, count_tokens).await, "acme", "a", 60).await;
+    report(&EnvoyClient::new(&first, count_tokens).await, "acme", "a", 60).await;
     let key = eventually("the history has the report", async || {
         use holdfast_client::v1::{ReadHistoryRequest, history_entry::What, read_history_request::Of};
         let request = ReadHistoryRequest { of: Some(Of::Tenant("acme".into())), ..Default::default() };
@@ -57,7 +58,7 @@ async fn case_201_a_caller_cannot_take_the_key_of_a_report() {
     .await;
 
     let world = World::new(&plan("", TOKENS)).await;
-    let envoy = Asked::new(&world, count_tokens).await;
+    let envoy = EnvoyClient::new(&world, count_tokens).await;
     let request = Request::new("acme", "http").tokens(1);
     world.ledger.reserve(request.idempotency_key(key)).await.unwrap().release().await.unwrap();
     report(&envoy, "acme", "a", 60).await;
@@ -67,7 +68,7 @@ async fn case_201_a_caller_cannot_take_the_key_of_a_report() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_report_outlasts_the_id_window_and_a_restart() {
     let mut world = World::new(&format!("{}id_window: 10s\n", plan("", TOKENS))).await;
-    let envoy = Asked::new(&world, count_tokens).await;
+    let envoy = EnvoyClient::new(&world, count_tokens).await;
     world.cluster.stop(0);
     for id in ["a", "a", ""] {
         report(&envoy, "acme", id, 70).await;
@@ -76,12 +77,12 @@ async fn a_report_outlasts_the_id_window_and_a_restart() {
     let too_old_ms = world.ledger.ledger_ms() + 10_000;
     eventually("the ids are too old", async || (world.ledger.ledger_ms() > too_old_ms).then_some(())).await;
     world.cluster.start(0);
-    let envoy = Asked::new(&world, count_tokens).await;
+    let envoy = EnvoyClient::new(&world, count_tokens).await;
     wait_until_used(&world, "acme", 140).await;
     // The ledger has the key of the report.
     report(&envoy, "acme", "a", 70).await;
     envoy.stop().await;
-    Asked::new(&world, count_tokens).await.stop().await;
+    EnvoyClient::new(&world, count_tokens).await.stop().await;
     assert_eq!(world.used("acme", "tokens").await, 140);
 }
 
@@ -89,7 +90,7 @@ async fn a_report_outlasts_the_id_window_and_a_restart() {
 async fn case_205_the_reports_of_a_tenant_past_its_share_wait_and_delay_nobody() {
     let plan = plan("    on_unavailable: open\n", TOKENS);
     let world = World::new(&format!("{plan}ceilings: {{ reservations: 64 }}\n")).await;
-    let envoy = Asked::new(&world, count_tokens).await;
+    let envoy = EnvoyClient::new(&world, count_tokens).await;
     for _ in 0..60 {
         report(&envoy, "acme", "", 1).await;
     }
@@ -110,13 +111,13 @@ async fn case_205_the_reports_of_a_tenant_past_its_share_wait_and_delay_nobody()
 #[tokio::test(flavor = "multi_thread")]
 async fn a_report_from_before_the_upgrade_is_not_booked_again() {
     let mut world = World::with(Cluster::found(1, |node| node.rules_version = 9), &plan("", TOKENS)).await;
-    let envoy = Asked::new(&world, count_tokens).await;
+    let envoy = EnvoyClient::new(&world, count_tokens).await;
     for (id, tokens, code) in [("settled", 120, Code::Ok), ("charged", 30, Code::OverLimit)] {
         assert_eq!(report(&envoy, "acme", id, tokens).await, code);
     }
     wait_until_used(&world, "acme", 150).await;
     world.upgrade().await;
-    let other = Asked::new(&world, another).await;
+    let other = EnvoyClient::new(&world, another).await;
     report(&other, "acme", "settled", 120).await;
     report(&envoy, "acme", "charged", 30).await;
     report(&other, "acme", "new", 1).await;

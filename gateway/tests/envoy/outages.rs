@@ -5,7 +5,7 @@ use holdfast_gateway::GatewayConfig;
 use tonic::Code as Grpc;
 
 use crate::cluster::eventually;
-use crate::envoy::asking::{Asked, Code, Said, header, is_undecided, problem, told};
+use crate::envoy::client::{Code, EnvoyClient, Said, header, is_undecided, problem, told};
 use crate::envoy::reports::count_tokens;
 use crate::world::{World, plan};
 
@@ -31,8 +31,8 @@ async fn a_closed_route_refuses_without_the_ledger() {
         count_tokens(config);
         config.envoy.deadline_ms = 500;
     };
-    let envoy = Asked::new(&world, adjust).await;
-    let with_errors = Asked::new(&world, |config| {
+    let envoy = EnvoyClient::new(&world, adjust).await;
+    let with_errors = EnvoyClient::new(&world, |config| {
         adjust(config);
         (config.name, config.data_dir) = ("b".into(), config.data_dir.with_file_name("b"));
         config.envoy.error_if_unavailable = true;
@@ -61,7 +61,7 @@ async fn a_closed_route_refuses_without_the_ledger() {
     envoy.stop().await;
     world.cluster.start(0);
     eventually("the ledger is asked again", async || with_errors.ask(ACME, 1).await.ok()).await;
-    let envoy = Asked::new(&world, adjust).await;
+    let envoy = EnvoyClient::new(&world, adjust).await;
     eventually("the report is charged", async || {
         (world.line("acme", None, "tokens").await.used == 70).then_some(())
     })
@@ -74,7 +74,7 @@ async fn a_closed_route_refuses_without_the_ledger() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_admission_that_comes_too_late_is_given_back() {
     let world = World::new(&plan(LONG_HOLD, LIMITS)).await;
-    let hurried = Asked::new(&world, |config| {
+    let hurried = EnvoyClient::new(&world, |config| {
         config.envoy.deadline_ms = 5;
     })
     .await;
@@ -96,7 +96,7 @@ async fn an_admission_that_comes_too_late_is_given_back() {
 #[tokio::test(flavor = "multi_thread")]
 async fn what_was_let_through_is_booked_before_the_gateway_ends() {
     let world = World::new(&plan(LONG_HOLD, LIMITS)).await;
-    let envoy = Asked::new(&world, |_| {}).await;
+    let envoy = EnvoyClient::new(&world, |_| {}).await;
     let answers = join_all((0..50).map(|_| envoy.ask(ACME, 1))).await;
     assert!(
         answers.iter().all(|answer| answer.as_ref().is_ok_and(|answer| answer.overall_code() == Code::Ok))
@@ -109,7 +109,7 @@ async fn what_was_let_through_is_booked_before_the_gateway_ends() {
 #[tokio::test(flavor = "multi_thread")]
 async fn what_was_let_through_is_booked_when_the_ledger_is_back() {
     let mut world = World::new(&plan(LONG_HOLD, LIMITS)).await;
-    let envoy = Asked::new(&world, |_| {}).await;
+    let envoy = EnvoyClient::new(&world, |_| {}).await;
     let answers = join_all((0..50).map(|_| envoy.ask(ACME, 1))).await;
     // By now some are settled, some are started, and some are only held.
     world.cluster.stop(0);
@@ -127,7 +127,7 @@ async fn what_was_let_through_is_booked_when_the_ledger_is_back() {
 #[tokio::test(flavor = "multi_thread")]
 async fn case_213_envoy_does_not_wait_for_members_that_refuse_connections() {
     let mut world = World::new(&format!("{ROUTES}limits:\n{LIMITS}")).await;
-    let envoy = Asked::new(&world, |config| config.envoy.deadline_ms = 60_000).await;
+    let envoy = EnvoyClient::new(&world, |config| config.envoy.deadline_ms = 60_000).await;
     world.cluster.stop(0);
     let asked = envoy.ask(&[&[("tenant", "acme"), ("route", "open")]], 1);
     let answer =

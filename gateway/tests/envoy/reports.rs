@@ -4,7 +4,7 @@ use futures_util::future::join_all;
 use holdfast_gateway::{EnvoyCount, EnvoyUnit, GatewayConfig};
 
 use crate::cluster::{Cluster, eventually};
-use crate::envoy::asking::{Asked, Code, Said, request, told};
+use crate::envoy::client::{Code, EnvoyClient, Said, request, told};
 use crate::world::{World, plan};
 
 const LIMITS: &str = "  all: { scope: tenant, unit: requests, period: { limit: 100, every: lifetime } }\n";
@@ -20,7 +20,7 @@ pub fn count_tokens(config: &mut GatewayConfig) {
 #[tokio::test(flavor = "multi_thread")]
 async fn case_105_a_report_is_always_booked() {
     let world = World::new(&plan("", LIMITS)).await;
-    let envoy = Asked::new(&world, |_| {}).await;
+    let envoy = EnvoyClient::new(&world, |_| {}).await;
     let mut question = request(ACME, 0);
     question.descriptors[0].hits_addend = Some(0);
     for _ in 0..3 {
@@ -48,7 +48,7 @@ async fn case_105_a_report_is_always_booked() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_refused_request_is_not_charged() {
     let world = World::new(&plan("", LIMITS)).await;
-    let envoy = Asked::new(&world, |_| {}).await;
+    let envoy = EnvoyClient::new(&world, |_| {}).await;
     assert_eq!(envoy.count(ACME, 101).await, Code::OverLimit);
     assert_eq!(world.used("acme", "all").await, 0);
 }
@@ -57,7 +57,7 @@ async fn a_refused_request_is_not_charged() {
 async fn case_105_the_same_report_is_booked_once() {
     let limits = "  tokens: { scope: tenant, unit: tokens, period: { limit: 100, every: lifetime } }\n";
     let world = World::new(&plan("", limits)).await;
-    let envoy = Asked::new(&world, count_tokens).await;
+    let envoy = EnvoyClient::new(&world, count_tokens).await;
     let report = async |id: &str, tokens| {
         envoy.count(&[&[("tenant", "acme"), ("usage", "tokens"), ("request_id", id)]], tokens).await
     };
@@ -89,7 +89,7 @@ async fn reports_on_used_up_limits_are_added_up() {
     let limits = "  tenant: { scope: tenant, unit: tokens, period: { limit: 1000, every: lifetime } }\n\
                   \x20 user: { scope: user, unit: tokens, period: { limit: 10, every: lifetime } }\n";
     let world = World::with(Cluster::found(1, |node| node.rules_version = 9), &plan("", limits)).await;
-    let envoy = Asked::new(&world, count_tokens).await;
+    let envoy = EnvoyClient::new(&world, count_tokens).await;
     let ada: &[_] = &[("tenant", "acme"), ("user", "ada"), ("usage", "tokens")];
     let descriptors = [ada];
     assert_eq!(envoy.count(&descriptors, 10).await, Code::Ok);
@@ -114,7 +114,7 @@ async fn case_106_token_limits_hold() {
     let limits = "  requests: { scope: tenant, unit: requests, period: { limit: 100, every: lifetime } }\n\
                   \x20 tokens: { scope: user, unit: tokens, period: { limit: 1000, every: lifetime } }\n";
     let world = World::new(&plan("", limits)).await;
-    let envoy = Asked::new(&world, count_tokens).await;
+    let envoy = EnvoyClient::new(&world, count_tokens).await;
     let tokens: &[_] = &[("tenant", "acme"), ("user", "ada"), ("usage", "tokens")];
     let ask = async || {
         let mut request = request(&[&[("tenant", "acme")], tokens], 0);

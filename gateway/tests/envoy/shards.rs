@@ -6,7 +6,7 @@ use holdfast_client::v1;
 use holdfast_gateway::GatewayConfig;
 
 use crate::cluster::{PATIENCE, eventually};
-use crate::envoy::asking::{Asked, Code, Said, header, is_undecided, request};
+use crate::envoy::client::{Code, EnvoyClient, Said, header, is_undecided, request};
 use crate::envoy::reports::count_tokens;
 use crate::world::{World, plan};
 
@@ -28,7 +28,7 @@ fn adjust(config: &mut GatewayConfig) {
 }
 
 /// Asks for one request. Returns whether it was admitted, and whether by a shard.
-async fn ask(envoy: &Asked) -> (bool, bool) {
+async fn ask(envoy: &EnvoyClient) -> (bool, bool) {
     let mut request = request(&[&[("tenant", "acme"), ("route", "search")], TOKENS], 1);
     request.descriptors[1].hits_addend = Some(0);
     let answer = envoy.send(request).await.unwrap();
@@ -41,7 +41,7 @@ async fn ask(envoy: &Asked) -> (bool, bool) {
 #[tokio::test(flavor = "multi_thread")]
 async fn case_52_envoy_gets_answers_from_a_shard() {
     let mut world = World::new(&plan(ROUTE, POOLS)).await;
-    let envoy = Asked::new(&world, adjust).await;
+    let envoy = EnvoyClient::new(&world, adjust).await;
     let (online, offline, reported) = (Cell::new(0), Cell::new(0), Cell::new(0));
     let ask = async || {
         let decided = ask(&envoy).await;

@@ -1,7 +1,7 @@
 //! What Envoy's requests add to the traffic that operators see.
 
 use crate::cluster::eventually;
-use crate::envoy::asking::{Asked, Code, Said};
+use crate::envoy::client::{Code, EnvoyClient, Said};
 use crate::world::{World, plan};
 
 const LIMITS: &str = "  all: { scope: tenant, unit: requests, period: { limit: 2, every: lifetime } }\n";
@@ -9,7 +9,7 @@ const LIMITS: &str = "  all: { scope: tenant, unit: requests, period: { limit: 2
 #[tokio::test(flavor = "multi_thread")]
 async fn case_129_requests_of_envoy_are_counted() {
     let mut world = World::new(&plan("    on_unavailable: open\n", LIMITS)).await;
-    let envoy = Asked::new(&world, |config| {
+    let envoy = EnvoyClient::new(&world, |config| {
         (config.traffic_round_ms, config.envoy.deadline_ms) = (20, 2_000);
     })
     .await;

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use holdfast_gateway::stand_in::{RequestEnd, SeenRequest, StandIn};
+use holdfast_stand_in::{RequestEnd, SeenRequest, StandIn};
 use http_body_util::BodyExt;
 use serde_json::{Value, json};
 

@@ -20,11 +20,11 @@ use serde_json::Value;
 use tokio::time::timeout;
 
 use super::problem;
+use crate::admission::reach::NotAsked;
 use crate::answer::ErrorAnswer;
 use crate::app::App;
 use crate::identity::Caller;
 use crate::limits::RESERVATION_BODY_BYTES_MAX;
-use crate::reach::NotAsked;
 
 /// The id of the reservation in the path.
 pub(super) struct Id(pub(super) ReservationId);
@@ -74,12 +74,16 @@ fn wants_quota(query: Option<&str>) -> Result<bool, ErrorAnswer> {
     }
 }
 
-/// Reads the whole body, within `patience`.
-async fn arrive(patience: Duration, headers: &HeaderMap, mut body: Body) -> Result<Bytes, ErrorAnswer> {
+/// Reads the whole body, within `arrival_timeout`.
+async fn arrive(
+    arrival_timeout: Duration,
+    headers: &HeaderMap,
+    mut body: Body,
+) -> Result<Bytes, ErrorAnswer> {
     let is_large = body.size_hint().lower() > RESERVATION_BODY_BYTES_MAX as u64;
     if !is_large {
         let whole = Limited::new(&mut body, RESERVATION_BODY_BYTES_MAX).collect();
-        match timeout(patience, whole).await {
+        match timeout(arrival_timeout, whole).await {
             Ok(Ok(whole)) => return Ok(whole.to_bytes()),
             Ok(Err(error)) if error.is::<LengthLimitError>() => {}
             Ok(Err(error)) => {
@@ -95,7 +99,7 @@ async fn arrive(patience: Duration, headers: &HeaderMap, mut body: Body) -> Resu
     // answer instead.
     if !headers.contains_key(EXPECT) {
         let rest = async { while let Some(Ok(_)) = body.frame().await {} };
-        let _ = timeout(patience, rest).await;
+        let _ = timeout(arrival_timeout, rest).await;
     }
     let detail = format!("the body is too large: it has more than {RESERVATION_BODY_BYTES_MAX} bytes");
     let status = StatusCode::PAYLOAD_TOO_LARGE;
@@ -118,7 +122,7 @@ impl Call {
         call: impl Future<Output = Result<T, CallError>>,
     ) -> Result<T, CallError> {
         let reach = &self.app.reach;
-        let _place = reach.enter(self.caller.tenant()).map_err(|why| {
+        let _permit = reach.enter(self.caller.tenant()).map_err(|why| {
             CallError::Unavailable(match why {
                 NotAsked::Busy(full) => full.into(),
                 NotAsked::Away => Failure::new(ErrorReason::Unreachable, why.as_str()),

@@ -6,8 +6,8 @@
 
 mod call;
 mod fields;
-mod known;
 mod on_shard;
+mod owners;
 mod problem;
 mod reports;
 mod reserving;
@@ -27,14 +27,14 @@ use holdfast_proto::operators::checked_reason;
 
 use self::call::{Call, Id};
 use self::fields::Fields;
-pub(crate) use self::known::Known;
 pub(crate) use self::on_shard::{OnShards, hand_over};
+pub(crate) use self::owners::Owners;
 pub(crate) use self::problem::of_identity;
 use self::problem::{invalid, missing, of_call};
+use crate::admission::policy::Policy;
 use crate::answer::ErrorAnswer;
 use crate::app::App;
 use crate::config::{Method, PathRule};
-use crate::policy::Policy;
 
 /// The paths of this API.
 pub(super) fn routes() -> Router<Arc<App>> {
@@ -267,7 +267,7 @@ impl Call {
     /// Caches the owner of the reservation in an answer.
     fn note(&self, decided: &Decided, model: Option<ModelName>) {
         if let Done::Receipt(receipt) = &decided.done {
-            self.app.known.note(receipt, model);
+            self.app.owners.note(receipt, model);
         }
     }
 

@@ -13,8 +13,8 @@ use serde_json::Value;
 use super::call::Call;
 use super::fields::Fields;
 use super::problem::{self, missing, of_call};
+use crate::admission::reports::{Booked, Origin, Usage};
 use crate::answer::ErrorAnswer;
-use crate::reports::{Booked, Origin, Usage};
 
 /// Books a report, also if the caller hangs up. Repeating it books nothing twice.
 pub(super) async fn report(call: Call) -> Result<Response, ErrorAnswer> {

@@ -12,7 +12,7 @@ use holdfast_proto::ledger::ids::IdempotencyKey;
 use super::Begin;
 use super::call::{Call, Id};
 use super::fields::Fields;
-use super::on_shard::Asked;
+use super::on_shard::ReserveRequest;
 use super::problem::{invalid, missing, of_call, taken};
 use crate::admission::Refusal;
 use crate::answer::ErrorAnswer;
@@ -35,7 +35,7 @@ pub(super) async fn reserve(Id(id): Id, call: Call) -> Result<Response, ErrorAns
     let operation = begin.as_ref().map(|begin| begin.operation.clone().map_or_else(|| operation_of(id), Ok));
     let operation = operation.transpose().map_err(|error| invalid(error.to_string()))?;
     let usage_deadline_ms = begin.as_ref().and_then(|begin| begin.usage_deadline_ms);
-    let asked = Asked { id, request, key, operation, usage_deadline_ms };
+    let asked = ReserveRequest { id, request, key, operation, usage_deadline_ms };
     if let Some(answer) = call.repeat_on_shard(&asked).await {
         return answer;
     }

@@ -4,7 +4,7 @@
 //! If a caller asks for the response first, or cancels it, the gateway reads that answer and settles at once. The journal has what is
 //! needed to go on after a restart.
 
-mod question;
+mod poll;
 mod record;
 
 use std::collections::BTreeMap;
@@ -21,14 +21,14 @@ use tokio_util::task::TaskTracker;
 use tracing::Instrument;
 
 use super::exchange::Counted;
-use super::headers;
 use super::stored::is_about_stored;
 use super::tally::UsageTally;
-use super::upstream::Upstream;
 use crate::app::App;
 use crate::limits::{RESPONSE_AGE_MAX, RESPONSE_ASKED_MIN, RESPONSE_ON_SHARD_MAX, RESPONSES_MAX};
-use crate::openai::{ResponseState, Seen};
-use question::Question;
+use crate::llm::{ResponseState, Seen};
+use crate::upstream::Upstream;
+use crate::upstream::headers;
+use poll::Poller;
 use record::Record;
 
 /// The responses on which providers still work.
@@ -59,7 +59,7 @@ struct Response {
     tally: UsageTally,
     /// Dropping this guard ends the task that polls the response.
     watched: DropGuard,
-    _place: Permit,
+    _permit: Permit,
 }
 
 /// What is known of a response that has ended.
@@ -85,7 +85,7 @@ impl RunsAt {
         let (path, query) = asked.split_once('?').unwrap_or((&*asked, ""));
         let mark = if query.is_empty() { "" } else { "?" };
         let address = format!("{path}/{id}{mark}{query}").parse().ok()?;
-        Some(RunsAt { upstream: upstream.place, id: id.to_owned(), address })
+        Some(RunsAt { upstream: upstream.index, id: id.to_owned(), address })
     }
 }
 
@@ -101,7 +101,7 @@ impl Background {
     }
 
     /// Whether a tenant may begin another response. Once the provider has it, it must be followed, and counts in any case.
-    pub(super) fn check_room(&self, tenant: &TenantId) -> Result<(), Full> {
+    pub(super) fn check_capacity(&self, tenant: &TenantId) -> Result<(), Full> {
         self.ceiling.take(Some(tenant), 1).map(drop)
     }
 
@@ -118,7 +118,7 @@ impl Background {
     fn take_all(&self, upstream: usize, id: &str) -> Vec<Response> {
         let mut running = self.running();
         let from = running.range((upstream, id.to_owned(), 0)..);
-        let keys = from.take_while(|((place, own, _), _)| *place == upstream && own == id);
+        let keys = from.take_while(|((index, own, _), _)| *index == upstream && own == id);
         let keys: Vec<Key> = keys.map(|(key, _)| key.clone()).collect();
         keys.iter().filter_map(|key| running.remove(key)).collect()
     }
@@ -208,23 +208,23 @@ async fn settle_all(app: &Arc<App>, upstream: usize, id: &str, ended: Ended<'_>)
 /// Spawns a task that polls a response until it ends, and that keeps its reservation open.
 fn watch(app: &Arc<App>, counted: Counted, tally: UsageTally, runs_at: RunsAt) {
     let Some(upstream) = app.upstreams.at(runs_at.upstream) else { return };
-    let RunsAt { upstream: place, id, address } = runs_at;
+    let RunsAt { upstream: index, id, address } = runs_at;
     let held = match &counted {
         Counted::ByLedger(running) => Some((running.id(), running.usage_deadline_ms())),
         Counted::ByShard(_) | Counted::Not => None,
     };
-    let patience = match &counted {
+    let poll_timeout = match &counted {
         Counted::ByShard(_) => RESPONSE_ON_SHARD_MAX,
         _ => RESPONSE_AGE_MAX.saturating_sub(tally.began.elapsed()).max(RESPONSE_ASKED_MIN),
     };
     let (tenant, pause) = (tally.tenant.clone(), Duration::from_millis(app.config.response_pause_ms));
-    let question = Question { upstream, tenant, address, id: id.clone(), pause, patience };
+    let poller = Poller { upstream, tenant, address, id: id.clone(), pause, poll_timeout };
     let is_taken = CancellationToken::new();
     let watched = is_taken.clone().drop_guard();
     let number = app.background.last_number.fetch_add(1, Ordering::Relaxed);
     let response =
-        Response { _place: app.background.ceiling.count(Some(&tally.tenant), 1), counted, tally, watched };
-    app.background.running().insert((place, id.clone(), number), response);
+        Response { _permit: app.background.ceiling.count(Some(&tally.tenant), 1), counted, tally, watched };
+    app.background.running().insert((index, id.clone(), number), response);
     app.metrics.background.inc();
     let shared = Arc::clone(app);
     let task = async move {
@@ -242,18 +242,18 @@ fn watch(app: &Arc<App>, counted: Counted, tally: UsageTally, runs_at: RunsAt) {
             biased;
             () = is_taken.cancelled() => return,
             () = shared.background.stop.cancelled() => return,
-            ended = question.until_ended() => ended,
+            ended = poller.until_ended() => ended,
             never = renewed => match never {},
         };
         let ended = ended.as_deref().map_or(Ended::Gone, Ended::Whole);
-        settle_all(&shared, place, &id, ended).await;
+        settle_all(&shared, index, &id, ended).await;
     };
     app.background.tasks.spawn(task.in_current_span());
 }
 
 impl Response {
     async fn settle(self, app: &App, ended: Ended<'_>) {
-        let Response { counted, mut tally, watched, _place } = self;
+        let Response { counted, mut tally, watched, _permit } = self;
         drop(watched);
         app.metrics.background.dec();
         let end = match ended {

@@ -10,11 +10,11 @@ use holdfast_proto::ledger::plan::Price;
 use serde::{Deserialize, Serialize};
 
 use super::RunsAt;
-use crate::gen_ai::provider_of;
-use crate::openai::{Estimate, Form};
+use crate::llm::{Estimate, Form};
+use crate::metrics::gen_ai::provider_of;
 use crate::proxy::tally::UsageTally;
-use crate::proxy::upstream::Upstream;
 use crate::unix_ms;
+use crate::upstream::Upstream;
 
 /// The journal record of a background response. A later release may add fields.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -97,7 +97,7 @@ impl Record {
             used: None,
         };
         let address = self.address.parse().map_err(|_| wrong("address"))?;
-        Ok((tally, RunsAt { upstream: upstream.place, id: self.id.clone(), address }))
+        Ok((tally, RunsAt { upstream: upstream.index, id: self.id.clone(), address }))
     }
 }
 

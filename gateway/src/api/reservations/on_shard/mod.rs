@@ -3,7 +3,7 @@
 //! The gateway finds these reservations by the id that the caller has made. When the ledger answers again, [`hand_over`] moves
 //! the open reservations to the ledger. From then on, every gateway knows them.
 
-mod moving;
+mod hand_over;
 mod reservation;
 
 use std::collections::HashMap;
@@ -19,7 +19,7 @@ use holdfast_proto::ledger::plan::{OnUnavailable, Route};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::OwnedMutexGuard;
 
-pub(crate) use self::moving::hand_over;
+pub(crate) use self::hand_over::hand_over;
 use self::reservation::OnShard;
 use super::call::Call;
 use super::problem::{of_call, taken};
@@ -43,7 +43,7 @@ struct ShardReservations {
 }
 
 /// A reserve that this gateway may have to decide without the ledger.
-pub(super) struct Asked {
+pub(super) struct ReserveRequest {
     pub(super) id: ReservationId,
     pub(super) request: Request,
     pub(super) key: Option<IdempotencyKey>,
@@ -115,27 +115,33 @@ impl Call {
     }
 
     /// The answer to a reserve that a shard has admitted before. `None` if none has.
-    pub(super) async fn repeat_on_shard(&self, asked: &Asked) -> Option<Result<Response, ErrorAnswer>> {
+    pub(super) async fn repeat_on_shard(
+        &self,
+        asked: &ReserveRequest,
+    ) -> Option<Result<Response, ErrorAnswer>> {
         let key = asked.key.as_ref().map(|key| (&asked.request.tenant, key));
         let found = self.locked(self.app.on_shards.find(asked.id, key)?).await?;
         Some(self.begin_on_shard(found, asked).await)
     }
 
     /// Reserves on an emergency shard, since the ledger has not decided. `None` if the plan does not allow this, or no shard has enough.
-    pub(super) async fn reserve_on_shard(&self, asked: &Asked) -> Option<Result<Response, ErrorAnswer>> {
+    pub(super) async fn reserve_on_shard(
+        &self,
+        asked: &ReserveRequest,
+    ) -> Option<Result<Response, ErrorAnswer>> {
         let found = self.locked(self.admit_on_shard(asked)?).await?;
         Some(self.begin_on_shard(found, asked).await)
     }
 
-    fn admit_on_shard(&self, asked: &Asked) -> Option<Entry> {
-        let Asked { id, request, key, .. } = asked;
+    fn admit_on_shard(&self, asked: &ReserveRequest) -> Option<Entry> {
+        let ReserveRequest { id, request, key, .. } = asked;
         let (app, now_ms) = (&self.app, self.now_ms());
         let policy = app.admission.policy()?;
         let route = policy.route_for(request).filter(|route| may_use_shards(request, route))?;
         let is_fresh =
             id.time_ms() <= now_ms + ID_AHEAD_MS && id.time_ms() + policy.plan().id_window_ms >= now_ms;
         // A known reservation was admitted by the ledger. The ledger returns its receipt when it answers again.
-        if !is_fresh || app.known.has(*id) {
+        if !is_fresh || app.owners.has(*id) {
             return None;
         }
         let mut book = app.on_shards.book();
@@ -143,7 +149,7 @@ impl Call {
         if let Some((entry, _)) = book.by_id.get(id) {
             return Some(Arc::clone(entry));
         }
-        let place = app.on_shards.ceiling.take(Some(&request.tenant), 1).ok()?;
+        let permit = app.on_shards.ceiling.take(Some(&request.tenant), 1).ok()?;
         let run = match app.shards.admit(request, &policy) {
             Ok(run) => run,
             Err(why) => {
@@ -152,7 +158,7 @@ impl Call {
             }
         };
         let entry = Arc::new(tokio::sync::Mutex::new(OnShard::new(asked, run, route, now_ms)));
-        book.by_id.insert(*id, (Arc::clone(&entry), place));
+        book.by_id.insert(*id, (Arc::clone(&entry), permit));
         if let Some(key) = key {
             book.by_key.insert((request.tenant.clone(), key.clone()), *id);
         }
@@ -163,7 +169,7 @@ impl Call {
     async fn begin_on_shard(
         &self,
         mut found: OwnedMutexGuard<OnShard>,
-        asked: &Asked,
+        asked: &ReserveRequest,
     ) -> Result<Response, ErrorAnswer> {
         if found.digest() != asked.request.digest() {
             return Err(taken());

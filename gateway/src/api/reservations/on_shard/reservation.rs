@@ -17,10 +17,10 @@ use holdfast_proto::ledger::record::Subject;
 use holdfast_proto::words::Word;
 use serde_json::json;
 
-use super::Asked;
+use super::ReserveRequest;
+use crate::admission::reports::{Origin, Reports};
+use crate::admission::shards::{NotStarted, ShardRun};
 use crate::limits::REPLAY_TTL;
-use crate::reports::{Origin, Reports};
-use crate::shards::{NotStarted, ShardRun};
 
 /// A reservation that an emergency shard has admitted.
 pub(crate) struct OnShard {
@@ -54,8 +54,8 @@ pub(crate) struct OnShard {
 }
 
 impl OnShard {
-    pub(super) fn new(asked: &Asked, run: ShardRun, route: &Route, now_ms: u64) -> OnShard {
-        let Asked { id, request, key, .. } = asked;
+    pub(super) fn new(asked: &ReserveRequest, run: ShardRun, route: &Route, now_ms: u64) -> OnShard {
+        let ReserveRequest { id, request, key, .. } = asked;
         let hold_ms = request.hold_ttl_ms.unwrap_or(route.hold_ttl_ms).min(SHARD_HOLD_MS);
         let (tenant, user) = (request.tenant.clone(), request.user.clone());
         OnShard {

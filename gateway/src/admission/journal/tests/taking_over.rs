@@ -1,0 +1,92 @@
+//! Tests of taking over a journal of the first release.
+
+use std::fs;
+use std::path::Path;
+
+use super::{aside, entries, log, put};
+use crate::admission::journal::entries::Entries;
+use crate::admission::journal::legacy::wait_for_release;
+use crate::admission::journal::store::Store;
+
+/// Makes a journal as the first release left it.
+fn leave_earlier(dir: &Path, left: &[(&str, &str)]) {
+    fs::create_dir_all(dir).unwrap();
+    let db = sled::Config::new().path(dir.join("db")).flush_every_ms(None).open().unwrap();
+    for (key, value) in left {
+        db.insert(key, *value).unwrap();
+    }
+    db.flush().unwrap();
+    drop(db);
+    wait_for_release(&dir.join("db"));
+}
+
+fn open(dir: &Path) -> Entries {
+    Store::open(dir).unwrap().entries().clone()
+}
+
+#[test]
+fn what_the_first_release_left_is_taken_over_whenever_that_was_cut_off() {
+    let dir = tempfile::tempdir().unwrap();
+    let (dir, left) = (dir.path(), [("a", "1"), ("b", "2")]);
+    let wanted = entries([put("a", "1"), put("b", "2")]);
+    let names = || {
+        let names = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
+        names.collect::<Vec<_>>()
+    };
+
+    leave_earlier(dir, &left);
+    // Killed while the store was opened, and again while the new log was written.
+    fs::write(dir.join("opening"), "1\n").unwrap();
+    fs::write(dir.join("entries.new"), "HJ").unwrap();
+    assert_eq!(open(dir), wanted);
+    assert_eq!((names(), open(dir)), (vec!["entries.log".to_owned()], wanted.clone()));
+
+    // Killed before the old store was renamed.
+    leave_earlier(dir, &left);
+    assert_eq!(open(dir), wanted);
+    assert_eq!((names(), open(dir)), (vec!["entries.log".to_owned()], wanted.clone()));
+
+    // Killed while the old store was removed.
+    leave_earlier(dir, &left);
+    fs::rename(dir.join("db"), dir.join("db-taken-over")).unwrap();
+    fs::remove_file(dir.join("db-taken-over/conf")).unwrap();
+    assert_eq!(open(dir), wanted);
+    assert_eq!((names(), open(dir)), (vec!["entries.log".to_owned()], wanted));
+
+    // The gateway went back to the first release for a while.
+    leave_earlier(dir, &[("c", "3")]);
+    assert_eq!(open(dir), entries([put("a", "1"), put("b", "2"), put("c", "3")]));
+}
+
+#[test]
+fn a_store_that_ends_the_process_each_time_is_put_aside() {
+    let dir = tempfile::tempdir().unwrap();
+    let found_after = |openings: &str| {
+        leave_earlier(dir.path(), &[("a", "1")]);
+        let _ = fs::remove_file(log(dir.path()));
+        fs::write(dir.path().join("opening"), openings).unwrap();
+        open(dir.path())
+    };
+    // Killed while the store was opened, or before the counter was written. That is no damage.
+    for openings in ["", "1\n", "2\n"] {
+        assert_eq!(found_after(openings), entries([put("a", "1")]), "{openings:?}");
+    }
+    assert_eq!((found_after("3\n"), aside(dir.path()).len()), (entries([]), 1));
+    assert!(!dir.path().join("opening").exists());
+}
+
+#[test]
+fn a_store_that_cannot_be_read_stays_where_it_is_while_the_disk_is_to_blame() {
+    let dir = tempfile::tempdir().unwrap();
+    leave_earlier(dir.path(), &[("a", "1")]);
+    // A file in the place of the directory makes every access fail with an I/O error.
+    let (db, away) = (dir.path().join("db"), dir.path().join("away"));
+    fs::rename(&db, &away).unwrap();
+    fs::write(&db, b"").unwrap();
+    for _ in 0..5 {
+        assert!(Store::open(dir.path()).is_err());
+    }
+    fs::remove_file(&db).unwrap();
+    fs::rename(&away, &db).unwrap();
+    assert_eq!(open(dir.path()), entries([put("a", "1")]));
+}

@@ -1,0 +1,223 @@
+//! The reports that wait to be booked. The journal has each of them, and tenants take turns.
+
+use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Instant;
+
+use holdfast_ceiling::{Ceiling, Full, Permit};
+use holdfast_client::{CallError, ErrorReason, Failure, TenantId, v1};
+use holdfast_proto::ledger::command::Report;
+use parking_lot::Mutex;
+use prost::Message;
+
+use super::{Origin, Usage};
+use crate::admission::journal::{Entry, Journal, Space};
+use crate::limits::{REPORT_PAUSE, REPORTS_AT_ONCE, REPORTS_PER_TURN};
+
+/// All reports that wait.
+pub(super) struct Backlog {
+    journal: Arc<Journal>,
+    ceiling: Ceiling,
+    last_number: AtomicU64,
+    queues: Mutex<Queues>,
+}
+
+/// A report that the journal has.
+pub(super) struct Kept {
+    /// The key in the journal.
+    number: u64,
+    pub(super) usage: Usage,
+    /// Whether an attempt without an answer may have booked it.
+    pub(super) is_doubtful: bool,
+    _permit: Permit,
+}
+
+#[derive(Default)]
+struct Queues {
+    /// None of them is empty.
+    by_tenant: HashMap<TenantId, Queue>,
+    /// The same tenants, in the order of their turns.
+    turns: VecDeque<TenantId>,
+}
+
+#[derive(Default)]
+struct Queue {
+    reports: VecDeque<Kept>,
+    failed_at: Option<Instant>,
+}
+
+/// The value in the journal. docs/internals/format.md describes it.
+#[derive(Clone, PartialEq, Message)]
+struct Stored {
+    #[prost(message, optional, tag = "1")]
+    report: Option<v1::ReportRequest>,
+    #[prost(uint32, tag = "2")]
+    origin: u32,
+}
+
+impl Backlog {
+    /// `entries` are what an earlier start left in the journal.
+    pub(super) fn new(journal: Arc<Journal>, entries: &[Entry], ceiling: Ceiling) -> Backlog {
+        let backlog = Backlog { journal, ceiling, last_number: AtomicU64::new(0), queues: Mutex::default() };
+        for entry in entries.iter().filter(|entry| entry.space == Space::REPORTS) {
+            let Ok(number) = entry.key.as_slice().try_into().map(u64::from_be_bytes) else { continue };
+            backlog.last_number.fetch_max(number, Ordering::Relaxed);
+            match decode(&entry.value) {
+                Ok(usage) => {
+                    let _permit = backlog.ceiling.count(Some(&usage.report.request.tenant), 1);
+                    backlog.wait(Kept { number, usage, is_doubtful: true, _permit });
+                }
+                // It stays in the journal, since a newer gateway may be able to read it.
+                Err(why) => tracing::error!(why, "a report cannot be read from the journal"),
+            }
+        }
+        backlog
+    }
+
+    /// Writes a report to the journal with the next sync. It is not sent before [`Backlog::wait`].
+    ///
+    /// # Errors
+    /// Too many reports wait, of this tenant or of all.
+    pub(super) async fn keep(&self, usage: Usage) -> Result<Kept, Full> {
+        let _permit = self.ceiling.take(Some(&usage.report.request.tenant), 1)?;
+        let number = self.last_number.fetch_add(1, Ordering::Relaxed) + 1;
+        // If the journal fails, the gateway stops.
+        let _ = self.journal.begin_put(Space::REPORTS, &number.to_be_bytes(), encode(&usage)).await;
+        Ok(Kept { number, usage, is_doubtful: false, _permit })
+    }
+
+    /// Returns when the journal has the report's new id. After a crash, the next start must send that one.
+    pub(super) async fn write_again(&self, kept: &Kept) -> Result<(), CallError> {
+        let written = self.journal.put(Space::REPORTS, &kept.number.to_be_bytes(), encode(&kept.usage)).await;
+        written.map_err(|error| {
+            CallError::Unavailable(Failure::new(ErrorReason::ShuttingDown, error.to_string()))
+        })
+    }
+
+    /// Removes a report that needs no further attempt.
+    pub(super) async fn forget(&self, kept: Kept) {
+        self.journal.forget(Space::REPORTS, &kept.number.to_be_bytes()).await;
+        // The ledger has room for this tenant, so its other reports need not pause.
+        if let Some(queue) = self.queues.lock().by_tenant.get_mut(&kept.usage.report.request.tenant) {
+            queue.failed_at = None;
+        }
+    }
+
+    /// Adds a report to the queue of its tenant.
+    pub(super) fn wait(&self, kept: Kept) {
+        self.queues.lock().push(kept);
+    }
+
+    /// As [`Backlog::wait`], after a failed attempt. The tenant pauses.
+    pub(super) fn put_back(&self, kept: Kept) {
+        self.queues.lock().push(kept).failed_at = Some(Instant::now());
+    }
+
+    /// Takes the reports of one round: the oldest of each tenant that does not pause.
+    pub(super) fn take_turns(&self) -> Vec<Kept> {
+        let Queues { by_tenant, turns } = &mut *self.queues.lock();
+        let mut taken = Vec::new();
+        for _ in 0..turns.len() {
+            let Some(tenant) = turns.pop_front() else { break };
+            let Some(queue) = by_tenant.get_mut(&tenant) else { continue };
+            if queue.failed_at.is_none_or(|at| at.elapsed() >= REPORT_PAUSE) {
+                taken.extend(queue.reports.drain(..queue.reports.len().min(REPORTS_PER_TURN)));
+            }
+            match queue.reports.is_empty() {
+                true => drop(by_tenant.remove(&tenant)),
+                false => turns.push_back(tenant),
+            }
+            if taken.len() >= REPORTS_AT_ONCE {
+                break;
+            }
+        }
+        taken
+    }
+}
+
+impl Queues {
+    fn push(&mut self, kept: Kept) -> &mut Queue {
+        let queue =
+            self.by_tenant.entry(kept.usage.report.request.tenant.clone()).or_insert_with_key(|tenant| {
+                self.turns.push_back(tenant.clone());
+                Queue::default()
+            });
+        queue.reports.push_back(kept);
+        queue
+    }
+}
+
+fn encode(usage: &Usage) -> Vec<u8> {
+    Stored { report: Some((&usage.report).into()), origin: usage.origin as u32 }.encode_to_vec()
+}
+
+fn decode(value: &[u8]) -> Result<Usage, String> {
+    let stored = Stored::decode(value).map_err(|error| error.to_string())?;
+    let report =
+        Report::try_from(&stored.report.ok_or("it has no report")?).map_err(|error| error.to_string())?;
+    let origins = [Origin::Envoy, Origin::Caller, Origin::MeasuredOverrun, Origin::CallerOverrun];
+    let origin = origins.into_iter().find(|origin| *origin as u32 == stored.origin);
+    Ok(Usage { report, origin: origin.ok_or("its origin is unknown")? })
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use std::path::Path;
+
+    use holdfast_client::{Amounts, ReservationId, Unit};
+    use holdfast_proto::ledger::command::Request;
+
+    use super::*;
+
+    fn usage(tenant: &str) -> Usage {
+        let request = Request {
+            tenant: tenant.parse().unwrap(),
+            user: None,
+            route: "r".parse().unwrap(),
+            model: None,
+            region: None,
+            amounts: Amounts::NONE.with(Unit::Tokens, 7),
+            minimum: Amounts::NONE,
+            hold_ttl_ms: None,
+        };
+        Usage { report: Report { id: ReservationId(1), request, key: None }, origin: Origin::Envoy }
+    }
+
+    fn start(dir: &Path) -> Backlog {
+        let (journal, left) = Journal::open(dir).unwrap();
+        Backlog::new(Arc::new(journal), &left, Ceiling::new("reports", 1_000, 10))
+    }
+
+    #[tokio::test]
+    async fn a_flood_fills_only_its_share_and_delays_nobody_also_after_a_restart() {
+        let dir = tempfile::tempdir().unwrap();
+        let backlog = start(dir.path());
+        while let Ok(kept) = backlog.keep(usage("acme")).await {
+            backlog.wait(kept);
+        }
+        backlog.wait(backlog.keep(usage("beta")).await.unwrap());
+        backlog.journal.close().await;
+
+        let backlog = start(dir.path());
+        assert_eq!(backlog.ceiling.figure().used, 502);
+        assert!(backlog.keep(usage("acme")).await.is_err_and(|full| full.is_share));
+        let round = backlog.take_turns();
+        assert_eq!((round.len(), &round[REPORTS_PER_TURN].usage), (REPORTS_PER_TURN + 1, &usage("beta")));
+        assert_eq!(backlog.keep(usage("beta")).await.unwrap().number, 503);
+        backlog.journal.close().await;
+    }
+
+    #[test]
+    fn stored_bytes_do_not_change_by_accident() {
+        let bytes = encode(&usage("a"));
+        let wanted = [
+            &b"\x0a\x2c\x0a\x1a00000000000000000000000001"[..],
+            b"\x12\x0e\x0a\x01a\x1a\x01r\x32\x06\x0a\x04\x08\x02\x10\x07\x10\x01",
+        ]
+        .concat();
+        assert_eq!(bytes, wanted);
+        assert_eq!(decode(&bytes), Ok(usage("a")));
+    }
+}

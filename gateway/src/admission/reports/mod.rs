@@ -1,0 +1,344 @@
+//! Books usage that happened without a hold: reports of Envoy and of callers, and what a request used beyond its hold on an
+//! emergency shard.
+//!
+//! A report is one command of the ledger, which books each id once. What cannot be booked now waits in the [`backlog`]. A cluster
+//! that has not finished its upgrade lacks the command, so the gateway [imitates](earlier) it there.
+
+mod backlog;
+mod legacy;
+
+use std::sync::Arc;
+
+use futures_util::future::join_all;
+use holdfast_ceiling::Full;
+use holdfast_client::core::OperationEnd;
+use holdfast_client::{Amounts, CallError, Client, Decided, Done, ErrorReason, ReservationId, Unit, v1};
+use holdfast_proto::ledger::command::{Report, Request};
+use holdfast_proto::ledger::ids::IdempotencyKey;
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
+
+use self::backlog::{Backlog, Kept};
+use self::legacy::Earlier;
+use crate::admission::journal::{Entry, Journal};
+use crate::admission::policy::Latest;
+use crate::admission::reach::Reach;
+use crate::admission::shards::ShardRun;
+use crate::admission::traffic::Traffic;
+use crate::limits::{RECONCILE_INTERVAL, REPORT_DEADLINE, REPORT_PAUSE, REPORTS_WAITING_MAX};
+use crate::log_throttle::LogThrottle;
+use crate::metrics::Metrics;
+
+/// Who says that something was used. The numbers are stored in the journal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Origin {
+    Envoy = 1,
+    /// A caller of the JSON API, who has made the id and may repeat it.
+    Caller = 2,
+    /// The gateway has measured more than a request held on a shard.
+    MeasuredOverrun = 3,
+    /// A caller has settled more than it held on a shard.
+    CallerOverrun = 4,
+}
+
+/// A report, and where it comes from.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Usage {
+    pub(crate) report: Report,
+    pub(crate) origin: Origin,
+}
+
+/// How a report was booked.
+pub(crate) enum Booked {
+    /// The ledger has its receipt.
+    Receipt(Decided),
+    /// The ledger has no receipt under its id. `is_new` is false for a repetition.
+    Charged { revision: u64, is_new: bool },
+}
+
+impl Booked {
+    /// False if the same report was booked before.
+    pub(crate) fn is_new(&self) -> bool {
+        match self {
+            Booked::Receipt(Decided { done: Done::Receipt(receipt), revision, .. }) => {
+                receipt.ended_revision == Some(*revision)
+            }
+            Booked::Receipt(_) => false,
+            Booked::Charged { is_new, .. } => *is_new,
+        }
+    }
+}
+
+/// The reports of one gateway.
+pub(crate) struct Reports {
+    client: Client,
+    journal: Arc<Journal>,
+    backlog: Backlog,
+    earlier: Earlier,
+    reach: Arc<Reach>,
+    traffic: Arc<Traffic>,
+    metrics: Arc<Metrics>,
+    log_throttle: LogThrottle,
+}
+
+impl Reports {
+    /// `entries` are what an earlier start left in the journal.
+    pub(crate) fn new(
+        journal: &Arc<Journal>,
+        entries: &[Entry],
+        client: &Client,
+        policy: Latest,
+        reach: Arc<Reach>,
+        traffic: Arc<Traffic>,
+        metrics: Arc<Metrics>,
+    ) -> Arc<Reports> {
+        let ceiling = metrics.ceilings.add("waiting_reports", REPORTS_WAITING_MAX);
+        Arc::new(Reports {
+            client: client.with_deadline(REPORT_DEADLINE).with_fast_failure(),
+            journal: Arc::clone(journal),
+            backlog: Backlog::new(Arc::clone(journal), entries, ceiling),
+            earlier: Earlier::new(journal, entries, client, policy, &metrics),
+            reach,
+            traffic,
+            metrics,
+            log_throttle: LogThrottle::default(),
+        })
+    }
+
+    /// A report under a new id. `request.amounts` is the usage.
+    pub(crate) fn usage(&self, request: Request, key: Option<IdempotencyKey>, origin: Origin) -> Usage {
+        let request = Request { minimum: Amounts::NONE, hold_ttl_ms: None, ..request };
+        Usage { report: Report { id: self.new_id(), request, key }, origin }
+    }
+
+    fn new_id(&self) -> ReservationId {
+        ReservationId::from_parts(self.client.ledger_ms(), rand::random())
+    }
+
+    /// Books a report now, within the deadline of `client`. Repeating the call books nothing twice.
+    pub(crate) async fn book(&self, client: &Client, usage: &Usage) -> Result<Booked, CallError> {
+        let Usage { report, origin } = usage;
+        let client = match origin {
+            Origin::Envoy | Origin::MeasuredOverrun => client.as_gateway(),
+            Origin::Caller | Origin::CallerOverrun => client.for_caller(&report.request.tenant),
+        };
+        let mut booked = self.send(&client, usage).await;
+        if report.key.is_some() && booked.as_ref().is_err_and(|no| no.reason() == Some(ErrorReason::Conflict))
+        {
+            // Callers choose keys too. One who takes the key of Envoy's report must still pay.
+            let without_key = Usage { report: Report { key: None, ..report.clone() }, origin: *origin };
+            booked = self.send(&client, &without_key).await;
+        }
+        let booked = booked?;
+        // An earlier attempt without an answer may have booked Envoy's report. An overrun was counted with its request.
+        let is_own = matches!(&booked, Booked::Receipt(Decided { done: Done::Receipt(has), .. }) if has.id == report.id);
+        if (*origin == Origin::Envoy && is_own)
+            || (matches!(origin, Origin::Envoy | Origin::Caller) && booked.is_new())
+        {
+            self.traffic.counted(&report.request, report.used());
+        }
+        Ok(booked)
+    }
+
+    async fn send(&self, client: &Client, usage: &Usage) -> Result<Booked, CallError> {
+        if usage.report.key.is_some() && self.earlier.has_charged(usage) {
+            return Ok(Booked::Charged { revision: 0, is_new: false });
+        }
+        let booked = match client.report(&usage.report).await {
+            Ok(decided) => Ok(Booked::Receipt(decided)),
+            Err(error) => match error.reason() {
+                Some(ErrorReason::Unsupported) => Box::pin(self.earlier.imitate(client, usage)).await,
+                Some(ErrorReason::Conflict) => Box::pin(self.earlier.find_settled(client, usage)).await,
+                Some(ErrorReason::WrongState) => Box::pin(self.earlier.find_charged(client, usage)).await,
+                _ => Err(error),
+            },
+        };
+        booked.map_err(CallError::without_access)
+    }
+
+    /// Books a report whose sender cannot repeat it. If that fails for now, the report waits. The journal has it meanwhile.
+    pub(crate) async fn book_or_wait(&self, usage: Usage) -> Result<Booked, CallError> {
+        let kept = self.backlog.keep(usage.clone()).await;
+        let booked = self.book(&self.client, &usage).await;
+        match (kept, &booked) {
+            (Ok(mut kept), Err(error)) if may_pass(error) => {
+                kept.is_doubtful = matches!(error, CallError::Unknown(_));
+                self.backlog.wait(kept);
+            }
+            (Ok(kept), _) => self.backlog.forget(kept).await,
+            (Err(full), Err(error)) if may_pass(error) => self.note_lost(&usage, &full.to_string()),
+            (Err(_), _) => {}
+        }
+        match &booked {
+            // The sender is told of an invalid request.
+            Err(error) if !may_pass(error) && error.reason() != Some(ErrorReason::Invalid) => {
+                self.note_lost(&usage, &error.to_string());
+            }
+            _ => {}
+        }
+        booked
+    }
+
+    /// Books a report in the background.
+    pub(crate) async fn book_later(&self, usage: Usage) {
+        match self.backlog.keep(usage.clone()).await {
+            Ok(kept) => self.backlog.wait(kept),
+            Err(full) => self.note_lost(&usage, &full.to_string()),
+        }
+    }
+
+    /// Reports later what a request has used beyond its hold on a shard. Returns the rest, with which the run must end.
+    ///
+    /// The ledger charges all that a shard has used to global and tenant limits, and cannot tell whose it was. A report names
+    /// its subject, so an absurd amount closes no shared limit.
+    ///
+    /// # Errors
+    /// Too many reports wait. Nothing was changed.
+    pub(crate) async fn split_overrun(
+        &self,
+        run: &ShardRun,
+        end: OperationEnd,
+        origin: Origin,
+    ) -> Result<OperationEnd, Full> {
+        let (within, over) = split(&run.request().amounts_asked(), end);
+        if let Some(over) = over {
+            let kept = self.backlog.keep(self.overrun(run, over, origin)).await?;
+            // Before the run ends: after a crash it counts as held. If the journal fails, the gateway stops.
+            let _ = self.journal.flush().await;
+            self.backlog.wait(kept);
+            run.set_aside(&over);
+        }
+        Ok(within)
+    }
+
+    /// Ends a request that this gateway has run on a shard.
+    pub(crate) async fn end_on_shard(&self, run: ShardRun, end: OperationEnd) {
+        let (within, over) = split(&run.request().amounts_asked(), end);
+        if let (Err(full), Some(over)) = (self.split_overrun(&run, end, Origin::MeasuredOverrun).await, over)
+        {
+            self.note_lost(&self.overrun(&run, over, Origin::MeasuredOverrun), &full.to_string());
+            run.set_aside(&over);
+        }
+        run.end(within);
+    }
+
+    fn overrun(&self, run: &ShardRun, amounts: Amounts, origin: Origin) -> Usage {
+        self.usage(Request { amounts, ..run.request().clone() }, None, origin)
+    }
+
+    /// Books the reports that wait, until `stop` is cancelled. Then goes on for a short time; the journal keeps the rest.
+    pub(crate) async fn run(self: Arc<Self>, stop: CancellationToken) {
+        // The last rounds may add charges.
+        let no_more = CancellationToken::new();
+        let rounds = async {
+            while !stop.is_cancelled() {
+                if !self.round().await {
+                    stop.run_until_cancelled(sleep(REPORT_PAUSE)).await;
+                }
+            }
+            let _ = timeout(RECONCILE_INTERVAL, async { while self.round().await {} }).await;
+            no_more.cancel();
+        };
+        tokio::join!(rounds, self.earlier.run(&no_more));
+    }
+
+    /// Sends some reports of each tenant whose turn it is. Returns whether the ledger has answered.
+    async fn round(&self) -> bool {
+        if !self.reach.is_reachable() {
+            return false;
+        }
+        join_all(self.backlog.take_turns().into_iter().map(|kept| self.retry(kept))).await.contains(&true)
+    }
+
+    async fn retry(&self, mut kept: Kept) -> bool {
+        let mut booked = self.book(&self.client, &kept.usage).await.map(drop);
+        if booked.as_ref().is_err_and(is_stale) {
+            booked = self.under_new_id(&mut kept).await;
+        }
+        match booked {
+            Ok(()) => {}
+            Err(error) if may_pass(&error) => {
+                kept.is_doubtful |= matches!(error, CallError::Unknown(_));
+                self.backlog.put_back(kept);
+                return error.reason() == Some(ErrorReason::Overloaded);
+            }
+            // A caller was told that the outcome is unknown, and learns this when it repeats its report.
+            Err(_) if kept.usage.origin == Origin::Caller => {}
+            Err(error) => self.note_lost(&kept.usage, &error.to_string()),
+        }
+        self.backlog.forget(kept).await;
+        true
+    }
+
+    /// Books a report whose id the ledger does not take and does not know, unless it was booked and forgotten.
+    async fn under_new_id(&self, kept: &mut Kept) -> Result<(), CallError> {
+        // A caller's own id is all that keeps its repetitions from counting twice.
+        if kept.usage.origin == Origin::Caller
+            || (kept.is_doubtful && self.is_in_history(kept.usage.report.id).await)
+        {
+            return Ok(());
+        }
+        (kept.usage.report.id, kept.is_doubtful) = (self.new_id(), false);
+        self.backlog.write_again(kept).await?;
+        self.book(&self.client, &kept.usage).await.map(drop)
+    }
+
+    /// False also if the member keeps no history, or this gateway may not read it.
+    async fn is_in_history(&self, id: ReservationId) -> bool {
+        let of = Some(v1::read_history_request::Of::Reservation(id.to_string()));
+        let found = self.client.history(v1::ReadHistoryRequest { of, ..Default::default() }).await;
+        found.is_ok_and(|found| !found.entries.is_empty())
+    }
+
+    fn note_lost(&self, Usage { report, origin }: &Usage, why: &str) {
+        if *origin == Origin::Caller {
+            return;
+        }
+        self.metrics.reports_lost.inc();
+        if *origin == Origin::Envoy {
+            self.metrics.envoy_lost.inc();
+        }
+        let Request { tenant, user, route, model, .. } = &report.request;
+        let (tenant, route) = (tenant.as_str(), route.as_str());
+        let (user, model) =
+            (user.as_ref().map(|user| user.as_str()), model.as_ref().map(|model| model.as_str()));
+        let used: Vec<_> = report.used().iter().map(|(unit, amount)| format!("{unit}: {amount}")).collect();
+        let used = used.join(", ");
+        match self.log_throttle.due("lost") {
+            Some(reports) => tracing::error!(
+                reports,
+                why,
+                tenant,
+                user,
+                route,
+                model,
+                used,
+                "usage was not booked; report it with POST /v1/usage"
+            ),
+            None => tracing::debug!(why, tenant, user, route, model, used, "usage was not booked"),
+        }
+    }
+}
+
+/// Whether a later attempt may succeed.
+fn may_pass(error: &CallError) -> bool {
+    matches!(error, CallError::Unavailable(_) | CallError::Unknown(_)) || is_stale(error)
+}
+
+/// Whether the ledger has refused the time in an id.
+fn is_stale(error: &CallError) -> bool {
+    matches!(error.reason(), Some(ErrorReason::IdTooOld | ErrorReason::IdInFuture))
+}
+
+/// The part of an end that is within what is held, and the amounts beyond that, if there are any.
+fn split(held: &Amounts, mut end: OperationEnd) -> (OperationEnd, Option<Amounts>) {
+    // Without this, a report counts one request.
+    let nothing = Amounts::NONE.with(Unit::Requests, 0);
+    let mut over = nothing;
+    for (unit, held) in held.iter().filter(|(unit, _)| *unit != Unit::Slots) {
+        if let Some(used) = end.actual.get(unit).filter(|used| *used > held) {
+            (end.actual, over) = (end.actual.with(unit, held), over.with(unit, used - held));
+        }
+    }
+    (end, (over != nothing).then_some(over))
+}

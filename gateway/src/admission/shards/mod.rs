@@ -1,0 +1,245 @@
+//! The emergency shards of this gateway. While the ledger answers, the gateway takes and returns shards. While the ledger does
+//! not answer, the gateway admits requests from them.
+//!
+//! The decisions are made in the client crate, without I/O: [`Wallet`] admits requests, [`Keeper`] decides what to ask for.
+
+mod claims;
+mod clock;
+mod close;
+mod journal;
+mod keep;
+mod recovery;
+mod run;
+mod share;
+mod slots;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use holdfast_client::core::keeper::{Keeper, Place, ShardCaps, ShardPlan};
+use holdfast_client::core::wallet::{ShardFigures, ShardState, Wallet};
+use holdfast_client::{Amounts, Client, Rejection, Unit};
+use holdfast_proto::ledger::command::Request;
+use holdfast_proto::ledger::ids::{RouteName, ShardId, UserId};
+use holdfast_proto::ledger::plan::{Emergency, Level, OnUnavailable, Shape};
+use holdfast_proto::ledger::shard::ShardSubject;
+use parking_lot::{Mutex, MutexGuard};
+
+use self::clock::Clock;
+use self::close::ClosedShard;
+pub(crate) use self::journal::ShardJournal;
+pub(crate) use self::run::{NotStarted, ShardRun};
+use self::slots::Slots;
+use crate::admission::journal::Entry;
+use crate::admission::policy::{Latest, Policy};
+use crate::admission::reach::Reach;
+use crate::config::GatewayConfig;
+use crate::limits::SHARD_ROUTES_MAX;
+use crate::metrics::Metrics;
+
+/// The shards of one gateway.
+pub(crate) struct Shards {
+    client: Client,
+    name: String,
+    /// The routes that this gateway's configuration names.
+    routes: BTreeSet<RouteName>,
+    /// The time between two rounds, ms.
+    round_ms: u64,
+    policy: Latest,
+    reach: Arc<Reach>,
+    metrics: Arc<Metrics>,
+    journal: ShardJournal,
+    clock: Clock,
+    book: Mutex<ShardsState>,
+}
+
+/// The state of the shards.
+struct ShardsState {
+    /// `None` until this process is registered.
+    wallet: Option<Wallet>,
+    keeper: Keeper,
+    slots: Slots,
+    /// Further routes, which requests of Envoy or of the JSON API name.
+    named_routes: BTreeSet<RouteName>,
+    /// The routes that `named_routes` had when it was last full.
+    earlier_routes: BTreeSet<RouteName>,
+    /// Shards to close when they have no open runs.
+    closing: BTreeSet<ShardId>,
+    /// Closed shards that the ledger has not confirmed yet.
+    untold: BTreeMap<ShardId, ClosedShard>,
+}
+
+impl Shards {
+    /// `entries` are what an earlier start left in the journal. Its shards are closed and never used.
+    pub(crate) fn new(
+        config: &GatewayConfig,
+        client: &Client,
+        policy: Latest,
+        reach: Arc<Reach>,
+        metrics: Arc<Metrics>,
+        journal: ShardJournal,
+        entries: &[Entry],
+    ) -> Arc<Shards> {
+        let untold = recovery::ended(entries);
+        if !untold.is_empty() {
+            tracing::info!(
+                shards = untold.len(),
+                "the gateway closes the emergency shards of its earlier start when the ledger answers"
+            );
+        }
+        let mut routes: BTreeSet<RouteName> =
+            config.forwarded().iter().filter_map(|rule| rule.route.parse().ok()).collect();
+        if !config.envoy_listen.is_empty() {
+            routes.extend(config.envoy.default_route.parse::<RouteName>().ok());
+        }
+        Arc::new(Shards {
+            client: client.with_deadline(reach.deadline).with_fast_failure(),
+            name: config.name.clone(),
+            routes,
+            round_ms: config.shard_round_ms,
+            policy,
+            reach,
+            metrics,
+            journal,
+            clock: Clock::new(),
+            book: Mutex::new(ShardsState {
+                wallet: None,
+                keeper: Keeper::new(config.ledger.shards as usize),
+                slots: Slots::default(),
+                named_routes: BTreeSet::new(),
+                earlier_routes: BTreeSet::new(),
+                closing: BTreeSet::new(),
+                untold,
+            }),
+        })
+    }
+
+    /// Counts a request that the ledger admitted, to find the busiest subjects.
+    pub(crate) fn admitted(&self, request: &Request, policy: &Policy) {
+        if emergency_of(request, policy).is_some() {
+            let subject = policy.shard_subject(request);
+            let now_ms = self.clock.now_ms();
+            let mut book = self.book();
+            if !self.routes.contains(&subject.route) {
+                book.note_route(&subject.route);
+            }
+            if !book.keeper.has_route(&subject.route) {
+                book.keeper.add_routes(plan_of([&subject.route], policy));
+            }
+            book.keeper.admitted(&subject, &request.amounts_asked(), now_ms);
+        }
+    }
+
+    /// Whether any shard has something left to admit requests with.
+    pub(crate) fn can_admit(&self) -> bool {
+        let has_capacity = |shard: ShardFigures<'_>| {
+            // What running requests hold may come back, and slots always do.
+            let is_left = |(unit, _): (Unit, u64)| {
+                let columns = shard.columns[unit as usize];
+                unit == Unit::Slots || columns.over == 0 && columns.available + columns.reserved > 0
+            };
+            shard.state == ShardState::Usable && shard.terms.allocated.iter().all(is_left)
+        };
+        self.with_wallet(|wallet, now_ms| wallet.shards(now_ms).any(has_capacity)).unwrap_or(false)
+    }
+
+    /// Notes that a limit refused a request. Requests take precedence: where a total or a cap is used up, no shard may hold any
+    /// of it.
+    pub(crate) fn refused(&self, request: &Request, rejection: &Rejection, policy: &Policy) {
+        let Some(limit) = policy.limit(&rejection.limit) else { return };
+        if limit.scope.level == Level::User || matches!(limit.shape, Shape::Bucket { .. }) {
+            return;
+        }
+        let place = Place {
+            tenant: (limit.scope.level == Level::Tenant).then(|| request.tenant.clone()),
+            route: limit.scope.route.then(|| request.route.clone()),
+            model: request.model.clone().filter(|_| limit.scope.model),
+            region: request.region.clone().filter(|_| limit.scope.region),
+        };
+        let now_ms = self.clock.now_ms();
+        self.book().keeper.ran_short(place, now_ms);
+    }
+
+    /// Admits a request from a shard while the ledger does not answer.
+    ///
+    /// # Errors
+    /// Says why the request was not admitted.
+    pub(crate) fn admit(self: &Arc<Self>, request: &Request, policy: &Policy) -> Result<ShardRun, String> {
+        let subject = policy.shard_subject(request);
+        let now_ms = self.clock.now_ms();
+        let mut book = self.book();
+        let ShardsState { wallet, keeper, .. } = &mut *book;
+        let wallet = wallet.as_mut().ok_or("this gateway has no emergency shards yet")?;
+        match wallet.admit(&subject, request.user.as_ref(), request.amounts_asked(), now_ms) {
+            Ok(run) => {
+                keeper.used(&subject, run.id.shard);
+                keeper.admitted(&subject, &request.amounts_asked(), now_ms);
+                drop(book);
+                self.metrics.shard_admissions.inc();
+                Ok(ShardRun::new(Arc::clone(self), run, request.clone(), subject))
+            }
+            Err(refusal) => {
+                drop(book);
+                self.metrics.shard_refusals.inc();
+                Err(refusal.to_string())
+            }
+        }
+    }
+
+    /// Lets the shards of a subject admit so much less, because of usage that is reported to the ledger apart from them.
+    pub(crate) fn set_aside(&self, subject: &ShardSubject, user: Option<&UserId>, used: &Amounts) {
+        let ShardsState { wallet, keeper, .. } = &mut *self.book();
+        for id in wallet.iter_mut().flat_map(|wallet| wallet.set_aside(subject, user, used)) {
+            keeper.used(subject, id);
+        }
+    }
+
+    fn with_wallet<T>(&self, change: impl FnOnce(&mut Wallet, u64) -> T) -> Option<T> {
+        let now_ms = self.clock.now_ms();
+        self.book().wallet.as_mut().map(|wallet| change(wallet, now_ms))
+    }
+
+    fn book(&self) -> MutexGuard<'_, ShardsState> {
+        self.book.lock()
+    }
+}
+
+/// What the plan says about the shards of these routes.
+fn plan_of<'a>(named: impl IntoIterator<Item = &'a RouteName>, policy: &Policy) -> ShardPlan {
+    let mut routes = BTreeMap::new();
+    for route in named {
+        // If the plan chooses the route by model or region, any match stands for all.
+        if let Some(emergency) = policy.emergency_of_route(route) {
+            let caps = ShardCaps { ttl_ms: emergency.ttl_ms, per_gateway_max: emergency.per_gateway_max };
+            routes.insert(route.clone(), caps);
+        }
+    }
+    let (by_model, by_region) = policy.shards_look_at();
+    ShardPlan { routes, by_model, by_region }
+}
+
+impl ShardsState {
+    /// Records a route that a request names explicitly. Busy routes stay known, even if callers invent many other routes.
+    fn note_route(&mut self, route: &RouteName) {
+        if self.named_routes.contains(route) {
+            return;
+        }
+        if self.named_routes.len() >= SHARD_ROUTES_MAX {
+            self.earlier_routes = std::mem::take(&mut self.named_routes);
+        }
+        self.named_routes.insert(route.clone());
+    }
+
+    /// The routes that requests have named by themselves lately.
+    fn routes(&self) -> impl Iterator<Item = &RouteName> {
+        self.named_routes.iter().chain(&self.earlier_routes)
+    }
+}
+
+/// What the plan says about the shards of a request's route. `None` if the request may not use a shard.
+pub(crate) fn emergency_of<'a>(request: &Request, policy: &'a Policy) -> Option<&'a Emergency> {
+    let route = policy.route_for(request)?;
+    route.emergency.as_ref().filter(|_| route.on_unavailable == OnUnavailable::Shard)
+}

@@ -1,0 +1,127 @@
+//! A request that was admitted from an emergency shard.
+
+use std::sync::Arc;
+
+use holdfast_client::core::OperationEnd;
+use holdfast_client::core::wallet::{NamedRun, Run, RunRefusal};
+use holdfast_client::{Amounts, Tier};
+use holdfast_proto::ledger::command::Request;
+use holdfast_proto::ledger::ids::ShardId;
+use holdfast_proto::ledger::shard::ShardSubject;
+
+use super::Shards;
+use super::close::named_run;
+use super::journal::StoredRun;
+use crate::admission::journal::JournalError;
+
+/// Holds amounts of a shard. If it is dropped before the request has started, the amounts return to the shard. If it is dropped
+/// later, the usage is unknown.
+pub(crate) struct ShardRun {
+    shards: Arc<Shards>,
+    run: Run,
+    request: Request,
+    subject: ShardSubject,
+    /// The record that the journal has, or that is being written.
+    record: StoredRun,
+    stage: RunStage,
+}
+
+/// Why a request must not go upstream. It no longer holds anything.
+#[derive(Debug)]
+pub(crate) enum NotStarted {
+    /// The journal cannot be written. The gateway is about to stop.
+    Journal(JournalError),
+    /// The shard has ended. Contains the reason.
+    Shard(String),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum RunStage {
+    Held,
+    Started,
+    Over,
+}
+
+impl std::fmt::Debug for ShardRun {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}", self.run.id)
+    }
+}
+
+impl ShardRun {
+    pub(super) fn new(shards: Arc<Shards>, run: Run, request: Request, subject: ShardSubject) -> ShardRun {
+        let held = request.amounts_asked();
+        let record = StoredRun { amounts: Some(held.into()), has_ended: false, named: None };
+        ShardRun { shards, run, request, subject, record, stage: RunStage::Held }
+    }
+
+    pub(crate) fn shard(&self) -> ShardId {
+        self.run.id.shard
+    }
+
+    pub(crate) fn request(&self) -> &Request {
+        &self.request
+    }
+
+    /// [`Shards::set_aside`] for the subject of this request.
+    pub(crate) fn set_aside(&self, used: &Amounts) {
+        self.shards.set_aside(&self.subject, self.request.user.as_ref(), used);
+    }
+
+    pub(crate) fn tier(&self) -> Tier {
+        self.run.tier
+    }
+
+    /// Writes to the journal that the request is about to go upstream. It may go only if this succeeds.
+    ///
+    /// # Errors
+    /// The reason why the request must not go upstream.
+    pub(crate) async fn start(&mut self, named: Option<NamedRun>) -> Result<(), NotStarted> {
+        let id = self.run.id;
+        self.record.named = named.as_ref().map(named_run);
+        self.shards.journal.begun(id, &self.record).await.map_err(NotStarted::Journal)?;
+        // After the write, since the shard may have expired meanwhile.
+        let started = self.shards.with_wallet(|wallet, now_ms| wallet.start(id, named, now_ms));
+        let why = match started {
+            Some(Ok(())) => {
+                self.stage = RunStage::Started;
+                return Ok(());
+            }
+            Some(Err(refusal)) => refusal.to_string(),
+            None => "this gateway has no shards any more".to_owned(),
+        };
+        self.shards.journal.not_begun(id).await;
+        Err(NotStarted::Shard(why))
+    }
+
+    /// Books the usage of the request on the shard. If it may be more than is held, use
+    /// [`Reports::end_on_shard`](crate::admission::reports::Reports::end_on_shard).
+    pub(crate) fn end(mut self, end: OperationEnd) {
+        let id = self.run.id;
+        let booked = self.shards.with_wallet(|wallet, _| {
+            let used = wallet.settle(id, &end.actual, end.estimated)?;
+            (self.record.amounts, self.record.has_ended) = (Some(used.into()), true);
+            // Write while the wallet is still locked. After the unlock, the shard may be closed and forgotten.
+            self.shards.journal.ended(id, &self.record);
+            Ok::<_, RunRefusal>(())
+        });
+        match booked {
+            Some(Err(refusal)) => {
+                tracing::warn!(run = %id, %refusal, "the usage of this request was not booked on its emergency shard")
+            }
+            Some(Ok(())) | None => self.stage = RunStage::Over,
+        }
+    }
+}
+
+impl Drop for ShardRun {
+    fn drop(&mut self) {
+        let id = self.run.id;
+        // An error means that the run has already ended.
+        let _ = match self.stage {
+            RunStage::Held => self.shards.with_wallet(|wallet, _| wallet.release(id).is_ok()),
+            RunStage::Started => self.shards.with_wallet(|wallet, _| wallet.lose(id).is_ok()),
+            RunStage::Over => None,
+        };
+    }
+}

@@ -1,0 +1,313 @@
+//! Counts answered and refused requests by tenant, and reports the sums to the ledger. So operators see what each model costs, and
+//! who was refused by what.
+//!
+//! A request only adds to a sum in memory. A background task sends the sums.
+
+mod reports;
+
+use std::collections::HashMap;
+use std::hash::{BuildHasher, RandomState};
+
+use holdfast_ceiling::{Ceiling, Ceilings, Permit};
+use holdfast_proto::ledger::answer::{Reason, Rejection};
+use holdfast_proto::ledger::command::Request;
+use holdfast_proto::ledger::ids::{LimitId, ModelName, TenantId};
+use holdfast_proto::ledger::plan::TokenClasses;
+use holdfast_proto::ledger::{Amounts, Unit};
+use holdfast_proto::v1::{AnsweredTraffic, RefusedTraffic};
+use parking_lot::{Mutex, MutexGuard};
+
+use crate::limits::{TRAFFIC_PARTS, TRAFFIC_ROWS_MAX};
+
+pub(crate) use reports::report;
+
+/// What this gateway has counted and not reported yet.
+#[derive(Debug)]
+pub(crate) struct Traffic {
+    /// The hash of a tenant selects its part. If another thread has locked that part, the next free part counts the request.
+    parts: [Mutex<Rows>; TRAFFIC_PARTS],
+    hasher: RandomState,
+    /// Rows that name a model or a limit.
+    named: Ceiling,
+    /// Rows that name only a tenant. A tenant has only a few of them.
+    plain: Ceiling,
+}
+
+/// The few rows without a tenant need no permit.
+type Rows = HashMap<Row, (Sum, Option<Permit>)>;
+
+/// What requests are counted by.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct Row {
+    /// `None`: all tenants for which there was no room.
+    tenant: Option<TenantId>,
+    kind: RowKind,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+enum RowKind {
+    /// Answered requests, by the model that answered. `None`: the request names none, or there was no room for it.
+    Answered(Option<ModelName>),
+    /// Refused requests. `None`: a freeze, or there was no room for the limit.
+    Refused(Option<LimitId>, Reason),
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Sum {
+    requests: u64,
+    tokens: u64,
+    output_tokens: u64,
+    micros: u64,
+}
+
+impl Sum {
+    fn add(&mut self, other: Sum) {
+        self.requests = self.requests.saturating_add(other.requests);
+        self.tokens = self.tokens.saturating_add(other.tokens);
+        self.output_tokens = self.output_tokens.saturating_add(other.output_tokens);
+        self.micros = self.micros.saturating_add(other.micros);
+    }
+}
+
+#[cfg(test)]
+impl Default for Traffic {
+    fn default() -> Self {
+        Traffic::new(&Ceilings::new(holdfast_ceiling::limits::SHARE_PERCENT))
+    }
+}
+
+impl Traffic {
+    pub(crate) fn new(ceilings: &Ceilings) -> Traffic {
+        Traffic {
+            parts: Default::default(),
+            hasher: RandomState::new(),
+            named: ceilings.add("traffic_rows", TRAFFIC_ROWS_MAX),
+            plain: ceilings.add("traffic_tenants", TRAFFIC_ROWS_MAX),
+        }
+    }
+
+    /// Counts a request that was answered. `model`: the one that answered.
+    pub(crate) fn answered(&self, tenant: &TenantId, model: Option<&str>, tokens: TokenClasses, micros: u64) {
+        // The ledger takes only valid names. A plan may have replaced the model by any text.
+        let model = model.and_then(|model| model.parse().ok());
+        let output_tokens = tokens.completion();
+        let sum = Sum { requests: 1, tokens: tokens.total(), output_tokens, micros };
+        self.add(tenant, RowKind::Answered(model), sum);
+    }
+
+    /// Counts the usage that Envoy states for a request. Some requests only check the quota and use nothing.
+    pub(crate) fn counted(&self, request: &Request, used: Amounts) {
+        self.used(&request.tenant, request.model.as_ref(), used);
+    }
+
+    /// Counts a request whose usage was reported from outside the gateway.
+    pub(crate) fn used(&self, tenant: &TenantId, model: Option<&ModelName>, used: Amounts) {
+        if used.iter().all(|(_, amount)| amount == 0) {
+            return;
+        }
+        let amount = |unit| used.get(unit).unwrap_or(0);
+        let sum = Sum {
+            requests: amount(Unit::Requests),
+            tokens: amount(Unit::Tokens),
+            output_tokens: 0,
+            micros: amount(Unit::Micros),
+        };
+        self.add(tenant, RowKind::Answered(model.cloned()), sum);
+    }
+
+    /// Counts a request that a limit or a freeze has refused.
+    pub(crate) fn refused(&self, tenant: &TenantId, rejection: &Rejection) {
+        let limit = (rejection.reason != Reason::Frozen).then(|| rejection.limit.clone());
+        let sum = Sum { requests: 1, ..Sum::default() };
+        self.add(tenant, RowKind::Refused(limit, rejection.reason), sum);
+    }
+
+    fn add(&self, tenant: &TenantId, kind: RowKind, sum: Sum) {
+        let mut rows = self.free_part(tenant);
+        let mut row = Row { tenant: Some(tenant.clone()), kind };
+        if let Some((known, _)) = rows.get_mut(&row) {
+            return known.add(sum);
+        }
+        // When the rows are full, drop the model and the limit from the key first, then the tenant. The ledger does the same.
+        let mut permit = self.named.take(Some(tenant), 1).ok();
+        if permit.is_none() {
+            row.kind = match row.kind {
+                RowKind::Answered(_) => RowKind::Answered(None),
+                RowKind::Refused(_, reason) => RowKind::Refused(None, reason),
+            };
+            if !rows.contains_key(&row) {
+                permit = self.plain.take(None, 1).ok();
+                row.tenant = row.tenant.filter(|_| permit.is_some());
+            }
+        }
+        rows.entry(row).or_insert((Sum::default(), permit)).0.add(sum);
+    }
+
+    /// The part of a tenant, or the next one that nobody uses now.
+    fn free_part(&self, tenant: &TenantId) -> MutexGuard<'_, Rows> {
+        let own = self.hasher.hash_one(tenant) as usize % TRAFFIC_PARTS;
+        let (before, after) = self.parts.split_at(own);
+        let free = after.iter().chain(before).find_map(Mutex::try_lock);
+        free.unwrap_or_else(|| self.parts[own].lock())
+    }
+
+    /// Forgets everything that was counted.
+    fn clear(&self) {
+        self.parts.iter().for_each(|part| part.lock().clear());
+    }
+
+    /// Takes out rows, at most `most` of them.
+    fn take(&self, most: usize) -> (Vec<AnsweredTraffic>, Vec<RefusedTraffic>) {
+        let mut taken = HashMap::<Row, Sum>::new();
+        for part in &self.parts {
+            let mut rows = part.lock();
+            // Equal rows of two parts become one, which leaves room for others.
+            while taken.len() < most && !rows.is_empty() {
+                let free = most - taken.len();
+                for (row, (sum, _)) in rows.extract_if(|_, _| true).take(free) {
+                    taken.entry(row).or_default().add(sum);
+                }
+            }
+        }
+        let (mut answered, mut refused) = (Vec::new(), Vec::new());
+        for (Row { tenant, kind }, sum) in taken {
+            let tenant = tenant.map_or_else(String::new, |tenant| tenant.to_string());
+            let Sum { requests, tokens, output_tokens, micros } = sum;
+            match kind {
+                RowKind::Answered(model) => {
+                    let model = model.map_or_else(String::new, |model| model.to_string());
+                    answered.push(AnsweredTraffic { tenant, model, requests, tokens, output_tokens, micros });
+                }
+                RowKind::Refused(limit, reason) => {
+                    let limit = limit.map_or_else(String::new, |limit| limit.to_string());
+                    refused.push(RefusedTraffic {
+                        tenant,
+                        limit,
+                        reason: reason.as_str().to_owned(),
+                        requests,
+                    });
+                }
+            }
+        }
+        (answered, refused)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use holdfast_proto::ledger::plan::Level;
+    use rand::{RngExt, SeedableRng};
+    use rand_chacha::ChaCha8Rng;
+
+    use super::*;
+
+    fn tenant(name: &str) -> TenantId {
+        name.parse().unwrap()
+    }
+
+    fn rejection(reason: Reason) -> Rejection {
+        Rejection {
+            generation: 1,
+            limit: "tenant-day".parse().unwrap(),
+            level: Level::Tenant,
+            unit: Unit::Tokens,
+            reason,
+            reset_at_ms: None,
+            retry_after_ms: None,
+        }
+    }
+
+    #[test]
+    fn equal_requests_have_one_row() {
+        let traffic = Traffic::default();
+        let tokens = TokenClasses { input: 10, output: 5, reasoning: 3, ..TokenClasses::default() };
+        for _ in 0..3 {
+            traffic.answered(&tenant("acme"), Some("large"), tokens, 7);
+            traffic.refused(&tenant("acme"), &rejection(Reason::NeverFits));
+        }
+        traffic.refused(&tenant("acme"), &rejection(Reason::Frozen));
+        let (answered, mut refused) = traffic.take(10);
+        let wanted = AnsweredTraffic {
+            tenant: "acme".into(),
+            model: "large".into(),
+            requests: 3,
+            tokens: 54,
+            output_tokens: 24,
+            micros: 21,
+        };
+        assert_eq!(answered, [wanted]);
+        refused.sort_by(|one, other| one.reason.cmp(&other.reason));
+        let rows = refused.iter().map(|row| (row.limit.as_str(), row.reason.as_str(), row.requests));
+        assert_eq!(rows.collect::<Vec<_>>(), [("", "frozen", 1), ("tenant-day", "never fits", 3)]);
+        assert_eq!(traffic.take(10), (Vec::new(), Vec::new()));
+    }
+
+    #[test]
+    fn a_request_does_not_wait_for_other_threads() {
+        let traffic = Traffic::default();
+        for free in [0, 1] {
+            let others = traffic.parts.iter().enumerate().filter(|(at, _)| *at != free);
+            let busy: Vec<_> = others.map(|(_, part)| part.lock()).collect();
+            traffic.answered(&tenant("acme"), Some("large"), TokenClasses::default(), 0);
+            drop(busy);
+        }
+        let answered = traffic.take(10).0;
+        assert_eq!(answered.iter().map(|row| row.requests).collect::<Vec<_>>(), [2]);
+    }
+
+    #[test]
+    fn a_name_that_the_ledger_would_refuse_is_left_out() {
+        let traffic = Traffic::default();
+        traffic.answered(&tenant("acme"), Some(" large\n"), TokenClasses::default(), 0);
+        assert_eq!(traffic.take(1).0[0].model, "");
+    }
+
+    #[test]
+    fn a_tenant_with_many_models_leaves_rows_for_others() {
+        let traffic = Traffic::default();
+        for model in 0..10_000 {
+            traffic.answered(&tenant("loud"), Some(&format!("m{model}")), TokenClasses::default(), 0);
+        }
+        // Some of them are in the part of the loud tenant.
+        for quiet in 0..100 {
+            traffic.answered(&tenant(&format!("t{quiet}")), Some("large"), TokenClasses::default(), 0);
+        }
+        assert_eq!(traffic.take(usize::MAX).0.iter().filter(|row| row.model == "large").count(), 100);
+    }
+
+    /// Whatever arrives, memory is bounded, no report is too long, and no request is lost.
+    #[test]
+    fn random_requests_are_all_reported() {
+        for seed in 0..4 {
+            let mut random = ChaCha8Rng::seed_from_u64(seed);
+            let traffic = Traffic::default();
+            let mut sent = (0, 0);
+            for _ in 0..40_000 {
+                let who = tenant(&format!("t{}", random.random_range(0..10_000_u32)));
+                if random.random_range(0..4_u32) == 0 {
+                    traffic.refused(&who, &rejection(Reason::Spent));
+                    sent.1 += 1;
+                } else {
+                    let model = format!("m{}", random.random_range(0..5_000_u32));
+                    traffic.answered(&who, Some(&model), TokenClasses::default(), 2);
+                    sent.0 += 1;
+                }
+            }
+            let rows: usize = traffic.parts.iter().map(|part| part.lock().len()).sum();
+            assert!(rows <= 2 * TRAFFIC_ROWS_MAX as usize + 6 * TRAFFIC_PARTS, "seed {seed}: {rows}");
+            let mut told = (0, 0);
+            loop {
+                let (answered, refused) = traffic.take(1_000);
+                assert!(answered.len() + refused.len() <= 1_000);
+                if answered.is_empty() && refused.is_empty() {
+                    break;
+                }
+                assert!(answered.iter().all(|row| row.micros == 2 * row.requests));
+                told.0 += answered.iter().map(|row| row.requests).sum::<u64>();
+                told.1 += refused.iter().map(|row| row.requests).sum::<u64>();
+            }
+            assert_eq!(told, sent, "seed {seed}");
+        }
+    }
+}

@@ -1,0 +1,124 @@
+//! Tells the ledger about the reservations of emergency shards when it answers again.
+//!
+//! An id stands for one piece of work. The ledger may hold something under the same id: an answer was lost, or the caller has asked
+//! another gateway before. So the work must count once:
+//!
+//! - An open reservation is made in the ledger, too, by its own id. Then the shard gets everything back.
+//! - If the shard has counted the work, the gateway ends in the ledger what is held under the id as unused, and closes the id. So nobody
+//!   can run the request again.
+
+use std::sync::Arc;
+
+use futures_util::future::join_all;
+use holdfast_client::core::OperationEnd;
+use holdfast_client::{CallError, Client, Command, Decided, Done, ErrorReason, State};
+use holdfast_proto::ledger::command::{Release, Renew, Reserve, Settle};
+use tokio_util::sync::CancellationToken;
+
+use super::Entry;
+use super::reservation::OnShard;
+use crate::app::App;
+use crate::limits::{HAND_OVER_DEADLINE, HAND_OVER_PAUSE, RECONCILE_AT_ONCE_MAX};
+
+/// Runs until `stop` is cancelled. Also ends reservations whose time is over.
+pub(crate) async fn hand_over(app: Arc<App>, stop: CancellationToken) {
+    loop {
+        tokio::select! {
+            biased;
+            () = stop.cancelled() => return,
+            () = tokio::time::sleep(HAND_OVER_PAUSE) => {}
+        }
+        let entries = app.on_shards.sweep(app.client.ledger_ms());
+        // Send the first reservation alone. The ledger may not answer yet, and a caller has to wait while its reservation is
+        // sent.
+        let (mut rest, mut at_once) = (entries.as_slice(), 1);
+        while !rest.is_empty() && app.reach.is_reachable() && !stop.is_cancelled() {
+            let (now, later) = rest.split_at(at_once.min(rest.len()));
+            let told = join_all(now.iter().map(|entry| tell(Arc::clone(&app), Arc::clone(entry)))).await;
+            if told.contains(&false) {
+                break;
+            }
+            (rest, at_once) = (later, RECONCILE_AT_ONCE_MAX);
+        }
+    }
+}
+
+/// Returns false if the ledger did not answer.
+async fn tell(app: Arc<App>, entry: Entry) -> bool {
+    let mut found = entry.lock_owned().await;
+    found.expire(app.client.ledger_ms());
+    if !found.has_news() {
+        return true;
+    }
+    // A caller has chosen the id, and it may be that of a request which a gateway runs.
+    let client = app.client.with_deadline(HAND_OVER_DEADLINE).for_caller(&found.subject().tenant);
+    let told = match found.state() {
+        State::Reserved | State::Started => move_there(&app, &client, &mut found).await,
+        State::Settled | State::Released => close_there(&client, &found).await,
+        // Its caller may have gone on at another gateway.
+        _ => Ok(()),
+    };
+    if let Err(error) = &told {
+        tracing::debug!(id = %found.id(), %error, "a reservation of an emergency shard was not handed over yet");
+        return false;
+    }
+    found.told();
+    true
+}
+
+/// Makes an open reservation in the ledger. If a limit has no room for it, it stays with its shard.
+async fn move_there(app: &App, client: &Client, found: &mut OnShard) -> Result<(), CallError> {
+    let (id, request) = (found.id(), found.request().clone());
+    let model = request.model.clone();
+    let reserve = Reserve { id, attempt: 0, request, request_digest: [0; 32], key: None };
+    let receipt = match client.reserve_by_id(reserve, found.operation()).await {
+        Ok(Decided { done: Done::Receipt(receipt), .. }) => receipt,
+        Ok(_) => return Ok(()),
+        Err(error) => return decided(error),
+    };
+    if matches!(receipt.state, State::Expiring | State::Expired | State::Released) {
+        return Ok(());
+    }
+    let left_ms = found.expires_at_ms().saturating_sub(client.ledger_ms());
+    if receipt.expires_at_ms < found.expires_at_ms() && left_ms > 0 {
+        // The caller has asked for more time than usual. If this renewal fails, only the caller's own renewals extend the time.
+        if let Err(error) = client.submit(Command::Renew(Renew { id, extend_ms: left_ms })).await {
+            tracing::debug!(%id, %error, "a reservation that has moved to the ledger was not renewed");
+        }
+    }
+    app.owners.note(&receipt, model);
+    found.leave();
+    Ok(())
+}
+
+/// Handles a reservation that its caller has ended at this gateway. Ends any hold with the same id in the ledger, and closes the
+/// id.
+async fn close_there(client: &Client, found: &OnShard) -> Result<(), CallError> {
+    let id = found.id();
+    let known = match client.get(id).await {
+        Ok(Decided { done: Done::Receipt(receipt), .. }) => Some(receipt),
+        Ok(_) => return Ok(()),
+        Err(CallError::Rejected(failure)) if failure.reason == ErrorReason::NotFound => None,
+        Err(error) => return decided(error),
+    };
+    // The id may be in use for another request, which must not change.
+    if known.as_ref().is_some_and(|known| known.request_digest != found.digest() || !known.state.is_open()) {
+        return Ok(());
+    }
+    let end = match known.and_then(|known| known.operation.clone()) {
+        Some(operation) => {
+            let OperationEnd { actual, estimated } = OperationEnd::unused();
+            Command::Settle(Settle { id, operation, actual, estimated })
+        }
+        None => Command::Release(Release { id }),
+    };
+    client.submit(end).await.map(drop).or_else(decided)
+}
+
+/// A refusal is a decision, which repeating the call does not change.
+fn decided(error: CallError) -> Result<(), CallError> {
+    match error.without_access() {
+        CallError::Rejected(_) | CallError::Invalid(_) => Ok(()),
+        error => Err(error),
+    }
+}

@@ -1,0 +1,106 @@
+//! The owners of reservations. The gateway caches the owners of reservations that it handled recently, and asks the ledger about
+//! others.
+
+use std::sync::Arc;
+
+use holdfast_client::{CallError, Decided, Done, ErrorReason, Receipt};
+use holdfast_proto::ledger::ReservationId;
+use holdfast_proto::ledger::ids::{ModelName, OperationId, TenantId, UserId};
+use holdfast_proto::ledger::record::Subject;
+use quick_cache::sync::Cache;
+
+use super::call::Call;
+use super::problem;
+use crate::answer::ErrorAnswer;
+use crate::identity::Caller;
+use crate::limits::RESERVATIONS_KNOWN_MAX;
+
+/// Reservations by id.
+pub(crate) struct Owners(Cache<ReservationId, Whose>);
+
+/// What a gateway needs of a reservation to continue with it.
+#[derive(Clone, Debug)]
+pub(super) struct Whose {
+    pub(super) subject: Arc<Subject>,
+    /// The operation that the reservation was started with. It never changes. `None` if the reservation may have been started
+    /// elsewhere in the meantime.
+    pub(super) operation: Option<OperationId>,
+    /// The model that its request named. `None` also if another gateway made the reservation.
+    pub(super) model: Option<ModelName>,
+}
+
+impl Owners {
+    pub(crate) fn new() -> Owners {
+        Owners(Cache::new(RESERVATIONS_KNOWN_MAX))
+    }
+
+    /// Whether the ledger has told this gateway about a reservation lately.
+    pub(super) fn has(&self, id: ReservationId) -> bool {
+        self.0.get(&id).is_some()
+    }
+
+    /// Remembers a reservation as of its latest receipt.
+    pub(super) fn note(&self, receipt: &Receipt, model: Option<ModelName>) -> Whose {
+        let (subject, operation) = (Arc::clone(&receipt.hold.subject), receipt.operation.clone());
+        let whose = Whose { subject, operation, model };
+        self.0.insert(receipt.id, whose.clone());
+        whose
+    }
+}
+
+impl Call {
+    /// The owner of a reservation, if the caller may see the reservation.
+    ///
+    /// # Errors
+    /// The answer is the same if there is no such reservation and if it is somebody else's.
+    pub(super) async fn own(&self, id: ReservationId) -> Result<Whose, ErrorAnswer> {
+        let found = self.find(id).await?;
+        found.filter(|whose| self.may_see(&whose.subject)).ok_or_else(problem::absent)
+    }
+
+    /// The owner of a reservation. `None` if the ledger does not have the reservation.
+    pub(super) async fn find(&self, id: ReservationId) -> Result<Option<Whose>, ErrorAnswer> {
+        if let Some(known) = self.app.owners.0.get(&id) {
+            return Ok(Some(known));
+        }
+        match self.ask(self.client().get(id)).await {
+            Ok(Decided { done: Done::Receipt(receipt), .. }) => {
+                Ok(Some(self.app.owners.note(&receipt, None)))
+            }
+            Ok(_) => Ok(None),
+            Err(CallError::Rejected(failure)) if failure.reason == ErrorReason::NotFound => Ok(None),
+            Err(error) => Err(problem::of_call(error)),
+        }
+    }
+
+    /// Whether the caller may see and change what belongs to this subject.
+    pub(super) fn may_see(&self, subject: &Subject) -> bool {
+        match self.caller.as_ref() {
+            Caller::Operator(_) | Caller::Gateway(_) | Caller::Observer(_) => true,
+            Caller::Tenant { tenant, user, .. } => {
+                *tenant == subject.tenant && (user.is_none() || *user == subject.user)
+            }
+        }
+    }
+
+    /// Who is charged for a request that names this tenant and user. A credential may leave out its own names.
+    pub(super) fn charged(
+        &self,
+        tenant: Option<TenantId>,
+        user: Option<UserId>,
+    ) -> Result<(TenantId, Option<UserId>), ErrorAnswer> {
+        let Caller::Tenant { tenant: own, user: own_user, .. } = self.caller.as_ref() else {
+            return Ok((tenant.ok_or_else(|| problem::missing("tenant"))?, user));
+        };
+        if tenant.is_some_and(|named| named != *own) {
+            return Err(problem::denied("tenant"));
+        }
+        match own_user {
+            Some(own_user) if user.as_ref().is_some_and(|named| named != own_user) => {
+                Err(problem::denied("user"))
+            }
+            Some(own_user) => Ok((own.clone(), Some(own_user.clone()))),
+            None => Ok((own.clone(), user)),
+        }
+    }
+}

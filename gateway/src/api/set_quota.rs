@@ -1,0 +1,227 @@
+//! `POST /admin/quota/set`: an operator sets the usage or the limit of a tenant.
+
+use std::sync::Arc;
+
+use axum::body::Bytes;
+use axum::extract::State;
+use axum::extract::rejection::BytesRejection;
+use axum::http::{HeaderMap, StatusCode};
+use axum::{Extension, Json};
+use holdfast_client::v1::{Level, QuotaLine, Unit};
+use holdfast_client::{CallError, Client, ErrorReason};
+use holdfast_proto::ledger::ids::{ActorName, AdjustmentId, LimitId, TenantId};
+use holdfast_proto::ledger::plan::Override;
+use holdfast_proto::ledger::record::{Lane, LineageKey};
+use holdfast_proto::ledger::{Adjust, Adjustment};
+use holdfast_proto::operators::checked_reason;
+use serde_json::Value;
+
+use super::quota::{document, of_call, outcome_unknown};
+use crate::answer::ErrorAnswer;
+use crate::app::App;
+use crate::http::access::client_of_operator;
+use crate::identity::Caller;
+use crate::llm::Body;
+
+/// The body of the request.
+struct Set {
+    tenant: TenantId,
+    /// The new usage in the current epoch.
+    used: Option<u64>,
+    /// The new amount of the limit for this tenant.
+    limit: Option<u64>,
+    /// The limit to change. `None`: the tenant's only total in tokens.
+    limit_id: Option<String>,
+    /// The reason that the event records.
+    reason: String,
+}
+
+impl Set {
+    /// Reads a body. Ignores the content type, since `curl -d` always sends the content type of a form.
+    fn read(text: &[u8]) -> Result<Set, ErrorAnswer> {
+        const FIELDS: [&str; 5] = ["tenantId", "used", "limit", "limitId", "reason"];
+        let body = Body::parse(text)?;
+        if let Some(unknown) = body.fields().find(|field| !FIELDS.contains(field)) {
+            let known = FIELDS.join(", ");
+            return Err(ErrorAnswer::invalid(&format!(
+                "{unknown:?} is an unknown field; the allowed fields are {known}"
+            )));
+        }
+        let tenant: String =
+            body.read("tenantId")?.ok_or_else(|| ErrorAnswer::invalid("tenantId is missing"))?;
+        let reason: Option<String> = body.read("reason")?;
+        let reason = reason.as_deref().unwrap_or("set by POST /admin/quota/set");
+        let set = Set {
+            tenant: tenant.parse().map_err(|error| ErrorAnswer::invalid(&format!("tenantId {error}")))?,
+            used: body.read_whole("used")?,
+            limit: body.read_whole("limit")?,
+            limit_id: body.read("limitId")?,
+            reason: checked_reason(reason).map_err(|error| ErrorAnswer::invalid(&error.to_string()))?,
+        };
+        if set.used.is_none() && set.limit.is_none() {
+            return Err(ErrorAnswer::invalid("nothing to set: `used`, `limit` or both are needed"));
+        }
+        Ok(set)
+    }
+}
+
+/// Changes the limit first, then the usage: the other way round, a new usage could be over the old limit and make debt. Answers with
+/// the tenant's new quota.
+///
+/// A refusal changes nothing. If something fails after the first change, the answer is that for an unknown outcome. The gateway
+/// does not set the limit back: a raised limit may have repaid debt, which would not come back.
+pub(super) async fn post(
+    State(app): State<Arc<App>>,
+    Extension(caller): Extension<Arc<Caller>>,
+    headers: HeaderMap,
+    body: Result<Bytes, BytesRejection>,
+) -> Result<Json<Value>, ErrorAnswer> {
+    // The table of routes lets only operators through.
+    let Caller::Operator(actor) = caller.as_ref() else { return Err(ErrorAnswer::not_found()) };
+    let client = client_of_operator(&app, &headers)?;
+    let set = Set::read(&body.map_err(|error| ErrorAnswer::invalid(&error.body_text()))?)?;
+    let tenant = set.tenant;
+    let quota = app.client.quota(tenant.as_str(), None).await.map_err(of_call)?;
+    let line = line_for(&quota.lines, set.limit_id.as_deref())?;
+    if set.used.is_some() && line.epoch_start_ms.is_none() {
+        let detail = format!("{} is not a total: you can set `limit`, but not `used`", line.limit_id);
+        return Err(ErrorAnswer::invalid(&detail));
+    }
+    if let (Some(_), Some(key)) = (set.used, other_key(line)) {
+        let detail = format!(
+            "{} counts each {key} by itself: `used` cannot be set here; use `holdfast adjust`",
+            line.limit_id
+        );
+        return Err(ErrorAnswer::invalid(&detail));
+    }
+    let limit: LimitId =
+        line.limit_id.parse().map_err(|error| ErrorAnswer::invalid(&format!("limitId {error}")))?;
+    let new_limit = set.limit.filter(|amount| line.limit != Some(*amount));
+    if let Some(amount) = new_limit {
+        set_limit(&client, &tenant, &limit, amount, actor).await.map_err(of_change)?;
+    }
+    if let Some(used) = set.used {
+        let booked = set_used(&client, &tenant, limit.clone(), used, actor.clone(), set.reason).await;
+        booked.map_err(|error| match new_limit {
+            Some(_) => only_limit_set(&limit, &error),
+            None => of_change(error),
+        })?;
+    }
+    let has_changed = new_limit.is_some() || set.used.is_some();
+    let quota = document(&app, &tenant, None, "").await.map_err(|problem| match has_changed {
+        true => outcome_unknown("everything is set, but the new figures cannot be read".to_owned()),
+        false => problem,
+    })?;
+    Ok(Json(quota.into()))
+}
+
+/// The key other than the tenant by which a limit counts, if the ledger has such accounts for the limit.
+fn other_key(line: &QuotaLine) -> Option<&'static str> {
+    let keys = [("route", &line.route), ("model", &line.model), ("region", &line.region)];
+    keys.into_iter().find(|(_, value)| value.is_some()).map(|(key, _)| key)
+}
+
+/// The answer if a change has failed. The ledger has checked the credential of the operator, not that of the gateway.
+fn of_change(error: CallError) -> ErrorAnswer {
+    match error {
+        CallError::Rejected(failure) if failure.reason == ErrorReason::Unauthenticated => {
+            ErrorAnswer::unauthenticated(&failure.message)
+        }
+        CallError::Rejected(failure) if failure.reason == ErrorReason::Denied => {
+            ErrorAnswer::new(StatusCode::FORBIDDEN, "operators_only", failure.message)
+        }
+        other => of_call(other),
+    }
+}
+
+/// The answer if the limit was changed, but the change of the usage may have failed.
+fn only_limit_set(limit: &LimitId, error: &CallError) -> ErrorAnswer {
+    let usage = match error {
+        CallError::Unknown(_) => "the usage may be set",
+        _ => "the usage is not set",
+    };
+    outcome_unknown(format!("limit {limit} is set, and {usage} ({error}); send the request again"))
+}
+
+/// The quota line of the named limit, or of the tenant's only total in tokens.
+fn line_for<'a>(lines: &'a [QuotaLine], named: Option<&str>) -> Result<&'a QuotaLine, ErrorAnswer> {
+    let of_tenant = || lines.iter().filter(|line| line.level() == Level::Tenant);
+    if let Some(named) = named {
+        let missing = || ErrorAnswer::invalid(&format!("there is no limit {named:?} at the tenant level"));
+        return of_tenant().find(|line| line.limit_id == named).ok_or_else(missing);
+    }
+    let totals: Vec<_> =
+        of_tenant().filter(|line| line.unit() == Unit::Tokens && line.epoch_start_ms.is_some()).collect();
+    match totals.as_slice() {
+        [line] => Ok(line),
+        [] => Err(ErrorAnswer::invalid("the tenant has no total in tokens: name a limit with `limitId`")),
+        several => {
+            let names: Vec<_> = several.iter().map(|line| line.limit_id.as_str()).collect();
+            Err(ErrorAnswer::invalid(&format!("which limit? name one with `limitId`: {}", names.join(", "))))
+        }
+    }
+}
+
+/// Overrides the amount of one limit for the tenant. The rest of its record stays as it is.
+async fn set_limit(
+    client: &Client,
+    tenant: &TenantId,
+    limit: &LimitId,
+    amount: u64,
+    actor: &ActorName,
+) -> Result<(), CallError> {
+    let change = client.change_tenant(tenant.as_str(), None, actor.as_str(), |record| {
+        record.overrides.insert(limit.clone(), Override::Amount { amount, burst: None });
+    });
+    change.await.map(drop)
+}
+
+async fn set_used(
+    client: &Client,
+    tenant: &TenantId,
+    limit: LimitId,
+    used: u64,
+    actor: ActorName,
+    reason: String,
+) -> Result<(), CallError> {
+    let lineage = LineageKey {
+        limit,
+        tenant: Some(tenant.clone()),
+        user: None,
+        route: None,
+        model: None,
+        region: None,
+        lane: Lane::Enforced,
+    };
+    let id = AdjustmentId::from_parts(client.ledger_ms(), rand::random());
+    let what = Adjustment::SetUsed(used);
+    let adjust = Adjust { id, lineage: Arc::new(lineage), epoch_start_ms: None, what, actor, reason };
+    client.adjust(&adjust).await.map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use holdfast_client::Failure;
+
+    use super::*;
+    use crate::answer::Style;
+
+    #[test]
+    fn an_operator_learns_that_the_credential_does_not_count() {
+        let code = |reason| of_change(CallError::Rejected(Failure::new(reason, ""))).code();
+        assert_eq!(code(ErrorReason::Unauthenticated), "invalid_api_key");
+        assert_eq!(code(ErrorReason::Denied), "operators_only");
+    }
+
+    /// Such a refusal must not look like one that has changed nothing.
+    #[test]
+    fn a_change_in_part_is_told() {
+        let limit = "tokens".parse().unwrap();
+        let full = CallError::Unavailable(Failure::new(ErrorReason::Overloaded, "no room"));
+        let answer = only_limit_set(&limit, &full);
+        assert_eq!(answer.code(), "outcome_unknown");
+        let text = answer.told(Style::Problem).1;
+        assert!(text.contains("limit tokens is set, and the usage is not set"), "{text}");
+    }
+}

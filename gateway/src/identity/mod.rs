@@ -1,0 +1,372 @@
+//! Identifies callers by their credential or their client certificate, never by anything in the body.
+
+use std::str::FromStr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Instant;
+
+use axum::http::HeaderMap;
+use axum::http::header::{AUTHORIZATION, ORIGIN};
+use holdfast_client::v1::{CredentialEntry, HolderRole};
+use holdfast_client::{CallError, Client, ErrorReason};
+use holdfast_proto::access::Role;
+use holdfast_proto::ledger::ids::{ActorName, IdError, TenantId, UserId};
+use holdfast_tls::Peer;
+use quick_cache::sync::Cache;
+use sha2::{Digest, Sha256};
+
+use crate::admission::reach::{NotAsked, Reach};
+use crate::answer::ErrorAnswer;
+use crate::limits::{CREDENTIAL_TTL, CREDENTIALS_CACHED_MAX, UNKNOWN_CREDENTIAL_TTL};
+
+/// An identified caller.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Caller {
+    /// A tenant, or a user of one.
+    Tenant {
+        /// The tenant that is charged.
+        tenant: TenantId,
+        /// The user. If `None`, limits of the user level do not apply.
+        user: Option<UserId>,
+        /// Whether its key is for forwarded requests only, so that it can neither reserve nor report.
+        forward_only: bool,
+    },
+    /// An operator of the platform. Operators cannot use forwarded paths.
+    Operator(ActorName),
+    /// A program that reserves for all tenants.
+    Gateway(ActorName),
+    /// Somebody who reads everything.
+    Observer(ActorName),
+}
+
+impl Caller {
+    /// The tenant whose shares the caller uses. `None` for the platform's own callers.
+    pub(crate) fn tenant(&self) -> Option<&TenantId> {
+        match self {
+            Caller::Tenant { tenant, .. } => Some(tenant),
+            Caller::Operator(_) | Caller::Gateway(_) | Caller::Observer(_) => None,
+        }
+    }
+
+    /// The role in the table of routes.
+    pub(crate) fn role(&self) -> Role {
+        match self {
+            Caller::Tenant { .. } => Role::Caller,
+            Caller::Operator(_) => Role::Operator,
+            Caller::Gateway(_) => Role::Gateway,
+            Caller::Observer(_) => Role::Observer,
+        }
+    }
+}
+
+/// Credentials of the ledger. The gateway asks for each one when it is first used, and remembers the answer for a while.
+pub(crate) struct Credentials {
+    client: Client,
+    reach: Arc<Reach>,
+    /// By the SHA-256 of the secret, so that no secrets are kept.
+    known: Cache<[u8; 32], CachedCaller>,
+    /// Increased when all answers have to be checked again.
+    doubted: AtomicU64,
+    dev_identity: bool,
+    /// The cluster that the gateway's own certificates name. Client certificates count only there.
+    cluster: Option<String>,
+}
+
+/// The ledger's answer about a secret.
+#[derive(Clone)]
+struct CachedCaller {
+    until: Instant,
+    /// The value of [`Credentials::doubted`] when the ledger was asked.
+    doubted: u64,
+    found: Found,
+}
+
+/// Whose a secret is.
+#[derive(Clone)]
+enum Found {
+    /// A caller, and the ledger's time at which its credential expires, ms.
+    Caller(Arc<Caller>, Option<u64>),
+    Expired,
+    Nobody,
+}
+
+/// The detail of the answer to an expired credential.
+pub(crate) const EXPIRED: &str = "the credential has expired; ask for a new one";
+
+impl Credentials {
+    pub(crate) fn new(
+        client: &Client,
+        reach: Arc<Reach>,
+        dev_identity: bool,
+        cluster: Option<String>,
+    ) -> Self {
+        let client = client.with_deadline(reach.deadline).with_fast_failure();
+        Credentials {
+            client,
+            reach,
+            known: Cache::new(CREDENTIALS_CACHED_MAX),
+            doubted: AtomicU64::new(0),
+            dev_identity,
+            cluster,
+        }
+    }
+
+    /// The caller of a request. `peer`: the identity in the client certificate of the connection.
+    pub(crate) async fn caller(
+        &self,
+        headers: &HeaderMap,
+        peer: Option<&Peer>,
+    ) -> Result<Arc<Caller>, ErrorAnswer> {
+        if let Some(secret) = self.secret(headers) {
+            return self.by_secret(secret).await;
+        }
+        if self.dev_identity {
+            return by_headers(headers);
+        }
+        // A browser also shows its user's certificate for requests of other sites. Such requests name their origin.
+        match peer.filter(|_| !headers.contains_key(ORIGIN)) {
+            Some(peer) => self.by_certificate(peer),
+            None => Err(ErrorAnswer::unauthenticated(
+                "the request has no credential; send `Authorization: Bearer …` or `api-key: …`",
+            )),
+        }
+    }
+
+    /// The holder of a client certificate.
+    fn by_certificate(&self, peer: &Peer) -> Result<Arc<Caller>, ErrorAnswer> {
+        let refused = |why: String| {
+            ErrorAnswer::unauthenticated(&format!("the client certificate {why}; send a credential instead"))
+        };
+        match &self.cluster {
+            Some(own) if *own == peer.cluster => {}
+            Some(own) => {
+                return Err(refused(format!(
+                    "is for cluster {:?}, and this gateway for {own:?}",
+                    peer.cluster
+                )));
+            }
+            None => {
+                let why = "cannot be used, since no certificate of the gateway itself names its cluster";
+                return Err(refused(why.to_owned()));
+            }
+        }
+        let name = || {
+            let name = peer.name.parse::<ActorName>();
+            name.map_err(|error| refused(format!("has a name that {error}")))
+        };
+        Ok(Arc::new(match peer.role {
+            holdfast_tls::Role::Caller => {
+                let tenant = peer.name.parse::<TenantId>();
+                let tenant = tenant.map_err(|error| refused(format!("names a tenant that {error}")))?;
+                Caller::Tenant { tenant, user: None, forward_only: false }
+            }
+            holdfast_tls::Role::Operator | holdfast_tls::Role::Admin => Caller::Operator(name()?),
+            holdfast_tls::Role::Gateway => Caller::Gateway(name()?),
+            holdfast_tls::Role::Observer => Caller::Observer(name()?),
+            holdfast_tls::Role::Node => return Err(refused("is that of a node".to_owned())),
+        }))
+    }
+
+    /// The secret of a credential in a request. SDKs always send some key. In dev mode, a key that is not one of ours is ignored.
+    pub(crate) fn secret<'a>(&self, headers: &'a HeaderMap) -> Option<&'a str> {
+        secret(headers).filter(|secret| !self.dev_identity || secret.starts_with("hf_"))
+    }
+
+    /// Asks the ledger again for every credential. While it does not answer, the last answer stays valid.
+    pub(crate) fn doubt_all(&self) {
+        self.doubted.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Forgets all answers.
+    pub(crate) fn forget_all(&self) {
+        self.known.clear();
+    }
+
+    /// The holder of a secret.
+    pub(crate) async fn by_secret(&self, secret: &str) -> Result<Arc<Caller>, ErrorAnswer> {
+        let hash: [u8; 32] = Sha256::digest(secret).into();
+        let doubted = self.doubted.load(Ordering::Relaxed);
+        let found = match self.known.get(&hash) {
+            Some(known) if Instant::now() < known.until && known.doubted == doubted => known.found,
+            known => match (self.find(secret).await, known.map(|known| known.found)) {
+                (Ok(found), _) => {
+                    // A new credential may not be known on every member yet, so a refusal is remembered only briefly.
+                    let is_valid = matches!(found, Found::Caller(..));
+                    let until =
+                        Instant::now() + if is_valid { CREDENTIAL_TTL } else { UNKNOWN_CREDENTIAL_TTL };
+                    self.known.insert(hash, CachedCaller { until, doubted, found: found.clone() });
+                    found
+                }
+                (Err(problem), None | Some(Found::Nobody)) => return Err(problem),
+                // While the ledger does not answer, the last answer stays valid.
+                (Err(_), Some(last)) => last,
+            },
+        };
+        match found {
+            Found::Caller(caller, end_ms) if end_ms.is_none_or(|end_ms| self.client.ledger_ms() < end_ms) => {
+                Ok(caller)
+            }
+            Found::Caller(..) | Found::Expired => Err(ErrorAnswer::unauthenticated(EXPIRED)),
+            Found::Nobody => Err(ErrorAnswer::unauthenticated(
+                "the credential is not valid: it does not exist or was removed",
+            )),
+        }
+    }
+
+    async fn find(&self, secret: &str) -> Result<Found, ErrorAnswer> {
+        let _permit = self.reach.enter_unnamed().map_err(|why| match why {
+            NotAsked::Busy(full) => ErrorAnswer::limiter_busy(&full.into()),
+            NotAsked::Away => ErrorAnswer::ledger_unavailable(why.as_str()),
+        })?;
+        let found = self.client.find_credential(secret).await.map_err(CallError::without_access);
+        match &found {
+            Ok(_) | Err(CallError::Rejected(_) | CallError::Invalid(_)) => self.reach.answered(),
+            Err(error) => self.reach.failed(&error.to_string()),
+        }
+        match found {
+            Ok(found) => caller_of(&found).map(|caller| Found::Caller(Arc::new(caller), found.expires_at_ms)),
+            Err(CallError::Rejected(failure)) if failure.reason == ErrorReason::NotFound => {
+                Ok(if failure.facts.metadata.contains_key("expired_at_ms") {
+                    Found::Expired
+                } else {
+                    Found::Nobody
+                })
+            }
+            Err(CallError::Invalid(_)) => Ok(Found::Nobody),
+            Err(error) => Err(ErrorAnswer::ledger_unavailable(&error.to_string())),
+        }
+    }
+}
+
+/// The caller that a credential belongs to.
+fn caller_of(found: &CredentialEntry) -> Result<Caller, ErrorAnswer> {
+    let strange =
+        |error: IdError| ErrorAnswer::ledger_unavailable(&format!("the credential {:?} {error}", found.id));
+    if let Some(tenant) = &found.tenant {
+        let user = found.user.as_ref().map(|user| user.parse().map_err(strange)).transpose()?;
+        return Ok(Caller::Tenant {
+            tenant: tenant.parse().map_err(strange)?,
+            user,
+            forward_only: found.forward_only,
+        });
+    }
+    let name: ActorName = found.id.parse().map_err(strange)?;
+    match found.role() {
+        // The gateway does not manage the cluster, so it treats an admin as an operator.
+        HolderRole::Admin => Ok(Caller::Operator(name)),
+        HolderRole::Unspecified if found.operator => Ok(Caller::Operator(name)),
+        HolderRole::Gateway => Ok(Caller::Gateway(name)),
+        HolderRole::Observer => Ok(Caller::Observer(name)),
+        HolderRole::Unspecified => {
+            Err(ErrorAnswer::unauthenticated("the credential has a role that this gateway does not know"))
+        }
+    }
+}
+
+/// Headers that carry nothing but the secret. Azure's and Anthropic's SDKs send it so.
+const KEY_HEADERS: [&str; 2] = ["api-key", "x-api-key"];
+
+/// The secret that the caller has sent. `Authorization` takes precedence over [`KEY_HEADERS`].
+fn secret(headers: &HeaderMap) -> Option<&str> {
+    let bare = || KEY_HEADERS.iter().find_map(|name| headers.get(*name)?.to_str().ok()).map(str::trim);
+    bearer(headers).or_else(bare)
+}
+
+fn bearer(headers: &HeaderMap) -> Option<&str> {
+    let (scheme, secret) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
+    scheme.eq_ignore_ascii_case("bearer").then(|| secret.trim())
+}
+
+/// Only in dev mode: the headers name the tenant and the user. A caller without them is an operator.
+fn by_headers(headers: &HeaderMap) -> Result<Arc<Caller>, ErrorAnswer> {
+    let caller = match name_in(headers, "X-Tenant")? {
+        Some(tenant) => Caller::Tenant { tenant, user: name_in(headers, "X-User")?, forward_only: false },
+        None => Caller::Operator("dev".parse().map_err(|error| ErrorAnswer::invalid(&format!("{error}")))?),
+    };
+    Ok(Arc::new(caller))
+}
+
+/// The name in a header, which is UTF-8.
+fn name_in<T: FromStr<Err = IdError>>(headers: &HeaderMap, header: &str) -> Result<Option<T>, ErrorAnswer> {
+    let Some(value) = headers.get(header) else { return Ok(None) };
+    let text = std::str::from_utf8(value.as_bytes());
+    let text = text.map_err(|_| ErrorAnswer::invalid(&format!("{header} is not UTF-8 text")))?;
+    text.parse::<T>().map(Some).map_err(|error| ErrorAnswer::invalid(&format!("{header} {error}")))
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use axum::http::HeaderValue;
+
+    use super::*;
+    use crate::config::Ledger;
+    use crate::metrics::Metrics;
+
+    #[test]
+    fn headers_name_callers_in_utf_8() {
+        let by = |user: &[u8]| {
+            let mut headers = HeaderMap::new();
+            headers.insert("x-tenant", HeaderValue::from_static("auth0|acme"));
+            headers.insert("x-user", HeaderValue::from_bytes(user).unwrap());
+            by_headers(&headers)
+        };
+        let zoe = Caller::Tenant {
+            tenant: "auth0|acme".parse().unwrap(),
+            user: Some("_Zoë, \"元\"".parse().unwrap()),
+            forward_only: false,
+        };
+        assert_eq!(*by("_Zoë, \"元\"".as_bytes()).unwrap(), zoe);
+        for wrong in [&b"Zo\xeb"[..], b"", b"{zoe}", b"a\tb", &[b'x'; 257]] {
+            assert_eq!(by(wrong).unwrap_err().code(), "invalid_request", "{wrong:?}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_certificate_names_a_caller_only_in_the_cluster_of_the_gateway() {
+        use holdfast_tls::Role;
+        let client = Client::builder(["127.0.0.1:1"]).connect_lazy().unwrap();
+        let of = async |own: Option<&str>, headers: &HeaderMap, role, name: &str| {
+            let reach = Reach::new(&Ledger::default(), Arc::new(Metrics::new()));
+            let credentials = Credentials::new(&client, reach, false, own.map(str::to_owned));
+            let peer = Peer { cluster: "prod".into(), role, name: name.into() };
+            credentials.caller(headers, Some(&peer)).await.ok().map(|caller| (*caller).clone())
+        };
+        let (own, none) = (Some("prod"), HeaderMap::new());
+        let tenant =
+            Caller::Tenant { tenant: "auth0|acme".parse().unwrap(), user: None, forward_only: false };
+        assert_eq!(of(own, &none, Role::Caller, "auth0|acme").await, Some(tenant));
+        let operator = Caller::Operator("ada".parse().unwrap());
+        assert_eq!(of(own, &none, Role::Admin, "ada").await, Some(operator));
+        for (own, role) in [(own, Role::Node), (Some("test"), Role::Admin), (None, Role::Admin)] {
+            assert_eq!(of(own, &none, role, "3").await, None, "{role} at {own:?}");
+        }
+        // A request from a web page that the certificate's holder has opened.
+        let of_page = HeaderMap::from_iter([(ORIGIN, HeaderValue::from_static("https://my.internal"))]);
+        assert_eq!(of(own, &of_page, Role::Admin, "ada").await, None);
+    }
+
+    #[tokio::test]
+    async fn who_was_known_last_is_believed_while_the_ledger_is_away() {
+        // The port is bound, but no program listens on it.
+        let silent = tokio::net::TcpSocket::new_v4().unwrap();
+        silent.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+        let nobody = silent.local_addr().unwrap().to_string();
+        let client = Client::builder([nobody]).connect_lazy().unwrap();
+        let bounds = Ledger { deadline_ms: 20, ..Ledger::default() };
+        let reach = Reach::new(&bounds, Arc::new(Metrics::new()));
+        let credentials = Credentials::new(&client, reach, false, None);
+        let remember = |secret: &str, caller: Option<Caller>| {
+            let found = caller.map_or(Found::Nobody, |caller| Found::Caller(Arc::new(caller), None));
+            let known = CachedCaller { until: Instant::now(), doubted: 0, found };
+            credentials.known.insert(Sha256::digest(secret).into(), known);
+        };
+        let operator = Caller::Operator("ops".parse().unwrap());
+        remember("hf_known", Some(operator.clone()));
+        remember("hf_removed", None);
+        assert_eq!(*credentials.by_secret("hf_known").await.unwrap(), operator);
+        for secret in ["hf_removed", "hf_new"] {
+            assert_eq!(credentials.by_secret(secret).await.unwrap_err().code(), "limiter_unavailable");
+        }
+    }
+}

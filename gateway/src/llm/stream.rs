@@ -1,0 +1,330 @@
+//! Reads the events of a stream while they pass through, unchanged.
+
+use serde::Deserialize;
+use serde_json::value::RawValue;
+
+use super::answer::{Message, Told};
+use super::block::Block;
+use super::events::data_of;
+use super::size::{Name, Size, Written};
+use super::usage::{Usage, UsageObject};
+
+/// What a stream has reported so far.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Seen {
+    /// The usage, if the provider has reported it. Some providers report it again and again while the answer grows.
+    pub usage: Option<Usage>,
+    /// Whether the stream has reported its end: `[DONE]`, `message_stop`, or a completed response.
+    pub done: bool,
+    /// Whether the gateway could not read some event.
+    pub has_unread: bool,
+    /// Whether the model has written something.
+    pub has_written: bool,
+    /// `/v1/responses`: the provider's id of the response.
+    pub response: Option<String>,
+    /// `/v1/responses`: whether the provider has ended the response, with or without success.
+    pub is_over: bool,
+    /// What the model has written since the last report of the usage.
+    unreported: Size,
+    /// `/v1/messages`: the usage so far. Each event reports only a part of it.
+    parts: UsageObject,
+    /// `/v1/messages`: the reasoning that the running block has shown.
+    shown: Size,
+    service_tier: Option<String>,
+}
+
+/// A chunk of a stream, for all forms.
+#[derive(Deserialize)]
+#[serde(default)]
+#[derive(Default)]
+struct Chunk<'a> {
+    #[serde(rename = "type", borrow)]
+    kind: Option<Name<'a>>,
+    choices: Option<Vec<Choice>>,
+    /// `/v1/responses`: the next piece of text. `/v1/messages`: the next piece of a block.
+    #[serde(borrow)]
+    delta: Option<&'a RawValue>,
+    /// `/v1/messages`: the beginning of a block.
+    #[serde(borrow)]
+    content_block: Option<&'a RawValue>,
+    /// `/v1/responses`: a part of the answer, such as a message or a picture.
+    item: Option<Written>,
+    usage: Option<UsageObject>,
+    #[serde(borrow)]
+    service_tier: Option<&'a RawValue>,
+    /// `/v1/responses`: the answer.
+    #[serde(borrow)]
+    response: Option<Told<'a>>,
+    /// `/v1/messages`: the answer. Errors have a text here.
+    #[serde(borrow)]
+    message: Option<&'a RawValue>,
+}
+
+/// The text that a chunk adds to one completion. Other fields are not text of the model.
+#[derive(Deserialize, Default)]
+#[serde(default)]
+struct Choice {
+    text: Option<Written>,
+    delta: Option<Message>,
+}
+
+impl Chunk<'_> {
+    /// What the model has written in this chunk. `shown`: see [`Seen`].
+    fn written(&self, shown: &mut Size) -> Size {
+        let kind = self.kind.as_ref().map_or("", Name::as_str);
+        let mut size = Size::default();
+        for choice in self.choices.iter().flatten() {
+            size.add(choice.text.unwrap_or_default().0);
+            size.add(choice.delta.unwrap_or_default().0);
+        }
+        match kind {
+            "content_block_start" => {
+                *shown = Size::default();
+                size.add(read_as::<Block>(self.content_block).written(shown));
+            }
+            "content_block_delta" => size.add(read_as::<Block>(self.delta).written(shown)),
+            // This event only says why the answer ends.
+            "message_delta" => {}
+            // The transcript of a sound comes in events of its own.
+            _ if kind.ends_with("audio.delta") => {}
+            _ => size.add(read_as::<Written>(self.delta).0),
+        }
+        // The text of the part has already come in deltas.
+        if kind == "response.output_item.done" {
+            size.add(self.item.unwrap_or_default().0.without_text());
+        }
+        size
+    }
+}
+
+/// Reads a value in the form that its event has. Empty if it is absent or has another form.
+fn read_as<'a, T: Default + Deserialize<'a>>(value: Option<&'a RawValue>) -> T {
+    value.and_then(|value| serde_json::from_str(value.get()).ok()).unwrap_or_default()
+}
+
+impl Seen {
+    /// Reads an event. Returns false if the event reports only the usage.
+    pub fn look(&mut self, event: &[u8]) -> bool {
+        let Some(data) = data_of(event) else { return true };
+        if data.as_ref() == b"[DONE]" {
+            self.done = true;
+            return true;
+        }
+        // An event that the gateway cannot read is left to the client.
+        let Ok(chunk) = serde_json::from_slice::<Chunk<'_>>(&data) else {
+            // Some providers keep the connection alive with other data.
+            self.has_unread |= data.trim_ascii_start().starts_with(b"{");
+            return true;
+        };
+        let written = chunk.written(&mut self.shown);
+        self.has_written |= written != Size::default();
+        self.unreported.add(written);
+        let kind = chunk.kind.as_ref().map_or("", Name::as_str);
+        self.done |= matches!(kind, "response.completed" | "response.incomplete" | "message_stop");
+        let answer = match kind {
+            "message_start" => read_as::<Told<'_>>(chunk.message),
+            _ => chunk.response.unwrap_or_default(),
+        };
+        if let Some(kind) = kind.strip_prefix("response.") {
+            self.is_over |= matches!(kind, "completed" | "incomplete" | "failed" | "cancelled");
+            self.response = self.response.take().or_else(|| read_as(answer.id));
+        }
+        let told = Told {
+            usage: chunk.usage.or(answer.usage),
+            service_tier: chunk.service_tier.or(answer.service_tier),
+            id: None,
+        };
+        if let Some(tier) = told.service_tier().filter(|tier| self.service_tier() != Some(*tier)) {
+            self.service_tier = Some(tier.to_owned());
+        }
+        let usage = match told.usage {
+            Some(part) if kind.starts_with("message_") => {
+                self.parts.update(part);
+                self.parts.read_message()
+            }
+            usage => usage.and_then(|usage| usage.read()),
+        };
+        if let Some(usage) = usage {
+            // Some providers write zeros until they know the usage, or for what they have reported before.
+            if usage.classes.completion() > 0 || !self.has_written {
+                self.unreported = Size::default();
+            }
+            self.usage = Some(usage.after(self.usage.unwrap_or_default()));
+        }
+        if kind == "message_start" {
+            // The model has begun to write, so this report cannot be the last one.
+            self.unreported.add(Size::text(1));
+        }
+        if self.has_written {
+            self.usage = self.usage.filter(|usage| usage.total > 0);
+        }
+        usage.is_none() || chunk.choices.is_none_or(|choices| !choices.is_empty())
+    }
+
+    /// An estimate of the completion's tokens that the provider has not reported, from what the model has written.
+    pub fn completion_estimate(&self) -> u64 {
+        self.unreported.tokens()
+    }
+
+    /// The service tier that the provider used, such as `flex` or `priority`. Some prices depend on it.
+    pub fn service_tier(&self) -> Option<&str> {
+        self.parts.service_tier().or(self.service_tier.as_deref())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rand::{RngExt, SeedableRng};
+    use rand_chacha::ChaCha8Rng;
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn case_110_what_a_model_writes_counts_under_every_name() {
+        let estimate = |events: &[&str]| {
+            let mut seen = Seen::default();
+            for event in events {
+                assert!(seen.look(format!("data: {event}\n\n").as_bytes()));
+            }
+            assert!(!seen.has_unread && seen.usage.is_none());
+            seen.completion_estimate()
+        };
+        for delta in [
+            r#"{"role":"assistant","content":"abcdefghi"}"#,
+            r#"{"reasoning":"abcdefghi"}"#,
+            r#"{"reasoning_content":"abcdefghi","content":null}"#,
+            r#"{"thinking":"abcdefghi"}"#,
+            r#"{"refusal":"abcdefghi"}"#,
+            r#"{"tool_calls":[{"index":0,"id":"call_1","type":"function","function":{"arguments":"abcdefghi"}}]}"#,
+            r#"{"function_call":{"arguments":"abcdefghi"}}"#,
+            r#"{"audio":{"id":"a","data":"AAAAAAAAAAAAAAAA","transcript":"abcdefghi"}}"#,
+            r#"{"content":[{"type":"thinking","thinking":[{"type":"text","text":"abcdefghi"}]}]}"#,
+            // The same text under several names is written once.
+            r#"{"reasoning":"abcdefghi","reasoning_details":[{"type":"reasoning.text","text":"abcdefghi","index":0}]}"#,
+        ] {
+            assert_eq!(
+                estimate(&[&format!(r#"{{"choices":[{{"index":0,"delta":{delta}}}]}}"#)]),
+                3,
+                "{delta}"
+            );
+        }
+        assert_eq!(estimate(&[r#"{"choices":[{"text":"abcdef","index":0}]}"#]), 2);
+        assert_eq!(estimate(&[r#"{"type":"response.reasoning_text.delta","delta":"abcdef"}"#]), 2);
+        assert_eq!(estimate(&[r#"{"type":"response.output_audio.delta","delta":"AAAA"}"#]), 0);
+        assert_eq!(
+            estimate(&[r#"{"error":{"message":"overloaded"}}"#, r#"{"type":"error","message":"m"}"#]),
+            0
+        );
+    }
+
+    #[test]
+    fn case_110_random_pieces_are_as_long_as_the_whole() {
+        let mut random = ChaCha8Rng::seed_from_u64(110);
+        let fields = ["content", "reasoning", "reasoning_content", "thinking", "refusal"];
+        for _ in 0..2_000 {
+            let (mut seen, mut tokens) = (Seen::default(), 0);
+            for _ in 0..random.random_range(1..20) {
+                let field = fields[random.random_range(0..fields.len())];
+                let length: usize = random.random_range(0..9);
+                // Three bytes, and more in JSON.
+                let text = "é\n".repeat(length);
+                let event = json!({"choices": [{"index": 0, "delta": {field: text}}]});
+                let event = format!("data: {event}\n\n");
+                // An event that was cut off has no text.
+                let mut cut = seen.clone();
+                cut.look(&event.as_bytes()[..random.random_range(0..event.len() - 2)]);
+                assert_eq!(cut.completion_estimate(), tokens);
+                seen.look(event.as_bytes());
+                tokens += length as u64;
+                assert_eq!(seen.completion_estimate(), tokens, "{event}");
+            }
+        }
+    }
+
+    #[test]
+    fn case_114_a_picture_in_a_stream_is_no_text() {
+        let mut seen = Seen::default();
+        let bytes = "A".repeat(100_000);
+        let item = format!(r#"{{"type":"image_generation_call","result":"{bytes}"}}"#);
+        assert!(seen.look(
+            format!("data: {{\"type\":\"response.output_item.done\",\"item\":{item}}}\n\n").as_bytes()
+        ));
+        assert_eq!(seen.completion_estimate(), 1_500);
+    }
+
+    #[test]
+    fn what_comes_after_a_report_of_the_usage_is_not_in_it() {
+        let mut seen = Seen::default();
+        let text = r#""choices":[{"delta":{"content":"abcdef"}}]"#;
+        // While the model writes, a usage of zeros does not count as a report.
+        let zeros = format!("data: {{{text},\"usage\":{{\"prompt_tokens\":0,\"completion_tokens\":0}}}}\n\n");
+        assert!(seen.look(zeros.as_bytes()));
+        assert_eq!((seen.usage, seen.completion_estimate()), (None, 2));
+        assert!(seen.look(format!("data: {{{text},\"usage\":{{\"total_tokens\":9}}}}\n\n").as_bytes()));
+        assert_eq!((seen.usage.map(|usage| usage.total), seen.completion_estimate()), (Some(9), 0));
+        assert!(seen.look(format!("data: {{{text}}}\n\n").as_bytes()));
+        assert_eq!((seen.usage.map(|usage| usage.total), seen.completion_estimate()), (Some(9), 2));
+    }
+
+    #[test]
+    fn usage_is_found_wherever_it_stands() {
+        let mut seen = Seen::default();
+        assert!(seen.look(b"data: {\"choices\":[{\"delta\":{\"content\":\"abc\"}}],\"usage\":null}\n\n"));
+        assert!(seen.look(b": ping\n\n") && seen.look(b"data: ping\n\n") && !seen.has_unread);
+        assert!(seen.look(b"data: {broken\n\n") && seen.has_unread);
+        assert_eq!((seen.usage, seen.done), (None, false));
+        assert_eq!(seen.completion_estimate(), 1);
+        // This chunk exists only because the usage was requested.
+        assert!(!seen.look(b"data: {\"choices\":[],\"usage\":{\"total_tokens\":7}}\n\n"));
+        assert_eq!(seen.usage.map(|usage| usage.total), Some(7));
+        // A chunk with other content is for the client.
+        assert!(seen.look(b"data: {\"choices\":[{}],\"usage\":{\"total_tokens\":9}}\n\n"));
+        assert!(seen.look(b"data: [DONE]\n\n") && seen.done);
+
+        let mut seen = Seen::default();
+        assert!(seen.look(b"data: {\"type\":\"response.created\",\"response\":{\"id\":\"resp_1\"}}\n\n"));
+        assert!(seen.look(b"data: {\"type\":\"response.output_text.delta\",\"delta\":\"abcdef\"}\n\n"));
+        assert_eq!((seen.completion_estimate(), seen.is_over), (2, false));
+        let end = b"data: {\"type\":\"response.completed\",\"response\":{\"usage\":{\"input_tokens\":3,\"output_tokens\":4}}}\n\n";
+        assert!(seen.look(end) && seen.done && seen.is_over);
+        assert_eq!(seen.response.as_deref(), Some("resp_1"));
+        assert_eq!(seen.usage.map(|usage| usage.total), Some(7));
+    }
+
+    #[test]
+    fn a_report_of_zeros_before_the_text_is_none() {
+        let mut seen = Seen::default();
+        let zeros = r#""usage":{"prompt_tokens":0,"completion_tokens":0,"total_tokens":0}"#;
+        let role = r#""choices":[{"delta":{"role":"assistant","content":""}}]"#;
+        assert!(seen.look(format!("data: {{{role},{zeros}}}\n\n").as_bytes()));
+        assert_eq!(seen.usage.map(|usage| usage.total), Some(0));
+        assert!(seen.look(b"data: {\"choices\":[{\"delta\":{\"content\":\"abcdef\"}}]}\n\n"));
+        assert_eq!((seen.usage, seen.completion_estimate()), (None, 2));
+    }
+
+    #[test]
+    fn the_service_tier_is_found_wherever_it_stands() {
+        let tier = |event: &str| {
+            let mut seen = Seen::default();
+            seen.look(format!("data: {event}\n\n").as_bytes());
+            seen.service_tier().map(str::to_owned)
+        };
+        assert_eq!(tier(r#"{"choices":[],"service_tier":"flex"}"#).as_deref(), Some("flex"));
+        let response = r#"{"type":"response.completed","response":{"service_tier":"priority"}}"#;
+        assert_eq!(tier(response).as_deref(), Some("priority"));
+        let message =
+            r#"{"type":"message_start","message":{"usage":{"input_tokens":1,"service_tier":"batch"}}}"#;
+        assert_eq!(tier(message).as_deref(), Some("batch"));
+        assert_eq!(tier(r#"{"choices":[],"service_tier":null}"#), None);
+        assert_eq!(tier(r#"{"choices":[],"service_tier":{"a":1}}"#), None);
+        // The last event repeats only a part of the first one.
+        let mut seen = Seen::default();
+        let usage = |more: &str| format!(r#""usage":{{"input_tokens":1,"service_tier":"standard"{more}}}"#);
+        let start = format!(r#"{{"type":"message_start","message":{{{}}}}}"#, usage(r#","speed":"fast""#));
+        for event in [start, format!(r#"{{"type":"message_delta",{}}}"#, usage(""))] {
+            seen.look(format!("data: {event}\n\n").as_bytes());
+            assert_eq!(seen.service_tier(), Some("fast"));
+        }
+    }
+}

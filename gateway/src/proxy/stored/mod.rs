@@ -1,0 +1,461 @@
+//! Ids of what the provider stores: responses, their items, and conversations.
+//!
+//! All tenants use the provider with one key, so the provider would give each of them what another one has stored. Therefore the
+//! gateway adds a tag to these ids in every answer, and accepts only ids with the tag of the tenant that sends them. The tag is an
+//! HMAC of tenant and id. So nothing has to be kept, and all gateways with the same secret agree.
+//!
+//! With several upstreams, the tag also has the name of the one that stores the object. Requests about the object go only there.
+
+mod scan_ids;
+mod tags;
+
+use std::borrow::Cow;
+use std::collections::HashSet;
+
+use axum::http::{StatusCode, Uri};
+use bytes::Bytes;
+use holdfast_proto::ledger::ids::TenantId;
+use percent_encoding::percent_decode_str;
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+use serde_json::json;
+use serde_json::value::RawValue;
+
+use self::scan_ids::with_ids;
+use self::tags::{Tags, split};
+use super::request::ParsedRequest;
+use crate::answer::ErrorAnswer;
+use crate::config::is_version;
+use crate::llm::{Body, Form};
+use crate::upstream::{Home, Keeper};
+
+/// Characters of an unknown id that an error repeats.
+const SHOWN_CHARS: usize = 128;
+
+/// Items that contain everything they need. For all others, the provider may look up the id.
+const WHOLE_ITEMS: [&str; 8] = [
+    "message",
+    "function_call",
+    "function_call_output",
+    "custom_tool_call",
+    "custom_tool_call_output",
+    "computer_call_output",
+    "local_shell_call_output",
+    "mcp_approval_response",
+];
+
+/// Items that contain everything they need if they have `encrypted_content`. The provider reads that and looks up nothing.
+const SEALED_ITEMS: [&str; 2] = ["reasoning", "compaction"];
+
+/// Names below `/responses/` that are operations, not ids.
+pub(super) const OPERATIONS: [&str; 2] = ["input_tokens", "compact"];
+
+/// Knows what each tenant has stored.
+pub(crate) struct StoredIds {
+    tags: Tags,
+}
+
+/// The ids of what one tenant has stored.
+pub(super) struct TenantIds {
+    tags: Tags,
+    pub(super) home: Home,
+}
+
+impl StoredIds {
+    pub(crate) fn new(keepers: Vec<Keeper>) -> Self {
+        StoredIds { tags: Tags::new(keepers) }
+    }
+
+    /// The ids for a request. `None` if it has nothing to do with stored objects.
+    pub(super) fn of(&self, tenant: &TenantId, form: Form, path: &str) -> Option<TenantIds> {
+        match form {
+            Form::Responses => {}
+            Form::Plain if is_about_stored(path) => {}
+            _ => return None,
+        }
+        Some(TenantIds { tags: self.tags.of(tenant), home: Home::default() })
+    }
+}
+
+impl TenantIds {
+    /// Records which upstream answers, by its index in the configuration.
+    pub(super) fn answered_by(&mut self, index: usize) {
+        self.tags.answering = index;
+    }
+
+    /// The provider's id of an object that the provider looks up for this request. `None` if the tenant did not make the object, or
+    /// if another upstream stores the other objects of the request.
+    fn provider_id<'a>(&mut self, id: &'a str) -> Option<&'a str> {
+        let (own, index) = self.tags.find(id)?;
+        (*self.home.stored_at.get_or_insert(index) == index).then_some(own)
+    }
+
+    /// Adds tags to the ids in an answer, or in whole events of a stream.
+    pub(super) fn tagged(&self, text: Bytes) -> Bytes {
+        with_ids(&text, |id| self.tags.add_to(id)).map_or(text, Bytes::from)
+    }
+
+    /// The address with the provider's ids.
+    ///
+    /// # Errors
+    /// The address names an object that the tenant did not create.
+    pub(super) fn address(&mut self, asked: &Uri) -> Result<Uri, ErrorAnswer> {
+        let (mut path, mut collection) = (Vec::new(), String::new());
+        for segment in asked.path().split('/') {
+            let plain = decoded(segment);
+            let is_operation = collection == "responses" && OPERATIONS.contains(&plain.as_str());
+            if collection.is_empty() || plain.is_empty() || is_operation {
+                path.push(segment);
+                collection = if is_collection(&plain) { plain.to_ascii_lowercase() } else { String::new() };
+                continue;
+            }
+            let own = self.provider_id(&plain).and_then(|own| segment.strip_suffix(plain.get(own.len()..)?));
+            let what = match collection.as_str() {
+                "responses" => "Response",
+                "conversations" => "Conversation",
+                _ => "Item",
+            };
+            path.push(own.ok_or_else(|| absent(what, &plain, "not_found"))?);
+            collection.clear();
+        }
+        let mut address = path.join("/");
+        if let Some(query) = asked.query() {
+            let pairs: Vec<Cow<'_, str>> = query.split('&').map(|pair| self.cursor(pair)).collect();
+            address = format!("{address}?{}", pairs.join("&"));
+        }
+        address.parse().map_err(|error| ErrorAnswer::invalid(&format!("the address is invalid: {error}")))
+    }
+
+    /// Rewrites one query parameter. Lists of items use an item's id as their `after` or `before` cursor.
+    fn cursor<'a>(&self, pair: &'a str) -> Cow<'a, str> {
+        let named = pair.split_once('=').filter(|(name, _)| matches!(*name, "after" | "before"));
+        match named.and_then(|(name, id)| Some((name, self.tags.find(id)?.0))) {
+            Some((name, own)) => Cow::Owned(format!("{name}={own}")),
+            None => Cow::Borrowed(pair),
+        }
+    }
+
+    /// Puts the provider's ids into a request.
+    ///
+    /// # Errors
+    /// The request continues or quotes an object that the tenant did not make.
+    pub(super) fn claim(&mut self, asked: &mut ParsedRequest) -> Result<(), ErrorAnswer> {
+        if let Some(body) = &mut asked.body {
+            return self.claim_body(body);
+        }
+        if !asked.bytes.is_empty() {
+            let mut body = Body::parse(&asked.bytes)?;
+            self.claim_body(&mut body)?;
+            asked.bytes = body.to_bytes();
+        }
+        Ok(())
+    }
+
+    fn claim_body(&mut self, body: &mut Body) -> Result<(), ErrorAnswer> {
+        if let Some(id) = body.read::<String>("previous_response_id")? {
+            let own = self.provider_id(&id);
+            let own = own.ok_or_else(|| absent("Previous response", &id, "previous_response_not_found"))?;
+            body.set("previous_response_id", &own);
+        }
+        let is_object = body.raw("conversation").is_some_and(|text| text.starts_with('{'));
+        let conversation = match is_object {
+            true => body.read::<Conversation>("conversation")?.map(|conversation| conversation.id),
+            false => body.read::<String>("conversation")?,
+        };
+        if let Some(id) = conversation {
+            let own = self.provider_id(&id).ok_or_else(|| absent("Conversation", &id, "not_found"))?;
+            body.set("conversation", &if is_object { json!({ "id": own }) } else { json!(own) });
+        }
+        for field in ["input", "items"] {
+            let Some(text) = body.raw(field).filter(|text| text.starts_with('[')) else { continue };
+            let items = body.read::<Vec<Item>>(field)?.unwrap_or_default();
+            let mut sealed = items.iter().rev().filter(|item| item.is_sealed());
+            let index = sealed.find_map(|item| Some(self.tags.find(item.id.as_deref()?)?.1));
+            self.home.sealed_at = self.home.sealed_at.or(index);
+            // Unknown ids keep their tag, so the provider finds nothing under them.
+            let mut unknown = HashSet::new();
+            for item in items.iter().filter(|item| !item.is_whole()) {
+                let Some(id) = item.id.as_deref() else { continue };
+                // Providers do not look up reasoning that includes its text, so such an item may go to any upstream.
+                let is_open = item.is_open_reasoning();
+                let is_known =
+                    if is_open { self.tags.find(id).is_some() } else { self.provider_id(id).is_some() };
+                if !is_known && (!is_open || split(id).is_none()) {
+                    return Err(absent("Item", id, "not_found"));
+                }
+                if !is_known {
+                    unknown.insert(id);
+                }
+            }
+            // The provider does not look up the remaining ids, so a tag from an earlier secret is simply removed. With the tag,
+            // providers would refuse the id as too long.
+            let own = with_ids(text.as_bytes(), |id| {
+                let earlier = || split(id).filter(|_| !unknown.contains(id)).map(|(own, _)| own);
+                self.tags.find(id).map(|(own, _)| own).or_else(earlier).map(str::to_owned)
+            });
+            // Only ids have changed, so the text is still UTF-8 and JSON.
+            let own = own.and_then(|own| RawValue::from_string(String::from_utf8(own).ok()?).ok());
+            if let Some(own) = own {
+                body.set(field, &own);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The field `conversation`, if it is an object.
+#[derive(Deserialize)]
+struct Conversation {
+    id: String,
+}
+
+/// What decides whether the provider looks up an item of the input.
+#[derive(Deserialize)]
+struct Item {
+    #[serde(rename = "type")]
+    kind: Option<String>,
+    id: Option<String>,
+    role: Option<IgnoredAny>,
+    content: Option<Box<RawValue>>,
+    encrypted_content: Option<Box<RawValue>>,
+}
+
+impl Item {
+    fn is_whole(&self) -> bool {
+        match &self.kind {
+            Some(kind) => self.is_sealed() || WHOLE_ITEMS.contains(&kind.as_str()),
+            // Messages and references may leave out their type. Only messages have a role.
+            None => self.role.is_some(),
+        }
+    }
+
+    /// Whether its content is encrypted. Only the provider's account that made it can read it.
+    fn is_sealed(&self) -> bool {
+        let is_kind = self.kind.as_deref().is_some_and(|kind| SEALED_ITEMS.contains(&kind));
+        is_kind && is_filled(self.encrypted_content.as_deref())
+    }
+
+    /// Whether this is reasoning with its text, as providers of open models return it. They ignore its id.
+    fn is_open_reasoning(&self) -> bool {
+        self.kind.as_deref() == Some("reasoning") && is_filled(self.content.as_deref())
+    }
+}
+
+/// Whether a text or a list is there and not empty.
+fn is_filled(value: Option<&RawValue>) -> bool {
+    value.is_some_and(|value| value.get().len() > "[]".len())
+}
+
+/// The answer about an object that does not exist, or that another tenant made.
+fn absent(what: &str, id: &str, code: &'static str) -> ErrorAnswer {
+    let shown: String = id.chars().take(SHOWN_CHARS).collect();
+    ErrorAnswer::new(StatusCode::NOT_FOUND, code, format!("{what} with id '{shown}' not found."))
+}
+
+/// Whether a path is one of the API for stored objects: `/v1/responses/…`, also without `/v1`, with another version, or below a name
+/// that providers put behind the version.
+pub(super) fn is_about_stored(path: &str) -> bool {
+    let segments: Vec<String> =
+        path.split('/').skip(1).map(|segment| decoded(segment).to_ascii_lowercase()).collect();
+    segments.iter().enumerate().any(|(at, segment)| {
+        let begins = at == 0 || {
+            let before = segments[at - 1].as_str();
+            is_version(before) || matches!(before, "openai" | "openapi" | "compat")
+        };
+        begins && matches!(segment.as_str(), "responses" | "conversations")
+    })
+}
+
+/// Whether the next segment of such a path is an id.
+fn is_collection(segment: &str) -> bool {
+    ["responses", "conversations", "items"].iter().any(|name| segment.eq_ignore_ascii_case(name))
+}
+
+/// A segment of a path, decoded until nothing is encoded any more.
+fn decoded(segment: &str) -> String {
+    let mut now = segment.to_owned();
+    loop {
+        let next = percent_decode_str(&now).decode_utf8_lossy().into_owned();
+        if next == now {
+            return now;
+        }
+        now = next;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use serde_json::Value;
+
+    use super::*;
+
+    fn ids_with(secret: Option<&str>, tenant: &str) -> TenantIds {
+        let keeper = |(index, name): (usize, &str)| Keeper {
+            index,
+            name: name.to_owned(),
+            secret: secret.map(|secret| secret.as_bytes().to_vec()),
+        };
+        let all = StoredIds::new(["one", "two"].into_iter().enumerate().map(keeper).collect());
+        all.of(&tenant.parse().unwrap(), Form::Responses, "/").unwrap()
+    }
+
+    fn ids(tenant: &str) -> TenantIds {
+        ids_with(Some("a secret"), tenant)
+    }
+
+    /// The tagged id that a tenant receives for an object.
+    fn tagged(ids: &TenantIds, id: &str) -> String {
+        ids.tags.add_to(id).unwrap()
+    }
+
+    #[test]
+    fn case_132_paths_of_stored_objects_need_a_tag() {
+        let acme = ids("acme");
+        let (response, item) = (tagged(&acme, "resp_1"), tagged(&acme, "msg_1"));
+        let address =
+            |path: &str| ids("acme").address(&path.parse().unwrap()).map(|uri| uri.to_string()).ok();
+        let right =
+            |path: String, wanted: &str| assert_eq!(address(&path).as_deref(), Some(wanted), "{path}");
+        right("/v1/responses".into(), "/v1/responses");
+        right("/v1/responses/input_tokens".into(), "/v1/responses/input_tokens");
+        right(format!("/v1/responses/{response}/cancel?a=1"), "/v1/responses/resp_1/cancel?a=1");
+        right(
+            format!("/v1/responses/{response}/input_items?after={item}"),
+            "/v1/responses/resp_1/input_items?after=msg_1",
+        );
+        right(format!("/v1/conversations/{response}/items/{item}"), "/v1/conversations/resp_1/items/msg_1");
+        for wrong in [
+            "/v1/responses/resp_1".into(),
+            "/v1/%72esponses/resp_1".into(),
+            "/v1/Responses/resp_1".into(),
+            format!("/v1/responses/{response}%2Fcancel"),
+            format!("/v1/conversations/{response}/items/msg_1"),
+            "/v1/conversations/input_tokens".into(),
+        ] {
+            assert_eq!(address(&wrong), None, "{wrong}");
+        }
+        let all = StoredIds::new(Vec::new());
+        let is_about = |path| all.of(&"acme".parse().unwrap(), Form::Plain, path).is_some();
+        for path in [
+            "/v1/%72esponses/x",
+            "/v1/conversations",
+            "/openai/responses/x",
+            "/responses/x",
+            "/api/v3/responses/x",
+            "/compat/responses/x",
+        ] {
+            assert!(is_about(path), "{path}");
+        }
+        for path in ["/v1/models/x", "/forms/7/responses/8", "/v1/items/9"] {
+            assert!(!is_about(path), "{path}");
+        }
+    }
+
+    #[test]
+    fn case_132_a_request_gets_the_ids_of_the_provider() {
+        let acme = ids("acme");
+        let claim = |value: Value| {
+            let mut body = Body::parse(value.to_string().as_bytes()).unwrap();
+            let claimed = ids("acme").claim_body(&mut body);
+            claimed.map(|()| serde_json::from_slice::<Value>(&body.to_bytes()).unwrap())
+        };
+        let tagged = |id: &str| tagged(&acme, id);
+        let sent = json!({
+            "previous_response_id": tagged("resp_1"),
+            "conversation": {"id": tagged("conv_1")},
+            "metadata": {"id": tagged("resp_1")},
+            "input": [
+                {"type": "item_reference", "id": tagged("msg_1")},
+                {"id": tagged("msg_2")},
+                {"type": "message", "id": "my own", "role": "user", "content": "a"},
+                {"role": "user", "content": [{"type": "input_text", "text": "\"id\":\"x\""}]},
+            ],
+        });
+        let mut wanted = sent.clone();
+        wanted["previous_response_id"] = "resp_1".into();
+        wanted["conversation"]["id"] = "conv_1".into();
+        wanted["input"][0]["id"] = "msg_1".into();
+        wanted["input"][1]["id"] = "msg_2".into();
+        assert_eq!(claim(sent).unwrap(), wanted);
+        assert_eq!(claim(json!({"input": "a", "conversation": tagged("c")})).unwrap()["conversation"], "c");
+        for foreign in [
+            json!({"previous_response_id": "resp_1"}),
+            json!({"conversation": "conv_1"}),
+            json!({"conversation": {"id": "conv_1"}}),
+            json!({"input": [{"type": "item_reference", "id": "msg_1"}]}),
+            json!({"input": [{"id": "msg_1"}]}),
+            json!({"items": [{"type": "reasoning", "id": "rs_1", "summary": []}]}),
+        ] {
+            let refused = claim(foreign.clone()).unwrap_err();
+            assert!(format!("{refused:?}").contains("not found."), "{foreign}");
+        }
+        assert!(claim(json!({"input": [{"type": "item_reference", "id": 7}]})).is_err());
+    }
+
+    #[test]
+    fn case_132_a_conversation_goes_on_after_the_secret_has_changed() {
+        let (acme, before) = (ids("acme"), ids_with(None, "acme"));
+        let claim = |item: Value| {
+            let mut body = Body::parse(json!({"input": [item]}).to_string().as_bytes()).unwrap();
+            let claimed = ids("acme").claim_body(&mut body);
+            claimed.map(|()| {
+                serde_json::from_slice::<Value>(&body.to_bytes()).unwrap()["input"][0]["id"].clone()
+            })
+        };
+        let old = tagged(&before, "x_1");
+        for whole in [
+            json!({"type": "message", "role": "assistant", "content": []}),
+            json!({"type": "function_call", "call_id": "call_1", "name": "f", "arguments": "{}"}),
+            json!({"type": "reasoning", "summary": [], "encrypted_content": "gAAAAA"}),
+        ] {
+            // The last id is from before the upgrade.
+            for id in [old.as_str(), &tagged(&acme, "x_1"), "x_1"] {
+                let mut item = whole.clone();
+                item["id"] = json!(id);
+                assert_eq!(claim(item).unwrap(), "x_1", "{whole}");
+            }
+        }
+        // The provider must not find another tenant's reasoning.
+        let open =
+            json!({"type": "reasoning", "id": old, "content": [{"type": "reasoning_text", "text": "a"}]});
+        assert_eq!(claim(open).unwrap(), json!(old));
+        for kind in ["reasoning", "item_reference"] {
+            let empty = json!({"type": kind, "id": old, "content": [], "encrypted_content": null});
+            assert!(claim(empty).is_err(), "{kind}");
+        }
+        let quoted =
+            json!({"type": "item_reference", "id": old, "content": "abc", "encrypted_content": "abc"});
+        assert!(claim(quoted).is_err());
+    }
+
+    #[test]
+    fn a_request_goes_where_its_objects_are() {
+        let mut acme = ids("acme");
+        let first = tagged(&acme, "x_1");
+        acme.answered_by(1);
+        let second = tagged(&acme, "x_1");
+        let claim = |value: Value| {
+            let mut ids = ids("acme");
+            let claimed = ids.claim_body(&mut Body::parse(value.to_string().as_bytes()).unwrap());
+            claimed.is_ok().then_some((ids.home.stored_at, ids.home.sealed_at))
+        };
+        let reference = |id: &str| json!({"type": "item_reference", "id": id});
+        let message = |id: &str| json!({"type": "message", "id": id, "role": "assistant", "content": []});
+        let sealed =
+            |id: &str| json!({"type": "reasoning", "id": id, "summary": [], "encrypted_content": "gAAAAA"});
+        let both = json!({"previous_response_id": second, "input": [message(&first)]});
+        assert_eq!(claim(both), Some((Some(1), None)));
+        assert_eq!(claim(json!({"input": [message(&first), message(&second)]})), Some((None, None)));
+        assert_eq!(claim(json!({"previous_response_id": second, "input": [reference(&first)]})), None);
+        // The last one counts, since an earlier one may be left over from before a change of the model.
+        let input = [sealed(&first), message(&first), sealed(&second), sealed("rs_1"), message(&first)];
+        assert_eq!(claim(json!({"input": input})), Some((None, Some(1))));
+    }
+
+    #[test]
+    fn case_132_what_callers_have_written_stays() {
+        let found = json!({"results": [{"attributes": {"id": "7"}}], "arguments": {"id": "8"}}).to_string();
+        assert_eq!(ids("acme").tagged(found.clone().into()), found);
+    }
+}

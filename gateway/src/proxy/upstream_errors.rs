@@ -1,0 +1,210 @@
+//! Errors of the upstream: what the log and the caller learn of them.
+
+use axum::http::{HeaderMap, Response, StatusCode};
+use holdfast_https::PooledBody;
+use http_body_util::BodyExt;
+use serde_json::Value;
+use tokio::time::{Instant, timeout_at};
+
+use crate::answer::ErrorAnswer;
+use crate::limits::{REFUSAL_BYTES_MAX, REFUSAL_CHARS_MAX, REFUSAL_TIMEOUT};
+use crate::upstream::Upstream;
+
+/// Codes of providers whose customer, the platform, has no money or quota left. Waiting does not help.
+const SPENT: [&str; 6] = [
+    "insufficient_quota",
+    "insufficient_balance",
+    "insufficient_credits",
+    "billing_hard_limit_reached",
+    "billing_not_active",
+    "credits_exhausted",
+];
+
+/// Logs an error that the caller must not see, and completes the caller's answer: whether and when to try again.
+pub(super) async fn explain(
+    problem: ErrorAnswer,
+    answer: Response<PooledBody>,
+    upstream: &Upstream,
+) -> ErrorAnswer {
+    let (head, body) = answer.into_parts();
+    let said = beginning(body).await;
+    log(head.status, &said, upstream);
+    complete(problem, head.status, &head.headers, &said)
+}
+
+/// Logs the status and the message of an error.
+pub(super) fn log(status: StatusCode, body: &[u8], upstream: &Upstream) {
+    let said = shown(&message(body), upstream);
+    let (upstream, status) = (upstream.label(), status.as_u16());
+    tracing::warn!(upstream, status, said, "the upstream refused a request or failed");
+}
+
+fn complete(problem: ErrorAnswer, status: StatusCode, headers: &HeaderMap, body: &[u8]) -> ErrorAnswer {
+    if is_spent(body) {
+        let detail = "the upstream failed: the account that this gateway uses there has no quota left; tell the gateway's operator";
+        return ErrorAnswer::new(StatusCode::BAD_GATEWAY, "upstream_failed", detail).with_should_retry(false);
+    }
+    match status.as_u16() {
+        // The platform's account or key has to be corrected first.
+        401 | 402 | 403 | 407 => problem.with_should_retry(false),
+        // The request may still run.
+        504 | 524 => problem,
+        _ => match wait_ms(headers) {
+            Some(ms) => problem.with_retry_after(ms),
+            None => problem,
+        },
+    }
+}
+
+/// The beginning of a body, as far as it arrives in time.
+async fn beginning(mut body: PooledBody) -> Vec<u8> {
+    let until = Instant::now() + REFUSAL_TIMEOUT;
+    let mut read: Vec<u8> = Vec::new();
+    while read.len() < REFUSAL_BYTES_MAX {
+        let Ok(Some(Ok(frame))) = timeout_at(until, body.frame()).await else { break };
+        read.extend_from_slice(frame.data_ref().map_or(&[][..], |data| data));
+    }
+    read
+}
+
+/// The object that describes the error. Some providers put it into a list.
+fn error_of(body: &[u8]) -> Option<Value> {
+    let document: Value = serde_json::from_slice(body).ok()?;
+    let document = document.get(0).unwrap_or(&document);
+    Some(document.get("error").unwrap_or(document).clone())
+}
+
+fn is_spent(body: &[u8]) -> bool {
+    let Some(error) = error_of(body) else { return false };
+    let is_known =
+        |member: &str| error.get(member).and_then(Value::as_str).is_some_and(|code| SPENT.contains(&code));
+    is_known("code") || is_known("type")
+}
+
+/// The message of an error, or the text of the body if it has none.
+fn message(body: &[u8]) -> String {
+    let error = error_of(body).unwrap_or_default();
+    let text =
+        error.as_str().or_else(|| error.get("message")?.as_str()).or_else(|| error.get("detail")?.as_str());
+    let body = &body[..body.len().min(REFUSAL_BYTES_MAX)];
+    text.map_or_else(|| String::from_utf8_lossy(body).into_owned(), str::to_owned)
+}
+
+/// The text for the log: bounded, and without anything that may be a key.
+fn shown(text: &str, upstream: &Upstream) -> String {
+    let hidden = without_keys(&upstream.without_key(text));
+    let mut shown: String = hidden.chars().take(REFUSAL_CHARS_MAX).collect();
+    if shown.len() < hidden.len() {
+        shown.push('…');
+    }
+    shown
+}
+
+/// Replaces each word that looks like a key: one with a known prefix, with `**`, or with 16 letters and digits in a row.
+fn without_keys(text: &str) -> String {
+    let is_between = |char: char| !(char.is_ascii_alphanumeric() || "-_*+/=.~".contains(char));
+    let is_key = |word: &str| {
+        let is_long = |run: &str| run.len() >= 16 && run.contains(|char: char| char.is_ascii_digit());
+        ["sk-", "sk_", "gsk_", "hf_", "xai-"].iter().any(|prefix| word.starts_with(prefix))
+            || word.contains("**")
+            || word.split(|char: char| !char.is_ascii_alphanumeric()).any(is_long)
+    };
+    let mut shown = String::with_capacity(text.len());
+    for part in text.split_inclusive(is_between) {
+        let word = part.trim_end_matches(is_between);
+        shown.push_str(if is_key(word) { "…" } else { word });
+        shown.push_str(&part[word.len()..]);
+    }
+    shown
+}
+
+/// How long the upstream asks to wait, ms. A date instead of a number counts as absent.
+fn wait_ms(headers: &HeaderMap) -> Option<u64> {
+    let number = |name: &str| {
+        let number = headers.get(name)?.to_str().ok()?.trim().parse::<f64>().ok()?;
+        (number.is_finite() && number >= 0.0).then_some(number)
+    };
+    let ms = number("retry-after-ms").or_else(|| Some(number("retry-after")? * 1_000.0))?;
+    // A number that is too large becomes the largest one.
+    Some(ms.ceil() as u64)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use rand::{RngExt, SeedableRng};
+    use rand_chacha::ChaCha8Rng;
+
+    use super::*;
+    use crate::answer::Style;
+    use crate::config;
+
+    fn upstream() -> Upstream {
+        Upstream::new(0, &config::Upstream::default()).unwrap()
+    }
+
+    #[test]
+    fn case_135_the_caller_learns_whether_and_when_to_try_again() {
+        let spent = br#"{"error":{"message":"You exceeded your quota","type":"insufficient_quota","code":"insufficient_quota"}}"#;
+        let busy = br#"{"error":{"message":"slow down","type":"requests","code":"rate_limit_exceeded"}}"#;
+        let told = |status: u16, wait: Option<(&'static str, &str)>, body: &[u8]| {
+            let mut headers = HeaderMap::new();
+            if let Some((name, value)) = wait {
+                headers.insert(name, value.parse().unwrap());
+            }
+            let problem = ErrorAnswer::new(StatusCode::BAD_GATEWAY, "upstream_failed", "it failed");
+            let problem = complete(problem, StatusCode::from_u16(status).unwrap(), &headers, body);
+            let (headers, _) = problem.told(Style::OpenAi);
+            let text = |name: &str| headers.get(name).map(|value| value.to_str().unwrap().to_owned());
+            (text("retry-after"), text("x-should-retry"))
+        };
+        let (no, after) = (Some("false".to_owned()), |seconds: &str| Some(seconds.to_owned()));
+        assert_eq!(told(429, Some(("retry-after", "1")), spent), (None, no.clone()));
+        assert_eq!(told(429, Some(("retry-after", "7")), busy), (after("7"), None));
+        for status in [500, 503, 529] {
+            assert_eq!(told(status, Some(("retry-after", "7")), b""), (after("7"), None));
+            assert_eq!(told(status, Some(("retry-after-ms", "1500.5")), b"x"), (after("2"), None));
+            assert_eq!(told(status, Some(("retry-after", "900")), b"[]"), (after("900"), no.clone()));
+        }
+        for odd in ["-1", "NaN", "inf", "soon", "Wed, 21 Oct 2026 07:28:00 GMT"] {
+            assert_eq!(told(503, Some(("retry-after", odd)), b"{}"), (None, None), "{odd}");
+        }
+        assert_eq!(told(504, Some(("retry-after", "7")), b""), (None, None));
+        assert_eq!(told(401, None, b""), (None, no));
+    }
+
+    #[test]
+    fn case_135_the_log_has_the_message_and_no_key() {
+        let said = |body: &str| shown(&message(body.as_bytes()), &upstream());
+        assert_eq!(
+            said(r#"{"error":{"message":"The model gpt-4o-mini-2024-07-18 is gone"}}"#),
+            "The model gpt-4o-mini-2024-07-18 is gone"
+        );
+        assert_eq!(said(r#"[{"error":{"message":"in a list","code":429}}]"#), "in a list");
+        assert_eq!(said(r#"{"error":"a word"}"#), "a word");
+        assert_eq!(said(r#"{"detail":"Not Found"}"#), "Not Found");
+        assert_eq!(said("<h1>Bad Gateway</h1>"), "<h1>Bad Gateway</h1>");
+        assert_eq!(said(""), "");
+        let wrong_key = r#"{"error":{"message":"Incorrect API key provided: sk-pr***ab12, see https://a.example/account/api-keys"}}"#;
+        assert_eq!(said(wrong_key), "Incorrect API key provided: …, see https://a.example/account/api-keys");
+        assert_eq!(said(&"long ".repeat(1_000)).chars().count(), REFUSAL_CHARS_MAX + 1);
+    }
+
+    #[test]
+    fn no_random_key_is_shown() {
+        const KEY: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789";
+        for seed in 0..2_000 {
+            let mut random = ChaCha8Rng::seed_from_u64(seed);
+            let length = random.random_range(20..80_usize);
+            let mut key: String =
+                (0..length).map(|_| char::from(KEY[random.random_range(0..KEY.len())])).collect();
+            key.push_str("00");
+            let around = ["", " ", "\"", "'", ": ", "é", "(", "Bearer "];
+            let (before, after) =
+                (around[random.random_range(0..8_usize)], around[random.random_range(0..7_usize)]);
+            let shown = without_keys(&format!("wrong key{before} {key}{after}"));
+            assert!(!shown.contains(&key[..8]), "seed {seed}: {shown}");
+            assert!(shown.starts_with("wrong key"), "seed {seed}: {shown}");
+        }
+    }
+}

@@ -1,0 +1,92 @@
+//! The upstreams that a request may still go to, and its turn at the next one.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::http::StatusCode;
+use holdfast_client::{KeptSlot, Slot, Turn};
+
+use super::Upstream;
+use crate::answer::ErrorAnswer;
+use crate::lazy_timeout::lazy_timeout;
+
+/// The upstreams that were not asked yet, in order.
+pub(crate) struct Candidates {
+    left: VecDeque<Arc<Upstream>>,
+    turn: Turn,
+}
+
+/// An upstream with a slot for the request.
+pub(crate) struct UpstreamSlot {
+    pub(crate) upstream: Arc<Upstream>,
+    pub(crate) slot: Slot,
+}
+
+/// A slot that a request has taken before its admission. If the request is refused, its tenant is charged nothing.
+pub(crate) struct FreeSlot {
+    upstream: Arc<Upstream>,
+    slot: KeptSlot,
+}
+
+impl FreeSlot {
+    /// `None` if the request would have to wait, or if the upstream keeps failing.
+    pub(crate) fn at(upstream: &Arc<Upstream>) -> Option<FreeSlot> {
+        if upstream.is_failing() {
+            return None;
+        }
+        Some(FreeSlot { slot: upstream.scheduler.keep_slot()?, upstream: Arc::clone(upstream) })
+    }
+}
+
+impl Candidates {
+    pub(crate) fn new(upstreams: Vec<Arc<Upstream>>, turn: Turn) -> Candidates {
+        Candidates { left: upstreams.into(), turn }
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.left.is_empty()
+    }
+
+    /// Takes all remaining upstreams.
+    pub(crate) fn take_all(&mut self) -> Vec<Arc<Upstream>> {
+        std::mem::take(&mut self.left).into()
+    }
+
+    /// Uses a slot that the request has already, if it is one of the next upstream.
+    pub(crate) fn next_with(&mut self, free: Option<FreeSlot>) -> Option<UpstreamSlot> {
+        let free =
+            free.filter(|free| self.left.front().is_some_and(|next| Arc::ptr_eq(next, &free.upstream)))?;
+        Some(UpstreamSlot { upstream: self.left.pop_front()?, slot: free.slot.start(&self.turn) })
+    }
+
+    /// Waits for a slot at the next upstream. If no slot is free in time, tries the following upstream.
+    ///
+    /// # Errors
+    /// No upstream has a free slot, or no upstream is left.
+    pub(crate) async fn next(&mut self) -> Result<UpstreamSlot, ErrorAnswer> {
+        let mut why = "no other one is left";
+        while let Some(upstream) = self.pick() {
+            let turn_timeout = Duration::from_millis(upstream.config.turn_ms);
+            match lazy_timeout(turn_timeout, upstream.scheduler.turn(self.turn.clone())).await {
+                Ok(Ok(slot)) => return Ok(UpstreamSlot { upstream, slot }),
+                Ok(Err(_)) => why = "too many requests wait for it",
+                Err(_) => why = "this request waited too long for its turn",
+            }
+        }
+        Err(busy(why))
+    }
+
+    /// The next upstream. Those that fail again and again come last.
+    fn pick(&mut self) -> Option<Arc<Upstream>> {
+        let well =
+            if self.left.len() > 1 { self.left.iter().position(|upstream| upstream.is_well()) } else { None };
+        self.left.remove(well.unwrap_or(0))
+    }
+}
+
+/// The answer if a request got no slot.
+pub(crate) fn busy(why: &str) -> ErrorAnswer {
+    let detail = format!("the upstream is busy: {why}; nothing was charged");
+    ErrorAnswer::new(StatusCode::SERVICE_UNAVAILABLE, "upstream_busy", detail).with_retry_after(1_000)
+}

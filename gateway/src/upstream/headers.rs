@@ -1,0 +1,183 @@
+//! Which headers and query parameters are forwarded.
+
+use std::borrow::Cow;
+
+use axum::http::header::{self, HeaderMap, HeaderName, HeaderValue};
+use axum::http::uri::PathAndQuery;
+use percent_encoding::percent_decode_str;
+
+/// Headers that are not forwarded: those of one connection (RFC 9110, 7.6.1), and those that the gateway writes itself.
+const OWN_HEADERS: [HeaderName; 14] = [
+    header::CONNECTION,
+    header::PROXY_AUTHENTICATE,
+    header::PROXY_AUTHORIZATION,
+    header::TE,
+    header::TRAILER,
+    header::TRANSFER_ENCODING,
+    header::UPGRADE,
+    header::CONTENT_LENGTH,
+    header::HOST,
+    header::EXPECT,
+    // The gateway reads answers, and cannot read compressed ones.
+    header::ACCEPT_ENCODING,
+    // The caller's credential is for the gateway only.
+    header::AUTHORIZATION,
+    header::COOKIE,
+    header::SET_COOKIE,
+];
+
+/// Prefixes of headers that concern only caller and gateway, or only gateway and provider.
+const PRIVATE_PREFIXES: [&str; 12] = [
+    "x-tenant",
+    "x-user",
+    "x-ratelimit-",
+    "ratelimit",
+    "x-quota-",
+    "idempotency-key",
+    "openai-organization",
+    "openai-project",
+    "x-goog-user-project",
+    "anthropic-organization-id",
+    "anthropic-priority-",
+    "anthropic-ratelimit-",
+];
+
+/// Ends of the names of headers and query parameters that carry secrets, without punctuation: `X-Api-Key`, `access_token`.
+const SECRET_ENDS: [&str; 14] = [
+    "key",
+    "token",
+    "secret",
+    "password",
+    "credential",
+    "credentials",
+    "signature",
+    "sig",
+    "auth",
+    "authorization",
+    "cookie",
+    "jwt",
+    "assertion",
+    "oidcdata",
+];
+
+/// The headers that are forwarded, in either direction.
+fn passed_on(headers: &HeaderMap) -> impl Iterator<Item = (&HeaderName, &HeaderValue)> {
+    // The `Connection` header lists other headers that are only for that connection.
+    let listed = headers.get_all(header::CONNECTION).iter().filter_map(|value| value.to_str().ok());
+    let listed: Vec<&str> = listed.flat_map(|value| value.split(',')).map(str::trim).collect();
+    headers.iter().filter(move |(name, _)| {
+        !OWN_HEADERS.contains(name)
+            && !PRIVATE_PREFIXES.iter().any(|prefix| name.as_str().starts_with(prefix))
+            && !listed.iter().any(|listed| listed.eq_ignore_ascii_case(name.as_str()))
+    })
+}
+
+/// The headers of a request that go upstream: without the caller's secrets.
+pub(crate) fn for_upstream(headers: &HeaderMap) -> HeaderMap {
+    let public = passed_on(headers).filter(|(name, _)| !names_secret(name.as_str()));
+    public.map(|(name, value)| (name.clone(), value.clone())).collect()
+}
+
+/// The headers of an answer that go to the caller, with room for the gateway's own.
+pub(crate) fn for_caller(headers: &HeaderMap) -> HeaderMap {
+    let mut passed = HeaderMap::with_capacity(headers.keys_len() + 9);
+    for (name, value) in passed_on(headers) {
+        passed.append(name, value.clone());
+    }
+    passed
+}
+
+/// The path and the query without the caller's secrets.
+pub(crate) fn address(asked: &PathAndQuery) -> Cow<'_, str> {
+    let is_secret = |pair: &&str| {
+        let name = pair.split_once('=').map_or(*pair, |(name, _)| name);
+        names_secret(&percent_decode_str(name).decode_utf8_lossy())
+    };
+    let Some(query) = asked.query().filter(|query| query.split('&').any(|pair| is_secret(&pair))) else {
+        return Cow::Borrowed(asked.as_str());
+    };
+    let kept: Vec<&str> = query.split('&').filter(|pair| !is_secret(pair)).collect();
+    let mark = if kept.is_empty() { "" } else { "?" };
+    Cow::Owned(format!("{}{mark}{}", asked.path(), kept.join("&")))
+}
+
+/// Whether a header or a query parameter with this name carries a secret.
+fn names_secret(name: &str) -> bool {
+    let backwards =
+        name.bytes().rev().filter(u8::is_ascii_alphanumeric).map(|letter| letter.to_ascii_lowercase());
+    let ends_with = |end: &str| backwards.clone().take(end.len()).eq(end.bytes().rev());
+    // `page_token` is a place in a list, and `metadata[key]` is a filter.
+    SECRET_ENDS.into_iter().any(ends_with) && !ends_with("pagetoken") && !name.contains('[')
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn credentials_and_headers_of_the_connection_are_not_forwarded() {
+        let mut headers = HeaderMap::new();
+        let all = [
+            ("authorization", "Bearer secret"),
+            ("cookie", "a"),
+            ("connection", "close, X-Once"),
+            ("x-once", "1"),
+            ("x-tenant", "acme"),
+            ("idempotency-key", "k"),
+            ("x-ratelimit-remaining-tokens", "9"),
+            ("anthropic-ratelimit-tokens-remaining", "9"),
+            ("anthropic-organization-id", "o"),
+            ("accept-encoding", "gzip"),
+            ("content-type", "application/json"),
+            ("traceparent", "00-1-2-3"),
+            ("tracestate", "a=1"),
+            ("baggage", "key=1"),
+            ("anthropic-beta", "b"),
+            ("request-id", "req_1"),
+        ];
+        for (name, value) in all {
+            headers.insert(name, value.parse().unwrap());
+        }
+        let passed = for_caller(&headers);
+        let names: Vec<_> = passed.keys().map(HeaderName::as_str).collect();
+        assert_eq!(
+            names,
+            ["content-type", "traceparent", "tracestate", "baggage", "anthropic-beta", "request-id"]
+        );
+    }
+
+    #[test]
+    fn case_120_names_of_secrets_are_known() {
+        for secret in [
+            "api-key",
+            "X-Api-Key",
+            "x-goog-api-key",
+            "key",
+            "api_key",
+            "access_token",
+            "x-forwarded-access-token",
+            "x-amz-security-token",
+            "X-Amz-Signature",
+            "x-auth-token",
+            "cf-access-jwt-assertion",
+            "x-original-authorization",
+            "ocp-apim-subscription-key",
+        ] {
+            assert!(names_secret(secret), "{secret}");
+        }
+        for other in [
+            "api-version",
+            "page_token",
+            "pageToken",
+            "metadata[key]",
+            "after",
+            "content-type",
+            "openai-beta",
+            "x-stainless-lang",
+            "",
+        ] {
+            assert!(!names_secret(other), "{other}");
+        }
+    }
+}

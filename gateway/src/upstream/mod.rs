@@ -1,0 +1,398 @@
+//! The servers that requests are forwarded to. [`Upstream`] is one of them: its connections and keys, its slots, and what the
+//! gateway has learned about it. [`Upstreams`] chooses among them.
+
+mod failover;
+pub(crate) mod headers;
+mod selection;
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use axum::http::header::{self, HeaderMap, HeaderValue};
+use axum::http::request::Parts;
+use axum::http::uri::PathAndQuery;
+use axum::http::{Request, Response, StatusCode, Uri};
+use bytes::Bytes;
+use holdfast_client::Scheduler;
+use holdfast_https::{Pool, PooledBody, SendError};
+use holdfast_proto::ledger::ids::TenantId;
+use holdfast_proto::ledger::plan::Match;
+use http_body_util::Full;
+use parking_lot::{Mutex, MutexGuard};
+use quick_cache::sync::Cache;
+
+use self::headers::{address, for_upstream};
+use crate::breaker::Breaker;
+use crate::config::{self, ApiKey, CompletionBound, Dialect};
+use crate::limits::{
+    RESPONSE_QUESTIONS_MAX, UPSTREAM_FAILURES_MAX, UPSTREAM_MODELS_LEARNED_MAX, UPSTREAM_PAUSE,
+};
+use crate::metrics::gen_ai::provider_at;
+
+pub(crate) use failover::{Candidates, FreeSlot, UpstreamSlot, busy};
+pub(crate) use selection::{Home, Keeper, MODELS_PATH, Target, Upstreams, dialect_of};
+
+/// The version of Anthropic's API that a request gets if its caller names none.
+const ANTHROPIC_VERSION: &str = "2023-06-01";
+
+/// An upstream that requests can be sent to.
+pub(crate) struct Upstream {
+    /// The index of this upstream in the configuration, from 0.
+    pub(crate) index: usize,
+    pub(crate) config: config::Upstream,
+    /// Decides whose turn it is if all slots are taken.
+    pub(crate) scheduler: Scheduler,
+    /// The provider's name in metrics, if its host is known.
+    pub(crate) provider: Option<&'static str>,
+    /// Permits for polls of background responses.
+    pub(crate) polls: Scheduler,
+    pool: Pool,
+    url: Uri,
+    takes: Match,
+    key: Option<ApiKey>,
+    tenant_keys: BTreeMap<TenantId, ApiKey>,
+    /// The fields that the upstream accepts for each model, if they differ from the default.
+    learned: Cache<String, Takes>,
+    /// `None` for the only upstream, which is always asked.
+    breaker: Option<Mutex<Breaker>>,
+    started: Instant,
+}
+
+/// The fields that an upstream accepts for a model.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Takes {
+    pub(crate) stream_options: bool,
+    pub(crate) bound: CompletionBound,
+}
+
+impl Default for Takes {
+    fn default() -> Self {
+        Takes { stream_options: true, bound: CompletionBound::MaxCompletionTokens }
+    }
+}
+
+/// Why there is no answer, not even a part of one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum NoAnswer {
+    /// Nothing was sent: there was no connection.
+    NotSent(String),
+    /// The connection broke before an answer came. The upstream may have processed the request.
+    Lost(String),
+    /// The request cannot be sent on.
+    Refused(String),
+}
+
+impl Upstream {
+    /// Reads the API keys from the environment.
+    ///
+    /// # Errors
+    /// What is wrong with the address or a key. The message does not contain a key.
+    pub(crate) fn new(index: usize, config: &config::Upstream) -> Result<Self, String> {
+        let mut tenant_keys = BTreeMap::new();
+        for (tenant, variable) in &config.tenant_keys {
+            let name =
+                tenant.parse::<TenantId>().map_err(|error| format!("the tenant {tenant:?} {error}"))?;
+            tenant_keys.insert(name, ApiKey::read(variable)?);
+        }
+        let url: Uri = config.url.parse().map_err(|error| format!("the URL: {error}"))?;
+        Ok(Upstream {
+            index,
+            provider: url.host().and_then(provider_at),
+            polls: Scheduler::new(RESPONSE_QUESTIONS_MAX, usize::MAX),
+            scheduler: Scheduler::new(config.slots as usize, config.waiting_max as usize),
+            pool: Pool::new(url.clone(), Duration::from_millis(config.connect_ms)),
+            url,
+            takes: config.takes(),
+            key: config.api_key()?,
+            tenant_keys,
+            learned: Cache::new(UPSTREAM_MODELS_LEARNED_MAX),
+            breaker: None,
+            started: Instant::now(),
+            config: config.clone(),
+        })
+    }
+
+    /// Adds a circuit breaker. While this upstream keeps failing, requests go to other upstreams if they can.
+    pub(crate) fn beside_others(mut self) -> Self {
+        let breaker = Breaker::new(UPSTREAM_FAILURES_MAX, UPSTREAM_PAUSE.as_millis() as u64);
+        self.breaker = Some(Mutex::new(breaker));
+        self
+    }
+
+    /// The name for the log and for metrics. Only a single upstream may have none.
+    pub(crate) fn label(&self) -> Option<&str> {
+        Some(self.config.name.as_str()).filter(|name| !name.is_empty())
+    }
+
+    /// Whether this upstream serves this model.
+    pub(crate) fn takes_model(&self, model: &str) -> bool {
+        self.takes.takes_model(model)
+    }
+
+    /// Sends a request of a tenant. Returns as soon as the head of the answer is there. `asked` is the API of the request.
+    pub(crate) async fn send(
+        &self,
+        from: &Parts,
+        body: Bytes,
+        tenant: &TenantId,
+        asked: Dialect,
+    ) -> Result<Response<PooledBody>, NoAnswer> {
+        let sending = {
+            let mut request = Request::new(Full::new(body));
+            (*request.method_mut(), *request.uri_mut()) = (from.method.clone(), self.target(&from.uri)?);
+            *request.headers_mut() = for_upstream(&from.headers);
+            self.identify(request.headers_mut(), tenant, asked);
+            Box::pin(self.pool.send(request))
+        };
+        sending.await.map_err(|error| match error {
+            SendError::NotSent(why) => NoAnswer::NotSent(why),
+            SendError::Lost(why) => NoAnswer::Lost(why),
+        })
+    }
+
+    /// Adds the headers that authenticate this platform to the upstream.
+    fn identify(&self, headers: &mut HeaderMap, tenant: &TenantId, asked: Dialect) {
+        let speaks_both = self.config.dialect == Dialect::Both;
+        let dialect = if speaks_both { asked } else { self.config.dialect };
+        let is_anthropic = dialect == Dialect::Anthropic;
+        if is_anthropic {
+            headers.entry("anthropic-version").or_insert(HeaderValue::from_static(ANTHROPIC_VERSION));
+        }
+        let Some(key) = self.tenant_keys.get(tenant).or(self.key.as_ref()) else { return };
+        if is_anthropic {
+            headers.insert("x-api-key", key.plain.clone());
+        }
+        // Servers that speak both APIs, such as vLLM, may read only this header. Anthropic itself documents only the other one.
+        let is_anthropics_own = self.url.host().is_some_and(|host| host.ends_with("anthropic.com"));
+        if !is_anthropic || (speaks_both && !is_anthropics_own) {
+            // Azure takes API keys in this header on all paths, and as a bearer only below `/openai/v1`.
+            if config::is_azures(&self.url) && !key.is_token() {
+                headers.insert("api-key", key.plain.clone());
+            } else {
+                headers.insert(header::AUTHORIZATION, key.bearer.clone());
+            }
+        }
+    }
+
+    /// Logs that the upstream does not accept the API key of a request.
+    pub(crate) fn log_refused_key(&self, tenant: &TenantId, status: StatusCode) {
+        let upstream = self.label();
+        if self.has_key_of(tenant) {
+            let tenant = tenant.as_str();
+            tracing::error!(
+                upstream,
+                tenant,
+                %status,
+                "the upstream refuses this tenant's key in `tenant_keys`, or its account has no money left"
+            );
+        } else {
+            tracing::error!(
+                upstream,
+                %status,
+                "the upstream refuses this gateway's own credential, or its account has no money left"
+            );
+        }
+    }
+
+    /// Whether requests of this tenant have an API key of their own here.
+    pub(crate) fn has_key_of(&self, tenant: &TenantId) -> bool {
+        self.tenant_keys.contains_key(tenant)
+    }
+
+    /// A text of the upstream without the API keys, which some providers repeat in their errors.
+    pub(crate) fn without_key(&self, text: &str) -> String {
+        let keys = self.key.iter().chain(self.tenant_keys.values());
+        let mut keys: Vec<&str> = keys.filter_map(|key| key.plain.to_str().ok()).collect();
+        // One key may be the beginning of another.
+        keys.sort_by_key(|key| std::cmp::Reverse(key.len()));
+        let hide = |text: String, key: &str| text.replace(key, "…");
+        keys.into_iter().filter(|key| !key.is_empty()).fold(text.to_owned(), hide)
+    }
+
+    /// The fields that the upstream accepts for a model, as configured or as learned so far.
+    pub(crate) fn takes_for(&self, model: &str) -> Takes {
+        let learned = self.learned.get(model).unwrap_or_default();
+        Takes {
+            stream_options: self.config.stream_options.unwrap_or(learned.stream_options),
+            bound: self.config.completion_bound.unwrap_or(learned.bound),
+        }
+    }
+
+    /// Remembers the fields that the upstream accepted for a model, after it refused other fields.
+    pub(crate) fn learn(&self, model: &str, takes: Takes) {
+        let Takes { stream_options, bound } = takes;
+        let bound = bound.field();
+        tracing::info!(
+            upstream = self.label(),
+            model,
+            stream_options,
+            bound,
+            "the gateway has found out what the upstream takes"
+        );
+        self.learned.insert(model.to_owned(), takes);
+    }
+
+    /// Whether this upstream should get requests that others can also serve. False while it keeps failing.
+    pub(crate) fn is_well(&self) -> bool {
+        self.breaker().is_none_or(|mut breaker| breaker.lets_through(self.now_ms()))
+    }
+
+    /// Whether this upstream keeps failing. Unlike [`Upstream::is_well`], this never begins a trial.
+    pub(crate) fn is_failing(&self) -> bool {
+        self.breaker().is_some_and(|breaker| breaker.is_open())
+    }
+
+    /// Records that this upstream has answered.
+    pub(crate) fn answered(&self) {
+        if self.breaker().is_some_and(|mut breaker| breaker.answered()) {
+            tracing::info!(upstream = self.label(), "the upstream answers again");
+        }
+    }
+
+    /// Records that this upstream has failed.
+    pub(crate) fn failed(&self) {
+        if self.breaker().is_some_and(|mut breaker| breaker.failed(self.now_ms())) {
+            let seconds = UPSTREAM_PAUSE.as_secs();
+            tracing::warn!(
+                upstream = self.label(),
+                seconds,
+                "the upstream fails again and again; for some seconds it is asked only if no other one is left"
+            );
+        }
+    }
+
+    fn breaker(&self) -> Option<MutexGuard<'_, Breaker>> {
+        self.breaker.as_ref().map(|breaker| breaker.lock())
+    }
+
+    fn now_ms(&self) -> u64 {
+        u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX)
+    }
+
+    /// The path and the query at the upstream.
+    fn target(&self, asked: &Uri) -> Result<Uri, NoAnswer> {
+        let rest = asked.path_and_query().map_or(Cow::Borrowed("/"), address);
+        let path = PathAndQuery::try_from(config::upstream_path(&self.url, &rest));
+        path.map(Uri::from).map_err(|error| NoAnswer::Refused(error.to_string()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    fn upstream(url: &str) -> Upstream {
+        Upstream::new(0, &config::Upstream { url: url.into(), ..Default::default() }).unwrap()
+    }
+
+    /// The whole address that a request goes to.
+    fn uri(url: &str, asked: &str) -> String {
+        let upstream = upstream(url);
+        let (url, target) = (&upstream.url, upstream.target(&asked.parse().unwrap()).unwrap());
+        format!("{}://{}{target}", url.scheme().unwrap(), url.authority().unwrap())
+    }
+
+    #[test]
+    fn the_path_is_put_behind_the_address() {
+        assert_eq!(uri("http://a:1", "/v1/x?y=1"), "http://a:1/v1/x?y=1");
+        assert_eq!(uri("https://a/base/", "/v1/x"), "https://a/base/v1/x");
+        assert_eq!(uri("https://a/base/", "/v1/x?key=1"), "https://a/base/v1/x");
+        assert_eq!(uri("http://a:1", "/v1/x?a=%20&ap%69-key=1&&b"), "http://a:1/v1/x?a=%20&&b");
+    }
+
+    #[test]
+    fn case_124_the_base_urls_of_providers_work() {
+        let chat = |base: &str| uri(base, "/v1/chat/completions?a=/v1");
+        for (base, wanted) in [
+            ("https://api.openai.com", "https://api.openai.com/v1/chat/completions"),
+            ("https://api.openai.com/v1", "https://api.openai.com/v1/chat/completions"),
+            ("https://api.openai.com/v1/", "https://api.openai.com/v1/chat/completions"),
+            ("https://a/v1beta/openai", "https://a/v1beta/openai/chat/completions"),
+            ("https://a/v1beta/openai/", "https://a/v1beta/openai/chat/completions"),
+            (
+                "https://a/v1/projects/p/endpoints/openapi",
+                "https://a/v1/projects/p/endpoints/openapi/chat/completions",
+            ),
+            ("https://a/api/paas/v4", "https://a/api/paas/v4/chat/completions"),
+            (
+                "https://a.openai.azure.com/openai/v1/",
+                "https://a.openai.azure.com/openai/v1/chat/completions",
+            ),
+            ("https://a.openai.azure.com/openai", "https://a.openai.azure.com/openai/v1/chat/completions"),
+            ("https://a.openai.azure.com", "https://a.openai.azure.com/openai/v1/chat/completions"),
+            // If the URL has no version, the version comes from the request path.
+            ("https://a/openai", "https://a/openai/v1/chat/completions"),
+            ("https://a/vision", "https://a/vision/v1/chat/completions"),
+        ] {
+            assert_eq!(chat(base), format!("{wanted}?a=/v1"), "{base}");
+        }
+        let path = |base: &str, asked| config::upstream_path(&base.parse().unwrap(), asked);
+        assert_eq!(path("/v1", "/v1"), "/v1");
+        assert_eq!(path("/v1", "/v1x/y"), "/v1/v1x/y");
+        assert_eq!(path("/v1", "/rerank"), "/v1/rerank");
+        assert_eq!(path("/v1beta", "/v1beta/models"), "/v1beta/models");
+        let older = "/openai/deployments/x/chat/completions?api-version=1";
+        assert_eq!(path("https://a.openai.azure.com/", older), older);
+    }
+
+    #[test]
+    fn a_key_goes_where_the_api_wants_it() {
+        let at = |url: &str, dialect, tenant: &str, asked| {
+            // Any variable that is set can stand for a key.
+            let tenant_keys = BTreeMap::from([("acme".to_owned(), "HOME".to_owned())]);
+            let (url, api_key_env) = (url.to_owned(), "PATH".to_owned());
+            let config = config::Upstream { url, dialect, tenant_keys, api_key_env, ..Default::default() };
+            let mut headers = HeaderMap::new();
+            Upstream::new(0, &config).unwrap().identify(&mut headers, &tenant.parse().unwrap(), asked);
+            let text = |name: &str| headers.get(name).map(|value| value.to_str().unwrap().to_owned());
+            (text("authorization"), text("x-api-key"), text("anthropic-version"))
+        };
+        let with = |dialect, tenant: &str, asked| at("http://10.0.0.7:8000", dialect, tenant, asked);
+        let (own, shared) = (std::env::var("HOME").unwrap(), std::env::var("PATH").unwrap());
+        let version = Some(ANTHROPIC_VERSION.to_owned());
+        let bearer = |key: &str| (Some(format!("Bearer {key}")), None, None);
+        assert_eq!(with(Dialect::OpenAi, "beta", Dialect::OpenAi), bearer(&shared));
+        assert_eq!(with(Dialect::Both, "acme", Dialect::OpenAi), bearer(&own));
+        // If there is only one upstream, any request may go to it.
+        assert_eq!(with(Dialect::OpenAi, "beta", Dialect::Anthropic), bearer(&shared));
+        // vLLM reads only the `Authorization` header, on all paths.
+        let both = (Some(format!("Bearer {own}")), Some(own.clone()), version.clone());
+        assert_eq!(with(Dialect::Both, "acme", Dialect::Anthropic), both);
+        let alone = |key: &str| (None, Some(key.to_owned()), version.clone());
+        assert_eq!(with(Dialect::Anthropic, "beta", Dialect::Anthropic), alone(&shared));
+        let anthropics = at("https://api.anthropic.com", Dialect::Both, "acme", Dialect::Anthropic);
+        assert_eq!(anthropics, alone(&own));
+    }
+
+    #[test]
+    fn azure_gets_api_keys_in_its_own_header_and_tokens_as_a_bearer() {
+        let sent = |url: &str, key: &str| {
+            let mut upstream = upstream(url);
+            let (bearer, plain) = (format!("Bearer {key}").parse().unwrap(), key.parse().unwrap());
+            upstream.key = Some(ApiKey { bearer, plain });
+            let mut headers = HeaderMap::new();
+            upstream.identify(&mut headers, &"acme".parse().unwrap(), Dialect::OpenAi);
+            let (name, value) = headers.iter().next().unwrap();
+            (headers.len(), format!("{name}: {}", value.to_str().unwrap()))
+        };
+        for url in ["https://a.openai.azure.com/openai/v1", "https://a.services.ai.azure.com/openai/v1"] {
+            assert_eq!(sent(url, "5f7c"), (1, "api-key: 5f7c".to_owned()));
+            assert_eq!(sent(url, "eyJ0.eyJh.c2ln"), (1, "authorization: Bearer eyJ0.eyJh.c2ln".to_owned()));
+        }
+        assert_eq!(
+            sent("https://openai.azure.com.example", "5f7c"),
+            (1, "authorization: Bearer 5f7c".to_owned())
+        );
+    }
+
+    #[test]
+    fn no_key_of_any_tenant_is_shown() {
+        let tenant_keys = BTreeMap::from([("acme".to_owned(), "HOME".to_owned())]);
+        let config = config::Upstream { tenant_keys, api_key_env: "PATH".into(), ..Default::default() };
+        let (own, shared) = (std::env::var("HOME").unwrap(), std::env::var("PATH").unwrap());
+        let shown = Upstream::new(0, &config).unwrap().without_key(&format!("wrong key {own}, or {shared}!"));
+        assert_eq!(shown, "wrong key …, or …!");
+    }
+}

@@ -1,0 +1,302 @@
+//! All upstreams, and which of them a request may go to.
+
+use std::sync::Arc;
+
+use axum::http::StatusCode;
+use axum::http::header::HeaderMap;
+use holdfast_proto::ledger::ids::ModelName;
+use percent_encoding::percent_decode_str;
+use serde::Deserialize;
+
+use super::Upstream;
+use crate::answer::{ErrorAnswer, shown};
+use crate::config::{ConfigProblem, Dialect, GatewayConfig, PathRule};
+use crate::llm::Form;
+
+/// The path that lists the models. Each model has its own path below it.
+pub(crate) const MODELS_PATH: &str = "/v1/models";
+
+/// The upstreams, in the order of the configuration.
+pub(crate) struct Upstreams {
+    all: Vec<Arc<Upstream>>,
+    /// True for `[upstream]`, false for `[[upstreams]]`.
+    pub(crate) is_only_one: bool,
+    /// Those that store objects.
+    pub(crate) keepers: Vec<Keeper>,
+}
+
+/// An upstream that stores objects.
+#[derive(Clone)]
+pub(crate) struct Keeper {
+    /// The index of the upstream in the configuration.
+    pub(crate) index: usize,
+    pub(crate) name: String,
+    /// `None`: the gateway generates a random secret, which no other gateway knows.
+    pub(crate) secret: Option<Vec<u8>>,
+}
+
+/// The upstreams that a request is bound to, by their indexes in the configuration.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Home {
+    /// The upstream that stores the objects which the request names. No other upstream can answer.
+    pub(crate) stored_at: Option<usize>,
+    /// The upstream that encrypted a part of the request, such as reasoning. Other upstreams cannot decrypt this part and refuse
+    /// it.
+    pub(crate) sealed_at: Option<usize>,
+}
+
+/// What decides where a request goes.
+#[derive(Clone, Copy)]
+pub(crate) struct Target<'a> {
+    pub(crate) dialect: Dialect,
+    pub(crate) path: &'a str,
+    pub(crate) form: Form,
+    /// The model that a parsed body names.
+    pub(crate) model: Option<&'a ModelName>,
+    /// The body if it is forwarded unread, otherwise empty.
+    pub(crate) body: &'a [u8],
+    pub(crate) home: Home,
+}
+
+impl Upstreams {
+    /// Reads keys and secrets from the environment.
+    ///
+    /// # Errors
+    /// What is wrong with an upstream. The message contains no secret.
+    pub(crate) fn open(config: &GatewayConfig) -> Result<Upstreams, ConfigProblem> {
+        let (mut all, mut keepers) = (Vec::new(), Vec::new());
+        let is_only_one = config.upstreams.is_empty();
+        for (index, (key, upstream)) in config.used_upstreams().into_iter().enumerate() {
+            let wrong = |problem: String| ConfigProblem::new(key.clone(), problem);
+            if upstream.speaks(Dialect::OpenAi) {
+                let (name, secret) = (upstream.name.clone(), upstream.ids_secret().map_err(wrong)?);
+                keepers.push(Keeper { index, name, secret });
+            }
+            let upstream = Upstream::new(index, upstream).map_err(wrong)?;
+            all.push(Arc::new(if is_only_one { upstream } else { upstream.beside_others() }));
+        }
+        Ok(Upstreams { all, is_only_one, keepers })
+    }
+
+    /// An upstream by its index in the configuration.
+    pub(crate) fn at(&self, index: usize) -> Option<Arc<Upstream>> {
+        self.all.get(index).cloned()
+    }
+
+    /// Finds an upstream by name. An empty name selects the first upstream with OpenAI's API, since that upstream may have been
+    /// named later.
+    pub(crate) fn named(&self, name: &str) -> Option<Arc<Upstream>> {
+        let is_meant = |upstream: &&Arc<Upstream>| match name {
+            "" => upstream.config.speaks(Dialect::OpenAi),
+            _ => upstream.config.name == name,
+        };
+        self.all.iter().find(is_meant).cloned()
+    }
+
+    /// The upstreams that a request may go to, the preferred one first.
+    ///
+    /// A request that names no model may be about something that only one upstream has, such as a file. So it goes to the first
+    /// one only.
+    ///
+    /// # Errors
+    /// No upstream fits. The message says why, without an address.
+    pub(crate) fn for_request(
+        &self,
+        config: &GatewayConfig,
+        Target { dialect, path, form, model, body, home }: Target<'_>,
+    ) -> Result<Vec<Arc<Upstream>>, ErrorAnswer> {
+        if self.is_only_one && form == Form::Plain {
+            return Ok(self.all.clone());
+        }
+        if self.speaking(dialect, home).next().is_none() {
+            let detail = config.nobody_speaks(Some(dialect));
+            return Err(ErrorAnswer::new(StatusCode::NOT_FOUND, "not_found", detail));
+        }
+        if let Some(model) = model {
+            return self.for_model(dialect, model.as_str(), home);
+        }
+        if path == MODELS_PATH {
+            return Ok(self.speaking(dialect, home).cloned().collect());
+        }
+        if let Some(id) = path.strip_prefix(MODELS_PATH).and_then(|rest| rest.strip_prefix('/')) {
+            let id = percent_decode_str(id).decode_utf8_lossy();
+            return self.for_model(dialect, &id, home);
+        }
+        // An unparsed body may have anything in its `model` field. So the field is used only if an upstream serves that model.
+        let named = serde_json::from_slice::<Named>(body).ok();
+        if let Some(Ok(taking)) = named.map(|named| self.for_model(dialect, &named.model, home)) {
+            return Ok(taking);
+        }
+        Ok(self.speaking(dialect, home).take(1).cloned().collect())
+    }
+
+    /// The upstreams that serve a model.
+    ///
+    /// # Errors
+    /// No upstream serves the model.
+    pub(crate) fn for_model(
+        &self,
+        dialect: Dialect,
+        model: &str,
+        home: Home,
+    ) -> Result<Vec<Arc<Upstream>>, ErrorAnswer> {
+        let mut taking: Vec<_> =
+            self.speaking(dialect, home).filter(|upstream| upstream.takes_model(model)).cloned().collect();
+        let has_sealed = |upstream: &Arc<Upstream>| home.sealed_at == Some(upstream.index);
+        if taking.iter().any(has_sealed) {
+            taking.retain(has_sealed);
+        }
+        if !taking.is_empty() {
+            return Ok(taking);
+        }
+        let mut patterns: Vec<&str> = Vec::new();
+        for pattern in self.speaking(dialect, home).flat_map(|upstream| &upstream.config.models) {
+            if !patterns.contains(&pattern.as_str()) {
+                patterns.push(pattern);
+            }
+        }
+        let (model_text, patterns) = (shown(model), patterns.join(", "));
+        let mut detail = match home.stored_at {
+            Some(_) => format!(
+                "the upstream that stores what this request continues does not take the model {model_text:?}; it takes {patterns}"
+            ),
+            None => format!("this gateway has no model {model_text:?} on this path; it has {patterns}"),
+        };
+        let is_elsewhere = |upstream: &Arc<Upstream>| {
+            let names_models = !upstream.config.models.is_empty();
+            names_models && !upstream.config.speaks(dialect) && upstream.takes_model(model)
+        };
+        if self.all.iter().any(is_elsewhere) {
+            let other = if dialect == Dialect::Anthropic { "/v1/chat/completions" } else { "/v1/messages" };
+            detail.push_str(&format!("; this model answers at {other}"));
+        }
+        Err(ErrorAnswer::new(StatusCode::NOT_FOUND, "model_not_found", detail))
+    }
+
+    /// The upstreams that support the API of a request. If the request names stored objects, only the upstream that stores them.
+    fn speaking(&self, dialect: Dialect, home: Home) -> impl Iterator<Item = &Arc<Upstream>> {
+        self.all.iter().filter(move |upstream| match home.stored_at {
+            Some(index) => upstream.index == index,
+            None => upstream.config.speaks(dialect),
+        })
+    }
+}
+
+/// A body that names a model.
+#[derive(Deserialize)]
+struct Named {
+    model: String,
+}
+
+/// The API of a request. The result is never `Both`.
+pub(crate) fn dialect_of(rule: &PathRule, headers: &HeaderMap) -> Dialect {
+    let by_header =
+        || if headers.contains_key("anthropic-version") { Dialect::Anthropic } else { Dialect::OpenAi };
+    rule.dialect().unwrap_or_else(by_header)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use serde_json::json;
+
+    use super::*;
+    use crate::answer::Style;
+    use crate::config;
+
+    fn config(upstreams: &[(&str, Dialect, &[&str])]) -> GatewayConfig {
+        let upstream = |(name, dialect, models): &(&str, Dialect, &[&str])| config::Upstream {
+            name: (*name).to_owned(),
+            dialect: *dialect,
+            models: models.iter().map(|model| (*model).to_owned()).collect(),
+            ..Default::default()
+        };
+        GatewayConfig { upstreams: upstreams.iter().map(upstream).collect(), ..GatewayConfig::default() }
+    }
+
+    /// The names of the upstreams for a request, or the text of the refusal.
+    fn chosen(
+        config: &GatewayConfig,
+        form: Form,
+        dialect: Dialect,
+        path: &str,
+        model: Option<&str>,
+    ) -> String {
+        let body = json!({"model": model, "max_tokens": 9}).to_string();
+        let model = model.filter(|_| form != Form::Plain).map(|model| model.parse().unwrap());
+        let target = Target {
+            dialect,
+            path,
+            form,
+            model: model.as_ref(),
+            body: body.as_bytes(),
+            home: Home::default(),
+        };
+        match Upstreams::open(config).unwrap().for_request(config, target) {
+            Ok(chosen) => names(&chosen),
+            Err(problem) => problem.told(Style::Problem).1,
+        }
+    }
+
+    fn names(upstreams: &[Arc<Upstream>]) -> String {
+        upstreams.iter().map(|upstream| upstream.config.name.as_str()).collect::<Vec<_>>().join(" ")
+    }
+
+    #[test]
+    fn model_and_api_choose_in_the_order_of_the_file() {
+        use Dialect::{Anthropic, Both, OpenAi};
+        let config = config(&[
+            ("openai", OpenAi, &["gpt-*", "o1"]),
+            ("claude", Anthropic, &["claude-*"]),
+            ("local", Both, &["llama-*", "gpt-oss"]),
+            ("spare", OpenAi, &["gpt-4o"]),
+        ]);
+        let chat = |model| chosen(&config, Form::Chat, OpenAi, "/v1/chat/completions", Some(model));
+        assert_eq!((chat("gpt-4o"), chat("gpt-oss")), ("openai spare".into(), "openai local".into()));
+        let no = chat("mistral-small");
+        assert!(no.contains("mistral-small") && no.contains("gpt-*, o1, llama-*, gpt-oss, gpt-4o"), "{no}");
+        assert!(!no.contains("claude-*") && !no.contains("127.0.0.1"), "{no}");
+        assert!(chat("claude-opus").contains("this model answers at /v1/messages"));
+        let messages = |model| chosen(&config, Form::Messages, Anthropic, "/v1/messages", Some(model));
+        assert_eq!((messages("claude-opus"), messages("llama-3")), ("claude".into(), "local".into()));
+        assert!(messages("gpt-4o").contains("this model answers at /v1/chat/completions"));
+
+        let plain = |dialect, path, model| chosen(&config, Form::Plain, dialect, path, model);
+        assert_eq!(plain(OpenAi, "/v1/files/file-1", None), "openai");
+        assert_eq!(plain(Anthropic, "/v1/files/file-1", None), "claude");
+        assert_eq!(plain(OpenAi, "/v1/rerank", Some("llama-rank")), "local");
+        assert_eq!(plain(OpenAi, "/v1/rerank", Some("other")), "openai");
+        assert_eq!(plain(OpenAi, "/v1/models", None), "openai local spare");
+        assert_eq!(plain(OpenAi, "/v1/models/gpt%2D4o", None), "openai spare");
+        assert!(plain(OpenAi, "/v1/models/other", None).contains("model_not_found"));
+    }
+
+    #[test]
+    fn what_an_upstream_has_encrypted_goes_back_to_it_if_it_takes_the_model() {
+        let config = config(&[
+            ("one", Dialect::OpenAi, &["a"]),
+            ("two", Dialect::OpenAi, &["a", "b"]),
+            ("three", Dialect::OpenAi, &["a", "b"]),
+        ]);
+        let all = Upstreams::open(&config).unwrap();
+        let chosen = |model, sealed_at| {
+            let home = Home { sealed_at, stored_at: None };
+            names(&all.for_model(Dialect::OpenAi, model, home).unwrap())
+        };
+        assert_eq!((chosen("a", None), chosen("a", Some(1))), ("one two three".into(), "two".into()));
+        assert_eq!(chosen("b", Some(0)), "two three");
+    }
+
+    #[test]
+    fn the_only_upstream_gets_what_it_speaks_and_every_unread_request() {
+        use Dialect::{Anthropic, OpenAi};
+        let config = GatewayConfig::default();
+        let chosen = |form, dialect| chosen(&config, form, dialect, "/v1/x", Some("any"));
+        assert_eq!(
+            (chosen(Form::Chat, OpenAi), chosen(Form::Plain, Anthropic)),
+            (String::new(), String::new())
+        );
+        let no = chosen(Form::Messages, Anthropic);
+        assert!(no.contains("upstream.dialect") && no.contains("404"), "{no}");
+    }
+}

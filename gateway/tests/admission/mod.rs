@@ -1,0 +1,11 @@
+//! Tests of admission while the ledger, the gateway or other tenants cause trouble.
+
+mod at_once;
+mod endings;
+mod neighbours;
+mod outages;
+mod reachability;
+mod restarts;
+pub mod shards;
+mod sharing;
+mod upgrades;

@@ -1,0 +1,174 @@
+//! Gateways that end while they cannot reach the ledger, and what their next start gives back of their emergency shards.
+
+use std::fs;
+use std::path::Path;
+
+use holdfast_client::v1;
+use hyper::HeaderMap;
+use serde_json::json;
+
+use crate::admission::shards::{POOL, ROUTE, cut_off_soon, requests, warm};
+use crate::client::chat;
+use crate::cluster::eventually;
+use crate::world::{Door, World, plan};
+
+/// The shard that a request was admitted from.
+fn shard_of(headers: &HeaderMap) -> String {
+    headers["x-holdfast-shard"].to_str().unwrap().to_owned()
+}
+
+/// Sends so many requests while the ledger does not answer. Returns the shard that admitted them.
+async fn admit(door: &Door, count: usize) -> String {
+    let mut shard = String::new();
+    for _ in 0..count {
+        let answer = door.chat("acme", json!({"max_tokens": 1})).await;
+        assert_eq!(answer.status, 200, "{}", answer.text);
+        shard = shard_of(&answer.headers);
+    }
+    shard
+}
+
+async fn entry(world: &World, id: &str) -> v1::ShardEntry {
+    let request = v1::ListShardsRequest { gateway: Some("a".into()), all: true, ..Default::default() };
+    let shards = world.ledger.shards(request).await.unwrap().shards;
+    shards.into_iter().find(|shard| shard.id == id).unwrap()
+}
+
+/// Starts the gateway again when its journal is free, and waits until the shard is closed. Returns how many requests were
+/// spent, are unknown, and came back.
+async fn closed_by_next_start(world: &World, id: &str) -> (Option<u64>, Option<u64>, Option<u64>) {
+    let config = world.config("a", cut_off_soon);
+    let door =
+        eventually("the journal is free again", async || world.serve(config.clone(), None).await).await;
+    let closed = eventually("the shard is closed", async || {
+        Some(entry(world, id).await).filter(|shard| shard.state == v1::ShardState::Closed as i32)
+    });
+    let v1::ShardEntry { spent, unknown, back, .. } = closed.await;
+    door.stop().await;
+    (requests(&spent), requests(&unknown), requests(&back))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_killed_gateway_gives_back_what_it_did_not_use() {
+    let mut world = World::new(&plan(ROUTE, POOL)).await;
+    let door = world.door("a", cut_off_soon).await;
+    let online = warm(&world, &door, "a").await;
+    world.cluster.stop(0);
+    let shard = admit(&door, 3).await;
+    let long = chat(json!({"stream": true, "max_tokens": 100, "metadata": {"stand_in_stall_after": 3}}));
+    let running = door.begin("acme", &[], &long).await;
+    assert_eq!(shard_of(running.headers()), shard);
+    // Ends the gateway as a crash would.
+    drop(door);
+    world.cluster.start(0);
+    assert_eq!(closed_by_next_start(&world, &shard).await, (Some(3), Some(1), Some(6)));
+    drop(running);
+    let line = world.line("acme", None, "pool").await;
+    assert_eq!((line.used, line.in_shards), (online + 4, 0));
+    world.audit().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_gateway_that_stops_while_it_is_cut_off_tells_at_its_next_start() {
+    let mut world = World::new(&plan(ROUTE, POOL)).await;
+    let door = world.door("a", cut_off_soon).await;
+    let online = warm(&world, &door, "a").await;
+    world.cluster.stop(0);
+    let shard = admit(&door, 2).await;
+    door.stop().await;
+    world.cluster.start(0);
+    assert_eq!(closed_by_next_start(&world, &shard).await, (Some(2), None, Some(8)));
+    let line = world.line("acme", None, "pool").await;
+    assert_eq!((line.used, line.in_shards), (online + 2, 0));
+    world.audit().await;
+}
+
+/// The boot epoch of the gateway's last registered start.
+async fn boot_epoch(world: &World) -> Option<u64> {
+    let gateways = world.ledger.shard_keys().await.ok()?.gateways;
+    gateways.into_iter().find(|gateway| gateway.name == "a").map(|gateway| gateway.boot_epoch)
+}
+
+/// Starts the gateway again with this data directory, and waits until it is registered. By then it has closed the shards that
+/// it knows.
+async fn start_with(world: &World, data: &Path) -> Door {
+    let before = eventually("the ledger is back", async || boot_epoch(world).await).await;
+    let config = world.config("a", |config| {
+        cut_off_soon(config);
+        config.data_dir = data.to_owned();
+    });
+    let door =
+        eventually("the journal is free again", async || world.serve(config.clone(), None).await).await;
+    eventually("it is registered", async || (boot_epoch(world).await? > before).then_some(())).await;
+    door
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_old_copy_of_the_journal_gives_nothing_back() {
+    let mut world = World::new(&plan(ROUTE, POOL)).await;
+    let door = world.door("a", cut_off_soon).await;
+    // Requests before the registration are not counted.
+    eventually("it is registered", async || boot_epoch(&world).await).await;
+    assert_eq!(door.chat("acme", json!({"max_tokens": 1})).await.status, 200);
+    let request = || v1::ListShardsRequest { gateway: Some("a".into()), ..Default::default() };
+    let first = eventually("there is a shard", async || {
+        world.ledger.shards(request()).await.unwrap().shards.into_iter().next()
+    })
+    .await;
+    assert!(requests(&first.amounts) < Some(10), "{first:?}");
+    let log = |data: &Path| fs::read(data.join("journal/entries.log")).unwrap();
+    let names = |log: &[u8]| log.windows(first.id.len()).any(|text| text == first.id.as_bytes());
+    let data = world.config("a", |_| {}).data_dir;
+    let copied = eventually("the journal has it", async || Some(log(&data)).filter(|log| names(log))).await;
+    warm(&world, &door, "a").await;
+    world.cluster.stop(0);
+    assert_eq!(admit(&door, 3).await, first.id);
+    drop(door);
+    world.cluster.start(0);
+
+    let copy = data.join("copy");
+    fs::create_dir_all(copy.join("journal")).unwrap();
+    fs::write(copy.join("journal/entries.log"), copied).unwrap();
+    start_with(&world, &copy).await.stop().await;
+    assert_eq!(entry(&world, &first.id).await.state, v1::ShardState::Issued as i32);
+    // The gateway does not repeat the report.
+    start_with(&world, &copy).await.stop().await;
+    assert!(!names(&log(&copy)));
+    // The original journal still works.
+    assert_eq!(closed_by_next_start(&world, &first.id).await, (Some(3), None, Some(7)));
+    world.audit().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn without_its_journal_a_gateway_gives_nothing_back() {
+    let mut world = World::new(&plan(ROUTE, POOL)).await;
+    let door = world.door("a", cut_off_soon).await;
+    warm(&world, &door, "a").await;
+    world.cluster.stop(0);
+    let shard = admit(&door, 1).await;
+    drop(door);
+    world.cluster.start(0);
+    let door = start_with(&world, &world.config("a", |_| {}).data_dir.join("new")).await;
+    assert_eq!(entry(&world, &shard).await.state, v1::ShardState::Issued as i32);
+    assert_eq!(world.line("acme", None, "pool").await.in_shards, 10);
+    door.stop().await;
+    assert_eq!(entry(&world, &shard).await.state, v1::ShardState::Issued as i32);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_gateway_whose_name_another_one_has_taken_gives_its_shards_back() {
+    let world = World::new(&plan(ROUTE, POOL)).await;
+    let door = world.door("a", cut_off_soon).await;
+    let online = warm(&world, &door, "a").await;
+    let newer = start_with(&world, &world.config("a", |_| {}).data_dir.join("new")).await;
+    // The gateway notices it when it asks for another shard.
+    assert_eq!(door.chat("beta", json!({"max_tokens": 1})).await.status, 200);
+    eventually("all came back", async || {
+        let line = world.line("acme", None, "pool").await;
+        (line.in_shards == 0 && line.used == online).then_some(())
+    })
+    .await;
+    assert!(door.get("/metrics", &[]).await.text.contains("holdfast_gateway_shards_fenced 1\n"));
+    door.stop().await;
+    newer.stop().await;
+}

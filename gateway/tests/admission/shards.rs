@@ -1,0 +1,112 @@
+//! Gateways that cannot reach the ledger, and what they still admit.
+
+use std::cell::Cell;
+
+use holdfast_client::v1;
+use holdfast_gateway::llm::Form;
+use holdfast_gateway::{GatewayConfig, PathRule};
+use serde_json::json;
+
+use crate::cluster::eventually;
+use crate::world::{Door, World, plan};
+
+pub const ROUTE: &str = "    on_unavailable: shard
+    emergency: { per_gateway_max: { requests: 10 }, total_max: { requests: 20 } }
+";
+pub const POOL: &str = "  pool: { scope: tenant, unit: requests, period: { limit: 100, every: lifetime } }\n";
+
+pub fn cut_off_soon(config: &mut GatewayConfig) {
+    (config.ledger.deadline_ms, config.ledger.breaker_failures) = (1_000, 1);
+    config.shard_round_ms = 200;
+}
+
+/// The amount of the unit `requests`.
+pub fn requests(amounts: &Option<v1::Amounts>) -> Option<u64> {
+    let mut amounts = amounts.iter().flat_map(|amounts| &amounts.amounts);
+    amounts.find(|amount| amount.unit == v1::Unit::Requests as i32).map(|amount| amount.amount)
+}
+
+/// Sends requests until the gateway has a shard. Returns how many it has sent.
+pub async fn warm(world: &World, door: &Door, name: &str) -> u64 {
+    let asked = Cell::new(0);
+    eventually("the gateway has a shard of 10", async || {
+        // With more requests, the pool would not give two full shards, and a tenant with one request would get no shard.
+        if asked.get() < 8 {
+            asked.set(asked.get() + 1);
+            assert_eq!(door.chat("acme", json!({"max_tokens": 1})).await.status, 200);
+        }
+        let request = v1::ListShardsRequest { gateway: Some(name.into()), ..Default::default() };
+        let shards = world.ledger.shards(request).await.unwrap().shards;
+        shards.iter().any(|shard| requests(&shard.amounts) == Some(10)).then_some(())
+    })
+    .await;
+    asked.get()
+}
+
+/// Field case 52: a pool of 100, and two gateways with shards of 10 that cannot reach the ledger.
+#[tokio::test(flavor = "multi_thread")]
+async fn case_52_gateways_that_are_cut_off_spend_their_shards_and_nothing_else() {
+    let mut world = World::new(&plan(ROUTE, POOL)).await;
+    let doors = [world.door("a", cut_off_soon).await, world.door("b", cut_off_soon).await];
+    let online = warm(&world, &doors[0], "a").await + warm(&world, &doors[1], "b").await;
+    world.cluster.stop(0);
+    let mut offline = 0;
+    for door in &doors {
+        for _ in 0..15 {
+            let answer = door.chat("acme", json!({"max_tokens": 1})).await;
+            let shard = answer.headers.get("x-holdfast-shard").map(|id| id.to_str().unwrap().to_owned());
+            match (answer.status.as_u16(), shard) {
+                (200, Some(shard)) => {
+                    offline += 1;
+                    assert_eq!(answer.document()["holdfast"]["shard"], json!(shard));
+                }
+                (503, None) => {
+                    assert_eq!(answer.document()["error"]["code"], json!("limiter_unavailable"));
+                }
+                other => panic!("{other:?}: {}", answer.text),
+            }
+        }
+    }
+    assert_eq!(offline, 20);
+    assert_eq!(world.seen.count() as u64, online + offline);
+    world.cluster.start(0);
+    for door in doors {
+        // The gateway gives back what it did not use.
+        eventually("the ledger is back", async || {
+            (door.get("/readyz", &[]).await.status == 200).then_some(())
+        })
+        .await;
+        door.stop().await;
+    }
+    eventually("the book is exact", async || {
+        let line = world.line("acme", None, "pool").await;
+        (line.in_shards == 0 && line.used == online + offline).then_some(())
+    })
+    .await;
+    world.audit().await;
+}
+
+/// A used shard is closed only when the ledger answers again. By default the breaker opens after five failures.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_shard_is_there_for_more_than_one_request_from_the_first_failure_on() {
+    let mut world = World::new(&plan(ROUTE, POOL)).await;
+    let adjust = |config: &mut GatewayConfig| {
+        cut_off_soon(config);
+        config.ledger.breaker_failures = 5;
+        // The built-in paths are forwarded too, and their routes need shards.
+        config.paths = vec![PathRule {
+            path: "/v1/rerank".into(),
+            route: "rerank".into(),
+            form: Form::Plain,
+            methods: Vec::new(),
+            min_tokens: 0,
+        }];
+    };
+    let door = world.door("a", adjust).await;
+    warm(&world, &door, "a").await;
+    world.cluster.stop(0);
+    for nth in 0..4 {
+        let answer = door.chat("acme", json!({"max_tokens": 1})).await;
+        assert_eq!(answer.status, 200, "request {nth}: {}", answer.text);
+    }
+}

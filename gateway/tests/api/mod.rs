@@ -1,0 +1,6 @@
+//! Tests of the JSON API.
+
+pub mod on_shards;
+pub mod reservations;
+pub mod schemas;
+mod usage;

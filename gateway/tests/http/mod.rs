@@ -1,0 +1,8 @@
+//! Tests of the HTTP port: its connections and paths, and who may use them.
+
+mod access;
+mod callers;
+mod clocks;
+mod connections;
+mod paths;
+mod tls;

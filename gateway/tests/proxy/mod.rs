@@ -1,0 +1,12 @@
+//! Tests of forwarded requests, with a real node and a stand-in provider, all in this process.
+
+mod background;
+mod errors;
+mod idempotency;
+mod limits;
+mod messages;
+mod names;
+mod sample_plan;
+mod stored;
+mod streams;
+mod upstreams;
