@@ -6,7 +6,7 @@ use crate::adjust::{Adjust, AdjustmentReceipt};
 use crate::answer::{Answer, Refusal};
 use crate::apply::invalid;
 use crate::apply::reserve::no_plan;
-use crate::book::lineage::Sink;
+use crate::book::accounts::lineage::Sink;
 use crate::book::{Book, Counted, fits};
 use crate::event::EventKind;
 use crate::limits::ADJUSTMENTS_KEPT_MAX;

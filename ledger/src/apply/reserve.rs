@@ -6,8 +6,9 @@ use std::sync::Arc;
 
 use crate::answer::{Extras, Hold, Refusal, Rejection, State, Tier};
 use crate::apply::{Applied, invalid};
+use crate::book::judge;
 use crate::book::{
-    Ask, Book, BookReservation, Ceiling, Counted, Found, Legs, Path, PathLeg, Uncovered, can_share, judge,
+    Ask, Book, BookReservation, Ceiling, Counted, Found, Legs, Path, PathLeg, Uncovered, can_share,
 };
 use crate::command::{Request, Reserve};
 use crate::ids::TenantId;

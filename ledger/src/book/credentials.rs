@@ -3,7 +3,7 @@
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::book::Book;
-use crate::book::bytes::RowBytes;
+use crate::book::store::bytes::RowBytes;
 use crate::credential::{Credential, CredentialRow, Holder, SecretHash};
 use crate::ids::{CredentialId, UserId};
 

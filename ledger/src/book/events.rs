@@ -6,12 +6,12 @@ use smallvec::SmallVec;
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::answer::Tier;
-use crate::book::adjustments::write_receipt;
-use crate::book::bytes::RowBytes;
-use crate::book::judge::{ratio, tier_of};
-use crate::book::lineage::write_key;
+use crate::book::accounts::adjustments::write_receipt;
+use crate::book::accounts::lineage::write_key;
 use crate::book::neighbours::NEWER_EVENTS;
-use crate::book::small::write_scope;
+use crate::book::reservations::judge::{ratio, tier_of};
+use crate::book::store::bytes::RowBytes;
+use crate::book::store::hashing::write_scope;
 use crate::book::{Book, Counted, Kept};
 use crate::dispute::DisputeEvent;
 use crate::event::{Effect, Event, EventKind};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::book::Book;
-use crate::book::bytes::RowBytes;
+use crate::book::store::bytes::RowBytes;
 use crate::member::RetiredMember;
 
 impl Book {

@@ -78,112 +78,63 @@ use crate::record::{ClosedAccount, Freeze, FreezeScope, Header, Lineage, Tombsto
 use crate::rules::RULES_VERSION_FIRST;
 use crate::shard::{Fence, GatewayRow, Shard, ShardKeyId, ShardKeyRow};
 use crate::webhook::WebhookRow;
-use prefetch::{LineagesAhead, PREFETCH_COMMANDS};
-pub(crate) use shared_map::SharedMap;
+use store::prefetch::{LineagesAhead, PREFETCH_COMMANDS};
+pub(crate) use store::shared_map::SharedMap;
 
-mod adjustments;
-mod anew;
-mod audit;
-mod bytes;
-mod calendars;
-mod carried;
-mod catch_up;
-mod cells;
+pub(crate) mod accounts;
 mod check;
-mod counted;
 mod credentials;
-mod debts;
-mod derived;
-mod drain;
 mod events;
-mod forget;
-mod generations;
-mod hash;
-mod history;
-mod id_index;
-mod index;
-mod judge;
-mod keys;
-pub(crate) mod lineage;
-mod losses;
+mod expiry;
 mod members;
-mod names;
 mod neighbours;
-mod openings;
-mod operation_text;
-mod packed;
-mod pages;
-mod paths;
-mod prefetch;
+mod plans;
 mod query;
-mod quota;
-mod replay;
-mod reservation;
 mod reservations;
-mod restore;
-mod retained;
-mod shadow;
 mod shards;
-mod shared_map;
-mod slots;
-mod small;
 mod snapshot;
-mod sparse;
-mod statement_rows;
-mod statements;
-mod sums;
-mod table;
-mod timer_work;
-mod timers;
-mod top;
-mod touch;
+mod store;
 mod traffic;
-mod unknowns;
-mod wakes;
 mod webhooks;
 
 #[cfg(test)]
-mod bounded;
-#[cfg(test)]
-mod crowd;
-#[cfg(test)]
 mod tests;
 
-pub use retained::Retained;
+pub use query::top::Top;
 pub use snapshot::BookSnapshot;
-pub use top::Top;
+pub use snapshot::retained::Retained;
 
-pub(crate) use bytes::RowBytes;
-pub(crate) use calendars::Uncovered;
-pub(crate) use derived::Found;
-pub(crate) use generations::fits;
-pub(crate) use judge::{Ask, judge, tier_with};
+pub(crate) use accounts::touch::raise;
 pub(crate) use neighbours::{Breach, Ceiling, Kept};
-pub(crate) use paths::{Path, PathLeg};
-pub(crate) use reservation::{BookReservation, Legs, can_share};
-pub(crate) use shadow::Counted;
-pub(crate) use small::{hash_freeze, hash_plan, hash_tenant};
-pub(crate) use touch::raise;
+pub(crate) use plans::calendars::Uncovered;
+pub(crate) use plans::generations::fits;
+pub(crate) use reservations::judge::{Ask, judge, tier_with};
+pub(crate) use reservations::paths::{Path, PathLeg};
+pub(crate) use reservations::row::{BookReservation, Legs, can_share};
+pub(crate) use reservations::shadow::Counted;
+pub(crate) use store::bytes::RowBytes;
+pub(crate) use store::derived::Found;
+pub(crate) use store::hashing::{hash_freeze, hash_plan, hash_tenant};
 
 /// Lineages are large rows, and a command writes several. So a write after a snapshot copies only its own row.
 pub(crate) const LINEAGES_PER_LEAF: usize = 1;
 
-pub(crate) type Lineages = table::Table<Lineage, LINEAGES_PER_LEAF>;
+pub(crate) type Lineages = store::table::Table<Lineage, LINEAGES_PER_LEAF>;
 
 /// The whole state: a pure function of the commands applied so far.
 #[derive(Debug)]
 pub struct Book {
     pub(crate) header: Header,
-    pub(crate) generations: generations::Generations,
-    pub(crate) calendars: calendars::Calendars,
+    pub(crate) generations: plans::generations::Generations,
+    pub(crate) calendars: plans::calendars::Calendars,
     pub(crate) lineages: Lineages,
-    pub(crate) closed: table::Table<ClosedAccount>,
+    pub(crate) closed: store::table::Table<ClosedAccount>,
     pub(crate) reservations: reservations::Reservations,
-    pub(crate) tombstones: table::Table<Tombstone>,
+    pub(crate) tombstones: store::table::Table<Tombstone>,
     pub(crate) freezes: SharedMap<FreezeScope, Freeze>,
     /// Disputed usage that waits for an operator.
     pub(crate) disputes: SharedMap<ReservationId, Dispute>,
-    pub(crate) shadows: Arc<shadow::Shadows>,
+    pub(crate) shadows: Arc<reservations::shadow::Shadows>,
     /// Adjustments that are remembered.
     pub(crate) adjustments: SharedMap<AdjustmentId, AdjustmentRow>,
     /// Webhooks by tenant.
@@ -193,30 +144,30 @@ pub struct Book {
     pub(crate) gateways: SharedMap<GatewayName, GatewayRow>,
     /// Keys that shards are signed with.
     pub(crate) shard_keys: Arc<BTreeMap<ShardKeyId, ShardKeyRow>>,
-    pub(crate) shards: table::Table<Shard>,
+    pub(crate) shards: store::table::Table<Shard>,
     /// What gateways have counted.
     pub(crate) traffic: traffic::Traffic,
     /// Removed members by disk.
     pub(crate) retired: Arc<BTreeMap<u128, RetiredMember>>,
     pub(crate) events: VecDeque<Arc<Event>>,
     /// Statements of archived accounts.
-    pub(crate) statements: statement_rows::Statements,
+    pub(crate) statements: accounts::statement_rows::Statements,
     /// The part of the digest that covers everything outside the tables: plans, tenants, calendars, freezes, disputes, shadow counts,
     /// adjustments, webhooks, credentials, gateways, shard keys, traffic, removed members, statements and events.
     pub(crate) small_sum: u128,
-    pub(crate) derived: derived::Derived,
+    pub(crate) derived: store::derived::Derived,
 }
 
 impl Default for Book {
     fn default() -> Self {
         Book {
             header: Header { rules_version: RULES_VERSION_FIRST, ..Header::default() },
-            generations: generations::Generations::default(),
-            calendars: calendars::Calendars::default(),
-            lineages: table::Table::default(),
-            closed: table::Table::default(),
+            generations: plans::generations::Generations::default(),
+            calendars: plans::calendars::Calendars::default(),
+            lineages: store::table::Table::default(),
+            closed: store::table::Table::default(),
             reservations: reservations::Reservations::default(),
-            tombstones: table::Table::default(),
+            tombstones: store::table::Table::default(),
             freezes: SharedMap::default(),
             disputes: SharedMap::default(),
             shadows: Arc::default(),
@@ -225,13 +176,13 @@ impl Default for Book {
             credentials: SharedMap::default(),
             gateways: SharedMap::default(),
             shard_keys: Arc::default(),
-            shards: table::Table::default(),
+            shards: store::table::Table::default(),
             traffic: traffic::Traffic::default(),
             retired: Arc::default(),
             events: VecDeque::new(),
-            statements: statement_rows::Statements::default(),
+            statements: accounts::statement_rows::Statements::default(),
             small_sum: 0,
-            derived: derived::Derived::default(),
+            derived: store::derived::Derived::default(),
         }
     }
 }
@@ -341,7 +292,7 @@ impl Book {
         let sums = [self.lineages.sum(), self.closed.sum(), self.reservations.sum(), self.tombstones.sum()];
         sums.into_iter()
             .chain([self.shards.sum()])
-            .fold(self.small_sum.wrapping_add(small::hash_header(&self.header)), u128::wrapping_add)
+            .fold(self.small_sum.wrapping_add(store::hashing::hash_header(&self.header)), u128::wrapping_add)
     }
 
     /// The log position of the running command.
@@ -418,7 +369,7 @@ impl Book {
     fn extend_calendar(&mut self, bounds: &crate::command::EpochBounds) {
         let hash = |book: &Book| {
             let known = book.calendars.rows.get(&bounds.calendar);
-            known.map_or(0, |known| small::hash_calendar(&bounds.calendar, known))
+            known.map_or(0, |known| store::hashing::hash_calendar(&bounds.calendar, known))
         };
         let before = hash(self);
         if self.calendars.extend(bounds) {

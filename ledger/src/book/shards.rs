@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use xxhash_rust::xxh3::xxh3_128;
 
-use crate::book::bytes::{RowBytes, pair};
-use crate::book::lineage::shards::ShardLegEnd;
-use crate::book::table::Row;
+use crate::book::accounts::lineage::shards::ShardLegEnd;
+use crate::book::store::bytes::{RowBytes, pair};
+use crate::book::store::table::Row;
 use crate::book::{Book, Uncovered};
 use crate::event::EventKind;
 use crate::ids::{GatewayName, ModelName, RegionName, RouteName, ShardId};

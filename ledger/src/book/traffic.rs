@@ -6,7 +6,7 @@ use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::book::Book;
-use crate::book::bytes::RowBytes;
+use crate::book::store::bytes::RowBytes;
 use crate::ids::{GatewayName, LimitId, ModelName, TenantId};
 use crate::limits::{TRAFFIC_DETAILED_ROWS_MAX, TRAFFIC_KEPT_MS, TRAFFIC_REPORTERS_MAX, TRAFFIC_ROWS_MAX};
 use crate::traffic::{

@@ -1,4 +1,4 @@
-//! Traffic reports in the model: a list of all reports that count, from which each hour is summed up anew.
+//! Traffic reports in the model: a list of all reports that count, from which each hour is summed up again.
 
 use std::collections::BTreeMap;
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use xxhash_rust::xxh3::xxh3_128;
 
-use crate::book::bytes::{RowBytes, pair};
+use crate::book::store::bytes::{RowBytes, pair};
 use crate::book::{Book, BookReservation, Counted, Kept, Lineages, raise};
 use crate::dispute::{Dispute, DisputeEvent, DisputeStep, DisputedAmount, DisputedLeg, Excess};
 use crate::event::EventKind;

@@ -6,7 +6,7 @@
 use hashbrown::HashTable;
 
 use crate::answer::Refusal;
-use crate::book::hash::hash_names;
+use crate::book::store::index_hash::hash_names;
 use crate::book::{Book, BookReservation, Counted};
 use crate::ids::TenantId;
 use crate::limits::{

@@ -1,0 +1,144 @@
+//! Running sums over the lineages in debt, by limit and by generation. If many lineages are in debt, publishes and queries read
+//! these sums instead of the lineages.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use crate::book::Book;
+use crate::limits::WAKES_PER_ENTRY_MAX;
+use crate::query::DrainDebt;
+use crate::record::Lineage;
+
+/// What a lineage owed at its last touch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Owed {
+    /// Place of the lineage's limit in [`crate::book::reservations::sums::Sums`].
+    tag: u32,
+    /// The generation that the debt belongs to.
+    generation: u64,
+    debt: u128,
+}
+
+/// Derived from the rows.
+#[derive(Debug, Default)]
+pub(crate) struct Debts {
+    lineages: BTreeMap<u32, Owed>,
+    limits: BTreeMap<u32, DrainDebt>,
+    generations: BTreeMap<(u64, u32), DrainDebt>,
+}
+
+fn add<K: Ord>(sums: &mut BTreeMap<K, DrainDebt>, key: K, debt: u128) {
+    let sum = sums.entry(key).or_default();
+    sum.lineages += 1;
+    sum.debt += debt;
+}
+
+fn subtract<K: Ord>(sums: &mut BTreeMap<K, DrainDebt>, key: K, debt: u128) {
+    let Some(sum) = sums.get_mut(&key) else { return };
+    sum.lineages -= 1;
+    sum.debt -= debt;
+    if sum.lineages == 0 {
+        sums.remove(&key);
+    }
+}
+
+impl Debts {
+    /// Updates what a lineage owes. `row`: `None` once it is dropped.
+    pub(crate) fn set(&mut self, slot: u32, tag: u32, row: Option<&Lineage>) {
+        let row = row.filter(|row| row.debt > 0);
+        let after = row.map(|row| Owed { tag, generation: row.debt_generation, debt: row.debt });
+        let before = match after {
+            Some(after) => self.lineages.insert(slot, after),
+            None => self.lineages.remove(&slot),
+        };
+        if before == after {
+            return;
+        }
+        if let Some(Owed { tag, generation, debt }) = before {
+            subtract(&mut self.limits, tag, debt);
+            subtract(&mut self.generations, (generation, tag), debt);
+        }
+        if let Some(Owed { tag, generation, debt }) = after {
+            add(&mut self.limits, tag, debt);
+            add(&mut self.generations, (generation, tag), debt);
+        }
+    }
+
+    /// Whether there are too many lineages in debt to read each of them.
+    pub(crate) fn are_many(&self) -> bool {
+        self.lineages.len() > WAKES_PER_ENTRY_MAX
+    }
+
+    /// The debts of the lineages with this tag.
+    pub(crate) fn of_limit(&self, tag: u32) -> DrainDebt {
+        self.limits.get(&tag).copied().unwrap_or_default()
+    }
+
+    /// The debts that belong to these generations, each with the tag of its lineages.
+    pub(crate) fn of_generations(&self, range: Range<u64>) -> impl Iterator<Item = (u32, DrainDebt)> {
+        self.generations.range((range.start, 0)..(range.end, 0)).map(|((_, tag), sum)| (*tag, *sum))
+    }
+}
+
+impl Book {
+    /// Every lineage in debt.
+    pub(crate) fn indebted_lineages(&self) -> impl Iterator<Item = &Lineage> {
+        self.derived.debts.lineages.keys().map(|slot| self.lineages.get(*slot))
+    }
+
+    /// Compares the sums with those of all rows.
+    pub(crate) fn are_debts_right(&self) -> bool {
+        let mut fresh = Debts::default();
+        for (slot, row) in self.lineages.iter() {
+            fresh.set(slot, self.lineages.tag(slot), Some(row));
+        }
+        let kept = &self.derived.debts;
+        (&fresh.lineages, &fresh.limits, &fresh.generations)
+            == (&kept.lineages, &kept.limits, &kept.generations)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+    use crate::Answer;
+    use crate::book::tests::crowd::{Crowd, plan_with, settle, start, without};
+    use crate::command::{Command, RollBack};
+    use crate::record::Lane;
+
+    /// First a few users overspend. Then so many overspend that the book uses the sums instead of reading each lineage. Both
+    /// methods give the same figures.
+    #[test]
+    fn sums_say_the_same_as_the_lineages() {
+        let mut crowd = Crowd::new(0);
+        crowd.done(&[plan_with(999)]);
+        let owes = |crowd: &mut Crowd, users: std::ops::Range<u64>| {
+            for user in users {
+                let id = crowd.reserve(user, 10);
+                crowd.done(&[start(id), settle(id, 1_000 + user)]);
+            }
+        };
+        let few = WAKES_PER_ENTRY_MAX as u64 - 1;
+        owes(&mut crowd, 0..few);
+        assert!(!crowd.book.derived.debts.are_many());
+        owes(&mut crowd, few..few + 10);
+        assert!(crowd.book.derived.debts.are_many());
+
+        let rows: Vec<&Lineage> = crowd.book.indebted_lineages().collect();
+        let debt: u128 = rows.iter().map(|row| row.debt).sum();
+        assert!(rows.len() as u64 == few + 10 && rows.iter().all(|row| row.key.lane == Lane::Enforced));
+        let (plan, publish) = without("user-tokens");
+        let losses = crowd.book.losses(&plan);
+        assert_eq!(losses.iter().map(|loss| loss.debt).collect::<Vec<_>>(), [debt]);
+        assert!(matches!(&crowd.apply(&[publish])[..], [Answer::Refused(_)]));
+
+        let roll_back = RollBack { to: 1, expected_generation: None, actor: "test".parse().unwrap() };
+        crowd.done(&[Command::RollBack(roll_back)]);
+        let drain = crowd.book.drains(crowd.now_ms).remove(0);
+        let found: Vec<_> = drain.debts.values().map(|of| (of.lineages, of.debt)).collect();
+        assert_eq!(found, [(few + 10, debt)]);
+        crowd.check();
+    }
+}

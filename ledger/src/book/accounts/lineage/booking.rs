@@ -1,0 +1,196 @@
+//! Holding and settling amounts on a lineage's accounts.
+
+use crate::book::accounts::lineage::credit::Source;
+use crate::book::accounts::lineage::{Sink, take};
+use crate::event::EventKind;
+use crate::ids::ReservationId;
+use crate::record::{Account, Lineage};
+
+impl Lineage {
+    /// Holds an amount. The caller has checked that it fits.
+    pub(crate) fn hold(&mut self, amount: u64) {
+        let amount = u128::from(amount);
+        self.draw(amount);
+        self.current.columns.reserved += amount;
+        self.add_leg();
+    }
+
+    /// Counts a new leg on the current account. A lineage with legs is never dropped.
+    pub(crate) fn add_leg(&mut self) {
+        self.current.legs += 1;
+        self.legs += 1;
+        self.drop_at_ms = None;
+    }
+
+    /// Takes an amount from `available`. The caller has checked that it fits. An unlimited lineage grants the amount instead.
+    pub(crate) fn draw(&mut self, amount: u128) {
+        if self.is_unlimited() {
+            self.current.columns.granted += amount;
+        } else {
+            take(&mut self.current.columns.available, amount, "available");
+        }
+    }
+
+    /// Ends a leg on the current account. `spent` is booked as used. What is left of `held` is credited; usage beyond `held` is
+    /// an overrun.
+    pub(crate) fn settle_current(
+        &mut self,
+        held: u64,
+        spent: u64,
+        reservation: ReservationId,
+        sink: &mut Sink,
+    ) {
+        let (held, spent) = (u128::from(held), u128::from(spent));
+        take(&mut self.current.columns.reserved, held, "reserved");
+        self.current.columns.spent += spent;
+        if spent <= held {
+            self.credit(held - spent, Source::Refund, sink);
+            return;
+        }
+        self.overrun(spent - held, Some(reservation), sink);
+    }
+
+    /// Books usage without a hold, as an operator's charge does.
+    pub(crate) fn charge(&mut self, amount: u128, sink: &mut Sink) {
+        self.current.columns.spent += amount;
+        self.overrun(amount, None, sink);
+    }
+
+    /// As [`Lineage::charge`], on a closed account of the lineage.
+    pub(crate) fn charge_closed(&mut self, closed: &mut Account, amount: u128, sink: &mut Sink) {
+        closed.columns.spent += amount;
+        if self.is_of_epoch(closed.number) {
+            self.past_used += amount as i128;
+        }
+        self.overrun_closed(closed, amount, None, sink);
+    }
+
+    /// Covers usage that was not held: from `available` first, the rest becomes debt.
+    fn overrun(&mut self, over: u128, reservation: Option<ReservationId>, sink: &mut Sink) {
+        if self.is_unlimited() {
+            self.current.columns.granted += over;
+            return;
+        }
+        let taken = over.min(self.current.columns.available);
+        take(&mut self.current.columns.available, taken, "available");
+        self.current.columns.overdraft_issued += over - taken;
+        self.raise_debt(over - taken, reservation, sink);
+    }
+
+    /// Ends a leg on a closed account of the lineage.
+    pub(crate) fn settle_closed(
+        &mut self,
+        closed: &mut Account,
+        held: u64,
+        spent: u64,
+        reservation: ReservationId,
+        sink: &mut Sink,
+    ) {
+        let (held, spent) = (u128::from(held), u128::from(spent));
+        take(&mut closed.columns.reserved, held, "reserved");
+        closed.columns.spent += spent;
+        let same_epoch = self.is_of_epoch(closed.number);
+        if same_epoch {
+            self.past_used += spent as i128 - held as i128;
+        }
+        if spent <= held {
+            self.credit_closed(closed, held - spent, sink);
+            return;
+        }
+        self.overrun_closed(closed, spent - held, Some(reservation), sink);
+    }
+
+    /// Covers an overrun on a closed account: from `available` of the current account first, the rest becomes debt.
+    pub(crate) fn overrun_closed(
+        &mut self,
+        closed: &mut Account,
+        over: u128,
+        reservation: Option<ReservationId>,
+        sink: &mut Sink,
+    ) {
+        closed.columns.overdraft_issued += over;
+        if self.is_of_epoch(closed.number) {
+            self.past_debt += over as i128;
+        }
+        self.debt += over;
+        let indebted_before = self.debt > over;
+        self.repay_from_current(over);
+        if self.debt > 0 && !indebted_before {
+            sink.events.push(EventKind::Indebted { lineage: self.key.clone(), reservation });
+        }
+    }
+
+    /// Corrects an estimated settlement on the current account from `before` to `actual`. If less was used, the difference is
+    /// credited; if more, the difference is an overrun.
+    pub(crate) fn correct_current(
+        &mut self,
+        before: u64,
+        actual: u64,
+        reservation: ReservationId,
+        sink: &mut Sink,
+    ) {
+        match before.checked_sub(actual) {
+            Some(too_much) => {
+                let too_much = u128::from(too_much);
+                self.current.columns.corrected += too_much;
+                self.credit(too_much, Source::Refund, sink);
+            }
+            None => self.settle_current(0, actual - before, reservation, sink),
+        }
+    }
+
+    /// Like `correct_current`, on a closed account of the lineage.
+    pub(crate) fn correct_closed(
+        &mut self,
+        closed: &mut Account,
+        before: u64,
+        actual: u64,
+        reservation: ReservationId,
+        sink: &mut Sink,
+    ) {
+        match before.checked_sub(actual) {
+            Some(too_much) => {
+                let too_much = u128::from(too_much);
+                closed.columns.corrected += too_much;
+                if self.is_of_epoch(closed.number) {
+                    self.past_used -= too_much as i128;
+                }
+                self.credit_closed(closed, too_much, sink);
+            }
+            None => self.settle_closed(closed, 0, actual - before, reservation, sink),
+        }
+    }
+
+    /// Repays a closed account's overrun from the current account, as far as possible.
+    fn repay_from_current(&mut self, over: u128) {
+        if self.is_unlimited() {
+            self.earlier_repaid += over.min(self.earlier_debt());
+            self.current.columns.granted += over;
+            self.current.columns.overdraft_repaid += over;
+            take(&mut self.debt, over, "debt");
+            return;
+        }
+        let repaid = over.min(self.current.columns.available);
+        self.earlier_repaid += repaid.min(self.earlier_debt());
+        take(&mut self.current.columns.available, repaid, "available");
+        self.current.columns.overdraft_repaid += repaid;
+        // No event: this same command made the debt.
+        take(&mut self.debt, repaid, "debt");
+    }
+
+    /// Records which generation new debt belongs to. `generation`: the one that admitted the reservation, or the one in force
+    /// at an operator's charge. `before`: the debt before the booking.
+    pub(crate) fn note_debt(&mut self, before: u128, generation: u64) {
+        if self.debt > before {
+            let known = if before == 0 { generation } else { self.debt_generation };
+            self.debt_generation = known.min(generation);
+        }
+    }
+
+    fn raise_debt(&mut self, amount: u128, reservation: Option<ReservationId>, sink: &mut Sink) {
+        if amount > 0 && self.debt == 0 {
+            sink.events.push(EventKind::Indebted { lineage: self.key.clone(), reservation });
+        }
+        self.debt += amount;
+    }
+}

@@ -1,0 +1,112 @@
+//! Operators' grants and boosts on top of a lineage's rule.
+//!
+//! A boost is an operator's grant that every epoch gets until the boost ends. It does not change the generation: reservations
+//! made under it look like any other.
+
+use std::sync::Arc;
+
+use crate::adjust::Operated;
+use crate::book::accounts::lineage::Sink;
+use crate::book::store::bytes::RowBytes;
+use crate::event::EventKind;
+use crate::plan::Rule;
+use crate::record::Lineage;
+use crate::unit::saturate;
+
+/// A bucket's figures, boosts included.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Bucket {
+    pub(crate) amount: u64,
+    pub(crate) per_ms: u64,
+    pub(crate) burst: u64,
+}
+
+impl Lineage {
+    /// What operators granted minus what they took in the running epoch, without boosts.
+    pub(crate) fn net_grants(&self) -> i128 {
+        self.operated.as_ref().map_or(0, |operated| operated.net)
+    }
+
+    /// The sum of the boosts that run.
+    pub(crate) fn boost(&self) -> u128 {
+        self.operated
+            .as_ref()
+            .map_or(0, |operated| operated.boosts.iter().map(|boost| u128::from(boost.amount)).sum())
+    }
+
+    /// The total of an epoch, or the concurrency cap, boosts included; `None`: a bucket, unlimited, or withdrawn.
+    pub(crate) fn limit(&self) -> Option<u128> {
+        match &self.rule {
+            Some(Rule::Period { limit, .. }) | Some(Rule::Concurrency { limit }) => {
+                Some(u128::from(*limit) + self.boost())
+            }
+            Some(Rule::Bucket { .. } | Rule::Unlimited { .. }) | None => None,
+        }
+    }
+
+    /// The figures of a bucket, boosts included.
+    pub(crate) fn bucket(&self) -> Option<Bucket> {
+        let Some(Rule::Bucket { amount, per_ms, burst }) = self.rule else { return None };
+        let boost = if self.operated.is_none() { 0 } else { saturate(self.boost()) };
+        let (amount, burst) = (amount.saturating_add(boost), burst.saturating_add(boost));
+        Some(Bucket { amount, per_ms, burst })
+    }
+
+    /// When the next boost ends, ms.
+    pub(crate) fn next_boost_end_ms(&self) -> Option<u64> {
+        self.operated.as_ref()?.boosts.iter().map(|boost| boost.until_ms).min()
+    }
+
+    /// Changes the operators' grants and boosts. Drops their record if it becomes empty.
+    pub(crate) fn operate(&mut self, change: impl FnOnce(&mut Operated)) {
+        let mut operated = self.operated.take().unwrap_or_default();
+        change(&mut operated);
+        self.operated = (*operated != Operated::default()).then_some(operated);
+    }
+
+    /// Ends the boosts that are due by `at_ms` and forfeits what is available beyond the rule. What was used of a boost stays
+    /// used and makes no debt.
+    pub(crate) fn end_boosts(&mut self, at_ms: u64, sink: &mut Sink) {
+        self.forget_boosts(at_ms, sink);
+        self.shed();
+    }
+
+    /// Removes the boosts that are due by `at_ms` and leaves the account as it is. This is enough at a roll, because the roll
+    /// closes the account that received the boosts.
+    pub(crate) fn forget_boosts(&mut self, at_ms: u64, sink: &mut Sink) {
+        let Some(operated) = &self.operated else { return };
+        let ended = operated.boosts.iter().filter(|boost| boost.until_ms <= at_ms).map(|boost| boost.id);
+        let told = |boost| EventKind::BoostEnded { lineage: Arc::clone(&self.key), boost };
+        sink.events.extend(ended.map(told));
+        self.operate(|operated| operated.boosts.retain(|boost| boost.until_ms > at_ms));
+    }
+
+    /// Forfeits what is available beyond what the rule gives now.
+    pub(crate) fn shed(&mut self) {
+        let burst = self.bucket().map(|bucket| u128::from(bucket.burst));
+        let most = burst.unwrap_or_else(|| self.target().unwrap_or(0));
+        let columns = &mut self.current.columns;
+        let excess = columns.available.saturating_sub(most);
+        columns.forfeited += excess;
+        columns.available -= excess;
+        if burst.is_some_and(|burst| columns.available >= burst) {
+            // A full bucket keeps no fraction, as in `credit`.
+            self.refill_remainder = 0;
+        }
+    }
+}
+
+pub(crate) fn write(operated: Option<&Operated>, out: &mut RowBytes) {
+    let Some(Operated { net, boosts }) = operated else {
+        out.put_u8(0);
+        return;
+    };
+    out.put_u8(1);
+    out.put_u128(*net as u128);
+    out.put_u32(boosts.len() as u32);
+    for boost in boosts {
+        out.put_u128(boost.id.0);
+        out.put_u64(boost.amount);
+        out.put_u64(boost.until_ms);
+    }
+}

@@ -1,0 +1,90 @@
+//! Amounts that a lineage gives to emergency shards and gets back from them.
+
+use crate::answer::{Reason, Tier};
+use crate::book::accounts::lineage::credit::Source;
+use crate::book::accounts::lineage::{Sink, take};
+use crate::book::reservations::judge::tier_with;
+use crate::record::{Account, LimitKind, Lineage};
+
+/// How one leg of a shard ends: `allocated` + `over` = `back` + what stays used.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct ShardLegEnd {
+    /// The amount of the leg.
+    pub(crate) allocated: u128,
+    /// The part that comes back.
+    pub(crate) back: u128,
+    /// What was used beyond `allocated`.
+    pub(crate) over: u128,
+}
+
+impl Lineage {
+    /// What open shards hold of the running epoch. 0 for a bucket, where a shard's amount counts as used.
+    pub(crate) fn in_open_shards(&self) -> u128 {
+        if self.kind == LimitKind::Bucket { 0 } else { self.in_shards }
+    }
+
+    /// The largest amount that the lineage can give to a gateway's shard now, and the reason for this bound.
+    ///
+    /// A total or a cap gives all shards together `share_percent` of what is left; a bucket gives half of what is available. A
+    /// limit past its degrade threshold gives nothing: current requests go first.
+    pub(crate) fn most_for_shard(&self, share_percent: u8) -> (u128, Reason) {
+        if self.is_unlimited() {
+            return (u128::MAX, Reason::Spent);
+        }
+        let available = self.current.columns.available;
+        if self.debt > 0 {
+            return (0, Reason::Debt);
+        }
+        if tier_with(self, 0) == Tier::DegradedHeavy {
+            return (0, Reason::Spent);
+        }
+        match self.kind {
+            LimitKind::Bucket => (available.div_ceil(2), Reason::Spent),
+            LimitKind::Concurrency | LimitKind::Total => {
+                let share = (available + self.in_shards) * u128::from(share_percent) / 100;
+                (share.saturating_sub(self.in_shards).min(available), Reason::Held)
+            }
+        }
+    }
+
+    /// Whether shards hold more than twice their share of what is left. Then no shard is extended.
+    pub(crate) fn is_over_shared(&self, share_percent: u8) -> bool {
+        let left = self.current.columns.available + self.in_shards;
+        let counts = self.kind != LimitKind::Bucket && !self.is_unlimited();
+        counts && self.in_shards * 100 > 2 * u128::from(share_percent) * left
+    }
+
+    /// Moves an amount to a shard. The caller has checked that it fits. `is_lent`: it may come back.
+    pub(crate) fn retire_to_shard(&mut self, amount: u128, is_lent: bool) {
+        self.draw(amount);
+        self.current.columns.to_shards += amount;
+        if is_lent {
+            self.in_shards += amount;
+        }
+    }
+
+    /// Books the end of a leg on the current account.
+    pub(crate) fn end_shard_current(&mut self, end: ShardLegEnd, sink: &mut Sink) {
+        let ShardLegEnd { allocated, back, over } = end;
+        take(&mut self.in_shards, allocated, "in_shards");
+        self.current.columns.shards_back += back;
+        self.credit(back, Source::Refund, sink);
+        if over > 0 {
+            self.charge(over, sink);
+        }
+    }
+
+    /// Books the end of a leg on a closed account of the lineage. What comes back is credited like a late refund.
+    pub(crate) fn end_shard_closed(&mut self, closed: &mut Account, end: ShardLegEnd, sink: &mut Sink) {
+        let ShardLegEnd { allocated, back, over } = end;
+        if self.is_of_epoch(closed.number) {
+            take(&mut self.in_shards, allocated, "in_shards");
+            self.past_used -= back as i128;
+        }
+        closed.columns.shards_back += back;
+        self.credit_closed(closed, back, sink);
+        if over > 0 {
+            self.charge_closed(closed, over, sink);
+        }
+    }
+}

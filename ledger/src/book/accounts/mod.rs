@@ -1,0 +1,11 @@
+//! Lineages and their accounts: what commands and time do to balances, and the statements of ended epochs.
+
+pub(super) mod adjustments;
+pub(super) mod debts;
+pub(crate) mod lineage;
+pub(super) mod names;
+pub(super) mod openings;
+mod replay;
+pub(super) mod statement_rows;
+pub(super) mod statements;
+pub(super) mod touch;

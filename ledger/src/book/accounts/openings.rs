@@ -1,0 +1,148 @@
+//! New lineages of one entry. A new lineage replays all kept plans and all kept records of its tenant. The result depends on a name
+//! only if one of these documents has the name. So an entry replays once for all subjects that the documents treat alike.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::book::Book;
+use crate::book::plans::calendars::Uncovered;
+use crate::book::plans::generations::Generations;
+use crate::book::reservations::sums::shape;
+use crate::ids::{LimitId, TenantId};
+use crate::plan::TenantRecord;
+use crate::record::{Lineage, LineageKey};
+use crate::unit::Unit;
+
+/// A replay of so few plans and records is faster than a search and a copy.
+const REPLAYS_FEW: usize = 2;
+
+/// Lineages that the running entry has opened, as patterns for others.
+#[derive(Debug, Default)]
+pub(crate) struct Openings {
+    /// The generation and the rules version that the patterns are valid for. The time is the same for a whole entry.
+    valid_for: (u64, u32),
+    /// By tenant, limit and kinds of names. Tenants without any record share a pattern.
+    patterns: BTreeMap<(Option<TenantId>, LimitId, u8), Pattern>,
+}
+
+#[derive(Debug)]
+struct Pattern {
+    /// `None` until a user without own terms has come.
+    lineage: Option<Box<Lineage>>,
+    /// Whether a record of the tenant has terms for single users.
+    names_users: bool,
+}
+
+impl Openings {
+    /// Call it at the end of each entry.
+    pub(crate) fn clear(&mut self) {
+        self.patterns.clear();
+    }
+}
+
+impl Generations {
+    /// All kept records of a tenant: those that commands have set, and those in plans.
+    fn records_of<'a>(&'a self, tenant: &'a TenantId) -> impl Iterator<Item = &'a TenantRecord> {
+        let set = self.versions_of(Some(tenant)).iter().filter_map(|version| version.record.as_deref());
+        set.chain(self.plans.iter().filter_map(|plan| plan.published.plan.tenants.get(tenant)))
+    }
+}
+
+impl Book {
+    /// As [`Book::open_lineage`] at the book's time, within an entry.
+    pub(crate) fn open_like_others(
+        &mut self,
+        key: &Arc<LineageKey>,
+        unit: Unit,
+    ) -> Result<Option<Lineage>, Uncovered> {
+        let now_ms = self.header.clock_ms;
+        let Some(pattern) = self.pattern_for(key) else { return self.open_lineage(key, unit, now_ms) };
+        if let Some(like) = pattern {
+            let opened = Some(Lineage { key: Arc::clone(key), unit, ..Lineage::clone(like) });
+            // Unit tests count the replays.
+            debug_assert!(cfg!(test) || self.open_lineage(key, unit, now_ms).is_ok_and(|own| own == opened));
+            return Ok(opened);
+        }
+        let opened = self.open_lineage(key, unit, now_ms)?;
+        if let Some(pattern) = self.pattern_for(key) {
+            *pattern = opened.clone().map(Box::new);
+        }
+        Ok(opened)
+    }
+
+    /// The place of a lineage's pattern. `None`: the lineage does its own replay.
+    fn pattern_for(&mut self, key: &LineageKey) -> Option<&mut Option<Box<Lineage>>> {
+        let Book { header, generations, derived, .. } = self;
+        let versions = generations.versions_of(key.tenant.as_ref()).len();
+        if generations.plans.len() + versions <= REPLAYS_FEW {
+            return None;
+        }
+        let (openings, in_force) = (&mut derived.openings, (header.generation, header.rules_version));
+        if std::mem::replace(&mut openings.valid_for, in_force) != in_force {
+            openings.clear();
+        }
+        let tenant = key
+            .tenant
+            .as_ref()
+            .filter(|tenant| versions > 0 || generations.records_of(tenant).next().is_some());
+        let records = || tenant.into_iter().flat_map(|tenant| generations.records_of(tenant));
+        let new = || Pattern { lineage: None, names_users: records().any(|record| !record.users.is_empty()) };
+        let pattern =
+            openings.patterns.entry((tenant.cloned(), key.limit.clone(), shape(key))).or_insert_with(new);
+        let user = key.user.as_ref().filter(|_| pattern.names_users);
+        let has_own_terms = user.is_some_and(|user| records().any(|record| record.users.contains_key(user)));
+        (!has_own_terms).then_some(&mut pattern.lineage)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+    use crate::book::store::counted::take_counts;
+    use crate::book::tests::crowd::{Crowd, plan_with, record_with};
+    use crate::command::Command;
+    use crate::plan::Override;
+
+    /// A book with 21 plans and 20 records of tenant 1. Tenant 2 had a record with terms for user 12.
+    fn after_changes() -> Crowd {
+        let (mut crowd, mut of_user) = (Crowd::new(1), record_with(2, 700));
+        let Command::SetTenant(set) = &mut of_user else { unreachable!() };
+        let own = [("user-tokens".parse().unwrap(), Override::Amount { amount: 5, burst: None })];
+        Arc::make_mut(set.record.as_mut().unwrap()).users.insert("u12".parse().unwrap(), own.into());
+        crowd.done(&[of_user, record_with(2, 700)]);
+        for change in 0..20 {
+            crowd.now_ms += 1_000;
+            crowd.done(&[plan_with(2_000 + change), record_with(1, 3_000 + change)]);
+        }
+        crowd
+    }
+
+    fn reserves(crowd: &mut Crowd, users: u64) -> Vec<Command> {
+        (1..users).map(|user| crowd.request(user, 1).1).collect()
+    }
+
+    #[test]
+    fn more_new_users_in_an_entry_need_no_more_replays() {
+        let [few, many] = [30, 300].map(|users| {
+            let mut crowd = after_changes();
+            let commands = reserves(&mut crowd, users);
+            take_counts();
+            crowd.done(&commands);
+            take_counts()["generation"]
+        });
+        assert_eq!(few, many);
+    }
+
+    #[test]
+    fn a_copy_of_a_pattern_is_what_a_replay_gives() {
+        let (mut together, mut alone) = (after_changes(), after_changes());
+        let mut commands = reserves(&mut together, 90);
+        commands.insert(30, plan_with(9_000));
+        commands.insert(60, record_with(3, 800));
+        together.done(&commands);
+        commands.chunks(1).for_each(|command| alone.done(command));
+        assert!(together.book.lineages.iter().eq(alone.book.lineages.iter()));
+    }
+}

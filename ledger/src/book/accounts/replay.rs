@@ -1,0 +1,110 @@
+//! The touch: it advances a lineage to now, through every roll, refill and changed rule on the way, in time order. So the state
+//! at an instant depends on the book's history only, not on which lineages were touched in between.
+
+use std::sync::Arc;
+
+use crate::book::Book;
+use crate::book::accounts::lineage::change::News;
+use crate::book::accounts::lineage::{Sink, Terms};
+use crate::book::plans::calendars::{Calendars, Uncovered};
+use crate::book::plans::generations::Generations;
+use crate::plan::Rule;
+use crate::record::{Lineage, LineageKey};
+use crate::rules::BOUNDED_WORK;
+use crate::unit::Unit;
+
+impl Lineage {
+    /// Whether a touch would change anything.
+    pub(crate) fn is_behind(&self, now_ms: u64, generation: u64) -> bool {
+        self.seen_generation != generation
+            || self.epoch_end_ms.is_some_and(|end| end <= now_ms && self.rule.is_some())
+            || (self.replayed_ms < now_ms && matches!(self.rule, Some(Rule::Bucket { .. })))
+            || self.next_boost_end_ms().is_some_and(|end| end <= now_ms)
+    }
+
+    /// Advances the lineage to now. After an error it is only partly advanced: replay a copy if that matters.
+    pub(crate) fn replay(
+        &mut self,
+        now_ms: u64,
+        generation: u64,
+        generations: &Generations,
+        calendars: &Calendars,
+        sink: &mut Sink,
+    ) -> Result<(), Uncovered> {
+        if self.seen_generation != generation {
+            let key = Arc::clone(&self.key);
+            generations.each_change(&key, self.seen_generation, |change| {
+                self.advance(change.at_ms, calendars, sink)?;
+                self.change(change, calendars, sink)?;
+                debug_assert!(self.has_terms(generations.terms_at(&key, change.generation).as_ref()));
+                Ok(())
+            })?;
+            self.seen_generation = generation;
+        }
+        self.advance(now_ms, calendars, sink)
+    }
+
+    /// Whether the lineage is under these terms.
+    fn has_terms(&self, terms: Option<&Terms>) -> bool {
+        self.rule.as_ref() == terms.map(|terms| &terms.rule)
+            && self.ladder == terms.and_then(|terms| terms.ladder)
+            && self.overdraft_max == terms.and_then(|terms| terms.overdraft_max)
+    }
+
+    /// Whether replaying to now cannot fail: nothing but a bucket's refill is due.
+    pub(crate) fn replays_simply(&self, now_ms: u64, generation: u64) -> bool {
+        self.seen_generation == generation && self.epoch_end_ms.is_none_or(|end| end > now_ms)
+    }
+}
+
+impl Book {
+    /// A new lineage, as if it had been there, untouched, since its limit came into force. `None`: no plan that is kept has the
+    /// limit.
+    ///
+    /// An old plan may be kept for an open reservation, while plans after it are dropped. The known epochs of its calendar may then
+    /// end before the next plan begins. Since rules version 6, the lineage begins with that next plan. Earlier versions fail.
+    pub(crate) fn open_lineage(
+        &self,
+        key: &Arc<LineageKey>,
+        unit: Unit,
+        now_ms: u64,
+    ) -> Result<Option<Lineage>, Uncovered> {
+        let Book { header, generations, calendars, .. } = self;
+        let may_begin_later = header.rules_version >= BOUNDED_WORK;
+        let mut sink = Sink::default();
+        let mut opened: Result<Option<Lineage>, Uncovered> = Ok(None);
+        generations.each_change(key, 0, |change| {
+            if let Ok(Some(lineage)) = &mut opened {
+                let advanced = lineage.advance(change.at_ms, calendars, &mut sink);
+                let changed = advanced.and_then(|()| lineage.change(change, calendars, &mut sink));
+                if changed.is_ok() {
+                    debug_assert!(lineage.has_terms(generations.terms_at(key, change.generation).as_ref()));
+                }
+                if changed.is_ok() || !may_begin_later {
+                    return changed;
+                }
+                opened = Err(Uncovered);
+            }
+            let terms = match &change.news {
+                News::Terms(terms) => terms.clone(),
+                News::Same if opened.is_err() => generations.terms_at(key, change.generation),
+                // The limit still does not exist.
+                News::Same => None,
+            };
+            let Some(terms) = terms else {
+                opened = Ok(None);
+                return Ok(());
+            };
+            let (key, generation, at_ms) = (Arc::clone(key), change.generation, change.at_ms);
+            match Lineage::open(key, unit, generation, at_ms, terms, calendars, &mut sink) {
+                Err(uncovered) if !may_begin_later => return Err(uncovered),
+                begun => opened = begun.map(Some),
+            }
+            Ok(())
+        })?;
+        let Some(mut lineage) = opened? else { return Ok(None) };
+        lineage.seen_generation = header.generation;
+        lineage.advance(now_ms, calendars, &mut sink)?;
+        Ok(Some(lineage))
+    }
+}

@@ -1,0 +1,235 @@
+//! Statements of ended accounting epochs. The book keeps those of archived accounts for a limited time. A query adds closed
+//! accounts that are not archived yet.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use xxhash_rust::xxh3::xxh3_128;
+
+use crate::book::Book;
+use crate::book::accounts::lineage::{Sink, write_columns, write_key};
+use crate::book::accounts::statement_rows::{SUM_GENERATION, sum_of};
+use crate::book::store::bytes::RowBytes;
+use crate::event::Statement;
+use crate::ids::{LimitId, TenantId, UserId};
+use crate::limits::{
+    CLOSED_LOOKED_AT_MAX, STATEMENTS_KEPT_MAX, STATEMENTS_KEPT_MS, STATEMENTS_OF_ALL_KEPT_MAX,
+};
+use crate::query::EpochStatement;
+use crate::record::{Account, Columns, Lane, Lineage, LineageKey};
+use crate::rules::BOUNDED_WORK;
+use crate::unit::{Unit, saturate};
+
+/// Statements by lineage and start of the epoch.
+type EpochStatements = BTreeMap<(Arc<LineageKey>, u64), EpochStatement>;
+
+impl Book {
+    pub(crate) fn keep_statement(&mut self, statement: Arc<Statement>) {
+        // Queries never ask for accounts without epochs or in the shadow lane. So these must not displace statements of the
+        // enforced lane.
+        if statement.epoch_start_ms.is_none() || statement.lineage.lane == Lane::Shadow {
+            return;
+        }
+        self.push_statement(statement);
+        let is_bounded = self.header.rules_version >= BOUNDED_WORK;
+        if is_bounded && self.statements.of_users() > STATEMENTS_KEPT_MAX {
+            self.add_up_oldest_of_users();
+        }
+        let most = if is_bounded { STATEMENTS_OF_ALL_KEPT_MAX } else { STATEMENTS_KEPT_MAX };
+        if self.statements.len() > most {
+            self.forget_oldest_statement();
+        }
+    }
+
+    fn push_statement(&mut self, statement: Arc<Statement>) {
+        self.small_sum = self.small_sum.wrapping_add(hash_statement(&statement));
+        self.statements.push(statement);
+    }
+
+    /// Adds the oldest statement of a single user to the sum of its tenant's users.
+    fn add_up_oldest_of_users(&mut self) {
+        let Some(statement) = self.statements.pop_oldest_of_users() else { return };
+        self.small_sum = self.small_sum.wrapping_sub(hash_statement(&statement));
+        match self.statements.sum_for(&statement) {
+            Some(sum) => {
+                let before = hash_statement(sum);
+                Arc::make_mut(sum).columns.add(&statement.columns);
+                self.small_sum = self.small_sum.wrapping_sub(before).wrapping_add(hash_statement(sum));
+            }
+            None => self.push_statement(Arc::new(sum_of(&statement, self.header.clock_ms))),
+        }
+    }
+
+    fn forget_oldest_statement(&mut self) {
+        if let Some(oldest) = self.statements.pop_oldest() {
+            self.small_sum = self.small_sum.wrapping_sub(hash_statement(&oldest));
+            // An epoch may have several accounts, each archived after the epoch began.
+            let from_ms = &mut self.header.statements_from_ms;
+            *from_ms = (*from_ms).max(oldest.at_ms.saturating_add(1));
+        }
+    }
+
+    /// Forgets statements that have been kept for as long as the plan says.
+    pub(crate) fn forget_statements(&mut self, now_ms: u64) {
+        for _ in 0..self.entry_work().plain_rows {
+            if self.oldest_statement_due_ms().is_none_or(|due_ms| due_ms > now_ms) {
+                return;
+            }
+            self.forget_oldest_statement();
+        }
+    }
+
+    /// When the oldest statement has been kept for as long as the plan says, ms.
+    pub(crate) fn oldest_statement_due_ms(&self) -> Option<u64> {
+        let kept_ms = self.plan().map_or(STATEMENTS_KEPT_MS, |plan| plan.plan.statements_kept_ms);
+        self.statements.oldest().map(|oldest| oldest.at_ms.saturating_add(kept_ms))
+    }
+
+    /// [`Book::statements`] is complete for epochs that began at this instant or later, ms. 0: nothing was ever forgotten.
+    /// Statements of single users may be in a sum.
+    pub fn statements_from_ms(&self) -> u64 {
+        self.header.statements_from_ms
+    }
+
+    /// Ended accounting epochs of the tenant-level limits of a tenant, and of the user-level ones of a user, at max(book time,
+    /// `at_ms`), by limit and start. Withdrawn limits are included. A user-level statement without a user is a sum over the users
+    /// whose own statements did not fit in the book.
+    pub fn statements(&self, tenant: &TenantId, user: Option<&UserId>, at_ms: u64) -> Vec<EpochStatement> {
+        let now_ms = at_ms.max(self.header.clock_ms);
+        let of_subject = |key: &LineageKey| {
+            let of_user = key.user.is_none() || key.user.as_ref() == user;
+            key.tenant.as_ref() == Some(tenant) && of_user && key.lane == Lane::Enforced
+        };
+        let (mut found, mut sums) = (EpochStatements::new(), EpochStatements::new());
+        let mut keys = self.keys_of_subject(tenant, user);
+        for statement in self.statements.of_tenant(tenant).filter(|known| of_subject(&known.lineage)) {
+            let Statement { lineage, unit, generation, epoch_start_ms, columns, .. } = statement.as_ref();
+            if *generation == SUM_GENERATION {
+                add(&mut sums, lineage, *unit, *epoch_start_ms, *generation, columns);
+                continue;
+            }
+            add(&mut found, lineage, *unit, *epoch_start_ms, *generation, columns);
+            keys.insert(Arc::clone(lineage));
+        }
+        for key in &keys {
+            self.closed_of(key, now_ms, &mut found);
+        }
+        self.drop_running(&mut found, now_ms);
+        sums.retain(|(key, start_ms), _| !self.runs(&key.limit, *start_ms, now_ms));
+        let mut found: Vec<EpochStatement> = found.into_values().chain(sums.into_values()).collect();
+        found.sort_by(|a, b| (&a.lineage, a.epoch_start_ms).cmp(&(&b.lineage, b.epoch_start_ms)));
+        found
+    }
+
+    /// Whether the epoch of a limit that began at `start_ms` is not over.
+    fn runs(&self, limit: &LimitId, start_ms: u64, now_ms: u64) -> bool {
+        let limit = self.plan().and_then(|published| published.plan.limit(limit));
+        let calendar = limit.and_then(|limit| limit.shape.calendar());
+        let running = calendar.and_then(|calendar| self.calendars.epoch_at(calendar, now_ms).ok());
+        running.is_some_and(|(running_ms, _)| running_ms == start_ms)
+    }
+
+    /// The lineages that a subject has, and perhaps some that it does not have.
+    fn keys_of_subject(&self, tenant: &TenantId, user: Option<&UserId>) -> BTreeSet<Arc<LineageKey>> {
+        let limits: BTreeSet<&LimitId> =
+            self.derived.sums.limits().map(|(_, known)| &known.like.limit).collect();
+        let mut keys = BTreeSet::new();
+        for (limit, user) in limits.iter().flat_map(|limit| [(limit, None), (limit, user)]) {
+            let base = LineageKey {
+                limit: LimitId::clone(limit),
+                tenant: Some(tenant.clone()),
+                user: user.cloned(),
+                route: None,
+                model: None,
+                region: None,
+                lane: Lane::Enforced,
+            };
+            let split = self.derived.split_lineages(&self.lineages, &base, 0).map(|(_, key)| key);
+            keys.extend(split.filter(|key| key.lane == Lane::Enforced).cloned());
+            keys.insert(Arc::new(base));
+        }
+        keys
+    }
+
+    /// Adds the closed accounts of a lineage that are not archived, and those that close on the way to now.
+    fn closed_of(&self, key: &Arc<LineageKey>, now_ms: u64, found: &mut EpochStatements) {
+        let Some(slot) = self.derived.find_lineage(&self.lineages, key.as_ref().into()) else { return };
+        let row = self.lineages.get(slot);
+        let mut take = |account: &Account| {
+            let Account { generation, epoch_start_ms, columns, .. } = account;
+            if columns.is_active() {
+                add(found, key, row.unit, *epoch_start_ms, *generation, columns);
+            }
+        };
+        let closed = self.derived.closed_slots(slot, 0).rev().take(CLOSED_LOOKED_AT_MAX as usize);
+        closed.for_each(|closed| take(&self.closed.get(closed).account));
+        let (mut copy, mut sink) = (row.clone(), Sink::default());
+        let generation = self.header.generation;
+        // If epoch bounds are missing, the answer has only what is known.
+        let _ = copy.replay(now_ms, generation, &self.generations, &self.calendars, &mut sink);
+        sink.closed.iter().for_each(|(account, _)| take(account));
+        if is_over(&copy, now_ms) {
+            take(&copy.current);
+        }
+        for statement in &sink.statements {
+            add(found, key, row.unit, statement.epoch_start_ms, statement.generation, &statement.columns);
+        }
+    }
+
+    /// Removes what belongs to an epoch that still runs.
+    fn drop_running(&self, found: &mut EpochStatements, now_ms: u64) {
+        let lineages: BTreeMap<_, _> =
+            found.iter().map(|((key, _), found)| (Arc::clone(key), found.unit)).collect();
+        for (key, unit) in lineages {
+            if let Ok(Some((lineage, _))) = self.project(&key, unit, now_ms)
+                && let Some(start_ms) = lineage.current.epoch_start_ms
+                && !is_over(&lineage, now_ms)
+            {
+                found.remove(&(key, start_ms));
+            }
+        }
+    }
+}
+
+/// Whether the current account's epoch has ended. This happens if the limit was withdrawn: then no other epoch follows.
+fn is_over(lineage: &Lineage, now_ms: u64) -> bool {
+    lineage.epoch_end_ms.is_some_and(|end| end <= now_ms)
+}
+
+fn add(
+    found: &mut EpochStatements,
+    key: &Arc<LineageKey>,
+    unit: Unit,
+    epoch_start_ms: Option<u64>,
+    generation: u64,
+    columns: &Columns,
+) {
+    let Some(epoch_start_ms) = epoch_start_ms else { return };
+    let known = found.entry((Arc::clone(key), epoch_start_ms)).or_insert_with(|| EpochStatement {
+        lineage: Arc::clone(key),
+        unit,
+        epoch_start_ms,
+        generation,
+        used: 0,
+        held: 0,
+        columns: Columns::default(),
+    });
+    known.generation = known.generation.max(generation);
+    known.columns.add(columns);
+    let settled = known.columns.used() - known.columns.reserved as i128;
+    known.used = saturate(u128::try_from(settled).unwrap_or(0));
+    known.held = saturate(known.columns.reserved);
+}
+
+pub(crate) fn hash_statement(statement: &Statement) -> u128 {
+    let Statement { lineage, unit, generation, epoch_start_ms, columns, at_ms } = statement;
+    let mut out = RowBytes::default();
+    out.put_u8(12);
+    write_key(lineage, &mut out);
+    out.put_u8(*unit as u8);
+    out.put_u64(*generation);
+    out.put_option(*epoch_start_ms);
+    write_columns(columns, &mut out);
+    out.put_u64(*at_ms);
+    xxh3_128(out.as_slice())
+}

@@ -1,0 +1,211 @@
+//! *Touching* a lineage brings it to the book's clock: epochs end, debt is repaid, buckets refill. Every command touches the
+//! lineages that it uses.
+
+use std::sync::Arc;
+
+use crate::book::accounts::lineage::Sink;
+use crate::book::plans::calendars::Uncovered;
+use crate::book::store::derived::Found;
+use crate::book::{Book, BookReservation, Counted, Legs};
+use crate::event::Effect;
+use crate::ids::{IdempotencyKey, ReservationId, TenantId};
+use crate::record::{ClosedAccount, Leg, Lineage};
+use crate::unit::{Amounts, Unit};
+
+impl Book {
+    /// Brings a lineage to the book's clock. If this fails, the lineage is unchanged.
+    pub(crate) fn touch(&mut self, slot: u32) -> Result<(), Uncovered> {
+        let (now_ms, generation) = (self.header.clock_ms, self.header.generation);
+        if self.note_lineage(slot).is_behind(now_ms, generation) { self.bring_to_now(slot) } else { Ok(()) }
+    }
+
+    #[inline(never)]
+    fn bring_to_now(&mut self, slot: u32) -> Result<(), Uncovered> {
+        let (now_ms, generation) = (self.header.clock_ms, self.header.generation);
+        let row = self.lineages.get(slot);
+        let sink = &mut self.derived.sink;
+        if row.replays_simply(now_ms, generation) {
+            let row = self.lineages.get_mut(slot);
+            row.replay(now_ms, generation, &self.generations, &self.calendars, sink)?;
+        } else {
+            let seen = row.seen_generation;
+            let mut copy = row.clone();
+            let mut fresh = Sink::default();
+            copy.replay(now_ms, generation, &self.generations, &self.calendars, &mut fresh)?;
+            *self.lineages.get_mut(slot) = copy;
+            *sink = fresh;
+            if seen != generation {
+                self.derived.seen.cancel(seen, slot, slot);
+                self.derived.seen.schedule(generation, slot, slot, |slot| slot);
+            }
+        }
+        self.put_away(slot);
+        Ok(())
+    }
+
+    /// Stores the closed accounts, statements and events that a change of a lineage has left in the sink.
+    #[inline]
+    pub(crate) fn put_away(&mut self, lineage: u32) {
+        let Sink { events, closed, statements } = &self.derived.sink;
+        if !(events.is_empty() && closed.is_empty() && statements.is_empty()) {
+            self.empty_sink(lineage);
+        }
+    }
+
+    #[cold]
+    fn empty_sink(&mut self, lineage: u32) {
+        if !self.derived.sink.closed.is_empty() {
+            for (account, epoch_end_ms) in std::mem::take(&mut self.derived.sink.closed) {
+                let slot = self.closed.insert(ClosedAccount { lineage, account, epoch_end_ms });
+                self.derived.add_closed(self.closed.get(slot), slot);
+                self.count_account(lineage, Counted::In);
+            }
+        }
+        if !self.derived.sink.statements.is_empty() {
+            let statements = std::mem::take(&mut self.derived.sink.statements);
+            for statement in statements.into_iter().map(Arc::new) {
+                self.derived.effects.push(Effect::Statement(Arc::clone(&statement)));
+                self.keep_statement(statement);
+            }
+        }
+        if !self.derived.sink.events.is_empty() {
+            for kind in std::mem::take(&mut self.derived.sink.events) {
+                self.push_event(kind);
+            }
+        }
+    }
+
+    /// The amounts that open reservations of the current epoch hold on earlier accounts of a lineage.
+    pub(crate) fn held_before(&self, slot: u32, lineage: &Lineage) -> u128 {
+        if lineage.legs == lineage.current.legs {
+            return 0;
+        }
+        let closed = self.derived.closed_slots(slot, lineage.epoch_first);
+        closed.map(|closed| self.closed.get(closed).account.columns.reserved).sum()
+    }
+
+    pub(crate) fn find(&self, id: ReservationId) -> Option<Found> {
+        self.derived.find_id(&self.reservations, &self.tombstones, id)
+    }
+
+    /// The reservation that a tenant made with an idempotency key.
+    pub(crate) fn find_key(&self, tenant: &TenantId, key: &IdempotencyKey) -> Option<u32> {
+        self.derived.keys.find(&self.reservations, tenant, key)
+    }
+
+    /// Touches the lineages on which a reservation holds something, and returns these legs.
+    /// If this fails, the command must be refused.
+    pub(crate) fn touch_legs(&mut self, row: &BookReservation) -> Result<Legs, Uncovered> {
+        let legs = row.held_legs();
+        legs.iter().try_for_each(|leg| self.touch(leg.lineage))?;
+        Ok(legs)
+    }
+
+    /// Ends the legs of a reservation whose lineages were touched. `actual` has the spent amount of each unit. Returns the
+    /// largest remaining debt of each unit.
+    pub(crate) fn end_legs(&mut self, id: ReservationId, legs: &[Leg], actual: &Amounts) -> Amounts {
+        let mut debts = Amounts::NONE;
+        for leg in legs {
+            let debt = self.end_leg(leg, actual, id);
+            if debt > 0 {
+                raise(&mut debts, self.lineages.get(leg.lineage).unit, debt);
+            }
+        }
+        debts
+    }
+
+    fn end_leg(&mut self, leg: &Leg, actual: &Amounts, id: ReservationId) -> u128 {
+        let (row, tag) = self.lineages.get_mut_with_tag(leg.lineage);
+        self.derived.sums.give_back(tag, leg.amount);
+        let (unit, debt_before) = (row.unit, row.debt);
+        // Slots are held while the operation runs and never spent.
+        let spent = if unit == Unit::Slots { 0 } else { actual.get(unit).unwrap_or(0) };
+        self.derived.tally.held_by_legs[unit as usize] -= u128::from(leg.amount);
+        let debt = if row.current.number == leg.account {
+            row.settle_current(leg.amount, spent, id, &mut self.derived.sink);
+            row.debt
+        } else {
+            self.end_closed_leg(leg, spent, id)
+        };
+        if debt > 0 {
+            self.note_debt(leg, debt_before, id);
+        }
+        self.put_away(leg.lineage);
+        debt
+    }
+
+    /// Records which reservation caused new debt.
+    fn note_debt(&mut self, leg: &Leg, debt_before: u128, id: ReservationId) {
+        if self.lineages.get(leg.lineage).debt <= debt_before {
+            return;
+        }
+        // This is rare, so the generation is looked up here.
+        let generation = match self.find(id) {
+            Some(Found::Reservation(slot)) => self.reservations.get(slot).generation,
+            _ => self.header.generation,
+        };
+        self.lineages.get_mut(leg.lineage).note_debt(debt_before, generation);
+    }
+
+    /// Books the difference between an estimate and the real usage on the legs of a settled reservation, whose lineages were
+    /// touched. Returns the largest remaining debt of each unit.
+    pub(crate) fn correct_legs(
+        &mut self,
+        id: ReservationId,
+        legs: &[Leg],
+        before: &Amounts,
+        actual: &Amounts,
+    ) -> Amounts {
+        let mut debts = Amounts::NONE;
+        for leg in legs {
+            let unit = self.lineages.get(leg.lineage).unit;
+            let booked =
+                |amounts: &Amounts| if unit == Unit::Slots { 0 } else { amounts.get(unit).unwrap_or(0) };
+            let debt = self.correct_leg(leg, booked(before), booked(actual), id);
+            if debt > 0 {
+                raise(&mut debts, unit, debt);
+            }
+        }
+        debts
+    }
+
+    fn correct_leg(&mut self, leg: &Leg, before: u64, actual: u64, id: ReservationId) -> u128 {
+        let debt_before = self.lineages.get(leg.lineage).debt;
+        if self.lineages.get(leg.lineage).current.number == leg.account {
+            let row = self.lineages.get_mut(leg.lineage);
+            row.correct_current(before, actual, id, &mut self.derived.sink);
+        } else {
+            let closed = self.closed_slot_of(leg);
+            self.note_closed(closed);
+            let row = self.lineages.get_mut(leg.lineage);
+            let account = &mut self.closed.get_mut(closed).account;
+            row.correct_closed(account, before, actual, id, &mut self.derived.sink);
+        }
+        self.note_debt(leg, debt_before, id);
+        self.put_away(leg.lineage);
+        self.lineages.get(leg.lineage).debt
+    }
+
+    fn end_closed_leg(&mut self, leg: &Leg, spent: u64, id: ReservationId) -> u128 {
+        let closed = self.closed_slot_of(leg);
+        self.note_closed(closed);
+        let row = self.lineages.get_mut(leg.lineage);
+        let account = &mut self.closed.get_mut(closed).account;
+        row.settle_closed(account, leg.amount, spent, id, &mut self.derived.sink);
+        row.debt
+    }
+
+    /// The slot of a leg's closed account.
+    pub(crate) fn closed_slot_of(&self, leg: &Leg) -> u32 {
+        match self.derived.closed_slot(leg.lineage, leg.account) {
+            Some(closed) => closed,
+            None => panic!("a leg is on no account: lineage {} has no {}", leg.lineage, leg.account),
+        }
+    }
+}
+
+/// Keeps the largest debt of each unit.
+pub(crate) fn raise(debts: &mut Amounts, unit: Unit, debt: u128) {
+    let debt = u64::try_from(debt).unwrap_or(u64::MAX);
+    debts.set(unit, Some(debt.max(debts.get(unit).unwrap_or(0))));
+}

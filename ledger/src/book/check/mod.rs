@@ -1,0 +1,374 @@
+//! The account equation, checked on every account that a command touched, after every command, in every build.
+
+mod audit;
+mod carried;
+
+use std::collections::BTreeSet;
+
+use crate::book::Book;
+use crate::book::accounts::lineage::operated::Bucket;
+use crate::query::{ViolatedRule, Violation};
+use crate::record::{Columns, Lineage};
+
+/// Up to this number, touched lineages are searched one by one, which is faster. Only timer work touches more.
+const SEARCHED_MAX: usize = 32;
+
+/// Accounts that the running command touched, as they were before it.
+#[derive(Debug, Default)]
+pub(crate) struct Touched {
+    lineages: Vec<TouchedLineage>,
+    /// The slots in `lineages`, if there are more than [`SEARCHED_MAX`].
+    slots: BTreeSet<u32>,
+    closed: Vec<(u32, Before)>,
+}
+
+#[derive(Debug)]
+struct TouchedLineage {
+    slot: u32,
+    number: u32,
+    indebted: bool,
+    wakes: bool,
+    /// The columns of its current account.
+    before: Before,
+}
+
+/// [`Columns::usual`] in 64 bits, if all other columns are 0.
+type Plain = [u64; 6];
+
+#[derive(Debug)]
+enum Before {
+    Plain(Plain),
+    Whole(Box<Columns>),
+}
+
+impl Before {
+    const NEW_ACCOUNT: Before = Before::Plain([0; 6]);
+
+    #[inline]
+    fn of(columns: &Columns) -> Before {
+        plain(columns).map_or_else(|| Before::Whole(Box::new(*columns)), Before::Plain)
+    }
+
+    fn reserved(&self) -> u128 {
+        match self {
+            Before::Plain([_, _, _, reserved, _, _]) => u128::from(*reserved),
+            Before::Whole(columns) => columns.reserved,
+        }
+    }
+
+    fn columns(&self) -> Columns {
+        match self {
+            Before::Plain(plain) => {
+                let [refilled, granted, available, reserved, spent, forfeited] = plain.map(u128::from);
+                Columns { refilled, granted, available, reserved, spent, forfeited, ..Columns::default() }
+            }
+            Before::Whole(columns) => **columns,
+        }
+    }
+}
+
+#[inline]
+fn plain(columns: &Columns) -> Option<Plain> {
+    let any_of = |columns: &[u128]| columns.iter().fold(0, |any, column| any | column);
+    // The sum of four numbers below 2^62 fits into 64 bits.
+    let is_plain =
+        any_of(&columns.rare()) | any_of(&columns.of_disputes()) | any_of(&columns.usual()) >> 62 == 0;
+    is_plain.then(|| columns.usual().map(|column| column as u64))
+}
+
+impl Touched {
+    fn has(&self, slot: u32) -> bool {
+        match self.slots.is_empty() {
+            true => self.lineages.iter().any(|known| known.slot == slot),
+            false => self.slots.contains(&slot),
+        }
+    }
+
+    fn push(&mut self, lineage: TouchedLineage) {
+        let slot = lineage.slot;
+        self.lineages.push(lineage);
+        if !self.slots.is_empty() {
+            self.slots.insert(slot);
+        } else if self.lineages.len() > SEARCHED_MAX {
+            self.slots.extend(self.lineages.iter().map(|known| known.slot));
+        }
+    }
+
+    fn clear(&mut self) {
+        self.lineages.clear();
+        if !self.slots.is_empty() {
+            self.slots.clear();
+        }
+        self.closed.clear();
+    }
+}
+
+impl Book {
+    /// Records a lineage that a command is about to touch, and returns it.
+    #[inline]
+    pub(crate) fn note_lineage(&mut self, slot: u32) -> &Lineage {
+        let (touched, row) = (&mut self.derived.touched, self.lineages.get(slot));
+        if !touched.has(slot) {
+            let (number, indebted, wakes) = (row.current.number, row.debt > 0, row.may_wake());
+            let before = Before::of(&row.current.columns);
+            touched.push(TouchedLineage { slot, number, indebted, wakes, before });
+        }
+        row
+    }
+
+    /// Records a lineage that a command opened.
+    pub(crate) fn note_opened(&mut self, slot: u32) {
+        let (number, before) = (self.lineages.get(slot).current.number, Before::NEW_ACCOUNT);
+        self.derived.touched.push(TouchedLineage { slot, number, indebted: false, wakes: false, before });
+    }
+
+    pub(crate) fn note_closed(&mut self, slot: u32) {
+        let before = Before::of(&self.closed.get(slot).account.columns);
+        self.derived.touched.closed.push((slot, before));
+    }
+
+    /// Finishes a command or a piece of timer work: checks the accounts that it touched, and does what follows from their changes.
+    ///
+    /// # Panics
+    /// If an account violates the account equation, because the node must not continue with a wrong book.
+    pub(crate) fn finish_touched(&mut self) {
+        if !self.derived.touched.lineages.is_empty() || !self.derived.touched.closed.is_empty() {
+            let mut touched = std::mem::take(&mut self.derived.touched);
+            touched.lineages.iter().for_each(|known| self.finish_lineage(known));
+            touched.closed.iter().for_each(|(slot, before)| self.finish_closed(*slot, before));
+            touched.clear();
+            self.derived.touched = touched;
+        }
+        let tally = &self.derived.tally;
+        assert!(
+            tally.held_on_accounts.iter().zip(&tally.held_by_legs).all(|(accounts, legs)| accounts == legs),
+            "C4: accounts hold {:?}, open reservations {:?} (requests, tokens, slots, micros)",
+            tally.held_on_accounts,
+            tally.held_by_legs
+        );
+    }
+
+    /// Checks a lineage's current account. Then emits events of crossed thresholds, dates the debt and schedules the next wake.
+    #[inline]
+    fn finish_lineage(&mut self, known: &TouchedLineage) {
+        let tally = &mut self.derived.tally;
+        let Some(row) = self.lineages.find(known.slot) else {
+            tally.indebted -= u64::from(known.indebted);
+            return self.schedule_wake(known.slot);
+        };
+        let new_account = Before::NEW_ACCOUNT;
+        let before = if row.current.number == known.number { &known.before } else { &new_account };
+        let place = || format!("{} account {}", row.key, row.current.number);
+        assert_columns(before, &row.current.columns, &place);
+        if let Some(violation) = check_terms(row) {
+            panic!("{violation}");
+        }
+        tally.indebted += u64::from(row.debt > 0);
+        tally.indebted -= u64::from(known.indebted);
+        let held = &mut tally.held_on_accounts[row.unit as usize];
+        *held = *held + row.current.columns.reserved - before.reserved();
+        let may_wake = known.wakes || row.may_wake();
+        let is_dated = (row.debt > 0) == (row.debt_generation > 0);
+        if row.ladder.is_some() {
+            self.announce_crossings(known.slot);
+        }
+        if !is_dated {
+            self.date_debt(known.slot);
+        }
+        if may_wake {
+            self.schedule_wake(known.slot);
+        }
+    }
+
+    fn finish_closed(&mut self, slot: u32, before: &Before) {
+        let Some(row) = self.closed.find(slot) else { return };
+        let lineage = self.lineages.get(row.lineage);
+        let place = || format!("{} closed account {}", lineage.key, row.account.number);
+        assert_columns(before, &row.account.columns, &place);
+        let held = &mut self.derived.tally.held_on_accounts[lineage.unit as usize];
+        *held = *held + row.account.columns.reserved - before.reserved();
+    }
+}
+
+/// C1 and C3.
+#[inline]
+fn assert_columns(before: &Before, after: &Columns, place: &dyn Fn() -> String) {
+    if !are_plainly_right(before, after)
+        && let Some(violation) = check_columns_in_full(before, after, place)
+    {
+        panic!("{violation}");
+    }
+}
+
+/// A function of its own, so that the fast check does not have to load every column.
+#[cold]
+#[inline(never)]
+fn check_columns_in_full(before: &Before, after: &Columns, place: &dyn Fn() -> String) -> Option<Violation> {
+    check_growth(&before.columns(), after, place).or_else(|| check_equation(after, place))
+}
+
+/// Fast check of C1 and C3. True: both hold. False: the full check has to decide.
+#[inline]
+fn are_plainly_right(before: &Before, after: &Columns) -> bool {
+    let (Before::Plain(before), Some(after)) = (before, plain(after)) else { return false };
+    let [refilled, granted, available, reserved, spent, forfeited] = after;
+    let [refilled_before, granted_before, _, _, spent_before, forfeited_before] = *before;
+    (refilled >= refilled_before)
+        & (granted >= granted_before)
+        & (spent >= spent_before)
+        & (forfeited >= forfeited_before)
+        & (refilled + granted == available + reserved + spent + forfeited)
+}
+
+impl Book {
+    /// Updates the generation that a lineage's debt belongs to. Repaid debt has no generation. Debt that no settlement caused
+    /// gets the generation in force.
+    fn date_debt(&mut self, slot: u32) {
+        let generation = self.header.generation;
+        let row = self.lineages.get_mut(slot);
+        row.debt_generation = if row.debt > 0 { generation } else { 0 };
+    }
+}
+
+/// C1: the sources of an account equal its uses.
+pub(crate) fn check_equation(columns: &Columns, place: &dyn Fn() -> String) -> Option<Violation> {
+    let (sources, uses) = (columns.sources(), columns.uses());
+    (sources != uses).then(|| Violation {
+        rule: ViolatedRule::C1,
+        place: place(),
+        detail: format!("{sources} came in, but {uses} are accounted for: {}", show(columns)),
+    })
+}
+
+/// C3: every column but `available` and `reserved` only grows.
+fn check_growth(before: &Columns, after: &Columns, place: &dyn Fn() -> String) -> Option<Violation> {
+    // Without branches, which is faster: all comparisons are nearly always true.
+    let grew = (after.opening >= before.opening)
+        & (after.refilled >= before.refilled)
+        & (after.granted >= before.granted)
+        & (after.corrected >= before.corrected)
+        & (after.shards_back >= before.shards_back)
+        & (after.moved_in >= before.moved_in)
+        & (after.rule_raise >= before.rule_raise)
+        & (after.forgiven >= before.forgiven)
+        & (after.overdraft_issued >= before.overdraft_issued)
+        & (after.spent >= before.spent)
+        & (after.to_shards >= before.to_shards)
+        & (after.carried_forward >= before.carried_forward)
+        & (after.forfeited >= before.forfeited)
+        & (after.overdraft_repaid >= before.overdraft_repaid)
+        & (after.disputed >= before.disputed)
+        & (after.confirmed >= before.confirmed)
+        & (after.voided >= before.voided);
+    if grew { None } else { find_shrunk(before, after, place) }
+}
+
+fn find_shrunk(before: &Columns, after: &Columns, place: &dyn Fn() -> String) -> Option<Violation> {
+    let before = before.named().into_iter().zip(after.named());
+    let mut pairs = before.filter(|((name, _), _)| !matches!(*name, "available" | "reserved"));
+    let ((name, before), (_, after)) = pairs.find(|((_, before), (_, after))| after < before)?;
+    Some(Violation {
+        rule: ViolatedRule::C3,
+        place: place(),
+        detail: format!("{name} shrank from {before} to {after}"),
+    })
+}
+
+/// C1, C6, C7 and the cap of C8 on a lineage's current account.
+pub(crate) fn check_lineage(row: &Lineage) -> Option<Violation> {
+    let place = || format!("{} account {}", row.key, row.current.number);
+    check_equation(&row.current.columns, &place).or_else(|| check_terms(row))
+}
+
+/// C6, C7 and the cap of C8.
+#[inline]
+fn check_terms(row: &Lineage) -> Option<Violation> {
+    let available = row.current.columns.available;
+    let place = || format!("{} account {}", row.key, row.current.number);
+    let found = |rule, detail| Some(Violation { rule, place: place(), detail });
+    if row.debt > 0 && available > 0 {
+        let detail = format!("debt {} and available {available}", row.debt);
+        return found(ViolatedRule::C6, detail);
+    }
+    match row.bucket() {
+        Some(Bucket { burst, .. }) if available > u128::from(burst) => {
+            found(ViolatedRule::C8, format!("available {available} is over the burst {burst}"))
+        }
+        Some(_) => None,
+        None => match row.target().unwrap_or(0) {
+            target if target == available => None,
+            target => {
+                let (used, debt) = (row.used(), row.epoch_debt());
+                let allowance = row.allowance();
+                let detail = format!(
+                    "available {available}, but allowance {allowance:?}, used {used}, epoch debt {debt} give {target}"
+                );
+                found(ViolatedRule::C7, detail)
+            }
+        },
+    }
+}
+
+pub(crate) fn show(columns: &Columns) -> String {
+    let parts = columns.named().into_iter().filter(|(_, amount)| *amount > 0);
+    parts.map(|(name, amount)| format!("{name} {amount}")).collect::<Vec<_>>().join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The fast check accepts nothing that the full check rejects, and accepts usual changes.
+    #[test]
+    fn the_plain_test_of_columns_agrees_with_the_full_one() {
+        let held = Columns { refilled: 60, granted: 40, available: 70, reserved: 30, ..Columns::default() };
+        let set: [fn(&mut Columns) -> &mut u128; 19] = [
+            |columns| &mut columns.opening,
+            |columns| &mut columns.refilled,
+            |columns| &mut columns.granted,
+            |columns| &mut columns.corrected,
+            |columns| &mut columns.shards_back,
+            |columns| &mut columns.moved_in,
+            |columns| &mut columns.rule_raise,
+            |columns| &mut columns.forgiven,
+            |columns| &mut columns.overdraft_issued,
+            |columns| &mut columns.available,
+            |columns| &mut columns.reserved,
+            |columns| &mut columns.spent,
+            |columns| &mut columns.to_shards,
+            |columns| &mut columns.carried_forward,
+            |columns| &mut columns.forfeited,
+            |columns| &mut columns.overdraft_repaid,
+            |columns| &mut columns.disputed,
+            |columns| &mut columns.confirmed,
+            |columns| &mut columns.voided,
+        ];
+        let amounts = [0, 1, 29, 31, 1 << 61, 1 << 62, 1 << 63, 1 << 64, (1 << 64) + 30, 1 << 100];
+        let place = String::new;
+        let right = |before: &Before, after: &Columns| check_columns_in_full(before, after, &place).is_none();
+        let mut plain = 0;
+        for (first, second) in (0..19).flat_map(|first| (0..19).map(move |second| (first, second))) {
+            for (one, other) in amounts.iter().flat_map(|one| amounts.iter().map(move |other| (*one, *other)))
+            {
+                let mut changed = held;
+                *set[first](&mut changed) += one;
+                let shrunk = changed;
+                *set[second](&mut changed) += other;
+                for (before, after) in
+                    [(held, changed), (changed, held), (shrunk, changed), (changed, shrunk)]
+                {
+                    let noted = Before::of(&before);
+                    assert_eq!((noted.columns(), noted.reserved()), (before, before.reserved));
+                    let plainly = are_plainly_right(&noted, &after);
+                    assert!(!plainly || right(&noted, &after), "{before:?} {after:?}");
+                    plain += u32::from(plainly);
+                }
+            }
+        }
+        assert!(plain > 100, "{plain}");
+        let spent = Columns { reserved: 10, spent: 15, forfeited: 5, ..held };
+        assert!(
+            are_plainly_right(&Before::of(&held), &spent) && !are_plainly_right(&Before::of(&spent), &held)
+        );
+    }
+}

@@ -1,0 +1,252 @@
+//! Forgetting keeps memory bounded. The book forgets ended reservations and tombstones once their ids are below the id floor,
+//! closed accounts once nothing refers to them, and lineages once they equal a new one.
+
+use std::sync::Arc;
+
+use crate::book::accounts::lineage::{Sink, statement};
+use crate::book::reservations::judge::accrued_at;
+use crate::book::store::prefetch::next_group;
+use crate::book::{Book, BookReservation, Counted, Found, Kept, Uncovered};
+use crate::limits::{DROP_AGAIN_MS, ID_AHEAD_MS};
+use crate::plan::Rule;
+use crate::record::{Leg, LimitKind, Lineage, Tombstone};
+use crate::rules::{BOUNDED_WORK, SHORT_ENTRIES};
+
+impl Book {
+    /// Forgets an ended reservation. False: its id is not below the id floor yet and would count as new, so the reservation is
+    /// kept longer.
+    pub(crate) fn forget(&mut self, slot: u32, mut row: BookReservation) -> bool {
+        if row.id.time_ms() >= self.header.id_floor_ms {
+            let at_ms = self.remember_longer_ms(row.id.time_ms());
+            if let Some(ended) = row.ended.as_mut() {
+                ended.forget_at_ms = at_ms;
+            }
+            self.reservations.put(slot, &row);
+            self.schedule_reservation(slot, &row);
+            return false;
+        }
+        self.derived.remove_id(row.id, Found::Reservation(slot));
+        self.derived.keys.remove(&row, slot);
+        self.reservations.remove(slot, &row);
+        self.derived.sums.leave(&row);
+        self.derived.tally.leave(row.state);
+        self.derived.shares.count_reservation(&row, Counted::Out);
+        for leg in row.legs() {
+            self.forget_leg(&leg);
+        }
+        true
+    }
+
+    /// The new time to forget a row that is due but whose id is not below the id floor yet. This happens if the id window has
+    /// grown since the row ended.
+    pub(crate) fn remember_longer_ms(&self, id_time_ms: u64) -> u64 {
+        let due_ms = id_time_ms.saturating_add(self.id_window_ms()).saturating_add(ID_AHEAD_MS);
+        due_ms.max(self.header.clock_ms.saturating_add(1))
+    }
+
+    pub(crate) fn forget_leg(&mut self, leg: &Leg) {
+        let row = self.lineages.get_mut(leg.lineage);
+        row.legs -= 1;
+        let last = row.legs == 0;
+        if row.current.number == leg.account {
+            row.current.legs -= 1;
+        } else {
+            self.forget_closed_leg(leg);
+        }
+        if last {
+            self.schedule_drop(leg.lineage);
+        }
+    }
+
+    /// Schedules the next check whether a lineage without legs may be dropped.
+    pub(crate) fn schedule_drop(&mut self, slot: u32) {
+        let now_ms = self.header.clock_ms;
+        self.cancel_drop(slot);
+        let row = self.lineages.get_mut(slot);
+        if row.legs > 0 {
+            return;
+        }
+        let at_ms = drop_time_ms(row, now_ms);
+        row.drop_at_ms = Some(at_ms);
+        self.derived.lineage_timers.schedule(at_ms, slot, slot, |slot| slot);
+    }
+
+    /// Cancels that check. Call it before the lineage gets a leg.
+    pub(crate) fn cancel_drop(&mut self, slot: u32) {
+        if let Some(at_ms) = self.lineages.get(slot).drop_at_ms {
+            self.derived.lineage_timers.cancel(at_ms, slot, slot);
+        }
+    }
+
+    /// Archives the closed account if this was the last leg on it.
+    fn forget_closed_leg(&mut self, leg: &Leg) {
+        let Some(slot) = self.derived.closed_slot(leg.lineage, leg.account) else {
+            panic!("a remembered leg has no account {} in lineage {}", leg.account, leg.lineage);
+        };
+        let account = &mut self.closed.get_mut(slot).account;
+        account.legs -= 1;
+        if account.legs > 0 {
+            return;
+        }
+        let closed = self.closed.remove(slot);
+        self.derived.remove_closed(&closed);
+        self.count_account(leg.lineage, Counted::Out);
+        let row = self.lineages.get_mut(leg.lineage);
+        let of_epoch = row.is_of_epoch(leg.account);
+        row.archive(&closed.account, of_epoch, self.header.clock_ms, &mut self.derived.sink);
+        self.put_away(leg.lineage);
+    }
+
+    /// Adds a tombstone to the indexes. Its row must be in the table already.
+    pub(crate) fn enter_tombstone(&mut self, slot: u32) {
+        let Tombstone { id, tenant, .. } = self.tombstones.get(slot);
+        self.derived.add_id(*id, Found::Tombstone(slot));
+        self.derived.shares.count(tenant.as_ref(), Kept::Reservation, Counted::In);
+        self.schedule_tombstone(slot);
+    }
+
+    fn schedule_tombstone(&mut self, slot: u32) {
+        let tombstones = &self.tombstones;
+        let Tombstone { id, forget_at_ms, .. } = tombstones.get(slot);
+        let place = |slot| tombstones.get(slot).id.place();
+        self.derived.tombstone_timers.schedule(*forget_at_ms, id.place(), slot, place);
+    }
+
+    pub(crate) fn forget_tombstones(&mut self, now_ms: u64) {
+        let tombstones = &self.tombstones;
+        let place = |slot| tombstones.get(slot).id.place();
+        let most = self.entry_work().plain_rows;
+        let due = self.derived.tombstone_timers.take_due(now_ms, most, place);
+        for slot in due {
+            let id = self.tombstones.get(slot).id;
+            if id.time_ms() >= self.header.id_floor_ms {
+                let at_ms = self.remember_longer_ms(id.time_ms());
+                self.tombstones.get_mut(slot).forget_at_ms = at_ms;
+                self.schedule_tombstone(slot);
+                continue;
+            }
+            self.derived.remove_id(id, Found::Tombstone(slot));
+            let Tombstone { tenant, .. } = self.tombstones.remove(slot);
+            self.derived.shares.count(tenant.as_ref(), Kept::Reservation, Counted::Out);
+            self.derived.work.forgotten += 1;
+        }
+    }
+
+    /// Drops due lineages that have no legs and equal a new one. Since rules version 6, it stops after
+    /// it has replayed `generations` plans and records, and the next entry goes on. Returns how many lineages it has checked.
+    pub(crate) fn drop_due_lineages(&mut self, now_ms: u64, most: usize, generations: usize) -> usize {
+        let is_bounded = self.header.rules_version >= BOUNDED_WORK;
+        let mut due = self.derived.lineage_timers.take_due(now_ms, most, |slot| slot).into_iter();
+        let (taken, mut passed) = (due.len(), 0);
+        while passed < generations
+            && let Some(slot) = due.next()
+        {
+            if let Some(group) = next_group(due.as_slice()) {
+                self.prefetch_lineages(group);
+            }
+            if self.header.rules_version >= SHORT_ENTRIES {
+                // Checks the lineage before this one while it is in the processor's cache.
+                self.finish_touched();
+            }
+            if is_bounded {
+                // This lineage is compared with a new one, which may have to replay all generations.
+                passed += self.generations.count_after(&self.lineages.get(slot).key, 0);
+            }
+            if self.touch(slot).is_ok() && self.is_as_new(slot).unwrap_or(false) {
+                self.state_current(slot);
+                self.leave_lineage(slot);
+                self.count_account(slot, Counted::Out);
+                self.lineages.remove(slot);
+                continue;
+            }
+            let row = self.lineages.get(slot);
+            let mut at_ms = drop_time_ms(row, now_ms);
+            if at_ms <= now_ms {
+                let epoch_end_ms = row.epoch_end_ms.filter(|end| *end > now_ms);
+                at_ms = epoch_end_ms.unwrap_or(now_ms.saturating_add(DROP_AGAIN_MS));
+            }
+            self.lineages.get_mut(slot).drop_at_ms = Some(at_ms);
+            self.derived.lineage_timers.schedule(at_ms, slot, slot, |slot| slot);
+        }
+        let checked = taken - due.len();
+        for slot in due {
+            if let Some(at_ms) = self.lineages.get(slot).drop_at_ms {
+                self.derived.lineage_timers.schedule(at_ms, slot, slot, |slot| slot);
+            }
+        }
+        checked
+    }
+
+    /// Writes the statement of the current account of a lineage that is about to be dropped. A lineage whose limit was
+    /// withdrawn may have usage on that account. Accounts without epochs have no statement.
+    fn state_current(&mut self, slot: u32) {
+        let row = self.lineages.get(slot);
+        if row.current.epoch_start_ms.is_some() {
+            let told = statement(row, &row.current, self.header.clock_ms);
+            self.derived.sink.statements.extend(told);
+            self.put_away(slot);
+        }
+    }
+
+    /// Whether a lineage equals a new one, so that dropping it changes no answer.
+    fn is_as_new(&mut self, slot: u32) -> Result<bool, Uncovered> {
+        let row = self.lineages.get(slot);
+        if row.debt > 0 || row.legs > 0 || row.operated.is_some() {
+            return Ok(false);
+        }
+        if row.rule.is_none() {
+            // The limit was withdrawn. If it comes back within the epoch, what was used still counts.
+            return Ok(row.epoch_end_ms.is_none_or(|end| end <= self.header.clock_ms)
+                && !matches!(row.kind, LimitKind::Total if row.epoch_end_ms.is_none() && row.used() > 0));
+        }
+        let (key, unit) = (Arc::clone(&row.key), row.unit);
+        let Some(fresh) = self.open_like_others(&key, unit)? else { return Ok(false) };
+        let row = self.lineages.get(slot);
+        let same_balance = row.current.columns.available == fresh.current.columns.available;
+        Ok(match row.kind {
+            LimitKind::Bucket => same_balance && is_full(row),
+            LimitKind::Concurrency => same_balance && row.held() == 0,
+            LimitKind::Total => {
+                let untouched = row.used() == 0 && row.epoch_debt() == 0 && row.earlier_repaid == 0;
+                same_balance
+                    && untouched
+                    && row.carried_in == fresh.carried_in
+                    && row.epoch_end_ms == fresh.epoch_end_ms
+                    && row.crossed == 0
+            }
+        })
+    }
+
+    /// Touches every lineage. Afterwards the lineages need only the generation in force.
+    pub(crate) fn touch_all(&mut self) {
+        let slots: Vec<u32> = self.lineages.iter().map(|(slot, _)| slot).collect();
+        for slot in slots {
+            // If epoch bounds are missing, the lineage stays as it is. A later touch replays it with the plans kept then.
+            let _ = self.touch(slot);
+            self.finish_touched();
+        }
+        self.derived.sink = Sink::default();
+    }
+}
+
+fn is_full(row: &Lineage) -> bool {
+    match row.rule {
+        Some(Rule::Bucket { burst, .. }) => row.current.columns.available == u128::from(burst),
+        _ => true,
+    }
+}
+
+/// When to check next whether a lineage without legs may be dropped, ms.
+fn drop_time_ms(row: &Lineage, now_ms: u64) -> u64 {
+    let again_ms = now_ms.saturating_add(DROP_AGAIN_MS);
+    match (&row.rule, row.kind) {
+        (Some(Rule::Bucket { burst, .. }), _) => {
+            accrued_at(row, u128::from(*burst), row.replayed_ms).unwrap_or(again_ms)
+        }
+        (_, LimitKind::Total) if row.used() > 0 || row.debt > 0 || row.earlier_repaid > 0 => {
+            row.epoch_end_ms.unwrap_or(again_ms)
+        }
+        _ if row.debt > 0 => again_ms,
+        _ => now_ms,
+    }
+}

@@ -1,0 +1,248 @@
+//! Timer work: expiry, usage deadlines and forgetting. Each entry does a bounded amount of it.
+
+use std::sync::Arc;
+
+use crate::answer::{Answer, Receipt, State};
+use crate::apply::Applied;
+use crate::book::store::derived::TimerWork;
+use crate::book::store::prefetch::next_group;
+use crate::book::{Book, BookReservation, Ceiling, Uncovered};
+use crate::event::Effect;
+use crate::limits::{
+    CORRECTION_WINDOW_MS, ENTRY_COST_MAX, EntryWork, ID_AHEAD_MS, PLANS_KEPT_MAX, SHORT_ENTRY_COST_MAX,
+    SMALL_BOOK_LINEAGES_MAX,
+};
+use crate::record::ReservationEnd;
+use crate::rules::{PACED_ENTRIES, SHORT_ENTRIES};
+use crate::unit::Amounts;
+
+impl Book {
+    /// Serves due reservation timers in the order of (due time, reservation id), then unknown usage, shards, and lineages that are due for a
+    /// touch. Then forgets tombstones, adjustments, events, statements, traffic, old generations and lineages.
+    pub(crate) fn do_timer_work(&mut self) {
+        self.derived.work = TimerWork::default();
+        let now_ms = self.header.clock_ms;
+        self.derived.paths.age(now_ms);
+        self.serve_reservations(now_ms, self.entry_work().timers);
+        self.serve_unknowns(now_ms);
+        self.serve_shards(now_ms);
+        self.wake_lineages(now_ms);
+        self.forget_tombstones(now_ms);
+        self.forget_adjustments(now_ms);
+        self.forget_events(now_ms);
+        self.forget_statements(now_ms);
+        self.forget_traffic(now_ms);
+        self.forget_generations();
+        let EntryWork { drops, generations, .. } = self.entry_work();
+        self.derived.work.checked = self.drop_due_lineages(now_ms, drops, generations);
+        self.finish_touched();
+        if self.header.rules_version >= SHORT_ENTRIES {
+            let is_due = |next_ms: Option<u64>| next_ms.is_some_and(|due_ms| due_ms <= now_ms);
+            self.derived.work.left_reservations = is_due(self.derived.reservation_timers.next_ms());
+            self.derived.work.left_lineages = is_due(self.derived.lineage_timers.next_ms());
+        }
+    }
+
+    /// If the beginning of the entry left due work, does as much as the entry's commands have caused. So full entries cannot add
+    /// rows faster than the book forgets them. Lineages whose tenant has more than 64 kept records take longer, and also need ticks.
+    pub(crate) fn keep_pace(&mut self) {
+        let (now_ms, made) = (self.header.clock_ms, std::mem::take(&mut self.derived.made));
+        let (served, checked) = match self.header.rules_version >= PACED_ENTRIES {
+            true => (self.entry_work().timers, self.derived.work.checked),
+            false => (0, 0),
+        };
+        if self.derived.work.left_reservations {
+            // A reservation may expire, and is forgotten later.
+            self.serve_reservations(now_ms, (2 * made.reservations).saturating_sub(served));
+        }
+        if self.derived.work.left_lineages {
+            let lineages = made.lineages.saturating_sub(checked);
+            self.drop_due_lineages(now_ms, lineages, lineages * 2 * PLANS_KEPT_MAX);
+            self.finish_touched();
+        }
+    }
+
+    /// The [cost](crate::Command::cost) up to which the leader fills the next entry. A command takes longer if its rows are not in the
+    /// processor's cache, and if the entry must drop a lineage for each new one. The result never changes what an entry does.
+    pub fn entry_cost_max(&self) -> usize {
+        match self.lineages.len() > SMALL_BOOK_LINEAGES_MAX || self.derived.work.left_lineages {
+            true => SHORT_ENTRY_COST_MAX,
+            false => ENTRY_COST_MAX,
+        }
+    }
+
+    pub(crate) fn entry_work(&self) -> EntryWork {
+        EntryWork::under(self.header.rules_version)
+    }
+
+    fn serve_reservations(&mut self, now_ms: u64, most: usize) {
+        let reservations = &self.reservations;
+        let place = |slot| reservations.id(slot).place();
+        let due = self.derived.reservation_timers.take_due(now_ms, most, place);
+        let mut due = due.into_iter();
+        while let Some(slot) = due.next() {
+            if let Some(group) = next_group(due.as_slice()) {
+                self.prefetch_reservations(group);
+            }
+            let row = self.reservations.get(slot);
+            if row.ended.is_some() {
+                // Forgetting moves no amounts, so there is nothing to check.
+                self.derived.work.forgotten += u32::from(self.forget(slot, row));
+                continue;
+            }
+            if self.serve(slot, row).is_err() {
+                // Epoch bounds are missing. This timer and the rest wait until the leader sends them.
+                for slot in std::iter::once(slot).chain(due) {
+                    self.schedule_reservation(slot, &self.reservations.get(slot));
+                }
+                break;
+            }
+            self.finish_touched();
+        }
+    }
+
+    fn serve(&mut self, slot: u32, mut row: BookReservation) -> Result<(), Uncovered> {
+        match row.state {
+            State::Reserved => {
+                self.expire(slot, &mut row)?;
+                self.derived.work.expired += 1;
+            }
+            State::Started => {
+                self.make_unknown(slot, row);
+                self.derived.work.unknown += 1;
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// RESERVED past its hold and grace → EXPIRED; the units come back.
+    fn expire(&mut self, slot: u32, row: &mut BookReservation) -> Result<(), Uncovered> {
+        let legs = self.touch_legs(row)?;
+        self.end_legs(row.id, &legs, &Amounts::NONE);
+        self.end(slot, row, State::Expired, Amounts::NONE, Amounts::NONE);
+        Ok(())
+    }
+
+    /// STARTED → USAGE_UNKNOWN; the units stay held.
+    pub(crate) fn make_unknown(&mut self, slot: u32, mut row: BookReservation) {
+        let now_ms = self.header.clock_ms;
+        self.cancel_reservation(slot, &row);
+        self.derived.sums.leave(&row);
+        self.derived.tally.leave(row.state);
+        row.state = State::UsageUnknown;
+        self.derived.tally.enter(row.state);
+        self.derived.sums.enter(&row);
+        // After a report: since now. After a missed deadline: since the deadline, even if this entry comes later.
+        row.unknown_at_ms = now_ms.min(row.expires_at_ms);
+        self.enter_unknown(&row);
+        self.reservations.put(slot, &row);
+    }
+
+    /// Makes the usage unknown if the deadline has passed and its timer has not run yet.
+    pub(crate) fn pass_deadline(&mut self, slot: u32, row: BookReservation) {
+        if row.state == State::Started && row.state_at(self.header.clock_ms) == State::UsageUnknown {
+            self.make_unknown(slot, row);
+        }
+    }
+
+    /// Stores the end of a reservation and returns the result of its command. Its legs must be ended already.
+    pub(crate) fn end(
+        &mut self,
+        slot: u32,
+        row: &mut BookReservation,
+        state: State,
+        actual: Amounts,
+        debt: Amounts,
+    ) -> Applied {
+        let (at_ms, revision) = (self.header.clock_ms, self.header.revision);
+        let mut forget_at_ms = self.forget_at_ms(row.id.time_ms());
+        // Estimates have a ceiling of their own. Past it they are remembered like other settlements, so they never fill the book.
+        if row.estimate().is_some()
+            && self.check_ceiling(Ceiling::Estimates, Some(&row.hold.subject.tenant)).is_ok()
+        {
+            let window_ms =
+                self.route_of(row).map_or(CORRECTION_WINDOW_MS, |route| route.correction_window_ms);
+            forget_at_ms = forget_at_ms.max(at_ms.saturating_add(window_ms));
+        }
+        if row.unknown_at_ms != 0 {
+            self.leave_unknown(row);
+        }
+        self.cancel_reservation(slot, row);
+        self.derived.sums.leave(row);
+        self.derived.tally.leave(row.state);
+        self.derived.tally.enter(state);
+        row.state = state;
+        row.ended = Some(Box::new(ReservationEnd { at_ms, revision, forget_at_ms, actual, debt }));
+        self.derived.sums.enter(row);
+        self.derived.shares.count_end(row);
+        self.reservations.put(slot, row);
+        self.schedule_reservation(slot, row);
+        if let Some(left_out) = &mut self.derived.endings_left_out {
+            *left_out += 1;
+            return self.with_receipt(row);
+        }
+        let receipt = Arc::new(row.receipt(at_ms));
+        self.derived.effects.push(Effect::Ended(Arc::clone(&receipt)));
+        Answer::Reservation(receipt).into()
+    }
+
+    /// Stores the state after a correction and returns the last receipt. The reservation is remembered as if it had ended now,
+    /// because the correction may be repeated.
+    pub(crate) fn end_again(&mut self, slot: u32, row: &mut BookReservation, state: State) -> Arc<Receipt> {
+        let forget_at_ms = self.forget_at_ms(row.id.time_ms());
+        self.cancel_reservation(slot, row);
+        row.state = state;
+        if let Some(ended) = row.ended.as_mut() {
+            ended.forget_at_ms = ended.forget_at_ms.max(forget_at_ms);
+        }
+        self.reservations.put(slot, row);
+        self.schedule_reservation(slot, row);
+        let receipt = Arc::new(row.receipt(self.header.clock_ms));
+        self.derived.effects.push(Effect::Ended(Arc::clone(&receipt)));
+        receipt
+    }
+
+    /// When a row that ends now may be forgotten: once its id is certainly below the id floor. `id_time_ms` is the time in the
+    /// id of the reservation, shard or adjustment.
+    pub(crate) fn forget_at_ms(&self, id_time_ms: u64) -> u64 {
+        let from_ms = self.header.clock_ms.max(id_time_ms);
+        from_ms.saturating_add(self.id_window_ms()).saturating_add(ID_AHEAD_MS)
+    }
+
+    /// Schedules the next timer work of the reservation in this slot.
+    pub(crate) fn schedule_reservation(&mut self, slot: u32, row: &BookReservation) {
+        let reservations = &self.reservations;
+        if let Some(due_ms) = row.due_ms() {
+            let place = |slot| reservations.id(slot).place();
+            self.derived.reservation_timers.schedule(due_ms, row.id.place(), slot, place);
+        }
+    }
+
+    /// Cancels that work. Call it before the reservation's due time changes.
+    pub(crate) fn cancel_reservation(&mut self, slot: u32, row: &BookReservation) {
+        if let Some(due_ms) = row.due_ms() {
+            self.derived.reservation_timers.cancel(due_ms, row.id.place(), slot);
+        }
+    }
+
+    /// When timer work is due next, ms. The leader then proposes a tick, unless an entry comes earlier.
+    pub fn next_timer_ms(&self) -> Option<u64> {
+        let derived = &self.derived;
+        let next = [
+            derived.reservation_timers.next_ms(),
+            derived.tombstone_timers.next_ms(),
+            derived.lineage_timers.next_ms(),
+            derived.adjustments_due.first().map(|(due_ms, _)| *due_ms),
+            derived.wakes.next_ms(),
+            derived.shards.next_ms(),
+            self.next_unknown_ms(),
+            self.oldest_event_due_ms(),
+            self.oldest_statement_due_ms(),
+            self.oldest_traffic_due_ms(),
+            // This work is due at once.
+            self.has_old_generations().then_some(0),
+        ];
+        next.into_iter().flatten().min()
+    }
+}

@@ -1,0 +1,202 @@
+//! Forgetting old plans and versions of tenant records bit by bit, since rules version 6.
+//!
+//! A lineage that nobody uses needs every plan and record since its last touch. So while there are too many of them, each entry
+//! touches some of the lineages that are furthest behind, and drops what no lineage needs any more.
+
+mod kept_plans;
+
+use crate::answer::Refusal;
+use crate::book::plans::generations::weight;
+use crate::book::{Book, hash_plan, hash_tenant};
+use crate::limits::{
+    CATCH_UPS_PER_ENTRY_MAX, PLANS_DROPPED_PER_ENTRY_MAX, PLANS_KEPT_MAX, PLANS_WAITING_MAX,
+    TENANT_VERSIONS_DROPPED_PER_ENTRY_MAX, TENANT_VERSIONS_KEPT_MAX, TENANT_VERSIONS_WAITING_MAX,
+};
+use crate::rules::BOUNDED_WORK;
+
+impl Book {
+    /// Does one log entry's share of this work.
+    pub(crate) fn forget_generations(&mut self) {
+        if !self.has_old_generations() {
+            return;
+        }
+        let seen = self.derived.seen.next_ms().unwrap_or(self.header.generation);
+        self.forget_plans(seen);
+        self.forget_tenant_versions(seen);
+        if self.has_old_generations() {
+            self.catch_up();
+        }
+    }
+
+    /// Whether there is a plan or a version of a tenant's record to drop, now or once all lineages have caught up.
+    pub(crate) fn has_old_generations(&self) -> bool {
+        self.header.rules_version >= BOUNDED_WORK
+            && (self.generations.superseded.len() > TENANT_VERSIONS_KEPT_MAX
+                || self.old_plans().next().is_some())
+    }
+
+    /// Indexes of plans that are neither in use, nor formative, nor among the newest.
+    fn old_plans(&self) -> impl Iterator<Item = usize> {
+        let older = self.generations.plans.len().saturating_sub(PLANS_KEPT_MAX);
+        (0..older).filter(|place| !self.is_plan_in_use(*place) && !self.is_plan_formative(*place))
+    }
+
+    /// Drops the old plans that a lineage no longer needs once it has seen generation `seen`.
+    fn forget_plans(&mut self, seen: u64) {
+        let plans = &self.generations.plans;
+        let is_passed = |place: &usize| plans[place + 1].published.generation <= seen;
+        let passed: Vec<usize> =
+            self.old_plans().filter(is_passed).take(PLANS_DROPPED_PER_ENTRY_MAX).collect();
+        for place in passed.iter().rev() {
+            let plan = self.generations.plans.remove(*place);
+            self.small_sum = self.small_sum.wrapping_sub(hash_plan(&plan.published));
+        }
+        // Plans before the newest ones may be missing. This may include the plan of a lineage that is further behind.
+        let newest = self.generations.plans.len().saturating_sub(PLANS_KEPT_MAX);
+        let is_kept =
+            self.generations.plans.get(newest).is_some_and(|plan| plan.published.generation <= seen);
+        if !passed.is_empty() && is_kept {
+            self.prune_calendars_of_plans();
+        }
+        if !passed.is_empty() {
+            self.find_formative_plans();
+        }
+    }
+
+    /// Like `forget_plans`, for versions of tenant records. Drops them only while there are too many.
+    fn forget_tenant_versions(&mut self, seen: u64) {
+        let mut work = 0;
+        while self.generations.superseded.len() > TENANT_VERSIONS_KEPT_MAX
+            && work < TENANT_VERSIONS_DROPPED_PER_ENTRY_MAX
+        {
+            let most = TENANT_VERSIONS_DROPPED_PER_ENTRY_MAX - work;
+            let dropped = self.generations.drop_superseded(seen, most);
+            if dropped.is_empty() {
+                return;
+            }
+            for version in dropped {
+                work += weight(&version);
+                self.small_sum = self.small_sum.wrapping_sub(hash_tenant(&version));
+            }
+        }
+    }
+
+    /// Touches the lineages that are furthest behind.
+    fn catch_up(&mut self) {
+        let before = self.header.generation.saturating_sub(1);
+        let mut due = self.derived.seen.take_due(before, CATCH_UPS_PER_ENTRY_MAX, |slot| slot).into_iter();
+        let mut passed = 0;
+        while passed < self.entry_work().generations
+            && let Some(slot) = due.next()
+        {
+            let row = self.lineages.get(slot);
+            let seen = row.seen_generation;
+            passed += self.generations.count_after(&row.key, seen);
+            match self.touch(slot) {
+                Ok(()) => self.finish_touched(),
+                // Epoch bounds are missing. The lineage waits until the leader sends them.
+                Err(_) => self.derived.seen.schedule(seen, slot, slot, |slot| slot),
+            }
+        }
+        for slot in due {
+            let seen = self.lineages.get(slot).seen_generation;
+            self.derived.seen.schedule(seen, slot, slot, |slot| slot);
+        }
+    }
+
+    /// Refuses a plan while too many old ones wait for lineages that have to catch up.
+    pub(crate) fn check_old_plans(&self) -> Result<(), Refusal> {
+        match self.header.rules_version >= BOUNDED_WORK && self.old_plans().count() >= PLANS_WAITING_MAX {
+            true => Err(Refusal::Overloaded { ceiling: "old_plans" }),
+            false => Ok(()),
+        }
+    }
+
+    /// Like `check_old_plans`, for a tenant's record.
+    pub(crate) fn check_old_versions(&self) -> Result<(), Refusal> {
+        let waiting = self.generations.superseded.len();
+        match self.header.rules_version >= BOUNDED_WORK && waiting >= TENANT_VERSIONS_WAITING_MAX {
+            true => Err(Refusal::Overloaded { ceiling: "old_tenant_records" }),
+            false => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::book::tests::crowd::{Crowd, is_full, plan_with, record_with};
+    use crate::command::Command;
+
+    /// Lineages that nobody uses catch up in parts, also if the book is restored meanwhile.
+    #[test]
+    fn old_plans_go_once_all_lineages_have_caught_up() {
+        let users = CATCH_UPS_PER_ENTRY_MAX as u64;
+        let mut crowd = Crowd::new(users);
+        let mut twin = Crowd::new(users);
+        for plan in 1..PLANS_KEPT_MAX as u64 {
+            let publish = plan_with(1_000 + plan);
+            crowd.done(std::slice::from_ref(&publish));
+            twin.done(&[publish]);
+        }
+        assert!(crowd.book.plans().count() == PLANS_KEPT_MAX && !crowd.book.has_old_generations());
+        for plan in 0..3 {
+            let publish = plan_with(2_000 + plan);
+            crowd.done(std::slice::from_ref(&publish));
+            twin.done(&[publish]);
+            twin.restart();
+            assert_eq!(crowd.book.digest(), twin.book.digest());
+        }
+        assert_eq!(crowd.book.plans().count(), PLANS_KEPT_MAX + 3);
+        // Two lineages for each user replay all plans. The entries of the last two plans have done a part of that.
+        let ticks = crowd.settle_down();
+        let needed = (2 * users as usize * PLANS_KEPT_MAX / crowd.book.entry_work().generations) as u32;
+        assert!((needed - 2..=needed + 1).contains(&ticks), "{ticks}");
+        assert_eq!(crowd.book.plans().count(), PLANS_KEPT_MAX);
+        for _ in 0..ticks {
+            twin.done(&[Command::Tick]);
+            twin.restart();
+        }
+        assert_eq!(crowd.book.digest(), twin.book.digest());
+        crowd.check();
+    }
+
+    #[test]
+    fn old_tenant_records_go_once_all_lineages_have_caught_up() {
+        let mut crowd = Crowd::new(CATCH_UPS_PER_ENTRY_MAX as u64);
+        let records = TENANT_VERSIONS_KEPT_MAX as u64 + 10;
+        for first in (0..records).step_by(500) {
+            let records: Vec<Command> =
+                (first..first + 500).map(|record| record_with(record % 3, 1_000 + record)).collect();
+            crowd.done(&records);
+        }
+        let (kept, last) = (crowd.book.generations.versions, crowd.book.generation());
+        assert!(kept > TENANT_VERSIONS_KEPT_MAX);
+        let ticks = crowd.settle_down();
+        // About 300 lineages replay 1 500 records each.
+        let needed = (300 * 1_500 / crowd.book.entry_work().generations) as u32;
+        assert!((needed..=needed + 5).contains(&ticks), "{ticks}");
+        let generations = &crowd.book.generations;
+        assert!(generations.superseded.len() <= TENANT_VERSIONS_KEPT_MAX && generations.versions < kept);
+        assert!(
+            crowd.book.tenants_after(None).count() == 3
+                && crowd.book.tenants_after(None).any(|of| of.generation == last)
+        );
+        crowd.check();
+    }
+
+    /// Missing epoch bounds would also keep lineages from catching up. In this test, one entry publishes all the plans, and there
+    /// are too many lineages for that entry.
+    #[test]
+    fn plans_are_refused_while_too_many_wait() {
+        let mut crowd = Crowd::new(300);
+        let plans: Vec<Command> =
+            (0..(PLANS_KEPT_MAX + PLANS_WAITING_MAX) as u64).map(|plan| plan_with(1_001 + plan)).collect();
+        let answers = crowd.apply(&plans);
+        let refused = answers.iter().filter(|answer| is_full(answer)).count();
+        assert!(refused == 1 && is_full(answers.last().unwrap_or(&answers[0])), "{refused} are refused");
+        crowd.settle_down();
+        assert_eq!(crowd.book.plans().count(), PLANS_KEPT_MAX);
+        crowd.done(&plans[plans.len() - 1..]);
+    }
+}

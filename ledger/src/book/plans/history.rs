@@ -1,0 +1,193 @@
+//! When the terms of a lineage changed: with a plan, or with the record of its tenant. Most plans change nothing for most limits.
+//! Each plan remembers which of its limits it left as they were, so that a replay need not compute the terms again.
+
+use std::collections::BTreeSet;
+
+use crate::book::accounts::lineage::change::{Change, News};
+use crate::book::plans::generations::{Generations, PlanVersion, terms_under};
+use crate::book::store::counted::count;
+use crate::cache::prefetch;
+use crate::ids::{LimitId, TenantId, UserId};
+use crate::plan::{Limit, Override, Plan, TenantRecord};
+use crate::query::TenantVersion;
+use crate::record::LineageKey;
+
+/// The parts of a plan that are unchanged from the previous plan.
+#[derive(Clone, Debug)]
+pub(crate) struct Unchanged {
+    /// The generation of the plan before it.
+    before: u64,
+    /// For each limit of the plan: whether every subject without a change of its record has the same terms.
+    limits: Vec<bool>,
+    /// Limits of the plan before that this one does not have.
+    removed: BTreeSet<LimitId>,
+    /// Whether the records in both plans are equal.
+    tenants: bool,
+}
+
+impl Unchanged {
+    pub(crate) fn between(before: &PlanVersion, plan: &Plan) -> Unchanged {
+        let (generation, before) = (before.published.generation, &before.published.plan);
+        let names_same_tiers =
+            before.default_tier == plan.default_tier && before.tiers.keys().eq(plan.tiers.keys());
+        let same = |limit: &Limit| {
+            let of_tiers = |plan: &Plan| -> Vec<Option<Override>> {
+                let overrides = plan.tiers.values().chain([&plan.default_user]);
+                overrides.map(|overrides| overrides.get(&limit.id).copied()).collect()
+            };
+            names_same_tiers && before.limit(&limit.id) == Some(limit) && of_tiers(before) == of_tiers(plan)
+        };
+        let removed = before.limits.iter().filter(|limit| plan.limit(&limit.id).is_none());
+        Unchanged {
+            before: generation,
+            limits: plan.limits.iter().map(same).collect(),
+            removed: removed.map(|limit| limit.id.clone()).collect(),
+            tenants: before.tenants == plan.tenants,
+        }
+    }
+}
+
+impl PlanVersion {
+    /// Whether a lineage keeps its terms under this plan. False: the terms may have changed. `known`: the last generation whose
+    /// plan it was under. `has_record`: a command set a record of its tenant, which replaces the plan's. `place`: where the limit
+    /// was in the plan before.
+    fn keeps_terms(&self, key: &LineageKey, known: u64, has_record: bool, place: &mut usize) -> bool {
+        let Some(unchanged) = self.unchanged.as_ref().filter(|unchanged| unchanged.before <= known) else {
+            return false;
+        };
+        if self.find_limit(&key.limit, place).is_none() {
+            return !unchanged.removed.contains(&key.limit);
+        }
+        unchanged.limits[*place] && (unchanged.tenants || has_record || key.tenant.is_none())
+    }
+
+    /// Finds a limit, and sets `place` to its place. This is fast if `place` is right already.
+    #[inline]
+    fn find_limit(&self, id: &LimitId, place: &mut usize) -> Option<&Limit> {
+        let limits = &self.published.plan.limits;
+        if limits.get(*place).is_none_or(|limit| limit.id != *id) {
+            *place = limits.binary_search_by(|limit| limit.id.cmp(id)).ok()?;
+        }
+        limits.get(*place)
+    }
+}
+
+/// The parts of a tenant's record that affect a limit.
+fn says<'a>(
+    record: Option<&'a TenantRecord>,
+    limit: &LimitId,
+    user: Option<&UserId>,
+) -> (Option<&'a str>, Option<&'a Override>, Option<&'a Override>) {
+    let Some(record) = record else { return (None, None, None) };
+    let of_user = user.and_then(|user| record.users.get(user)).and_then(|overrides| overrides.get(limit));
+    (record.tier.as_ref().map(|tier| tier.as_str()), record.overrides.get(limit), of_user)
+}
+
+/// Loads the records of the next steps of a replay into the processor's cache. Thousands of records do not stay there.
+#[inline]
+fn prefetch_records(next: &[TenantVersion]) {
+    let record = |ahead: usize| next.get(ahead)?.record.as_deref();
+    record(8).into_iter().for_each(prefetch);
+    if let Some((limit, amount)) = record(4).and_then(|record| record.overrides.iter().next()) {
+        prefetch(limit);
+        prefetch(amount);
+    }
+}
+
+impl Generations {
+    /// Calls `step` for each generation after `after` that may have changed the terms of a lineage, in order.
+    pub(crate) fn each_change<E>(
+        &self,
+        key: &LineageKey,
+        after: u64,
+        mut step: impl FnMut(&Change) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let versions = self.versions_of(key.tenant.as_ref());
+        let mut version = versions.partition_point(|version| version.generation <= after);
+        let mut plan = self.plans.partition_point(|plan| plan.published.generation <= after);
+        // Plans may be missing between those that are kept. `known`: the last generation whose plan the lineage was under.
+        let (mut known, mut place) = (after, 0);
+        let mut is_under_kept = !self.is_gap(plan);
+        // Before rules version 6, missing epoch bounds could make the book drop a plan or a record that a lineage still used. So
+        // the terms of the next plan are computed unless the lineage is certainly under a record that is kept.
+        let mut is_certain = key.tenant.is_none() || version > 0;
+        loop {
+            let next = (self.plans.get(plan), versions.get(version));
+            let by_plan = match next {
+                (Some(plan), Some(version)) => plan.published.generation < version.generation,
+                (Some(_), None) => true,
+                (None, Some(_)) => false,
+                (None, None) => return Ok(()),
+            };
+            let (generation, at_ms, same) = match next {
+                (Some(next), _) if by_plan => {
+                    plan += 1;
+                    let has_record = version > 0 && versions[version - 1].record.is_some();
+                    let same = is_certain && next.keeps_terms(key, known, has_record, &mut place);
+                    (known, is_under_kept, is_certain) = (next.published.generation, true, true);
+                    (next.published.generation, next.published.published_at_ms, same)
+                }
+                (_, Some(next)) => {
+                    prefetch_records(&versions[version..]);
+                    version += 1;
+                    is_certain = is_under_kept;
+                    // The record before the first kept version is unknown.
+                    let before = version.checked_sub(2).map(|before| &versions[before]);
+                    let before = before.filter(|_| is_under_kept);
+                    let same = before.is_some_and(|before| self.is_same_for(key, plan, before, next));
+                    (next.generation, next.set_at_ms, same)
+                }
+                _ => return Ok(()),
+            };
+            count("generation");
+            let news = match same {
+                true => News::Same,
+                false => News::Terms(self.plans[..plan].last().and_then(|in_force| {
+                    let set = versions[..version].last().and_then(|version| version.record.as_deref());
+                    terms_under(
+                        &in_force.published.plan,
+                        in_force.find_limit(&key.limit, &mut place)?,
+                        key,
+                        set,
+                    )
+                })),
+            };
+            step(&Change { generation, at_ms, news })?;
+        }
+    }
+
+    /// How many plans and records a lineage has to replay if it has seen generation `seen`.
+    pub(crate) fn count_after(&self, key: &LineageKey, seen: u64) -> usize {
+        let versions = self.versions_of(key.tenant.as_ref());
+        let seen_versions = versions.partition_point(|version| version.generation <= seen);
+        let seen_plans = self.plans.partition_point(|plan| plan.published.generation <= seen);
+        versions.len() - seen_versions + self.plans.len() - seen_plans
+    }
+
+    /// Whether plans may be missing before the one at this place.
+    fn is_gap(&self, place: usize) -> bool {
+        let Some(next) = self.plans.get(place) else { return false };
+        let before = place.checked_sub(1).map(|before| self.plans[before].published.generation);
+        before.is_none() || next.unchanged.as_ref().map(|unchanged| unchanged.before) != before
+    }
+
+    pub(crate) fn versions_of(&self, tenant: Option<&TenantId>) -> &[TenantVersion] {
+        tenant.and_then(|tenant| self.tenants.get(tenant)).map_or(&[], Vec::as_slice)
+    }
+
+    /// Whether two records give a lineage the same terms. `plans`: the number of plans up to that change.
+    fn is_same_for(
+        &self,
+        key: &LineageKey,
+        plans: usize,
+        before: &TenantVersion,
+        after: &TenantVersion,
+    ) -> bool {
+        let Some(plan) = plans.checked_sub(1).and_then(|at| self.plans.get(at)) else { return false };
+        let plan = &plan.published.plan;
+        let before = plan.record_for(&before.tenant, before.record.as_deref());
+        let after = plan.record_for(&after.tenant, after.record.as_deref());
+        let user = key.user.as_ref();
+        says(before, &key.limit, user) == says(after, &key.limit, user)
+    }
+}

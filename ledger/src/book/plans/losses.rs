@@ -1,0 +1,130 @@
+//! What a publish would destroy: balances of limits on which something is held or owed. The book computes it while it applies
+//! the publish, so that it is exact at that place in the log.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::book::Book;
+use crate::book::plans::generations::{PlanVersion, fits, kind_of};
+use crate::ids::LimitId;
+use crate::loss::{LimitLoss, LossyChange};
+use crate::plan::{Limit, Plan};
+use crate::record::{Lane, LineageKey};
+use crate::rules::BOUNDED_WORK;
+use crate::unit::Unit;
+
+/// Losses so far, by limit.
+type Losses = BTreeMap<LimitId, LimitLoss>;
+
+impl Book {
+    /// What publishing a plan now would destroy, by limit id. Only the enforced lane counts, because the shadow lane limits
+    /// nobody. If many lineages are in debt, repayments since their last touch do not count.
+    pub fn losses(&self, plan: &Plan) -> Vec<LimitLoss> {
+        self.losses_with(plan, self.derived.debts.are_many())
+    }
+
+    /// As [`Book::losses`], for a publish. Before rules version 6 it reads every lineage in debt.
+    pub(crate) fn losses_of_publish(&self, plan: &Plan) -> Vec<LimitLoss> {
+        let by_sums = self.header.rules_version >= BOUNDED_WORK && self.derived.debts.are_many();
+        self.losses_with(plan, by_sums)
+    }
+
+    /// `by_sums`: takes debts from the running sums.
+    fn losses_with(&self, plan: &Plan, by_sums: bool) -> Vec<LimitLoss> {
+        let mut losses = self.changes_of_unit(plan);
+        for (limit, change) in self.lossy_changes(plan) {
+            losses.entry(limit.id.clone()).or_insert_with(|| loss(&limit.id, limit.unit, change));
+        }
+        if losses.is_empty() {
+            return Vec::new();
+        }
+        self.add_lineages(plan, &mut losses, by_sums);
+        let counts = |loss: &LimitLoss| loss.reservations > 0 || loss.debt > 0 || !loss.change.is_forceable();
+        losses.into_values().filter(counts).collect()
+    }
+
+    /// The limits in force that would lose their balances, because the plan removes or changes them.
+    fn lossy_changes<'a>(&'a self, plan: &'a Plan) -> impl Iterator<Item = (&'a Limit, LossyChange)> {
+        let in_force = self.generations.plan().map(|known| known.published.plan.limits.as_slice());
+        in_force.unwrap_or_default().iter().filter_map(|limit| {
+            let change = match plan.limit(&limit.id) {
+                None => LossyChange::Removed,
+                Some(next) if kind_of(next) != kind_of(limit) => LossyChange::KindChanged,
+                Some(next) if next.scope != limit.scope => LossyChange::Rescoped,
+                Some(_) => return None,
+            };
+            Some((limit, change))
+        })
+    }
+
+    /// Limits that would get another unit than before. One lineage cannot hold amounts of two units.
+    fn changes_of_unit(&self, plan: &Plan) -> Losses {
+        let mut found = Losses::new();
+        let mut unseen = Vec::new();
+        for limit in &plan.limits {
+            let known = |kept: &Arc<PlanVersion>| {
+                let kept = &kept.published.plan;
+                kept.limit(&limit.id).map(|known| (known.unit, kept.currency.clone()))
+            };
+            match self.generations.plans.iter().rev().find_map(known) {
+                Some((unit, _)) if unit != limit.unit => {
+                    found.insert(limit.id.clone(), unit_changed(limit, unit));
+                }
+                Some((Unit::Micros, currency)) if currency != plan.currency => {
+                    let changed = loss(&limit.id, Unit::Micros, LossyChange::CurrencyChanged);
+                    found.insert(limit.id.clone(), changed);
+                }
+                Some(_) => {}
+                None => unseen.push(limit),
+            }
+        }
+        if unseen.is_empty() {
+            return found;
+        }
+        // A lineage may be kept longer than the plans that had its limit.
+        for (_, known) in self.derived.sums.limits() {
+            let id = &known.like.limit;
+            let Ok(place) = unseen.binary_search_by(|limit| limit.id.cmp(id)) else { continue };
+            if unseen[place].unit != known.unit {
+                found.entry(id.clone()).or_insert_with(|| unit_changed(unseen[place], known.unit));
+            }
+        }
+        found
+    }
+
+    /// Adds what the lost lineages hold and owe.
+    fn add_lineages(&self, plan: &Plan, losses: &mut Losses, by_sums: bool) {
+        for (tag, known) in self.derived.sums.limits() {
+            if let Some(loss) = loss_of(&known.like, plan, losses) {
+                loss.reservations += known.reservations;
+                loss.held += known.held;
+                loss.debt += if by_sums { self.derived.debts.of_limit(tag).debt } else { 0 };
+            }
+        }
+        if by_sums {
+            return;
+        }
+        for row in self.indebted_lineages() {
+            if let Some(loss) = loss_of(&row.key, plan, losses) {
+                loss.debt += self.debt_at(row, self.header.clock_ms);
+            }
+        }
+    }
+}
+
+/// The loss that a lineage belongs to.
+fn loss_of<'a>(key: &LineageKey, plan: &Plan, losses: &'a mut Losses) -> Option<&'a mut LimitLoss> {
+    let loss = losses.get_mut(&key.limit).filter(|_| key.lane == Lane::Enforced)?;
+    // If only the limit's scope changes, some lineages may still fit it.
+    let stays =
+        loss.change == LossyChange::Rescoped && plan.limit(&key.limit).is_some_and(|limit| fits(limit, key));
+    (!stays).then_some(loss)
+}
+
+fn loss(limit: &LimitId, unit: Unit, change: LossyChange) -> LimitLoss {
+    LimitLoss { limit: limit.clone(), unit, change, reservations: 0, held: 0, debt: 0 }
+}
+
+fn unit_changed(limit: &Limit, unit: Unit) -> LimitLoss {
+    loss(&limit.id, unit, LossyChange::UnitChanged { to: limit.unit })
+}

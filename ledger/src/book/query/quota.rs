@@ -1,0 +1,329 @@
+//! Quotas for display.
+
+use std::sync::Arc;
+
+use crate::answer::{Hold, Tier};
+use crate::book::Book;
+use crate::book::reservations::judge::{accrued_at, ratio, tier_with};
+use crate::command::Request;
+use crate::ids::{LimitId, ModelName, RegionName, RouteName, TenantId, UserId};
+use crate::plan::{Level, Limit, Rule};
+use crate::query::QuotaLine;
+use crate::record::{Freeze, FreezeScope, Lane, LimitKind, Lineage, LineageKey};
+use crate::unit::saturate;
+
+/// The ratio that is shown for a limit of 0, in parts per million.
+const FULL_PPM: u64 = 1_000_000;
+
+/// Freezes that a line reads from one place on. Breaches can freeze a subject once for each of thousands of models.
+const FREEZES_PER_LOOK: usize = 8;
+
+/// The route, model and region of a request.
+type Labels<'a> = (Option<&'a RouteName>, Option<&'a ModelName>, Option<&'a RegionName>);
+
+impl Book {
+    /// Every tenant-level quota of a tenant, and the user-level ones of a user, by limit id, at max(book time,
+    /// `at_ms`). The global level is not shown: it would show what other tenants use.
+    pub fn quota(&self, tenant: &TenantId, user: Option<&UserId>, at_ms: u64) -> Vec<QuotaLine> {
+        self.quota_part(Some(tenant), user, Lane::Enforced, at_ms, None, usize::MAX).0
+    }
+
+    /// Like [`Book::quota`], for the shadow lane: only limits on which something was booked there.
+    pub fn quota_in_shadow(&self, tenant: &TenantId, user: Option<&UserId>, at_ms: u64) -> Vec<QuotaLine> {
+        self.quota_part(Some(tenant), user, Lane::Shadow, at_ms, None, usize::MAX).0
+    }
+
+    /// The quotas of the global level in a lane, for operators, at max(book time, `at_ms`).
+    pub fn quota_global(&self, lane: Lane, at_ms: u64) -> Vec<QuotaLine> {
+        self.quota_part(None, None, lane, at_ms, None, usize::MAX).0
+    }
+
+    /// The freezes of a tenant, and of a user if one is named. Freezes of other users are left out.
+    pub fn freezes_of(&self, tenant: &TenantId, user: Option<&UserId>) -> impl Iterator<Item = &Freeze> {
+        let of_user = user.map(|user| self.freezes_on(tenant, Some(user)));
+        self.freezes_on(tenant, None).chain(of_user.into_iter().flatten())
+    }
+
+    /// The freezes of exactly this subject. Reads no other freezes, because a book may have thousands and every answer with
+    /// quotas calls this function.
+    fn freezes_on(&self, tenant: &TenantId, user: Option<&UserId>) -> impl Iterator<Item = &Freeze> {
+        let first = FreezeScope::of_route(tenant.clone(), user.cloned(), RouteName::before_all());
+        let later = self.freezes.from(first).map(|(_, freeze)| freeze);
+        later.take_while(move |Freeze { scope, .. }| scope.tenant == *tenant && scope.user.as_ref() == user)
+    }
+
+    /// A part of the quotas of a subject; without a tenant, of the global level. Reads at most `most` accounts that are keyed by
+    /// route, model or region, beginning at `from`. The first part also has the lines of all other accounts. Also returns where
+    /// the next part begins, if there is one.
+    pub fn quota_part(
+        &self,
+        tenant: Option<&TenantId>,
+        user: Option<&UserId>,
+        lane: Lane,
+        at_ms: u64,
+        from: Option<&(LimitId, u32)>,
+        mut most: usize,
+    ) -> (Vec<QuotaLine>, Option<(LimitId, u32)>) {
+        let now_ms = at_ms.max(self.header.clock_ms);
+        let (mut lines, mut next) = (Vec::new(), None);
+        for (limit, base) in self.bases(tenant, user, lane) {
+            // If the limit is split, this is the lineage of requests without model and region.
+            if from.is_none() {
+                lines.extend(self.line_of(limit, &base, now_ms));
+            }
+            if !is_split(limit) || next.is_some() || from.is_some_and(|(first, _)| limit.id < *first) {
+                continue;
+            }
+            let first = from.filter(|(first, _)| *first == limit.id).map_or(0, |(_, slot)| *slot);
+            let mut split = self.derived.split_lineages(&self.lineages, &base, first);
+            let mut keys: Vec<_> = split.by_ref().take(most).map(|(_, key)| key).collect();
+            next = split.next().map(|(slot, _)| (limit.id.clone(), slot));
+            most -= keys.len();
+            keys.retain(|key| key.lane == lane);
+            keys.sort();
+            lines.extend(keys.into_iter().filter_map(|key| self.line_of(limit, key, now_ms)));
+        }
+        (lines, next)
+    }
+
+    /// Like [`Book::quota`] for the subject of a request, but with at most one line for each limit: the one for the request's
+    /// route, model and region. So the work does not depend on how many accounts the subject has.
+    pub fn quota_of_request(&self, request: &Request, at_ms: u64) -> Vec<QuotaLine> {
+        let route = self.plan().and_then(|published| published.plan.route_for(request));
+        let labels = (route.map(|route| &route.name), request.model.as_ref(), request.region.as_ref());
+        self.quota_of_labels(&request.tenant, request.user.as_ref(), labels, at_ms)
+    }
+
+    /// Like [`Book::quota_of_request`], for a reservation of this book.
+    pub fn quota_of_hold(&self, hold: &Hold, at_ms: u64) -> Vec<QuotaLine> {
+        let subject = &hold.subject;
+        let (mut model, mut region) = (None, None);
+        for (place, leg) in hold.places.iter().zip(&hold.legs) {
+            let Some(Lineage { key, .. }) = self.lineages.find(place.lineage) else { continue };
+            // After the reservation has ended, the slot may belong to another lineage.
+            if key.limit == leg.limit && key.tenant.as_ref() == Some(&subject.tenant) {
+                (model, region) = (model.or(key.model.as_ref()), region.or(key.region.as_ref()));
+            }
+        }
+        self.quota_of_labels(
+            &subject.tenant,
+            subject.user.as_ref(),
+            (Some(&subject.route), model, region),
+            at_ms,
+        )
+    }
+
+    fn quota_of_labels(
+        &self,
+        tenant: &TenantId,
+        user: Option<&UserId>,
+        (route, model, region): Labels<'_>,
+        at_ms: u64,
+    ) -> Vec<QuotaLine> {
+        let now_ms = at_ms.max(self.header.clock_ms);
+        let line = |(limit, mut key): (&Limit, LineageKey)| {
+            key.route = route.filter(|_| limit.scope.route).cloned();
+            key.model = model.filter(|_| limit.scope.model).cloned();
+            key.region = region.filter(|_| limit.scope.region).cloned();
+            self.line_of(limit, &key, now_ms)
+        };
+        self.bases(Some(tenant), user, Lane::Enforced).filter_map(line).collect()
+    }
+
+    /// The limits of a subject by id, each with the subject's lineage without route, model and region.
+    fn bases<'a>(
+        &'a self,
+        tenant: Option<&'a TenantId>,
+        user: Option<&'a UserId>,
+        lane: Lane,
+    ) -> impl Iterator<Item = (&'a Limit, LineageKey)> {
+        let limits = self.plan().into_iter().flat_map(|published| &published.plan.limits);
+        let shown = limits.filter(move |limit| match limit.scope.level {
+            Level::Global => tenant.is_none(),
+            Level::Tenant => tenant.is_some(),
+            Level::User => tenant.is_some() && user.is_some(),
+        });
+        shown.map(move |limit| {
+            let base = LineageKey {
+                limit: limit.id.clone(),
+                tenant: tenant.cloned(),
+                user: user.filter(|_| limit.scope.level == Level::User).cloned(),
+                route: None,
+                model: None,
+                region: None,
+                lane,
+            };
+            (limit, base)
+        })
+    }
+
+    /// The line of a lineage. A split limit and the shadow lane have lines only for lineages that exist in the book.
+    fn line_of(&self, limit: &Limit, key: &LineageKey, now_ms: u64) -> Option<QuotaLine> {
+        match self.derived.find_lineage(&self.lineages, key.into()) {
+            Some(slot) => {
+                let row = self.lineages.get(slot);
+                // This is usual right after a command, and needs no copy.
+                if !row.is_behind(now_ms, self.header.generation) {
+                    return Some(self.quota_line(row, self.held_before(slot, row), now_ms));
+                }
+            }
+            None if is_split(limit) || key.lane == Lane::Shadow => return None,
+            None => {}
+        }
+        // Without the needed epoch bounds the line is left out. A reserve would be refused then, too.
+        let (lineage, held_before) = self.project(&Arc::new(key.clone()), limit.unit, now_ms).ok()??;
+        Some(self.quota_line(&lineage, held_before, now_ms))
+    }
+
+    pub(super) fn quota_line(&self, lineage: &Lineage, held_before: u128, now_ms: u64) -> QuotaLine {
+        let key = &lineage.key;
+        let available = lineage.current.columns.available;
+        let (used, held, limit_amount) = lineage.figures(held_before);
+        QuotaLine {
+            limit: key.limit.clone(),
+            level: key.level(),
+            unit: lineage.unit,
+            user: key.user.clone(),
+            route: key.route.clone(),
+            model: key.model.clone(),
+            region: key.region.clone(),
+            lane: key.lane,
+            used: saturate(used),
+            held: saturate(held),
+            in_shards: saturate(lineage.in_open_shards()),
+            disputed: saturate(self.derived.disputes.open_on(key)),
+            limit_amount: limit_amount.map(saturate),
+            remaining: limit_amount.map(|_| saturate(available)),
+            ratio_ppm: limit_amount.map_or(0, |_| ratio(lineage, 0).map_or(FULL_PPM, ppm)),
+            tier: if limit_amount.is_some() { tier_with(lineage, 0) } else { Tier::Normal },
+            debt: saturate(lineage.debt),
+            suspended: lineage.debt > 0,
+            frozen: self.is_frozen(key),
+            reset_at_ms: reset_at(lineage, now_ms),
+            generation: lineage.current.generation,
+            epoch_start_ms: lineage.current.epoch_start_ms,
+            boosts: lineage.operated.as_ref().map_or_else(Vec::new, |operated| operated.boosts.clone()),
+        }
+    }
+
+    /// Whether a freeze covers some of the requests that the lineage counts, even if only on one route or for one model.
+    fn is_frozen(&self, key: &LineageKey) -> bool {
+        let Some(tenant) = key.tenant.as_ref().filter(|_| !self.freezes.is_empty()) else { return false };
+        let covers = |scope: &FreezeScope| {
+            key.route.as_ref().is_none_or(|route| *route == scope.route)
+                && (scope.model.is_none() || key.model.is_none() || scope.model == key.model)
+                && (scope.region.is_none() || key.region.is_none() || scope.region == key.region)
+        };
+        let is_frozen = |user: Option<&UserId>| {
+            let mut own = self.freezes_on(tenant, user);
+            if own.by_ref().take(FREEZES_PER_LOOK).any(|freeze| covers(&freeze.scope)) {
+                return true;
+            }
+            // The subject has many freezes. Those of a route, and those of a model on it, stand together.
+            let is_on = |route: &RouteName, model: Option<&ModelName>| {
+                let of_route = FreezeScope::of_route(tenant.clone(), user.cloned(), route.clone());
+                let near = self.freezes.from(FreezeScope { model: model.cloned(), ..of_route });
+                let mut near = near.take(FREEZES_PER_LOOK).map(|(_, freeze)| &freeze.scope);
+                near.any(|scope| scope.tenant == *tenant && scope.user.as_ref() == user && covers(scope))
+            };
+            let mut routes = self.plan().into_iter().flat_map(|published| &published.plan.routes);
+            own.next().is_some()
+                && routes.any(|route| is_on(&route.name, None) || is_on(&route.name, key.model.as_ref()))
+        };
+        is_frozen(None) || (key.user.is_some() && is_frozen(key.user.as_ref()))
+    }
+}
+
+impl Lineage {
+    /// Used and held in the running epoch, and what the limit gives; `None`: unlimited.
+    pub(crate) fn figures(&self, held_before: u128) -> (u128, u128, Option<u128>) {
+        let held = self.held() + held_before;
+        if let Some(bucket) = self.bucket() {
+            let burst = u128::from(bucket.burst);
+            let missing = burst.saturating_sub(self.current.columns.available).saturating_sub(held);
+            return (missing, held, Some(burst));
+        }
+        match self.kind {
+            LimitKind::Concurrency => (0, held, self.allowance()),
+            _ => (u128::try_from(self.settled_usage(held_before)).unwrap_or(0), held, self.allowance()),
+        }
+    }
+}
+
+fn is_split(limit: &Limit) -> bool {
+    limit.scope.route || limit.scope.model || limit.scope.region
+}
+
+fn ppm((used, allowance): (u128, u128)) -> u64 {
+    saturate(used.saturating_mul(u128::from(FULL_PPM)) / allowance)
+}
+
+/// When the epoch ends or the bucket is full again.
+fn reset_at(lineage: &Lineage, now_ms: u64) -> Option<u64> {
+    match lineage.rule {
+        Some(Rule::Bucket { burst, .. }) => accrued_at(lineage, u128::from(burst), now_ms),
+        Some(Rule::Period { .. } | Rule::Unlimited { .. }) => lineage.epoch_end_ms,
+        Some(Rule::Concurrency { .. }) | None => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+    use crate::record::FreezeCause;
+
+    fn scope(tenant: &str, user: Option<&str>, route: &str, model: Option<&str>) -> FreezeScope {
+        FreezeScope {
+            tenant: tenant.parse().unwrap(),
+            user: user.map(|user| user.parse().unwrap()),
+            route: route.parse().unwrap(),
+            model: model.map(|model| model.parse().unwrap()),
+            region: None,
+        }
+    }
+
+    #[test]
+    fn a_subject_has_its_own_freezes_and_those_of_its_tenant() {
+        let scopes = [
+            scope("a", None, "!", None),
+            scope("a", None, "chat", Some("m1")),
+            scope("a", Some("u1"), "chat", None),
+            scope("a", Some("u2"), "chat", None),
+            scope("a2", None, "chat", None),
+        ];
+        let mut book = Book::new();
+        for scope in &scopes {
+            let cause = FreezeCause::Operator { actor: "ops".parse().unwrap(), reason: String::new() };
+            let freeze = Freeze { scope: scope.clone(), at_ms: 1, cause };
+            book.freezes.insert(scope.clone(), freeze);
+        }
+        let found = |tenant: &str, user: Option<&str>| {
+            let user = user.map(|user| user.parse().unwrap());
+            let freezes: Vec<Freeze> =
+                book.freezes_of(&tenant.parse().unwrap(), user.as_ref()).cloned().collect();
+            freezes.into_iter().map(|freeze| freeze.scope).collect::<Vec<_>>()
+        };
+        assert_eq!(found("a", None), scopes[..2]);
+        assert_eq!(found("a", Some("u1")), scopes[..3]);
+        assert_eq!(found("a", Some("u3")), scopes[..2]);
+        assert_eq!(found("a2", Some("u1")), scopes[4..]);
+        assert!(found("b", None).is_empty());
+
+        let is_frozen = |user: Option<&str>, route: Option<&str>, model: Option<&str>| {
+            book.is_frozen(&LineageKey {
+                limit: "limit".parse().unwrap(),
+                tenant: Some("a".parse().unwrap()),
+                user: user.map(|user| user.parse().unwrap()),
+                route: route.map(|route| route.parse().unwrap()),
+                model: model.map(|model| model.parse().unwrap()),
+                region: None,
+                lane: Lane::Enforced,
+            })
+        };
+        assert!(is_frozen(None, None, None) && is_frozen(None, Some("chat"), Some("m1")));
+        assert!(!is_frozen(None, Some("chat"), Some("m2")), "only another route or another model is frozen");
+        assert!(!is_frozen(None, Some("embed"), None) && is_frozen(Some("u2"), Some("chat"), Some("m2")));
+    }
+}

@@ -1,0 +1,482 @@
+//! A compact encoding of reservations, since a book keeps tens of millions of them. Numbers are written as differences, with 7
+//! bits per byte.
+
+use std::sync::Arc;
+
+use crate::answer::{Estimate, Extras, Hold, State, Tier};
+use crate::book::reservations::operation_text::{Ending, join, split};
+use crate::book::reservations::row::BookReservation;
+use crate::ids::{IdempotencyKey, ReservationId};
+use crate::limits::NAME_BYTES_MAX;
+use crate::record::{ReservationEnd, ReservationRow};
+use crate::shadow::ShadowDecision;
+use crate::unit::{Amounts, Unit};
+
+/// Bytes that a packed reservation has room for. With them, 15 reservations need 2 KiB.
+const BYTES_INSIDE: usize = 102;
+
+/// No packed reservation is longer: flags, hash, digest and an id; 10 numbers and 3 amounts; operation and key.
+const BYTES_MAX: usize = (2 + 16 + 32 + 16) + (10 * 10 + 3 * 41) + 2 * (2 + NAME_BYTES_MAX);
+
+/// The buffer in which a reservation is packed. It is kept, because clearing a new one takes time.
+#[derive(Debug)]
+pub(crate) struct Scratch(Box<[u8; BYTES_MAX]>);
+
+impl Default for Scratch {
+    fn default() -> Self {
+        Scratch(Box::new([0; BYTES_MAX]))
+    }
+}
+
+/// All states, indexed by their encoded number.
+const STATES: [State; 8] = [
+    State::Reserved,
+    State::Started,
+    State::Expiring,
+    State::Expired,
+    State::Released,
+    State::UsageUnknown,
+    State::Settled,
+    State::SettledWithDebt,
+];
+const TIERS: [Tier; 3] = [Tier::Normal, Tier::DegradedLight, Tier::DegradedHeavy];
+
+// Flags above the state (3 bits) and the tier (2 bits).
+const STARTED: u32 = 1 << 5;
+const UNKNOWN: u32 = 1 << 6;
+const ENDED: u32 = 1 << 7;
+const OPERATION: u32 = 1 << 8;
+/// The operation id ends with the reservation's id, with another ULID, or with a UUID.
+const OWN: u32 = 1 << 9;
+const ULID: u32 = 2 << 9;
+const UUID: u32 = 3 << 9;
+const BY_GATEWAY: u32 = 1 << 11;
+const EXTRAS: u32 = 1 << 12;
+const KEY: u32 = 1 << 13;
+const ESTIMATED: u32 = 1 << 14;
+const REPORTED: u32 = 1 << 15;
+
+#[derive(Clone, Debug)]
+enum Bytes {
+    Inside { length: u8, bytes: [u8; BYTES_INSIDE] },
+    Outside(Box<[u8]>),
+}
+
+/// Fields that few reservations have.
+#[derive(Debug)]
+struct Rare {
+    shadow: Option<Arc<ShadowDecision>>,
+    extras: Option<Arc<Extras>>,
+}
+
+/// A packed reservation.
+#[derive(Clone, Debug)]
+pub(crate) struct Packed {
+    id: [u64; 2],
+    hold: Arc<Hold>,
+    rare: Option<Arc<Rare>>,
+    bytes: Bytes,
+}
+
+const _: () = assert!(15 * size_of::<Option<Packed>>() <= 2_048);
+
+/// Whether these extras can be packed. Other extras are stored unpacked.
+fn is_packed(extras: &Extras) -> bool {
+    let Extras {
+        asked,
+        key: _,
+        estimate,
+        resolved_by,
+        by_gateway: _,
+        reported: _,
+        slots_returned,
+        settled_as_held,
+        disputed,
+    } = extras;
+    let is_usual = !slots_returned && !settled_as_held && disputed.is_none();
+    is_usual
+        && asked.is_empty()
+        && resolved_by.is_none()
+        && estimate.is_none_or(|estimate| estimate.correction.is_none())
+}
+
+/// Writes packed bytes into a buffer that is large enough.
+struct Writer<'a> {
+    buffer: &'a mut [u8; BYTES_MAX],
+    length: usize,
+}
+
+impl Writer<'_> {
+    #[inline(always)]
+    fn raw(&mut self, bytes: &[u8]) {
+        self.buffer[self.length..][..bytes.len()].copy_from_slice(bytes);
+        self.length += bytes.len();
+    }
+
+    #[inline(always)]
+    fn number(&mut self, mut number: u64) {
+        while number >= 0x80 {
+            self.raw(&[number as u8 | 0x80]);
+            number >>= 7;
+        }
+        self.raw(&[number as u8]);
+    }
+
+    /// Writes a number as its difference to another, which may be larger.
+    #[inline(always)]
+    fn difference(&mut self, number: u64, other: u64) {
+        let difference = number.wrapping_sub(other) as i64;
+        self.number((difference << 1 ^ difference >> 63) as u64);
+    }
+
+    #[inline(always)]
+    fn amounts(&mut self, amounts: &Amounts) {
+        self.raw(&[amounts.unit_bits()]);
+        for (_, amount) in amounts.iter() {
+            self.number(amount);
+        }
+    }
+
+    #[inline(always)]
+    fn text(&mut self, text: &str) {
+        self.number(text.len() as u64);
+        self.raw(text.as_bytes());
+    }
+}
+
+/// Reads packed bytes. It reads exactly as far as the writer wrote.
+struct Reader<'a>(&'a [u8]);
+
+impl<'a> Reader<'a> {
+    fn take(&mut self, length: usize) -> &'a [u8] {
+        let (taken, rest) = self.0.split_at(length);
+        self.0 = rest;
+        taken
+    }
+
+    fn raw<const N: usize>(&mut self) -> [u8; N] {
+        let mut raw = [0; N];
+        raw.copy_from_slice(self.take(N));
+        raw
+    }
+
+    #[inline(always)]
+    fn number(&mut self) -> u64 {
+        let (mut number, mut shift) = (0, 0);
+        loop {
+            let [byte] = self.raw();
+            number |= u64::from(byte & 0x7f) << shift;
+            if byte < 0x80 {
+                return number;
+            }
+            shift += 7;
+        }
+    }
+
+    #[inline(always)]
+    fn difference(&mut self, other: u64) -> u64 {
+        let folded = self.number();
+        other.wrapping_add(folded >> 1 ^ (folded & 1).wrapping_neg())
+    }
+
+    #[inline(always)]
+    fn amounts(&mut self) -> Amounts {
+        let [mask] = self.raw();
+        let mut amounts = Amounts::NONE;
+        for unit in Unit::ALL.into_iter().filter(|unit| mask & 1 << *unit as u8 != 0) {
+            amounts.set(unit, Some(self.number()));
+        }
+        amounts
+    }
+
+    #[inline(always)]
+    fn text(&mut self) -> &'a str {
+        let length = self.number() as usize;
+        // Only whole texts are written.
+        std::str::from_utf8(self.take(length)).unwrap_or_default()
+    }
+}
+
+impl Packed {
+    /// Packs a reservation. `hash`: the hash of its row, kept while it is open.
+    pub(crate) fn new(row: &BookReservation, hash: u128, scratch: &mut Scratch) -> Packed {
+        let bytes = Bytes::Outside(Box::default());
+        let mut packed = Packed { id: row.id.place(), hold: Arc::clone(&row.hold), rare: None, bytes };
+        packed.update(row, hash, scratch);
+        packed
+    }
+
+    /// Packs a later state of the same reservation. Its id and its hold never change.
+    pub(crate) fn update(&mut self, row: &BookReservation, hash: u128, scratch: &mut Scratch) {
+        debug_assert!(self.id() == row.id && Arc::ptr_eq(&self.hold, &row.hold));
+        let mut out = Writer { buffer: &mut scratch.0, length: 0 };
+        let packed_extras = row.extras.as_deref().filter(|extras| is_packed(extras));
+        let operation = row.operation.as_ref().map(|operation| split(operation, row.id));
+        let key = packed_extras.and_then(|extras| extras.key.as_ref());
+        let flag = |flag: u32, is_set: bool| if is_set { flag } else { 0 };
+        let ending = match operation {
+            Some((_, Ending::Own)) => OWN,
+            Some((_, Ending::Ulid(_))) => ULID,
+            Some((_, Ending::Uuid(_))) => UUID,
+            _ => 0,
+        };
+        let flags = row.state as u32
+            | (row.tier as u32) << 3
+            | flag(STARTED, row.started_at_ms != 0)
+            | flag(UNKNOWN, row.unknown_at_ms != 0)
+            | flag(ENDED, row.ended.is_some())
+            | flag(OPERATION, operation.is_some())
+            | ending
+            | flag(EXTRAS, packed_extras.is_some())
+            | flag(KEY, key.is_some())
+            | flag(BY_GATEWAY, packed_extras.is_some_and(|extras| extras.by_gateway))
+            | flag(REPORTED, packed_extras.is_some_and(|extras| extras.reported))
+            | flag(ESTIMATED, packed_extras.is_some_and(|extras| extras.estimate.is_some()));
+        out.raw(&(flags as u16).to_le_bytes());
+        if row.ended.is_none() {
+            out.raw(&hash.to_le_bytes());
+        }
+        out.raw(&row.request_digest);
+        out.number(row.generation);
+        out.amounts(&row.reserved);
+        out.difference(row.reserved_at_ms, row.id.time_ms());
+        out.number(row.reserved_revision);
+        out.difference(row.expires_at_ms, row.reserved_at_ms);
+        out.number(row.grace_ms);
+        if row.started_at_ms != 0 {
+            out.difference(row.started_at_ms, row.reserved_at_ms);
+        }
+        if row.unknown_at_ms != 0 {
+            out.difference(row.unknown_at_ms, row.reserved_at_ms);
+        }
+        if let Some((beginning, ending)) = operation {
+            out.text(beginning);
+            if let Ending::Ulid(id) | Ending::Uuid(id) = ending {
+                out.raw(&id.to_le_bytes());
+            }
+        }
+        if let Some(key) = key {
+            out.text(key.as_str());
+        }
+        if let Some(ended) = &row.ended {
+            out.difference(ended.at_ms, row.reserved_at_ms);
+            out.difference(ended.revision, row.reserved_revision);
+            out.difference(ended.forget_at_ms, ended.at_ms);
+            out.amounts(&ended.actual);
+            out.amounts(&ended.debt);
+        }
+        self.bytes = match (out.length, out.buffer.first_chunk()) {
+            (length @ 0..=BYTES_INSIDE, Some(bytes)) => Bytes::Inside { length: length as u8, bytes: *bytes },
+            (length, _) => Bytes::Outside(out.buffer[..length].into()),
+        };
+        let extras = row.extras.as_ref().filter(|_| packed_extras.is_none());
+        let is_rare = row.shadow.is_some() || extras.is_some();
+        self.rare = is_rare.then(|| Arc::new(Rare { shadow: row.shadow.clone(), extras: extras.cloned() }));
+    }
+
+    pub(crate) fn id(&self) -> ReservationId {
+        ReservationId::at_place(self.id)
+    }
+
+    pub(crate) fn hold(&self) -> &Arc<Hold> {
+        &self.hold
+    }
+
+    fn bytes(&self) -> &[u8] {
+        match &self.bytes {
+            Bytes::Inside { length, bytes } => &bytes[..usize::from(*length)],
+            Bytes::Outside(bytes) => bytes,
+        }
+    }
+
+    fn flags(&self) -> u32 {
+        u32::from(u16::from_le_bytes(Reader(self.bytes()).raw()))
+    }
+
+    pub(crate) fn is_open(&self) -> bool {
+        self.flags() & ENDED == 0
+    }
+
+    /// The hash of the reservation's row. `None`: the reservation has ended.
+    pub(crate) fn hash(&self) -> Option<u128> {
+        (self.flags() & ENDED == 0).then(|| u128::from_le_bytes(Reader(&self.bytes()[2..]).raw()))
+    }
+
+    pub(crate) fn unpack(&self) -> BookReservation {
+        self.unpack_with(Arc::clone(&self.hold))
+    }
+
+    pub(crate) fn record(&self) -> ReservationRow {
+        self.unpack_with(&*self.hold).into_record()
+    }
+
+    #[inline]
+    fn unpack_with<H>(&self, hold: H) -> BookReservation<H> {
+        let (id, flags) = (self.id(), self.flags());
+        let has = |flag: u32| flags & flag != 0;
+        let mut reader = Reader(&self.bytes()[if has(ENDED) { 2 } else { 18 }..]);
+        let request_digest = reader.raw();
+        let generation = reader.number();
+        let reserved = reader.amounts();
+        let reserved_at_ms = reader.difference(id.time_ms());
+        let reserved_revision = reader.number();
+        let expires_at_ms = reader.difference(reserved_at_ms);
+        let grace_ms = reader.number();
+        let started_at_ms = if has(STARTED) { reader.difference(reserved_at_ms) } else { 0 };
+        let unknown_at_ms = if has(UNKNOWN) { reader.difference(reserved_at_ms) } else { 0 };
+        let operation = has(OPERATION).then(|| {
+            let beginning = reader.text();
+            let ending = match flags & (OWN | ULID | UUID) {
+                OWN => Ending::Own,
+                ULID => Ending::Ulid(u128::from_le_bytes(reader.raw())),
+                UUID => Ending::Uuid(u128::from_le_bytes(reader.raw())),
+                _ => Ending::Nothing,
+            };
+            join(beginning, ending, id)
+        });
+        let key = has(KEY).then(|| IdempotencyKey::known(reader.text()));
+        let ended = has(ENDED).then(|| {
+            let at_ms = reader.difference(reserved_at_ms);
+            let revision = reader.difference(reserved_revision);
+            let forget_at_ms = reader.difference(at_ms);
+            let (actual, debt) = (reader.amounts(), reader.amounts());
+            Box::new(ReservationEnd { at_ms, revision, forget_at_ms, actual, debt })
+        });
+        let rare = self.rare.as_deref();
+        let extras = match has(EXTRAS) {
+            true => {
+                let estimate = has(ESTIMATED).then(Estimate::default);
+                let (by_gateway, reported) = (has(BY_GATEWAY), has(REPORTED));
+                Some(Arc::new(Extras { key, estimate, by_gateway, reported, ..Extras::default() }))
+            }
+            false => rare.and_then(|rare| rare.extras.clone()),
+        };
+        BookReservation {
+            id,
+            request_digest,
+            hold,
+            generation,
+            tier: TIERS[(flags >> 3 & 3) as usize],
+            state: STATES[(flags & 7) as usize],
+            reserved,
+            reserved_at_ms,
+            reserved_revision,
+            expires_at_ms,
+            grace_ms,
+            operation,
+            started_at_ms,
+            unknown_at_ms,
+            shadow: rare.and_then(|rare| rare.shadow.clone()),
+            ended,
+            extras,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+    use crate::answer::Correction;
+    use crate::record::Subject;
+
+    fn plain() -> BookReservation {
+        let subject = Subject { tenant: "t".parse().unwrap(), user: None, route: "chat".parse().unwrap() };
+        BookReservation {
+            id: ReservationId::from_parts(1_800_000_000_000, 1 << 70),
+            request_digest: [7; 32],
+            hold: Arc::new(Hold::new(subject, Box::default())),
+            generation: 300,
+            tier: Tier::DegradedHeavy,
+            state: State::Reserved,
+            reserved: Amounts::NONE.with(Unit::Requests, 1).with(Unit::Tokens, 4_000).with(Unit::Slots, 1),
+            reserved_at_ms: 1_800_000_000_020,
+            reserved_revision: 1 << 40,
+            expires_at_ms: 1_800_000_060_020,
+            grace_ms: 1_000,
+            operation: None,
+            started_at_ms: 0,
+            unknown_at_ms: 0,
+            shadow: None,
+            ended: None,
+            extras: None,
+        }
+    }
+
+    fn check(row: &BookReservation) -> Packed {
+        let packed = Packed::new(row, 5, &mut Scratch::default());
+        assert_eq!(packed.unpack(), *row);
+        assert_eq!((packed.id(), packed.hash()), (row.id, row.ended.is_none().then_some(5)));
+        packed
+    }
+
+    /// A typical reservation never needs memory outside its row.
+    #[test]
+    fn usual_reservations_fit_into_a_row() {
+        let is_inside = |packed: Packed| matches!(packed.bytes, Bytes::Inside { .. });
+        let mut row = plain();
+        row.reserved.set(Unit::Micros, Some(3_000_000));
+        assert!(is_inside(check(&row)));
+        row.state = State::Started;
+        row.operation = Some(format!("gateway-1/{}", row.id).parse().unwrap());
+        row.started_at_ms = row.reserved_at_ms + 70;
+        row.expires_at_ms = row.started_at_ms + 900_000;
+        assert!(is_inside(check(&row)));
+        row.state = State::Settled;
+        let (at_ms, revision) = (row.started_at_ms + 30_000, row.reserved_revision + 3_000_000);
+        let (forget_at_ms, actual, debt) = (at_ms + 905_000, row.reserved, Amounts::NONE);
+        row.ended = Some(Box::new(ReservationEnd { at_ms, revision, forget_at_ms, actual, debt }));
+        assert!(is_inside(check(&row)));
+    }
+
+    #[test]
+    fn every_value_comes_back() {
+        let (none, most) = (Amounts::NONE, Amounts::NONE.with(Unit::Tokens, u64::MAX).with(Unit::Micros, 0));
+        let key: Option<IdempotencyKey> = Some("k".repeat(128).parse().unwrap());
+        let estimate = |correction| Some(Estimate { correction });
+        let correction = Correction { at_ms: 1, revision: 2, actual: most, debt: none };
+        let actor = Some("ops".parse().unwrap());
+        let extras = [
+            None,
+            Some(Extras::default()),
+            Some(Extras { key: key.clone(), ..Extras::default() }),
+            Some(Extras { key, estimate: estimate(None), ..Extras::default() }),
+            Some(Extras { asked: most, ..Extras::default() }),
+            Some(Extras { by_gateway: true, ..Extras::default() }),
+            Some(Extras { reported: true, ..Extras::default() }),
+            Some(Extras {
+                by_gateway: true,
+                slots_returned: true,
+                settled_as_held: true,
+                ..Extras::default()
+            }),
+            Some(Extras { estimate: estimate(Some(correction)), resolved_by: actor, ..Extras::default() }),
+        ];
+        let shadow = Some(Arc::new(ShadowDecision::Admitted { tier: Tier::DegradedLight }));
+        for (number, extras) in extras.into_iter().enumerate() {
+            for time in [0, 1, 1_800_000_000_000, u64::MAX] {
+                let mut row = BookReservation { extras: extras.clone().map(Arc::new), ..plain() };
+                (row.tier, row.reserved) = (TIERS[number % 3], most);
+                (row.reserved_at_ms, row.reserved_revision, row.grace_ms, row.generation) =
+                    (time, time, time, time);
+                check(&row);
+                (row.started_at_ms, row.unknown_at_ms, row.expires_at_ms) = (time, u64::MAX - time, 9);
+                row.operation = Some("o".repeat(128).parse().unwrap());
+                check(&row);
+                row.shadow = shadow.clone().filter(|_| number % 2 == 0);
+                row.ended = Some(Box::new(ReservationEnd {
+                    at_ms: u64::MAX - time,
+                    revision: time / 2,
+                    forget_at_ms: 0,
+                    actual: none,
+                    debt: most,
+                }));
+                for state in STATES {
+                    row.state = state;
+                    check(&row);
+                }
+            }
+        }
+    }
+}

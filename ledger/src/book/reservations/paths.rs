@@ -1,0 +1,229 @@
+//! Admission paths. A path holds the plan's route and the lineages that apply to one (route, tenant, user, model, region), so
+//! that a reserve finds its accounts with one look-up. Derived, bounded, and valid for one plan only.
+
+use std::sync::Arc;
+
+use smallvec::SmallVec;
+
+use crate::answer::Hold;
+use crate::book::accounts::names::LineageNames;
+use crate::book::plans::generations::PlanVersion;
+use crate::book::store::index_hash::hash_names;
+use crate::cache::prefetch;
+use crate::command::Request;
+use crate::ids::{ModelName, RegionName, RouteName, UserId};
+use crate::limits::{PATHS_AGE_MS_MAX, PATHS_MAX, PATHS_SWEPT_MAX};
+use crate::plan::{Level, Limit};
+use crate::record::{Lane, Subject};
+use crate::unit::Unit;
+
+/// A leg of a path.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct PathLeg {
+    /// Place of the limit in the plan.
+    pub(crate) limit: usize,
+    /// Where the lineage's row was found last, and its number among all rows.
+    pub(crate) found: Option<(u32, u32)>,
+    pub(crate) unit: Unit,
+}
+
+impl PathLeg {
+    /// The slot of the lineage's row; `None`: the book does not have it.
+    pub(crate) fn slot(&self) -> Option<u32> {
+        self.found.map(|(slot, _)| slot)
+    }
+}
+
+/// What a reserve needs to know of the plan.
+#[derive(Clone, Debug)]
+pub(crate) struct Path {
+    generation: u64,
+    /// The route that the request names.
+    asked: RouteName,
+    /// Place of the plan's route.
+    pub(crate) route: usize,
+    pub(crate) subject: Arc<Subject>,
+    pub(crate) model: Option<ModelName>,
+    pub(crate) region: Option<RegionName>,
+    /// The lane that the plan puts the subject in.
+    pub(crate) lane: Lane,
+    /// Sorted by limit id, as the plan's limits are.
+    pub(crate) legs: SmallVec<[PathLeg; 8]>,
+    /// The hold of the last reservation on the path. The next reservation shares it if it holds the same amounts on the same
+    /// accounts. `None` once a leg has another row, because account numbers are unique only within one row.
+    pub(crate) last: Option<Arc<Hold>>,
+}
+
+impl Path {
+    /// The path of a request under a plan; `None`: no route fits.
+    pub(crate) fn of(plan: &PlanVersion, request: &Request) -> Option<Path> {
+        let generation = plan.published.generation;
+        let plan = &plan.published.plan;
+        let route = plan.routes.iter().position(|route| route.matches.matches(request))?;
+        let subject = Arc::new(Subject {
+            tenant: request.tenant.clone(),
+            user: request.user.clone(),
+            route: plan.routes[route].name.clone(),
+        });
+        let lane = plan.routes[route].rollout.lane(&subject.route, &subject.tenant, subject.user.as_ref());
+        let limits = plan.limits.iter().enumerate().filter(|(_, limit)| limit.applies_to(request));
+        let legs =
+            limits.map(|(place, limit)| PathLeg { limit: place, found: None, unit: limit.unit }).collect();
+        let (model, region) = (request.model.clone(), request.region.clone());
+        let asked = request.route.clone();
+        Some(Path { generation, asked, route, subject, model, region, lane, legs, last: None })
+    }
+
+    fn is_for(&self, request: &Request) -> bool {
+        self.subject.user == request.user
+            && self.subject.tenant == request.tenant
+            && self.asked == request.route
+            && self.model == request.model
+            && self.region == request.region
+    }
+
+    /// The names of the lineage of a limit.
+    pub(crate) fn names<'a>(&'a self, limit: &'a Limit) -> LineageNames<'a> {
+        let scope = limit.scope;
+        LineageNames {
+            limit: &limit.id,
+            tenant: (scope.level >= Level::Tenant).then_some(&self.subject.tenant),
+            user: self.subject.user.as_ref().filter(|_| scope.level == Level::User),
+            route: scope.route.then_some(&self.subject.route),
+            model: self.model.as_ref().filter(|_| scope.model),
+            region: self.region.as_ref().filter(|_| scope.region),
+            lane: self.lane,
+        }
+    }
+}
+
+/// A cache slot for a path. It has the fields needed to search and to grow the cache, so that these operations read no other
+/// memory.
+#[derive(Debug, Default)]
+struct CacheSlot {
+    hash: u64,
+    used_ms: u64,
+    /// `None`: the slot is empty, or a reserve has borrowed the path.
+    path: Option<Box<Path>>,
+}
+
+/// The number of slots in which a path with a given hash can be stored.
+const WAYS: usize = 4;
+
+/// A cache of paths. A new path replaces the least recently used path among its possible slots. So the cache is never cleared as
+/// a whole.
+#[derive(Debug, Default)]
+pub(crate) struct Paths {
+    now_ms: u64,
+    /// The length is a power of two.
+    places: Vec<CacheSlot>,
+    /// Where the search for old paths continues, and until when it has searched, ms.
+    swept: usize,
+    swept_ms: u64,
+}
+
+impl Paths {
+    /// Drops paths that nobody asks for any more: it looks at all places once in [`PATHS_AGE_MS_MAX`].
+    pub(crate) fn age(&mut self, now_ms: u64) {
+        self.now_ms = now_ms;
+        let passed_ms = (now_ms - self.swept_ms).min(PATHS_AGE_MS_MAX);
+        let due = (self.places.len() as u64 * passed_ms / PATHS_AGE_MS_MAX) as usize;
+        if due == 0 && !self.places.is_empty() {
+            return;
+        }
+        self.swept_ms = now_ms;
+        for _ in 0..due.min(PATHS_SWEPT_MAX) {
+            self.swept = (self.swept + 1) % self.places.len();
+            let place = &mut self.places[self.swept];
+            if place.used_ms.saturating_add(PATHS_AGE_MS_MAX) <= now_ms {
+                place.path = None;
+            }
+        }
+    }
+
+    /// Lends the path of a request; give it back with [`Paths::give_back`]. `None`: no route fits.
+    pub(crate) fn lend(&mut self, plan: &PlanVersion, request: &Request) -> Option<(usize, Box<Path>)> {
+        let hash = hash_request(request);
+        let known = self.ways(hash).find(|at| {
+            let place = &self.places[*at];
+            place.hash == hash && place.path.as_ref().is_some_and(|path| path.is_for(request))
+        });
+        if let Some(at) = known {
+            let place = &mut self.places[at];
+            place.used_ms = self.now_ms;
+            let path = place.path.take()?;
+            if path.generation == plan.published.generation {
+                return Some((at, path));
+            }
+        }
+        let path = Path::of(plan, request)?;
+        let at = known.unwrap_or_else(|| self.make_room(hash));
+        self.places[at] = CacheSlot { hash, used_ms: self.now_ms, path: None };
+        Some((at, Box::new(path)))
+    }
+
+    /// Begins to load the slots of a hash into the processor's cache.
+    #[inline]
+    pub(crate) fn prefetch(&self, hash: u64) {
+        prefetch(&self.places[self.ways(hash)]);
+    }
+
+    /// The path that a request with this hash probably has.
+    #[inline]
+    pub(crate) fn guess(&self, hash: u64) -> Option<&Path> {
+        self.places[self.ways(hash)].iter().find(|place| place.hash == hash)?.path.as_deref()
+    }
+
+    /// The path that a new one with this hash probably replaces.
+    pub(crate) fn next_to_go(&self, hash: u64) -> Option<&Path> {
+        self.places[self.ways(hash)].iter().min_by_key(|place| place.used_ms)?.path.as_deref()
+    }
+
+    pub(crate) fn give_back(&mut self, at: usize, path: Box<Path>) {
+        self.places[at].path = Some(path);
+    }
+
+    /// The places that a path with this hash can be in.
+    fn ways(&self, hash: u64) -> std::ops::Range<usize> {
+        let sets = self.places.len() / WAYS;
+        let first = if sets == 0 { 0 } else { (hash as usize & (sets - 1)) * WAYS };
+        first..first + WAYS.min(self.places.len())
+    }
+
+    /// Finds a slot for a new path. If all its possible slots are taken, the cache doubles, up to `PATHS_MAX`.
+    fn make_room(&mut self, hash: u64) -> usize {
+        loop {
+            let vacant = self.ways(hash).find(|at| self.places[*at].path.is_none());
+            if let Some(at) = vacant {
+                return at;
+            }
+            if self.places.len() >= PATHS_MAX {
+                let oldest = self.ways(hash).min_by_key(|at| self.places[*at].used_ms);
+                return oldest.unwrap_or(0);
+            }
+            self.double();
+        }
+    }
+
+    fn double(&mut self) {
+        let places = (2 * self.places.len()).max(WAYS);
+        let before = std::mem::take(&mut self.places);
+        self.places.resize_with(places, CacheSlot::default);
+        for place in before.into_iter().filter(|place| place.path.is_some()) {
+            // Paths that share a set of new slots also shared a set of old slots, so there is room.
+            if let Some(at) = self.ways(place.hash).find(|at| self.places[*at].path.is_none()) {
+                self.places[at] = place;
+            }
+        }
+    }
+}
+
+pub(crate) fn hash_request(request: &Request) -> u64 {
+    hash_names(&[
+        Some(request.tenant.as_str()),
+        request.user.as_ref().map(UserId::as_str),
+        Some(request.route.as_str()),
+        request.model.as_ref().map(ModelName::as_str),
+        request.region.as_ref().map(RegionName::as_str),
+    ])
+}

@@ -1,0 +1,157 @@
+//! Snapshots: a book frozen at a revision. It shares its rows with the running book.
+
+mod new_cluster;
+mod restore;
+pub(super) mod retained;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use crate::adjust::AdjustmentRow;
+use crate::book::plans::generations::PlanVersion;
+use crate::book::reservations::ReservationsSnapshot;
+use crate::book::reservations::shadow::Shadows;
+use crate::book::store::derived::Tally;
+use crate::book::store::shared_map::SharedMap;
+use crate::book::store::table::TableSnapshot;
+use crate::book::traffic::Traffic;
+use crate::book::{Book, LINEAGES_PER_LEAF};
+use crate::credential::CredentialRow;
+use crate::dispute::Dispute;
+use crate::event::{Event, Statement};
+use crate::ids::{AdjustmentId, CredentialId, GatewayName, ReservationId, TenantId};
+use crate::member::RetiredMember;
+use crate::plan::Calendar;
+use crate::query::TenantVersion;
+use crate::record::{CalendarRow, ClosedAccount, Freeze, FreezeScope, Header, Lineage, Record, Tombstone};
+use crate::shard::{GatewayRow, Shard, ShardKeyId, ShardKeyRow};
+use crate::webhook::WebhookRow;
+
+/// A book frozen at a revision.
+#[derive(Clone, Debug)]
+pub struct BookSnapshot {
+    pub(super) header: Header,
+    pub(super) plans: Vec<Arc<PlanVersion>>,
+    pub(super) tenants: SharedMap<TenantId, Vec<TenantVersion>>,
+    pub(super) calendars: BTreeMap<Arc<Calendar>, Arc<Vec<u64>>>,
+    pub(super) lineages: TableSnapshot<Lineage, LINEAGES_PER_LEAF>,
+    pub(super) closed: TableSnapshot<ClosedAccount>,
+    pub(super) reservations: ReservationsSnapshot,
+    pub(super) tombstones: TableSnapshot<Tombstone>,
+    pub(super) freezes: SharedMap<FreezeScope, Freeze>,
+    pub(super) disputes: SharedMap<ReservationId, Dispute>,
+    pub(super) shadows: Arc<Shadows>,
+    pub(super) adjustments: SharedMap<AdjustmentId, AdjustmentRow>,
+    pub(super) webhooks: SharedMap<TenantId, WebhookRow>,
+    pub(super) credentials: SharedMap<CredentialId, CredentialRow>,
+    pub(super) gateways: SharedMap<GatewayName, GatewayRow>,
+    pub(super) shard_keys: Arc<BTreeMap<ShardKeyId, ShardKeyRow>>,
+    pub(super) shards: TableSnapshot<Shard>,
+    pub(super) traffic: Traffic,
+    pub(super) retired: Arc<BTreeMap<u128, RetiredMember>>,
+    pub(super) events: VecDeque<Arc<Event>>,
+    pub(super) statements: SharedMap<u64, Arc<Statement>>,
+    pub(super) tally: Tally,
+}
+
+impl Book {
+    /// Freezes the book as it is. Copies no rows of its tables, so it takes hardly longer for a larger book. Call it between entries.
+    /// The book's content does not change; its tables only share their rows from now on.
+    pub fn snapshot(&mut self) -> BookSnapshot {
+        let mut snapshot = BookSnapshot {
+            header: self.header.clone(),
+            plans: self.generations.plans.clone(),
+            tenants: self.generations.tenants.clone(),
+            calendars: self.calendars.rows.clone(),
+            lineages: self.lineages.snapshot(),
+            closed: self.closed.snapshot(),
+            reservations: self.reservations.snapshot(),
+            tombstones: self.tombstones.snapshot(),
+            freezes: self.freezes.clone(),
+            disputes: self.disputes.clone(),
+            shadows: Arc::clone(&self.shadows),
+            adjustments: self.adjustments.clone(),
+            webhooks: self.webhooks.clone(),
+            credentials: self.credentials.clone(),
+            gateways: self.gateways.clone(),
+            shard_keys: Arc::clone(&self.shard_keys),
+            shards: self.shards.snapshot(),
+            traffic: self.traffic.clone(),
+            retired: Arc::clone(&self.retired),
+            events: self.events.clone(),
+            statements: self.statements.rows().clone(),
+            tally: self.derived.tally.clone(),
+        };
+        snapshot.header.digest = self.digest();
+        snapshot.header.records = snapshot.count();
+        snapshot
+    }
+}
+
+impl BookSnapshot {
+    /// The header.
+    pub fn header(&self) -> &Header {
+        &self.header
+    }
+
+    /// The number of records without the header.
+    fn count(&self) -> u64 {
+        let small = self.plans.len() + self.calendars.len() + self.freezes.len() + self.disputes.len();
+        let small = small + self.shadows.len() + self.adjustments.len() + self.webhooks.len();
+        let small = small + self.credentials.len() + self.events.len() + self.statements.len();
+        let small = small + self.gateways.len() + self.shard_keys.len() + self.shards.len();
+        let small = small + self.traffic.records() + self.retired.len();
+        let versions: usize = self.tenants.values().map(Vec::len).sum();
+        let rows = self.lineages.len() + self.closed.len() + self.tombstones.len();
+        (small + versions + rows + self.reservations.all().len()) as u64
+    }
+
+    /// All records, the header first.
+    pub fn records(&self) -> impl Iterator<Item = Record> + '_ {
+        let plans = self.plans.iter().map(|plan| Record::Plan(plan.published.clone()));
+        let tenants = self.tenants.values().flatten().map(|version| Record::Tenant(version.clone()));
+        let calendars = self.calendars.iter().map(|(calendar, bounds_ms)| {
+            Record::Calendar(CalendarRow { calendar: Arc::clone(calendar), bounds_ms: bounds_ms.to_vec() })
+        });
+        let lineages = self.lineages.iter().map(|(slot, row)| Record::Lineage(slot, Box::new(row.clone())));
+        let closed = self.closed.iter().map(|(slot, row)| Record::ClosedAccount(slot, Box::new(row.clone())));
+        let reservations =
+            self.reservations.all().records().map(|(slot, row)| Record::Reservation(slot, row));
+        let tombstones = self.tombstones.iter().map(|(slot, row)| Record::Tombstone(slot, row.clone()));
+        let freezes = self.freezes.values().map(|freeze| Record::Freeze(freeze.clone()));
+        let shadows = self.shadows.values().map(|counts| Record::Shadow(counts.clone()));
+        let adjustments = self.adjustments.values().map(|row| Record::Adjustment(row.clone()));
+        let webhooks = self.webhooks.values().map(|row| Record::Webhook(row.clone()));
+        let credentials = self.credentials.values().map(|row| Record::Credential(row.clone()));
+        let gateways = self.gateways.values().map(|row| Record::Gateway(row.clone()));
+        let shard_keys = self.shard_keys.values().map(|row| Record::ShardKey(row.clone()));
+        let shards = self.shards.iter().map(|(slot, row)| Record::Shard(slot, Box::new(row.clone())));
+        let hours = self.traffic.hours.values().map(|hour| Record::TrafficHour(Arc::clone(hour)));
+        let reporters = self.traffic.reporters.values().map(|row| Record::TrafficReporter(row.clone()));
+        let retired = self.retired.values().map(|row| Record::RetiredMember(*row));
+        let statements = self.statements.values().map(|statement| Record::Statement(Arc::clone(statement)));
+        let events = self.events.iter().map(|event| Record::Event(Arc::clone(event)));
+        std::iter::once(Record::Header(self.header.clone()))
+            .chain(plans)
+            .chain(tenants)
+            .chain(calendars)
+            .chain(lineages)
+            .chain(closed)
+            .chain(reservations)
+            .chain(tombstones)
+            .chain(freezes)
+            .chain(self.disputes.values().map(|row| Record::Dispute(row.clone())))
+            .chain(shadows)
+            .chain(adjustments)
+            .chain(webhooks)
+            .chain(credentials)
+            .chain(gateways)
+            .chain(shard_keys)
+            .chain(shards)
+            .chain(hours)
+            .chain(reporters)
+            .chain(retired)
+            .chain(statements)
+            .chain(events)
+    }
+}

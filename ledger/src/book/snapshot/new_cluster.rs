@@ -1,0 +1,99 @@
+//! The first book of a new cluster that begins with a backup of another one.
+
+use std::sync::Arc;
+
+use crate::book::Book;
+use crate::book::events::hash_event;
+use crate::credential::SecretHash;
+use crate::limits::{ID_AHEAD_MS, NUMBERS_PER_MS_MAX};
+use crate::shard::{GatewayRow, ShardHolder, ShardState};
+use crate::webhook::WebhookRow;
+
+/// A hash that matches no secret.
+const NOBODY: SecretHash = SecretHash([0; 32]);
+
+/// A restore skips the revisions and event numbers of at least this much time, ms.
+const LEFT_OUT_MS_MIN: u64 = 1_000;
+
+impl Book {
+    /// The name of [`Book::begin_new_cluster`] in earlier releases.
+    #[doc(hidden)]
+    pub fn begin_anew(&mut self, now_ms: u64) {
+        self.begin_new_cluster(now_ms);
+    }
+
+    /// Makes the book of a backup the first one of a new cluster. `now_ms` is the time of the restore.
+    ///
+    /// The old cluster kept running after the backup, and this book does not know what that cluster did. These changes keep the
+    /// new cluster from repeating or continuing that work:
+    ///
+    /// - The id floor is later than every id that the old cluster can have admitted.
+    /// - Revisions and event numbers continue after all that the old cluster can have used. Whoever follows events from an old
+    ///   number is told that these events are gone.
+    /// - Gateways have to register again. Nobody can extend or close the shards that they have. These are lost with the next
+    ///   entry: all of them counts as used.
+    /// - The keys of the old members no longer sign shards.
+    /// - The ids of members that the old cluster removed are free again.
+    pub fn begin_new_cluster(&mut self, now_ms: u64) {
+        let now_ms = now_ms.max(self.header.clock_ms);
+        let floor_ms = now_ms.saturating_add(ID_AHEAD_MS).saturating_add(1);
+        self.header.id_floor_ms = self.header.id_floor_ms.max(floor_ms);
+        // A book without a command gets its rules version with the first one, so its revision has to stay 0.
+        if self.header.revision > 0 {
+            let passed_ms = (now_ms - self.header.clock_ms).max(LEFT_OUT_MS_MIN);
+            self.leave_out_numbers(passed_ms.saturating_mul(NUMBERS_PER_MS_MAX));
+        }
+        self.fence_gateways();
+        let keys = std::mem::take(&mut self.shard_keys);
+        for row in keys.values() {
+            self.small_sum = self.small_sum.wrapping_sub(row.hash());
+        }
+        for row in std::mem::take(&mut self.retired).values() {
+            self.small_sum = self.small_sum.wrapping_sub(row.hash());
+        }
+        self.end_entry();
+    }
+
+    /// Skips this many revisions and event numbers. The events that are kept get later numbers, since numbers have no gaps.
+    fn leave_out_numbers(&mut self, count: u64) {
+        self.header.revision = self.header.revision.saturating_add(count);
+        self.header.event_sequence = self.header.event_sequence.saturating_add(count);
+        let mut sum = self.small_sum;
+        for kept in &mut self.events {
+            sum = sum.wrapping_sub(hash_event(kept));
+            let event = Arc::make_mut(kept);
+            event.sequence = event.sequence.saturating_add(count);
+            sum = sum.wrapping_add(hash_event(event));
+        }
+        let webhooks: Vec<WebhookRow> = self.webhooks.values().cloned().collect();
+        for mut webhook in webhooks {
+            sum = sum.wrapping_sub(webhook.hash());
+            webhook.cursor = webhook.cursor.saturating_add(count);
+            sum = sum.wrapping_add(webhook.hash());
+            self.webhooks.insert(webhook.tenant.clone(), webhook);
+        }
+        self.small_sum = sum;
+    }
+
+    /// Revokes the registration and the open shards of every gateway process.
+    fn fence_gateways(&mut self) {
+        let registered: Vec<GatewayRow> = self.gateways.values().cloned().collect();
+        for row in registered {
+            self.put_gateway(GatewayRow { boot: NOBODY, ..row });
+        }
+        let open = self.shards.iter().filter(|(_, row)| row.state.is_open() && row.holder.is_lent());
+        let open: Vec<u32> = open.map(|(slot, _)| slot).collect();
+        for slot in open {
+            self.derived.shards.leave(slot, self.shards.get(slot));
+            // The holder of a row never changes, so the row is replaced by a new one.
+            let mut row = self.shards.remove(slot);
+            if let ShardHolder::Gateway { boot, .. } = &mut row.holder {
+                *boot = NOBODY;
+            }
+            row.state = ShardState::Expired;
+            row.lost_at_ms = self.header.clock_ms;
+            self.shards.insert_at(slot, row);
+            self.derived.shards.enter(slot, self.shards.get(slot));
+        }
+    }
+}

@@ -1,0 +1,366 @@
+//! Restoring a book from the records of a snapshot.
+
+use std::sync::Arc;
+
+use hashbrown::HashTable;
+use smallvec::SmallVec;
+
+use crate::adjust::AdjustmentRow;
+use crate::answer::Hold;
+
+use crate::book::accounts::statements::hash_statement;
+use crate::book::reservations::shadow::hash_shadow;
+use crate::book::store::hashing::{hash_calendar, hash_freeze, hash_plan, hash_tenant};
+use crate::book::store::index_hash::hash_names;
+use crate::book::{Book, BookReservation, Counted, Found, Kept, can_share};
+use crate::credential::CredentialRow;
+use crate::dispute::Dispute;
+use crate::ids::UserId;
+use crate::member::RetiredMember;
+use crate::query::{PublishedPlan, TenantVersion};
+use crate::record::{CalendarRow, ClosedAccount, Freeze, Header, Lineage, Record, RestoreError};
+use crate::record::{ReservationRow, Subject, Tombstone};
+use crate::rules::RULES_VERSION_MAX;
+use crate::shadow::ShadowCounts;
+use crate::shard::{GatewayRow, Shard, ShardKeyRow};
+use crate::traffic::{TrafficHour, TrafficReporter};
+use crate::webhook::WebhookRow;
+
+/// A book that is being restored.
+#[derive(Default)]
+struct Restoring {
+    book: Book,
+    /// The last hold of each subject. Reservations share subjects and holds, as in the book that was saved.
+    holds: HashTable<Arc<Hold>>,
+}
+
+impl Book {
+    /// Restores a book from the records of a snapshot. It has the digest of the book that the snapshot was made of.
+    pub fn restore(records: impl Iterator<Item = Record>) -> Result<Book, RestoreError> {
+        let mut records = records;
+        let Some(Record::Header(header)) = records.next() else { return Err(RestoreError::Header) };
+        if header.rules_version > RULES_VERSION_MAX {
+            return Err(RestoreError::RulesVersion(header.rules_version));
+        }
+        let mut restoring = Restoring::default();
+        let mut found: u64 = 0;
+        for record in records {
+            found += 1;
+            restoring.add(record)?;
+        }
+        restoring.finish(header, found)
+    }
+}
+
+fn hash_subject(Subject { tenant, user, route }: &Subject) -> u64 {
+    hash_names(&[Some(tenant.as_str()), user.as_ref().map(UserId::as_str), Some(route.as_str())])
+}
+
+impl Restoring {
+    fn add(&mut self, record: Record) -> Result<(), RestoreError> {
+        match record {
+            Record::Header(_) => Err(RestoreError::Header),
+            Record::Plan(plan) => self.add_plan(plan),
+            Record::Tenant(version) => self.add_tenant(version),
+            Record::Calendar(row) => self.add_calendar(row),
+            Record::Lineage(slot, row) => self.add_lineage(slot, *row),
+            Record::ClosedAccount(slot, row) => self.add_closed(slot, *row),
+            Record::Reservation(slot, row) => self.add_reservation(slot, row),
+            Record::Tombstone(slot, row) => self.add_tombstone(slot, row),
+            Record::Freeze(freeze) => self.add_freeze(freeze),
+            Record::Dispute(row) => self.add_dispute(row),
+            Record::Shadow(counts) => self.add_shadow(counts),
+            Record::Adjustment(row) => self.add_adjustment(row),
+            Record::Webhook(row) => self.add_webhook(row),
+            Record::Credential(row) => self.add_credential(row),
+            Record::Gateway(row) => self.add_gateway(row),
+            Record::ShardKey(row) => self.add_shard_key(row),
+            Record::Shard(slot, row) => self.add_shard(slot, *row),
+            Record::TrafficHour(hour) => self.add_traffic_hour(hour),
+            Record::TrafficReporter(row) => self.add_reporter(row),
+            Record::RetiredMember(row) => self.add_retired(row),
+            Record::Statement(statement) => {
+                self.sum(hash_statement(&statement));
+                self.book.statements.push(statement);
+                Ok(())
+            }
+            Record::Event(event) => {
+                self.book.keep_event(event);
+                Ok(())
+            }
+        }
+    }
+
+    fn sum(&mut self, hash: u128) {
+        self.book.small_sum = self.book.small_sum.wrapping_add(hash);
+    }
+
+    fn add_plan(&mut self, plan: PublishedPlan) -> Result<(), RestoreError> {
+        let last = self.book.generations.plan().map_or(0, |known| known.published.generation);
+        if plan.generation <= last {
+            return Err(RestoreError::Duplicate(format!("plan generation {}", plan.generation)));
+        }
+        self.sum(hash_plan(&plan));
+        self.book.generations.push_plan(plan);
+        Ok(())
+    }
+
+    fn add_tenant(&mut self, version: TenantVersion) -> Result<(), RestoreError> {
+        let versions = self.book.generations.tenants.get(&version.tenant);
+        let last = versions.and_then(|versions| versions.last()).map_or(0, |known| known.generation);
+        if version.generation <= last {
+            let what = format!("tenant {} generation {}", version.tenant, version.generation);
+            return Err(RestoreError::Duplicate(what));
+        }
+        self.sum(hash_tenant(&version));
+        self.book.generations.push_tenant(version);
+        Ok(())
+    }
+
+    fn add_calendar(&mut self, row: CalendarRow) -> Result<(), RestoreError> {
+        self.sum(hash_calendar(&row.calendar, &row.bounds_ms));
+        let what = row.calendar.to_string();
+        match self.book.calendars.rows.insert(row.calendar, Arc::new(row.bounds_ms)) {
+            Some(_) => Err(RestoreError::Duplicate(format!("calendar {what}"))),
+            None => Ok(()),
+        }
+    }
+
+    fn add_lineage(&mut self, slot: u32, row: Lineage) -> Result<(), RestoreError> {
+        let book = &mut self.book;
+        if book.derived.find_lineage(&book.lineages, row.key.as_ref().into()).is_some() {
+            return Err(RestoreError::Duplicate(format!("lineage {}", row.key)));
+        }
+        let tally = &mut book.derived.tally;
+        tally.held_on_accounts[row.unit as usize] += row.current.columns.reserved;
+        tally.indebted += u64::from(row.debt > 0);
+        if let Some(drop_at_ms) = row.drop_at_ms {
+            book.derived.lineage_timers.schedule(drop_at_ms, slot, slot, |slot| slot);
+        }
+        if !book.lineages.insert_at(slot, row) {
+            return Err(RestoreError::Duplicate(format!("lineage slot {slot}")));
+        }
+        book.enter_lineage(slot);
+        book.count_account(slot, Counted::In);
+        Ok(())
+    }
+
+    fn add_closed(&mut self, slot: u32, row: ClosedAccount) -> Result<(), RestoreError> {
+        let book = &mut self.book;
+        let of_lineage = row.lineage;
+        let what = format!("account {} of lineage {}", row.account.number, row.lineage);
+        let Some(lineage) = book.lineages.find(row.lineage) else { return Err(RestoreError::Dangling(what)) };
+        let known = book.derived.closed_slot(row.lineage, row.account.number);
+        if known.is_some() || lineage.current.number == row.account.number {
+            return Err(RestoreError::Duplicate(what));
+        }
+        book.derived.tally.held_on_accounts[lineage.unit as usize] += row.account.columns.reserved;
+        if !book.closed.insert_at(slot, row) {
+            return Err(RestoreError::Duplicate(format!("closed account slot {slot}")));
+        }
+        book.derived.add_closed(book.closed.get(slot), slot);
+        book.count_account(of_lineage, Counted::In);
+        Ok(())
+    }
+
+    fn add_reservation(&mut self, slot: u32, row: ReservationRow) -> Result<(), RestoreError> {
+        let id = row.id;
+        self.check_new_id(id)?;
+        self.check_new_key(&row)?;
+        if !row.legs.iter().all(|leg| self.has_account(leg.lineage, leg.account)) {
+            return Err(RestoreError::Dangling(format!("reservation {id}")));
+        }
+        let hold = self.share_hold(&row);
+        let row = BookReservation::of(row, hold);
+        let book = &mut self.book;
+        for leg in row.held_legs().iter().filter(|_| row.ended.is_none()) {
+            book.derived.tally.held_by_legs[book.lineages.get(leg.lineage).unit as usize] +=
+                u128::from(leg.amount);
+            book.derived.sums.hold(book.lineages.tag(leg.lineage), leg.amount);
+        }
+        book.derived.tally.enter(row.state);
+        book.derived.shares.count_reservation(&row, Counted::In);
+        book.derived.sums.enter(&row);
+        if row.unknown_at_ms != 0 && row.ended.is_none() {
+            book.enter_unknown(&row);
+        }
+        if !book.reservations.insert_at(slot, &row) {
+            return Err(RestoreError::Duplicate(format!("reservation slot {slot}")));
+        }
+        book.derived.add_id(id, Found::Reservation(slot));
+        book.derived.keys.add(&row, slot);
+        book.schedule_reservation(slot, &row);
+        Ok(())
+    }
+
+    fn has_account(&self, lineage: u32, account: u32) -> bool {
+        let is_current = self.book.lineages.find(lineage).is_some_and(|row| row.current.number == account);
+        is_current || self.book.derived.closed_slot(lineage, account).is_some()
+    }
+
+    fn add_dispute(&mut self, row: Dispute) -> Result<(), RestoreError> {
+        let what = format!("dispute {}", row.id);
+        if !row.legs.iter().all(|leg| self.has_account(leg.lineage, leg.account)) {
+            return Err(RestoreError::Dangling(what));
+        }
+        if self.book.disputes.contains_key(&row.id) {
+            return Err(RestoreError::Duplicate(what));
+        }
+        self.book.put_dispute(row);
+        Ok(())
+    }
+
+    fn share_hold(&mut self, row: &ReservationRow) -> Arc<Hold> {
+        let new = |subject: &Arc<Subject>| Arc::new(self.book.hold(subject, SmallVec::from_slice(&row.legs)));
+        let is_same = |known: &Arc<Hold>| known.subject == row.subject;
+        let found =
+            self.holds.entry(hash_subject(&row.subject), is_same, |known| hash_subject(&known.subject));
+        let last = found.or_insert_with(|| new(&row.subject)).into_mut();
+        if !can_share(last, row.shadow.is_some(), &row.legs) {
+            *last = new(&last.subject);
+        }
+        Arc::clone(last)
+    }
+
+    fn add_tombstone(&mut self, slot: u32, row: Tombstone) -> Result<(), RestoreError> {
+        self.check_new_id(row.id)?;
+        let book = &mut self.book;
+        if !book.tombstones.insert_at(slot, row) {
+            return Err(RestoreError::Duplicate(format!("tombstone slot {slot}")));
+        }
+        book.enter_tombstone(slot);
+        Ok(())
+    }
+
+    fn check_new_id(&self, id: crate::ids::ReservationId) -> Result<(), RestoreError> {
+        match self.book.find(id) {
+            Some(_) => Err(RestoreError::Duplicate(format!("reservation {id}"))),
+            None => Ok(()),
+        }
+    }
+
+    fn check_new_key(&self, row: &ReservationRow) -> Result<(), RestoreError> {
+        let Some(key) = row.extras.as_ref().and_then(|extras| extras.key.as_ref()) else { return Ok(()) };
+        match self.book.derived.keys.find(&self.book.reservations, &row.subject.tenant, key) {
+            Some(_) => Err(RestoreError::Duplicate(format!("key {key} of {}", row.subject.tenant))),
+            None => Ok(()),
+        }
+    }
+
+    fn add_freeze(&mut self, freeze: Freeze) -> Result<(), RestoreError> {
+        self.sum(hash_freeze(&freeze));
+        self.book.derived.shares.count(Some(&freeze.scope.tenant), Kept::Freeze, Counted::In);
+        let what = format!("freeze of {}", freeze.scope);
+        match self.book.freezes.insert(freeze.scope.clone(), freeze) {
+            Some(_) => Err(RestoreError::Duplicate(what)),
+            None => Ok(()),
+        }
+    }
+
+    fn add_shadow(&mut self, counts: ShadowCounts) -> Result<(), RestoreError> {
+        self.sum(hash_shadow(&counts));
+        let what = format!("shadow counts of {}", counts.route);
+        match Arc::make_mut(&mut self.book.shadows).insert(counts.route.clone(), counts) {
+            Some(_) => Err(RestoreError::Duplicate(what)),
+            None => Ok(()),
+        }
+    }
+
+    fn add_adjustment(&mut self, row: AdjustmentRow) -> Result<(), RestoreError> {
+        let id = row.receipt.command.id;
+        match self.book.keep_adjustment(row) {
+            true => Ok(()),
+            false => Err(RestoreError::Duplicate(format!("adjustment {id}"))),
+        }
+    }
+
+    fn add_webhook(&mut self, row: WebhookRow) -> Result<(), RestoreError> {
+        self.sum(row.hash());
+        let what = format!("webhook of {}", row.tenant);
+        match self.book.webhooks.insert(row.tenant.clone(), row) {
+            Some(_) => Err(RestoreError::Duplicate(what)),
+            None => Ok(()),
+        }
+    }
+
+    fn add_credential(&mut self, row: CredentialRow) -> Result<(), RestoreError> {
+        self.sum(row.hash());
+        let (id, what) = (row.id.clone(), format!("credential {}", row.id));
+        let same_secret = self.book.derived.secrets.insert(row.credential.secret_hash, id.clone());
+        match (same_secret, self.book.credentials.insert(id, row)) {
+            (None, None) => Ok(()),
+            _ => Err(RestoreError::Duplicate(what)),
+        }
+    }
+
+    fn add_gateway(&mut self, row: GatewayRow) -> Result<(), RestoreError> {
+        if self.book.gateways.contains_key(&row.name) {
+            return Err(RestoreError::Duplicate(format!("gateway {}", row.name)));
+        }
+        self.book.put_gateway(row);
+        Ok(())
+    }
+
+    fn add_shard_key(&mut self, row: ShardKeyRow) -> Result<(), RestoreError> {
+        self.sum(row.hash());
+        let what = format!("shard key {}", row.id);
+        match Arc::make_mut(&mut self.book.shard_keys).insert(row.id, row) {
+            Some(_) => Err(RestoreError::Duplicate(what)),
+            None => Ok(()),
+        }
+    }
+
+    fn add_shard(&mut self, slot: u32, row: Shard) -> Result<(), RestoreError> {
+        let id = row.id;
+        if !row.legs.iter().all(|leg| self.has_account(leg.lineage, leg.account)) {
+            return Err(RestoreError::Dangling(format!("shard {id}")));
+        }
+        let book = &mut self.book;
+        if book.shard(id).is_some() || !book.shards.insert_at(slot, row) {
+            return Err(RestoreError::Duplicate(format!("shard {id}")));
+        }
+        book.derived.shards.enter(slot, book.shards.get(slot));
+        Ok(())
+    }
+
+    fn add_traffic_hour(&mut self, hour: Arc<TrafficHour>) -> Result<(), RestoreError> {
+        self.sum(hour.hash());
+        let start_ms = hour.start_ms;
+        match self.book.traffic.hours.insert(start_ms, hour) {
+            Some(_) => Err(RestoreError::Duplicate(format!("traffic of the hour from {start_ms} ms"))),
+            None => Ok(()),
+        }
+    }
+
+    fn add_reporter(&mut self, row: TrafficReporter) -> Result<(), RestoreError> {
+        if self.book.last_report_of(&row.gateway).is_some() {
+            return Err(RestoreError::Duplicate(format!("traffic reporter {}", row.gateway)));
+        }
+        self.book.put_reporter(row);
+        Ok(())
+    }
+
+    fn add_retired(&mut self, row: RetiredMember) -> Result<(), RestoreError> {
+        match self.book.keep_retired(row) {
+            true => Ok(()),
+            false => Err(RestoreError::Duplicate(format!("removed member {}", row.node_id))),
+        }
+    }
+
+    fn finish(self, header: Header, found: u64) -> Result<Book, RestoreError> {
+        let mut book = self.book;
+        if header.records != found {
+            return Err(RestoreError::Records { announced: header.records, found });
+        }
+        book.generations.forget_neighbours();
+        let announced = header.digest;
+        book.header = Header { digest: 0, records: 0, ..header };
+        book.find_wakes();
+        book.find_formative_plans();
+        book.end_entry();
+        match book.digest() {
+            found if found == announced => Ok(book),
+            found => Err(RestoreError::Digest { announced, found }),
+        }
+    }
+}

@@ -1,0 +1,272 @@
+//! Indexes, timers and sums that follow from the rows. They are in no snapshot and not in the digest; a restore builds them
+//! again.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use crate::answer::State;
+use crate::book::accounts::debts::Debts;
+use crate::book::accounts::lineage::Sink;
+use crate::book::accounts::names::LineageNames;
+use crate::book::accounts::openings::Openings;
+use crate::book::check::Touched;
+use crate::book::expiry::timers::Timers;
+use crate::book::expiry::wakes::Wakes;
+use crate::book::neighbours::{DisputeIndex, Shares};
+use crate::book::reservations::Reservations;
+use crate::book::reservations::keys::Keys;
+use crate::book::reservations::paths::Paths;
+use crate::book::reservations::sums::Sums;
+use crate::book::shards::ShardIndex;
+use crate::book::store::bytes::RowBytes;
+use crate::book::store::id_index::IdIndex;
+use crate::book::store::index::Index;
+use crate::book::store::index_hash::hash_names;
+use crate::book::store::table::Table;
+use crate::book::{BookReservation, Lineages};
+use crate::credential::SecretHash;
+use crate::event::Effect;
+use crate::ids::{AdjustmentId, CredentialId, ReservationId, TenantId, UserId};
+use crate::record::{ClosedAccount, LineageKey, Tombstone};
+
+/// What a reservation id belongs to, with its slot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Found {
+    Reservation(u32),
+    Tombstone(u32),
+}
+
+/// How many reservations are in each stored state, and the sums that C4 compares.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Tally {
+    pub(crate) reserved: u64,
+    pub(crate) started: u64,
+    pub(crate) unknown: u64,
+    pub(crate) ended: u64,
+    /// Lineages in debt.
+    pub(crate) indebted: u64,
+    /// Accounts of the shadow lane, open and closed.
+    pub(crate) shadow_accounts: usize,
+    /// Per unit: `reserved` over all accounts.
+    pub(crate) held_on_accounts: [u128; 4],
+    /// Per unit: legs of open reservations.
+    pub(crate) held_by_legs: [u128; 4],
+}
+
+impl Tally {
+    pub(crate) fn open(&self) -> u64 {
+        self.reserved + self.started + self.unknown
+    }
+
+    pub(crate) fn enter(&mut self, state: State) {
+        *self.of(state) += 1;
+    }
+
+    pub(crate) fn leave(&mut self, state: State) {
+        *self.of(state) -= 1;
+    }
+
+    fn of(&mut self, state: State) -> &mut u64 {
+        match state {
+            State::Reserved | State::Expiring => &mut self.reserved,
+            State::Started => &mut self.started,
+            State::UsageUnknown => &mut self.unknown,
+            State::Expired | State::Released | State::Settled | State::SettledWithDebt => &mut self.ended,
+        }
+    }
+}
+
+/// Timer work done for the entry that was begun.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct TimerWork {
+    pub(crate) expired: u32,
+    pub(crate) unknown: u32,
+    pub(crate) forgotten: u32,
+    /// Lineages that the beginning of the entry has checked for dropping.
+    pub(crate) checked: usize,
+    /// Whether the entry left due timers of reservations, and due lineages.
+    pub(crate) left_reservations: bool,
+    pub(crate) left_lineages: bool,
+}
+
+/// Rows that the commands of the running entry have added.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct NewRows {
+    pub(crate) reservations: usize,
+    pub(crate) lineages: usize,
+}
+
+/// A place in the id index with this bit is the slot of a tombstone.
+const TOMBSTONE: u32 = 1 << 31;
+
+#[derive(Debug, Default)]
+pub(crate) struct Derived {
+    ids: IdIndex,
+    pub(crate) keys: Keys,
+    lineages: Index,
+    /// (hash of limit and subject, slot) of the lineages that are keyed by route, model or region. With it, a subject's
+    /// lineages of a limit are found without a search through all lineages.
+    split: BTreeSet<(u64, u32)>,
+    /// Closed accounts by the slot of their lineage and their number.
+    closed: BTreeMap<(u32, u32), u32>,
+    /// Timers with the same due time are ordered by id for reservations and tombstones, and by slot for lineages.
+    pub(crate) reservation_timers: Timers<[u64; 2]>,
+    pub(crate) tombstone_timers: Timers<[u64; 2]>,
+    pub(crate) lineage_timers: Timers<u32>,
+    /// Lineages by the last generation that they have seen, in place of a due time.
+    pub(crate) seen: Timers<u32>,
+    /// Ids of credentials by the hash of their secret.
+    pub(crate) secrets: BTreeMap<SecretHash, CredentialId>,
+    /// (when it may be forgotten, id) of remembered adjustments.
+    pub(crate) adjustments_due: BTreeSet<(u64, AdjustmentId)>,
+    /// (since when, id) of reservations with unknown usage.
+    pub(crate) unknown: BTreeSet<(u64, ReservationId)>,
+    /// (when its slots return or it is settled as held, id) of reservations with unknown usage.
+    pub(crate) unknown_due: BTreeSet<(u64, ReservationId)>,
+    /// Generations of the old plans that untouched lineages depend on.
+    pub(crate) formative_plans: BTreeSet<u64>,
+    pub(crate) shares: Shares,
+    pub(crate) disputes: DisputeIndex,
+    pub(crate) wakes: Wakes,
+    pub(crate) debts: Debts,
+    pub(crate) paths: Paths,
+    pub(crate) openings: Openings,
+    pub(crate) tally: Tally,
+    pub(crate) sums: Sums,
+    pub(crate) shards: ShardIndex,
+    /// Place of the running command in its entry.
+    pub(crate) position: u32,
+    pub(crate) touched: Touched,
+    pub(crate) effects: Vec<Effect>,
+    /// While nobody takes the effects of ended reservations: how many there were.
+    pub(crate) endings_left_out: Option<usize>,
+    pub(crate) sink: Sink,
+    pub(crate) bytes: RowBytes,
+    pub(crate) work: TimerWork,
+    pub(crate) made: NewRows,
+    /// Whether nobody reads the answers of the running entry.
+    pub(crate) is_quiet: bool,
+    /// Whether the running command is a reserve, and the next command is its start.
+    pub(crate) start_follows: bool,
+    /// The reservation that such a reserve has made. The start stores it, so the row is packed, hashed and scheduled only once.
+    pub(crate) unstored: Option<BookReservation>,
+}
+
+impl Derived {
+    pub(crate) fn find_id(
+        &self,
+        reservations: &Reservations,
+        tombstones: &Table<Tombstone>,
+        id: ReservationId,
+    ) -> Option<Found> {
+        let place = self.ids.find(id, |place| id_of(reservations, tombstones, place) == id)?;
+        Some(match place & TOMBSTONE {
+            0 => Found::Reservation(place),
+            _ => Found::Tombstone(place & !TOMBSTONE),
+        })
+    }
+
+    /// The slot that probably has this reservation. Reads no row.
+    #[inline]
+    pub(crate) fn guess_slot(&self, id: ReservationId) -> Option<u32> {
+        self.ids.find(id, |place| place & TOMBSTONE == 0)
+    }
+
+    /// Adds an id to the index. It must not be there yet.
+    pub(crate) fn add_id(&mut self, id: ReservationId, found: Found) {
+        self.ids.insert(id, place_of(found));
+    }
+
+    pub(crate) fn remove_id(&mut self, id: ReservationId, found: Found) {
+        self.ids.remove(id, place_of(found));
+    }
+
+    pub(crate) fn find_lineage(&self, lineages: &Lineages, names: LineageNames<'_>) -> Option<u32> {
+        self.lineages.find(names.hash(), |slot| names.is(&lineages.get(slot).key))
+    }
+
+    /// The slot that probably has the lineage whose names have this hash. Reads no row.
+    #[inline]
+    pub(crate) fn guess_lineage(&self, hash: u64) -> Option<u32> {
+        self.lineages.find(hash, |_| true)
+    }
+
+    pub(crate) fn add_lineage(&mut self, lineages: &Lineages, slot: u32) {
+        let key = &lineages.get(slot).key;
+        self.lineages.insert(LineageNames::from(key.as_ref()).hash(), slot);
+        if is_split(key) {
+            self.split.insert((hash_subject(key), slot));
+        }
+    }
+
+    /// A limit's lineages for the subject of `base` that are keyed by route, model or region, in both lanes, with their
+    /// slots, from slot `first` on.
+    pub(crate) fn split_lineages<'a>(
+        &'a self,
+        lineages: &'a Lineages,
+        base: &'a LineageKey,
+        first: u32,
+    ) -> impl Iterator<Item = (u32, &'a Arc<LineageKey>)> {
+        let hash = hash_subject(base);
+        let keys = self
+            .split
+            .range((hash, first)..=(hash, u32::MAX))
+            .map(|(_, slot)| (*slot, &lineages.get(*slot).key));
+        keys.filter(|(_, key)| {
+            (&key.limit, &key.tenant, &key.user) == (&base.limit, &base.tenant, &base.user)
+        })
+    }
+
+    pub(crate) fn remove_lineage(&mut self, key: &LineageKey, slot: u32) {
+        self.lineages.remove(LineageNames::from(key).hash(), slot);
+        if is_split(key) {
+            self.split.remove(&(hash_subject(key), slot));
+        }
+    }
+
+    pub(crate) fn closed_slot(&self, lineage: u32, account: u32) -> Option<u32> {
+        self.closed.get(&(lineage, account)).copied()
+    }
+
+    /// The closed accounts of a lineage from one number on, by number.
+    pub(crate) fn closed_slots(&self, lineage: u32, first: u32) -> impl DoubleEndedIterator<Item = u32> + '_ {
+        self.closed.range((lineage, first)..=(lineage, u32::MAX)).map(|(_, slot)| *slot)
+    }
+
+    pub(crate) fn add_closed(&mut self, row: &ClosedAccount, slot: u32) {
+        self.closed.insert((row.lineage, row.account.number), slot);
+    }
+
+    pub(crate) fn remove_closed(&mut self, row: &ClosedAccount) {
+        self.closed.remove(&(row.lineage, row.account.number));
+    }
+}
+
+fn place_of(found: Found) -> u32 {
+    match found {
+        Found::Reservation(slot) => slot,
+        Found::Tombstone(slot) => slot | TOMBSTONE,
+    }
+}
+
+fn id_of(reservations: &Reservations, tombstones: &Table<Tombstone>, place: u32) -> ReservationId {
+    match place & TOMBSTONE {
+        0 => reservations.id(place),
+        _ => tombstones.get(place & !TOMBSTONE).id,
+    }
+}
+
+/// Whether a lineage is keyed by route, model or region.
+fn is_split(key: &LineageKey) -> bool {
+    key.route.is_some() || key.model.is_some() || key.region.is_some()
+}
+
+fn hash_subject(key: &LineageKey) -> u64 {
+    hash_names(&[
+        Some(key.limit.as_str()),
+        key.tenant.as_ref().map(TenantId::as_str),
+        key.user.as_ref().map(UserId::as_str),
+    ])
+}
+
+const _: () = assert!(crate::limits::RESERVATIONS_KEPT_MAX < TOMBSTONE as usize);

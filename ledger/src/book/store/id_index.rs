@@ -1,0 +1,89 @@
+//! The index of reservation ids. The time in an id selects a small hash table. Most commands name recent ids, so their tables stay in
+//! the processor's cache, however many ids the book remembers.
+
+use crate::book::store::index::{Index, Part};
+use crate::book::store::index_hash::hash_id;
+use crate::book::store::sparse::Sparse;
+use crate::ids::ReservationId;
+
+/// The span of time whose ids share a table, ms.
+const SPAN_MS: u64 = 32;
+
+/// The tables repeat after 17 minutes, which is more than the default id window.
+const SPANS: u64 = 1 << 15;
+
+/// Most ids in the table of a span, so that it grows in a short time. Callers may put the same time into any number of ids.
+const SPAN_IDS_MAX: usize = 14_000;
+
+#[derive(Debug, Default)]
+pub(crate) struct IdIndex {
+    /// No table is empty.
+    spans: Sparse<Part>,
+    /// The time of the first id. Spans count from here, so that a small book has a short list.
+    first_ms: Option<u64>,
+    /// Ids whose table was full.
+    others: Index,
+}
+
+impl IdIndex {
+    fn span_of(&self, id: ReservationId) -> usize {
+        (id.time_ms().wrapping_sub(self.first_ms.unwrap_or(0)) / SPAN_MS % SPANS) as usize
+    }
+
+    /// The place of the row that probably has this id, and that `is_it` accepts.
+    #[inline]
+    pub(crate) fn find(&self, id: ReservationId, is_it: impl Fn(u32) -> bool) -> Option<u32> {
+        let hash = hash_id(id);
+        let found = self.spans.get(self.span_of(id)).and_then(|table| table.find(hash as u32, &is_it));
+        found.or_else(|| self.others.find(hash, is_it))
+    }
+
+    /// Adds an id. It must not be there yet.
+    pub(crate) fn insert(&mut self, id: ReservationId, place: u32) {
+        self.first_ms.get_or_insert(id.time_ms());
+        let (hash, span) = (hash_id(id), self.span_of(id));
+        if self.spans.get(span).is_none() {
+            self.spans.put(span, Part::default());
+        }
+        match self.spans.get_mut(span).filter(|table| table.len() < SPAN_IDS_MAX) {
+            Some(table) => table.insert(hash as u32, place),
+            None => self.others.insert(hash, place),
+        }
+    }
+
+    /// Removes an id, if it is there.
+    pub(crate) fn remove(&mut self, id: ReservationId, place: u32) {
+        let (hash, span) = (hash_id(id), self.span_of(id));
+        let left =
+            self.spans.get_mut(span).and_then(|table| table.remove(hash as u32, place).then(|| table.len()));
+        match left {
+            Some(0) => drop(self.spans.take(span)),
+            Some(_) => {}
+            None => self.others.remove(hash, place),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ids_of_any_times_are_found_until_they_are_removed() {
+        const NOW_MS: u64 = 1_800_000_000_000;
+        let times: [fn(u64) -> u64; 4] =
+            [|_| NOW_MS, |n| NOW_MS + n, |n| NOW_MS - 97 * n, |n| NOW_MS + n * SPANS * SPAN_MS];
+        for time_ms in times {
+            let id = |place: u32| ReservationId::from_parts(time_ms(place.into()), place.into());
+            let (mut index, places) = (IdIndex::default(), 0..SPAN_IDS_MAX as u32 + 500);
+            places.clone().for_each(|place| index.insert(id(place), place));
+            assert!(index.spans.get(0).is_some_and(|table| table.len() <= SPAN_IDS_MAX));
+            for place in places {
+                assert_eq!(index.find(id(place), |known| known == place), Some(place));
+                index.remove(id(place), place);
+                assert_eq!(index.find(id(place), |known| known == place), None);
+            }
+            assert_eq!(index.spans.end(), 0);
+        }
+    }
+}

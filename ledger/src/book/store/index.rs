@@ -1,0 +1,164 @@
+//! A hash index of rows by their place in a table. It never rehashes as a whole: it consists of many small hash tables, which
+//! reach their limits at different times. So no entry has to wait for the growth of a large index. An index of a few rows is a list.
+
+use hashbrown::HashTable;
+
+use crate::book::store::counted::count;
+use crate::book::store::index_hash::hash_pair;
+
+/// A power of two. Each part holds some 16 000 entries of the largest book, and doubles in a quarter of a millisecond.
+const PARTS: usize = 4096;
+
+/// Most rows of a list. The parts take 128 KiB even if they are empty.
+const LIST_MAX: usize = 64;
+
+/// A row's place, and half of the hash of its key. Thanks to the hash, neither a search nor a growing part reads other rows.
+#[derive(Clone, Copy, Debug)]
+struct IndexEntry {
+    tag: u32,
+    place: u32,
+}
+
+impl IndexEntry {
+    /// The hash that a part uses to position this entry.
+    fn hash(&self) -> u64 {
+        hash_pair(0, self.tag)
+    }
+}
+
+/// One small hash table.
+#[derive(Debug, Default)]
+pub(crate) struct Part(HashTable<IndexEntry>);
+
+impl Part {
+    pub(crate) fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    #[inline]
+    pub(crate) fn find(&self, tag: u32, is_it: impl Fn(u32) -> bool) -> Option<u32> {
+        let found = self.0.find(IndexEntry { tag, place: 0 }.hash(), |known| {
+            known.tag == tag && {
+                count("place of an index");
+                is_it(known.place)
+            }
+        });
+        found.map(|found| found.place)
+    }
+
+    pub(crate) fn insert(&mut self, tag: u32, place: u32) {
+        let entry = IndexEntry { tag, place };
+        count("place of an index");
+        self.0.insert_unique(entry.hash(), entry, IndexEntry::hash);
+    }
+
+    /// Removes a row. False: it is not there.
+    pub(crate) fn remove(&mut self, tag: u32, place: u32) -> bool {
+        count("place of an index");
+        let found = self.0.find_entry(IndexEntry { tag, place }.hash(), |known| known.place == place);
+        let is_removed = found.map(|found| found.remove()).is_ok();
+        if self.0.len() * 4 < self.0.capacity() {
+            self.0.shrink_to(self.0.len() * 2, IndexEntry::hash);
+        }
+        is_removed
+    }
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Index {
+    /// Hashes and places. Empty if there are parts.
+    list: Vec<(u64, u32)>,
+    /// Empty until there are too many rows for a list.
+    parts: Vec<Part>,
+}
+
+/// Splits a hash into the index of its part and the bits that the part stores.
+fn split(hash: u64) -> (usize, u32) {
+    ((hash >> 32) as usize % PARTS, hash as u32)
+}
+
+impl Index {
+    /// The place of the row with this hash that `is_it` accepts.
+    #[inline]
+    pub(crate) fn find(&self, hash: u64, is_it: impl Fn(u32) -> bool) -> Option<u32> {
+        let (part, tag) = split(hash);
+        let Some(part) = self.parts.get(part) else {
+            let found = self.list.iter().find(|(known, place)| {
+                *known == hash && {
+                    count("place of an index");
+                    is_it(*place)
+                }
+            });
+            return found.map(|(_, place)| *place);
+        };
+        part.find(tag, is_it)
+    }
+
+    /// Adds a row. It must not be there yet.
+    pub(crate) fn insert(&mut self, hash: u64, place: u32) {
+        if self.parts.is_empty() {
+            if self.list.len() < LIST_MAX {
+                count("place of an index");
+                self.list.push((hash, place));
+                return;
+            }
+            self.parts.resize_with(PARTS, Part::default);
+            for (hash, place) in std::mem::take(&mut self.list) {
+                self.insert_into_part(hash, place);
+            }
+        }
+        self.insert_into_part(hash, place);
+    }
+
+    fn insert_into_part(&mut self, hash: u64, place: u32) {
+        let (part, tag) = split(hash);
+        self.parts[part].insert(tag, place);
+    }
+
+    /// Removes a row, if it is there.
+    pub(crate) fn remove(&mut self, hash: u64, place: u32) {
+        let (part, tag) = split(hash);
+        let Some(part) = self.parts.get_mut(part) else {
+            count("place of an index");
+            if let Some(found) = self.list.iter().position(|known| *known == (hash, place)) {
+                self.list.swap_remove(found);
+            }
+            return;
+        };
+        part.remove(tag, place);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_few_rows_take_no_parts() {
+        let hash = |place: u32| hash_pair(7, place / 2);
+        let mut index = Index::default();
+        let rows = LIST_MAX as u32;
+        (0..rows).for_each(|place| index.insert(hash(place), place));
+        (0..rows).filter(|place| place % 3 > 0).for_each(|place| index.remove(hash(place), place));
+        for place in 0..rows {
+            let expected = (place % 3 == 0).then_some(place);
+            assert_eq!(index.find(hash(place), |known| known == place), expected);
+        }
+        assert!(index.parts.is_empty());
+    }
+
+    #[test]
+    fn rows_are_found_until_they_are_removed() {
+        let hash = |place: u32| hash_pair(7, place / 2);
+        let mut index = Index::default();
+        assert_eq!(index.find(hash(0), |_| true), None);
+        (0..200_000).for_each(|place| index.insert(hash(place), place));
+        (0..200_000).filter(|place| place % 3 > 0).for_each(|place| index.remove(hash(place), place));
+        for place in 0..200_000 {
+            let expected = (place % 3 == 0).then_some(place);
+            assert_eq!(index.find(hash(place), |known| known == place), expected);
+        }
+        let capacity: usize = index.parts.iter().map(|part| part.0.capacity()).sum();
+        assert!(capacity < 4 * 200_000 / 3 + 8 * PARTS, "{capacity}");
+    }
+}

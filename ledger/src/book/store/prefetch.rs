@@ -1,0 +1,188 @@
+//! Loads the rows of the next commands into the processor's cache before the commands run.
+//!
+//! A command follows a chain of pointers, for example index, reservation, hold, lineage. In a large book it would wait for memory at
+//! each step. Here each loop makes one step for many commands, so the processor waits for all of them at once. Lineages are large, so
+//! they are loaded while the commands before them run. Nothing is changed, and no result depends on it.
+
+use std::sync::Arc;
+
+use smallvec::SmallVec;
+
+use crate::answer::Hold;
+use crate::book::accounts::names::LineageNames;
+use crate::book::reservations::packed::Packed;
+use crate::book::reservations::paths::{Path, PathLeg, hash_request};
+use crate::book::{Book, Lineages};
+use crate::cache::{prefetch, prefetch_shared};
+use crate::command::{Command, Request};
+use crate::plan::{Level, Limit};
+use crate::record::Lane;
+
+/// Commands whose rows are looked up together.
+pub(crate) const PREFETCH_COMMANDS: usize = 32;
+
+/// With fewer commands, the look-ups cost more than they save.
+const PREFETCH_COMMANDS_MIN: usize = 4;
+
+/// Lineages are loaded this many commands before their own. That is longer than a load from memory takes.
+const COMMANDS_AHEAD: usize = 2;
+
+/// The results of one step.
+type PerCommand<T> = SmallVec<[T; PREFETCH_COMMANDS]>;
+
+/// The lineages that the next commands will probably use.
+#[derive(Debug, Default)]
+pub(crate) struct LineagesAhead {
+    /// The place of a command among the next ones, and the slot of a lineage. Ordered by place.
+    slots: SmallVec<[(u8, u32); 8 * PREFETCH_COMMANDS]>,
+    loaded: usize,
+}
+
+impl LineagesAhead {
+    /// Call it before the command at this place runs.
+    #[inline]
+    pub(crate) fn load(&mut self, lineages: &Lineages, place: usize) {
+        while let Some((of, slot)) = self.slots.get(self.loaded)
+            && usize::from(*of) <= place + COMMANDS_AHEAD
+        {
+            lineages.prefetch(*slot);
+            self.loaded += 1;
+        }
+    }
+}
+
+/// The next slots of a list, if a new group of them begins.
+pub(crate) fn next_group(left: &[u32]) -> Option<&[u32]> {
+    left.len().is_multiple_of(PREFETCH_COMMANDS).then(|| &left[..left.len().min(PREFETCH_COMMANDS)])
+}
+
+/// The first row that a command reads.
+#[derive(Clone, Copy)]
+enum First<'a> {
+    Path(&'a Path),
+    ToStart(&'a Packed),
+    ToEnd(&'a Packed),
+}
+
+impl<'a> First<'a> {
+    fn hold(self) -> Option<&'a Arc<Hold>> {
+        match self {
+            First::Path(path) => path.last.as_ref(),
+            First::ToStart(row) | First::ToEnd(row) => Some(row.hold()),
+        }
+    }
+}
+
+impl Book {
+    /// Loads the small rows of at most [`PREFETCH_COMMANDS`] commands, and lists their lineages in `ahead`.
+    pub(crate) fn prefetch(&self, commands: &[Command], ahead: &mut LineagesAhead) {
+        ahead.slots.clear();
+        ahead.loaded = 0;
+        if commands.len() < PREFETCH_COMMANDS_MIN {
+            return;
+        }
+        let firsts = self.prefetch_firsts(commands);
+        firsts.iter().filter_map(|(_, first)| first.hold()).for_each(prefetch_shared);
+        for (place, first) in firsts {
+            if let Some(hold) = first.hold() {
+                prefetch(hold.subject.as_ref());
+                prefetch(&*hold.legs);
+            }
+            let mut list = |slot: u32| ahead.slots.push((place, slot));
+            match first {
+                First::Path(path) => path.legs.iter().filter_map(PathLeg::slot).for_each(list),
+                First::ToEnd(row) => row.hold().places.iter().for_each(|leg| list(leg.lineage)),
+                First::ToStart(_) => {}
+            }
+        }
+    }
+
+    /// Loads reservations whose timers are due, and their lineages.
+    pub(crate) fn prefetch_reservations(&self, slots: &[u32]) {
+        let rows: PerCommand<&Packed> =
+            slots.iter().filter_map(|slot| self.reservations.prefetch(*slot)).collect();
+        rows.iter().for_each(|row| prefetch_shared(row.hold()));
+        for hold in rows.iter().map(|row| row.hold()) {
+            prefetch_shared(&hold.subject);
+            prefetch(&*hold.legs);
+            hold.places.iter().for_each(|leg| self.lineages.prefetch(leg.lineage));
+        }
+    }
+
+    /// Loads lineages with their keys.
+    pub(crate) fn prefetch_lineages(&self, slots: &[u32]) {
+        slots.iter().for_each(|slot| self.lineages.prefetch(*slot));
+        slots.iter().filter_map(|slot| self.lineages.find(*slot)).for_each(|row| prefetch_shared(&row.key));
+    }
+
+    /// Loads the path or the reservation of each command. Returns them with the places of their commands.
+    fn prefetch_firsts(&self, commands: &[Command]) -> PerCommand<(u8, First<'_>)> {
+        let paths = &self.derived.paths;
+        let mut hashes = [0; PREFETCH_COMMANDS];
+        for (hash, command) in hashes.iter_mut().zip(commands) {
+            if let Command::Reserve(reserve) = command.plain() {
+                *hash = hash_request(&reserve.request);
+                paths.prefetch(*hash);
+            }
+        }
+        let (mut firsts, mut without_path, mut reserved) = (PerCommand::new(), PerCommand::new(), None);
+        let row = |id| self.reservations.prefetch(self.derived.guess_slot(id)?);
+        for ((place, command), hash) in (0..).zip(commands).zip(hashes) {
+            let first = match command.plain() {
+                Command::Reserve(reserve) => {
+                    reserved = Some(reserve.id);
+                    let path = paths.guess(hash).inspect(|path| prefetch(*path));
+                    if path.is_none() {
+                        without_path.push((&reserve.request, hash));
+                    }
+                    path.map(First::Path)
+                }
+                Command::Start(start) if reserved != Some(start.id) => row(start.id).map(First::ToStart),
+                Command::Settle(settle) => row(settle.id).map(First::ToEnd),
+                Command::Release(release) => row(release.id).map(First::ToEnd),
+                _ => None,
+            };
+            if let Some(first) = first {
+                firsts.push((place, first));
+            }
+        }
+        if !without_path.is_empty() {
+            self.prefetch_without_paths(&without_path);
+        }
+        firsts
+    }
+
+    /// For requests whose paths are not in the cache: the paths that they replace, and the lineages of their tenants and users.
+    fn prefetch_without_paths(&self, requests: &[(&Request, u64)]) {
+        let Some(published) = self.plan() else { return };
+        let replaced: PerCommand<&Path> =
+            requests.iter().filter_map(|(_, hash)| self.derived.paths.next_to_go(*hash)).collect();
+        replaced.iter().for_each(|path| prefetch(*path));
+        // The name of a lineage by route depends on the plan's routes, so these are left out.
+        let is_known = |limit: &&Limit| limit.scope.level > Level::Global && !limit.scope.route;
+        let mut slots = SmallVec::<[u32; 4 * PREFETCH_COMMANDS]>::new();
+        for limit in published.plan.limits.iter().filter(is_known) {
+            let applying = requests.iter().filter(|(request, _)| limit.applies_to(request));
+            let hashes: PerCommand<u64> =
+                applying.map(|(request, _)| names_of(limit, request).hash()).collect();
+            slots.extend(hashes.iter().filter_map(|hash| self.derived.guess_lineage(*hash)));
+        }
+        for path in replaced {
+            prefetch_shared(&path.subject);
+            path.last.iter().for_each(prefetch_shared);
+        }
+        self.prefetch_lineages(&slots);
+    }
+}
+
+fn names_of<'a>(limit: &'a Limit, request: &'a Request) -> LineageNames<'a> {
+    LineageNames {
+        limit: &limit.id,
+        tenant: Some(&request.tenant),
+        user: request.user.as_ref().filter(|_| limit.scope.level == Level::User),
+        route: None,
+        model: request.model.as_ref().filter(|_| limit.scope.model),
+        region: request.region.as_ref().filter(|_| limit.scope.region),
+        lane: Lane::Enforced,
+    }
+}

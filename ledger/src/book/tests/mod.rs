@@ -1,0 +1,5 @@
+//! Tests that need the inside of the book.
+
+mod bounded;
+mod corruption;
+pub(super) mod crowd;
