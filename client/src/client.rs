@@ -5,7 +5,7 @@ use std::pin::{Pin, pin};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use holdfast_proto::answers::{Decided, Done};
+use holdfast_proto::convert::answers::{Decided, Done};
 use holdfast_proto::fast::Want;
 use holdfast_proto::ledger::ReservationId;
 use holdfast_proto::ledger::cache::prefetch;
@@ -16,18 +16,18 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 use tonic::metadata::{Ascii, MetadataValue};
 
-use crate::abandoned::{Abandoned, Undo};
-use crate::ask::Ask;
-use crate::brief::Brief;
 use crate::command::Command;
 use crate::core::{Advice, CommandCall, LedgerClock, NextOf, OperationEnd, Reply, advice};
-use crate::dial::Connecting;
 use crate::error::{CallError, Unknown};
-use crate::link::{Ending, Submission, Time};
 use crate::options::{CallOptions, ClientBuilder};
-use crate::peer::{Peer, closed};
-use crate::reservation::Reservation;
-use crate::router::{Picked, Router, follow_members};
+use crate::reserve::abandoned::{Abandoned, Undo};
+use crate::reserve::brief::Brief;
+use crate::reserve::guard::Reservation;
+use crate::reserve::selection::Ask;
+use crate::transport::dial::Connecting;
+use crate::transport::link::{Ending, Submission, Time};
+use crate::transport::peer::{Peer, closed};
+use crate::transport::router::{Picked, Router, follow_members};
 
 /// A client of one cluster. It is cheap to clone. All clones, and the handles that the `with_…` methods return, share their
 /// connections.
@@ -293,14 +293,14 @@ impl Client {
         operation: Option<OperationId>,
         end: OperationEnd,
     ) -> bool {
-        let abandoned = crate::dial::lock(&self.shared.abandoned);
+        let abandoned = crate::transport::dial::lock(&self.shared.abandoned);
         abandoned.as_ref().is_some_and(|abandoned| abandoned.end(id, operation, end))
     }
 
     /// Waits until every dropped reservation is released and every connection has ended. Later calls with other handles of this
     /// client fail at once: *unavailable*, or *unknown* for [`Client::resolve`].
     pub async fn close(self) {
-        let abandoned = crate::dial::lock(&self.shared.abandoned).take();
+        let abandoned = crate::transport::dial::lock(&self.shared.abandoned).take();
         if let Some(abandoned) = abandoned {
             abandoned.close().await;
         }
@@ -385,7 +385,7 @@ impl Core {
                 };
                 match next {
                     NextOf::Send => {
-                        let time = Time { deadline, since: at, patience: options.attempt_timeout };
+                        let time = Time { deadline, since: at, timeout: options.attempt_timeout };
                         sent = Some(self.send(options, pinned, &call, &ask, time));
                         continue;
                     }

@@ -10,9 +10,9 @@ use holdfast_tls::{Certificates, Connector, Protocol, Server};
 use tonic::metadata::{Ascii, MetadataValue};
 
 use crate::client::Client;
-use crate::dial::Connecting;
 use crate::error::CallError;
 use crate::limits::{ATTEMPT_TIMEOUT, CALL_DEADLINE, CONNECT_TIMEOUT, MEMBERS_INTERVAL};
+use crate::transport::dial::Connecting;
 
 /// Settings that may differ between handles of one client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

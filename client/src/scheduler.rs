@@ -7,9 +7,9 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use crate::core::{FairQueue, QueueFull, Ticket, Turn};
-use crate::dial::lock;
 use crate::error::CallError;
-use crate::reservation::Reservation;
+use crate::reserve::guard::Reservation;
+use crate::transport::dial::lock;
 
 /// Shares a fixed number of slots, such as connections to an upstream, among tenants by weight and priority.
 ///

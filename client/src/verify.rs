@@ -15,8 +15,8 @@
 use std::collections::BTreeMap;
 
 use holdfast_proto::certificate::Certificate;
+use holdfast_proto::convert::shards::decode_key_id;
 use holdfast_proto::ledger::shard::ShardKeyId;
-use holdfast_proto::shards::decode_key_id;
 use holdfast_proto::{FieldError, v1};
 use ring::signature::{ED25519, UnparsedPublicKey};
 

@@ -8,7 +8,7 @@ use holdfast_client::{
 };
 use holdfast_proto::ledger::command::{Request, Reserve};
 
-use crate::support::{Asked, Fake, client};
+use crate::support::{Fake, ReceivedCommand, client};
 
 fn reserve(id: ReservationId) -> Reserve {
     let request = Request {
@@ -25,7 +25,7 @@ fn reserve(id: ReservationId) -> Reserve {
 }
 
 /// The operation that a settlement names.
-fn settled(asked: &Asked) -> String {
+fn settled(asked: &ReceivedCommand) -> String {
     match &asked.command.command {
         Some(Wire::Settle(settle)) => settle.operation.clone(),
         other => panic!("{other:?}"),

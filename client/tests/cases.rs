@@ -17,7 +17,7 @@ use holdfast_proto::words::Word;
 use serde_json::Value;
 
 use crate::support;
-use crate::support::{Asked, Fake, PATIENCE};
+use crate::support::{Fake, ReceivedCommand, TIMEOUT};
 
 const TABLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../sdk/cases.json");
 const ID: &str = "01ARZ3NDEKTSV4RRFFQ69G5FAV";
@@ -45,7 +45,7 @@ struct Got {
 }
 
 impl Got {
-    fn of(asked: &Asked) -> Got {
+    fn of(asked: &ReceivedCommand) -> Got {
         let mut content = asked.command.command.clone().unwrap();
         if let Wire::Reserve(reserve) = &mut content {
             reserve.attempt = 0;
@@ -81,7 +81,7 @@ fn failure_of(answer: &Value) -> Option<Failure> {
     Some(wait_ms.into_iter().fold(failure, Failure::with_retry_after))
 }
 
-async fn give(asked: &Asked, answer: &Value) {
+async fn give(asked: &ReceivedCommand, answer: &Value) {
     let is = |name: &str| answer[name] == true;
     if is("late") {
         return;
@@ -165,9 +165,9 @@ async fn play(case: &Value, deadline: Duration, round: u32) -> Option<String> {
         case["requests"].as_array().unwrap().iter().map(|step| step.as_str().unwrap()).collect();
     let repeats = wanted.last() == Some(&"...");
     // Only these outcomes need the end of the deadline.
-    let deadline = if ["unavailable", "unknown"].contains(&outcome) { deadline * round } else { PATIENCE };
+    let deadline = if ["unavailable", "unknown"].contains(&outcome) { deadline * round } else { TIMEOUT };
     let has_late = answers.iter().any(|answer| answer["late"] == true);
-    let attempt = if has_late { ATTEMPT * round } else { PATIENCE };
+    let attempt = if has_late { ATTEMPT * round } else { TIMEOUT };
 
     let mut member = Fake::spawn().await;
     let builder = Client::builder([&member.address]).deadline(deadline).attempt_timeout(attempt);

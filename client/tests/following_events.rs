@@ -8,7 +8,7 @@ use tokio_stream::wrappers::{ReceiverStream, TcpListenerStream};
 use tonic::transport::Server;
 use tonic::{Request, Response, Status};
 
-use crate::support::{PATIENCE, client};
+use crate::support::{TIMEOUT, client};
 
 /// The answers of a stream that starts at a number.
 type Script = fn(u64) -> Vec<Result<v1::WatchEventsResponse, Status>>;
@@ -80,7 +80,7 @@ fn events(range: std::ops::Range<u64>) -> Result<v1::WatchEventsResponse, Status
 }
 
 async fn sequences(following: &mut holdfast_client::Events) -> Option<Vec<u64>> {
-    let next = tokio::time::timeout(PATIENCE, following.next()).await.unwrap().unwrap();
+    let next = tokio::time::timeout(TIMEOUT, following.next()).await.unwrap().unwrap();
     next.map(|events| events.iter().map(|event| event.sequence).collect())
 }
 

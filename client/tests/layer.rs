@@ -20,7 +20,7 @@ use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tower::Service;
 
-use crate::support::{Asked, Fake, PATIENCE, client, nobody};
+use crate::support::{Fake, ReceivedCommand, TIMEOUT, client, nobody};
 
 /// A service with a path that uses 212 tokens, one that does not say what it uses, and one that notifies `stuck` and never answers.
 fn service(client: &Client, stuck: &Arc<Notify>) -> Router {
@@ -53,7 +53,7 @@ fn ask(service: &Router, path: &str) -> JoinHandle<Response> {
 }
 
 /// The tokens of a settlement, and whether it is an estimate.
-fn settled(asked: &Asked) -> (Option<u64>, bool) {
+fn settled(asked: &ReceivedCommand) -> (Option<u64>, bool) {
     let Some(Wire::Settle(settle)) = &asked.command.command else { panic!("{:?}", asked.command) };
     let amounts = settle.actual.iter().flat_map(|actual| &actual.amounts);
     let mut tokens = amounts.filter(|part| part.unit() == v1::Unit::Tokens);
@@ -122,7 +122,7 @@ async fn a_settlement_without_an_answer_is_repeated() {
     let mut member = Fake::spawn().await;
     // Calls in the background have the deadline of the first handle.
     let hasty = Client::builder([member.address.as_str()]).deadline(Duration::from_millis(300));
-    let client = hasty.attempt_timeout(PATIENCE).connect_lazy().unwrap().with_deadline(PATIENCE);
+    let client = hasty.attempt_timeout(TIMEOUT).connect_lazy().unwrap().with_deadline(TIMEOUT);
     let stuck = Arc::new(Notify::new());
     let answering = ask(&service(&client, &stuck), "/stuck");
     member.next().await.answer().await;

@@ -9,7 +9,7 @@ use holdfast_client::{
 use holdfast_proto::ledger::command::Release;
 use tokio::task::JoinHandle;
 
-use crate::support::{Asked, Fake, PATIENCE, client, nobody};
+use crate::support::{Fake, ReceivedCommand, TIMEOUT, client, nobody};
 
 fn request() -> Request {
     Request::new("acme", "chat").user("u1").tokens(600)
@@ -100,7 +100,7 @@ async fn a_lost_stream_is_a_retry_by_the_same_id_at_another_member() {
 async fn members_that_came_during_a_connection_are_known_when_it_ends() {
     let mut first = Fake::spawn().await;
     let mut later = Fake::spawn().await;
-    let builder = Client::builder([&first.address]).deadline(PATIENCE).attempt_timeout(PATIENCE);
+    let builder = Client::builder([&first.address]).deadline(TIMEOUT).attempt_timeout(TIMEOUT);
     let client = builder.members_interval(Duration::from_millis(1)).connect_lazy().unwrap();
     let reserving = reserving(&client);
     let lost = first.next().await;
@@ -110,7 +110,7 @@ async fn members_that_came_during_a_connection_are_known_when_it_ends() {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, learning).await.expect("the client should ask again");
+    tokio::time::timeout(TIMEOUT, learning).await.expect("the client should ask again");
     first.refuses_streams(tonic::Status::unavailable("gone"));
     lost.end_stream().await;
     later.next().await.answer().await;
@@ -123,7 +123,7 @@ async fn a_silent_member_is_given_up_after_the_attempts_time() {
     let mut other = Fake::spawn().await;
     silent.lists(&[&silent.address, &other.address]);
     let client = Client::builder([&silent.address])
-        .deadline(PATIENCE)
+        .deadline(TIMEOUT)
         .attempt_timeout(Duration::from_millis(50))
         .connect_lazy()
         .unwrap();
@@ -377,7 +377,7 @@ async fn many_callers_share_one_stream_and_their_commands_share_messages() {
     let mut member = Fake::spawn().await;
     let client = client(&[&member.address]);
     let callers: Vec<_> = (0..CALLERS).map(|_| reserving(&client)).collect();
-    let mut asked: Vec<Asked> = Vec::new();
+    let mut asked: Vec<ReceivedCommand> = Vec::new();
     while asked.len() < CALLERS {
         let next = member.next().await;
         next.answer().await;
@@ -414,13 +414,13 @@ async fn when_the_queue_is_full_the_client_says_so_and_later_everybody_is_told()
             }
         }
     };
-    let failure = tokio::time::timeout(PATIENCE, filling).await.expect("the queue should be full by now");
+    let failure = tokio::time::timeout(TIMEOUT, filling).await.expect("the queue should be full by now");
     assert_eq!(failure.facts.metadata["ceiling"], "client_queue");
     // When the stream is lost, all callers get an answer, including the queued ones.
     member.refuses_streams(Failure::new(ErrorReason::Denied, "no more").to_status());
     member.next().await.end_stream().await;
     for caller in callers {
-        let outcome = tokio::time::timeout(PATIENCE, caller).await.expect("every call ends").unwrap();
+        let outcome = tokio::time::timeout(TIMEOUT, caller).await.expect("every call ends").unwrap();
         let error = outcome.unwrap_err();
         assert!(matches!(error, CallError::Rejected(_) | CallError::Unknown(_)), "{error}");
     }
@@ -456,7 +456,7 @@ async fn calls_on_a_closed_client_fail_at_once() {
         ]
     };
     let errors =
-        tokio::time::timeout(PATIENCE / 2, calls).await.expect("no call should wait for its deadline");
+        tokio::time::timeout(TIMEOUT / 2, calls).await.expect("no call should wait for its deadline");
     for error in errors {
         let CallError::Unavailable(failure) = &error else { panic!("{error}") };
         assert!(failure.message.contains("this client was closed"), "{error}");
@@ -471,7 +471,7 @@ async fn calls_on_a_closed_client_fail_at_once() {
 
 #[tokio::test]
 async fn case_117_an_id_that_is_refused_for_its_time_is_made_anew() {
-    let time = |asked: &Asked| asked.id().parse::<ReservationId>().unwrap().time_ms();
+    let time = |asked: &ReceivedCommand| asked.id().parse::<ReservationId>().unwrap().time_ms();
     let refusals = [
         (ErrorReason::IdInFuture, "latest_ms", -3_600_000_i64),
         (ErrorReason::IdTooOld, "floor_ms", 3_600_000),

@@ -11,14 +11,14 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use crate::support;
-use crate::support::{Fake, PATIENCE};
+use crate::support::{Fake, TIMEOUT};
 
 fn turn(tenant: &str) -> Turn {
     Turn { tenant: TenantId::new(tenant).unwrap(), weight: 1, priority: 0, cost: 10 }
 }
 
 async fn slot(scheduler: &Scheduler, tenant: &str) -> Slot {
-    timeout(PATIENCE, scheduler.turn(turn(tenant))).await.expect("a slot should have been free").unwrap()
+    timeout(TIMEOUT, scheduler.turn(turn(tenant))).await.expect("a slot should have been free").unwrap()
 }
 
 /// Polls a future once. Returns whether it is still pending.
@@ -35,10 +35,10 @@ async fn a_slot_goes_to_the_next_when_it_is_dropped_or_finished() {
     assert!(waits(&mut second).await && waits(&mut third).await);
     assert_eq!((scheduler.running(), scheduler.waiting()), (1, 2));
     drop(first);
-    let second = timeout(PATIENCE, second).await.unwrap().unwrap();
+    let second = timeout(TIMEOUT, second).await.unwrap().unwrap();
     assert!(waits(&mut third).await);
     second.finish(3);
-    drop(timeout(PATIENCE, third).await.unwrap().unwrap());
+    drop(timeout(TIMEOUT, third).await.unwrap().unwrap());
     assert_eq!((scheduler.running(), scheduler.waiting()), (0, 0));
 }
 
@@ -56,7 +56,7 @@ async fn who_goes_away_leaves_the_place_and_the_slot_to_others() {
     drop(first);
     assert_eq!((scheduler.running(), scheduler.waiting()), (1, 1));
     drop(granted);
-    drop(timeout(PATIENCE, last).await.unwrap().unwrap());
+    drop(timeout(TIMEOUT, last).await.unwrap().unwrap());
     assert_eq!((scheduler.running(), scheduler.waiting()), (0, 0));
 }
 
@@ -98,7 +98,7 @@ async fn slots_are_neither_lost_nor_had_twice() {
     }
     drop(ran);
     let mut count = 0;
-    while let Some(running) = timeout(PATIENCE, all.recv()).await.expect("every task should get its turn") {
+    while let Some(running) = timeout(TIMEOUT, all.recv()).await.expect("every task should get its turn") {
         assert!((1..=SLOTS).contains(&running), "{running} run");
         count += 1;
     }
@@ -107,7 +107,7 @@ async fn slots_are_neither_lost_nor_had_twice() {
 }
 
 /// A receipt whose hold lasts for `hold` from now.
-fn receipt(asked: &support::Asked, hold: Duration) -> v1::CommandAnswer {
+fn receipt(asked: &support::ReceivedCommand, hold: Duration) -> v1::CommandAnswer {
     let end = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap() + hold;
     let receipt = v1::Receipt { expires_at_ms: end.as_millis() as u64, ..asked.receipt() };
     v1::CommandAnswer { revision: 1, digest: None, outcome: Some(Done::Receipt(receipt)) }
@@ -126,7 +126,7 @@ async fn reserved(member: &mut Fake, client: &Client, hold: Duration) -> Reserva
 #[tokio::test]
 async fn a_reservation_is_started_in_the_ledger_when_it_has_its_slot() {
     let mut member = Fake::spawn().await;
-    let client = Client::builder([&member.address]).deadline(PATIENCE).connect_lazy().unwrap();
+    let client = Client::builder([&member.address]).deadline(TIMEOUT).connect_lazy().unwrap();
     let scheduler = Scheduler::new(1, 10);
     let other = slot(&scheduler, "other").await;
 
@@ -138,11 +138,11 @@ async fn a_reservation_is_started_in_the_ledger_when_it_has_its_slot() {
     assert!(left <= Duration::from_millis(20), "{left:?}");
     assert!(member.nothing_came(), "it was not started without a slot");
     let renewing = tokio::spawn(async move {
-        reservation.renew(PATIENCE * 10).await.unwrap();
+        reservation.renew(TIMEOUT * 10).await.unwrap();
         reservation
     });
     let asked = member.next().await;
-    asked.answer_with(receipt(&asked, PATIENCE * 10)).await;
+    asked.answer_with(receipt(&asked, TIMEOUT * 10)).await;
     let mut reservation = renewing.await.unwrap();
 
     drop(other);
@@ -160,7 +160,7 @@ async fn a_reservation_is_started_in_the_ledger_when_it_has_its_slot() {
 #[tokio::test]
 async fn what_the_ledger_does_not_start_gets_no_slot() {
     let mut member = Fake::spawn().await;
-    let client = Client::builder([&member.address]).deadline(PATIENCE).connect_lazy().unwrap();
+    let client = Client::builder([&member.address]).deadline(TIMEOUT).connect_lazy().unwrap();
     let scheduler = Scheduler::new(1, 10);
     // The hold has ended by the clock of this machine. The client still asks the ledger, since a slot is free.
     let mut reservation = reserved(&mut member, &client, Duration::ZERO).await;

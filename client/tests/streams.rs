@@ -8,7 +8,7 @@ use holdfast_client::{
 use holdfast_proto::ledger::command::{Release, Start};
 use tokio::task::JoinHandle;
 
-use crate::support::{Asked, Fake, client};
+use crate::support::{Fake, ReceivedCommand, client};
 
 fn request() -> Request {
     Request::new("acme", "chat").tokens(600)
@@ -84,7 +84,7 @@ async fn a_change_of_leader_between_two_releases_is_not_noticed() {
     second.await.unwrap().unwrap().detach();
 }
 
-fn is_start(asked: &Asked) -> bool {
+fn is_start(asked: &ReceivedCommand) -> bool {
     matches!(asked.command.command, Some(Wire::Start(_)))
 }
 

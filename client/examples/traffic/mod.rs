@@ -44,7 +44,7 @@ struct Tenant {
     waits: usize,
 }
 
-struct Asked {
+struct QueuedRequest {
     tenant: usize,
     actual: u64,
 }
@@ -54,7 +54,7 @@ struct Traffic<'a> {
     random: ChaCha8Rng,
     queue: FairQueue,
     tenants: Vec<Tenant>,
-    asked: BTreeMap<Ticket, Asked>,
+    asked: BTreeMap<Ticket, QueuedRequest>,
     meter: Meter,
 }
 
@@ -138,7 +138,7 @@ impl Traffic<'_> {
             self.meter.begins(at);
         }
         tenant.waits += 1;
-        self.asked.insert(ticket, Asked { tenant: at, actual });
+        self.asked.insert(ticket, QueuedRequest { tenant: at, actual });
         Ok(())
     }
 }

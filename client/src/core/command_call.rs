@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use holdfast_proto::answers::Decided;
+use holdfast_proto::convert::answers::Decided;
 use holdfast_proto::ledger::cache::prefetch_shared;
 use holdfast_proto::ledger::command::Release;
 

@@ -1,7 +1,7 @@
 //! The state of a reservation that the program has to end, and the commands for it.
 
 use holdfast_proto::FieldError;
-use holdfast_proto::answers::{Decided, Done};
+use holdfast_proto::convert::answers::{Decided, Done};
 use holdfast_proto::fast::{FastAnswer, FastDone};
 use holdfast_proto::ledger::answer::{Receipt, State};
 use holdfast_proto::ledger::command::{Correct, Release, Renew, ReportUnknown, Settle, Start};

@@ -5,7 +5,7 @@
 
 use std::borrow::Cow;
 
-use holdfast_proto::answers::{Decided, Done};
+use holdfast_proto::convert::answers::{Decided, Done};
 use holdfast_proto::ledger::answer::State;
 use holdfast_proto::ledger::command::{Release, Reserve};
 use holdfast_proto::ledger::ids::OperationId;

@@ -3,7 +3,7 @@
 //! If the record says how the operation ended, the ledger gets exactly this end, as often as necessary. Otherwise the gateway
 //! asks for a receipt. Without a receipt it settles the operation by an estimate.
 
-use holdfast_proto::answers::Decided;
+use holdfast_proto::convert::answers::Decided;
 use holdfast_proto::ledger::answer::State;
 use holdfast_proto::ledger::command::{Correct, Release, Settle, Start};
 use holdfast_proto::ledger::ids::OperationId;

@@ -1,7 +1,7 @@
 //! Tests each path from a journal record to an end that the ledger confirms.
 #![allow(clippy::unwrap_used)]
 
-use holdfast_proto::answers::Done;
+use holdfast_proto::convert::answers::Done;
 use holdfast_proto::ledger::{Refusal, Unit};
 
 use super::*;

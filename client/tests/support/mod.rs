@@ -26,13 +26,13 @@ use tonic::transport::Server;
 use tonic::{Request, Response, Status, Streaming};
 
 /// The longest time that a test waits for anything.
-pub const PATIENCE: Duration = Duration::from_secs(30);
+pub const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A client whose calls and attempts may take as long as the test waits.
 pub fn client(members: &[&str]) -> Client {
     Client::builder(members.iter().copied())
-        .deadline(PATIENCE)
-        .attempt_timeout(PATIENCE)
+        .deadline(TIMEOUT)
+        .attempt_timeout(TIMEOUT)
         .connect_lazy()
         .unwrap()
 }
@@ -40,13 +40,13 @@ pub fn client(members: &[&str]) -> Client {
 /// A member under the test's control.
 pub struct Fake {
     pub address: String,
-    asked: mpsc::UnboundedReceiver<Asked>,
+    asked: mpsc::UnboundedReceiver<ReceivedCommand>,
     published: mpsc::UnboundedReceiver<Published>,
     member: Member,
 }
 
 /// A command that came over a stream.
-pub struct Asked {
+pub struct ReceivedCommand {
     pub command: v1::BatchCommand,
     /// The operation that a reserve also starts; empty: none.
     pub start: String,
@@ -65,7 +65,7 @@ pub struct Published {
 
 #[derive(Clone)]
 struct Member {
-    asked: mpsc::UnboundedSender<Asked>,
+    asked: mpsc::UnboundedSender<ReceivedCommand>,
     published: mpsc::UnboundedSender<Published>,
     streams: Arc<AtomicUsize>,
     /// Whether it lacks `FastLedger`.
@@ -155,13 +155,13 @@ impl Fake {
     }
 
     /// Waits for the next command.
-    pub async fn next(&mut self) -> Asked {
-        tokio::time::timeout(PATIENCE, self.asked.recv()).await.expect("a command should have come").unwrap()
+    pub async fn next(&mut self) -> ReceivedCommand {
+        tokio::time::timeout(TIMEOUT, self.asked.recv()).await.expect("a command should have come").unwrap()
     }
 
     /// Waits for the next publish.
     pub async fn next_publish(&mut self) -> Published {
-        let next = tokio::time::timeout(PATIENCE, self.published.recv()).await;
+        let next = tokio::time::timeout(TIMEOUT, self.published.recv()).await;
         next.expect("a publish should have come").unwrap()
     }
 
@@ -185,7 +185,7 @@ pub fn receipt(id: String, state: v1::ReservationState, operation: Option<String
     }
 }
 
-impl Asked {
+impl ReceivedCommand {
     pub fn id(&self) -> String {
         match self.command.command.as_ref().unwrap() {
             Wire::Reserve(command) => command.id.clone(),
@@ -285,7 +285,7 @@ impl Member {
                 message += 1;
                 for (command, start) in commands {
                     let answers = answers.clone();
-                    let _ = asked.send(Asked { command, start, is_fast, message, answers });
+                    let _ = asked.send(ReceivedCommand { command, start, is_fast, message, answers });
                 }
             }
         });

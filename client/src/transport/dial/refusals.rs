@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Mutex;
 
-use crate::dial::lock;
+use crate::transport::dial::lock;
 
 /// The members that have refused a connection since the last sign of life from any member.
 ///

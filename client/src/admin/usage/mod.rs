@@ -9,7 +9,7 @@ use holdfast_proto::v1::{self, methods};
 use crate::client::Client;
 use crate::core::Kind;
 use crate::error::CallError;
-use crate::unary::unknown_call;
+use crate::transport::unary::unknown_call;
 
 impl Client {
     /// The subjects of a limit that use the most in the running epoch, and the sum over all subjects. `tenant`: only subjects of

@@ -9,12 +9,12 @@ use holdfast_proto::ledger::shadow::ShadowDecision;
 use holdfast_proto::ledger::{Amounts, ReservationId};
 use holdfast_proto::v1;
 
-use crate::ask::Ask;
 use crate::client::{Client, as_ms};
 use crate::command::Command;
 use crate::core::{Held, LetGo};
 use crate::error::CallError;
-use crate::request::name;
+use crate::reserve::request::name;
+use crate::reserve::selection::Ask;
 
 /// A reservation that this program has to end.
 ///

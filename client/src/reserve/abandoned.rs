@@ -12,13 +12,13 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-use crate::ask::Ask;
 use crate::client::{Client, Core};
 use crate::command::Command;
 use crate::core::OperationEnd;
 use crate::error::CallError;
 use crate::limits::{ABANDONED_AT_ONCE_MAX, ABANDONED_MAX, ABANDONED_PAUSE};
 use crate::options::CallOptions;
+use crate::reserve::selection::Ask;
 
 /// The background task of a client. It ends when the last handle is gone and its queue is empty.
 #[derive(Debug)]

@@ -115,7 +115,7 @@ mod tests {
     use super::*;
 
     fn until(deadline: Instant) -> Time {
-        Time { deadline, since: deadline, patience: Duration::from_secs(1) }
+        Time { deadline, since: deadline, timeout: Duration::from_secs(1) }
     }
 
     fn lost() -> Ending {
@@ -165,7 +165,7 @@ mod tests {
         let began = Instant::now();
         let at = |seconds| began + Duration::from_secs(seconds);
         let (sender, mut answer) = oneshot::channel();
-        in_flight.insert(Time { deadline: at(10), since: began, patience: Duration::from_secs(2) }, sender);
+        in_flight.insert(Time { deadline: at(10), since: began, timeout: Duration::from_secs(2) }, sender);
         assert_eq!(in_flight.expire(at(1), began, lost), Some(at(2)));
         assert_eq!(in_flight.expire(at(2), at(1), lost), Some(at(3)), "it decided something a second ago");
         assert_eq!(in_flight.expire(at(9), at(9), lost), Some(at(10)), "never past the deadline");

@@ -7,8 +7,8 @@ use std::time::Duration;
 use holdfast_proto::v1;
 
 use crate::core::{Advice, Routes};
-use crate::dial::{Connecting, Dial};
-use crate::peer::Peer;
+use crate::transport::dial::{Connecting, Dial};
+use crate::transport::peer::Peer;
 
 /// Shared by every call of a client. The lock is held for a few instructions, never across an await.
 #[derive(Debug)]

@@ -9,8 +9,8 @@ use tonic::Streaming;
 
 use crate::client::Client;
 use crate::error::CallError;
-use crate::link::status_text;
-use crate::unary::{Answer, bounded, of_earlier_release};
+use crate::transport::link::status_text;
+use crate::transport::unary::{Answer, bounded, of_earlier_release};
 
 /// A backup of the whole ledger that a member is sending. Write the bytes to a file, and give the file its final name when
 /// [`Backup::next`] has returned `None`.

@@ -3,10 +3,10 @@
 use holdfast_proto::ledger::dispute::ResolveDispute;
 use holdfast_proto::v1::{self, methods};
 
+use crate::admin::lists::page;
 use crate::client::Client;
 use crate::core::Kind;
 use crate::error::CallError;
-use crate::lists::page;
 
 impl Client {
     /// A page of the disputes that wait for an operator, by id. `after`: `next` of the page before; empty: the first page.

@@ -26,8 +26,8 @@ use tokio::time::{Instant, Sleep, sleep_until};
 use tonic::{Status, Streaming};
 
 use crate::command::Command;
-use crate::dial::Dial;
 use crate::limits::{IN_FLIGHT_COMMANDS_MAX, MESSAGE_GATHER, STREAM_MESSAGES_MAX};
+use crate::transport::dial::Dial;
 use in_flight::InFlight;
 use window::Window;
 use wire::NextMessage;
@@ -57,13 +57,13 @@ pub(crate) struct Time {
     /// When the command was queued or sent.
     pub(crate) since: Instant,
     /// The longest time that the member may go without deciding any command.
-    pub(crate) patience: Duration,
+    pub(crate) timeout: Duration,
 }
 
 impl Time {
     /// When the attempt times out. `heard` is the time of the member's last decision.
     fn is_up_at(self, heard: Instant) -> Instant {
-        self.deadline.min(self.since.max(heard) + self.patience)
+        self.deadline.min(self.since.max(heard) + self.timeout)
     }
 }
 

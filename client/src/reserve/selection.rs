@@ -1,15 +1,15 @@
 //! Selects the data that a call requests in its answer.
 
-use holdfast_proto::answers::Decided;
+use holdfast_proto::convert::answers::Decided;
 use holdfast_proto::fast::{FastAnswer, FastDone, Heard, read_answer};
 use holdfast_proto::ledger::ReservationId;
 use holdfast_proto::ledger::command::Sender;
 use holdfast_proto::ledger::ids::OperationId;
 use tokio::sync::oneshot::error::RecvError;
 
-use crate::brief::Brief;
 use crate::core::Reply;
-use crate::link::{Ending, unreadable};
+use crate::reserve::brief::Brief;
+use crate::transport::link::{Ending, unreadable};
 
 /// The data that a call requests in its answer. `T` is the type that the caller gets.
 pub(crate) struct Ask<T> {

@@ -3,18 +3,18 @@
 //! The caller has made the id and may repeat its request under it at any time, through this program or another one. So no call
 //! here ends a reservation in the background, as dropping a [`Reservation`](crate::Reservation) does.
 
-use holdfast_proto::answers::{Decided, Done};
+use holdfast_proto::convert::answers::{Decided, Done};
 use holdfast_proto::ledger::command::{Correct, Reserve, Settle, Start};
 use holdfast_proto::ledger::ids::OperationId;
 use holdfast_proto::ledger::{Amounts, ReservationId};
 use holdfast_proto::{ErrorReason, FieldError};
 use tokio::time::Instant;
 
-use crate::ask::Ask;
 use crate::client::Client;
 use crate::command::Command;
 use crate::error::{CallError, Unknown};
-use crate::request::name;
+use crate::reserve::request::name;
+use crate::reserve::selection::Ask;
 
 /// The operation id for a reservation that is started by its id alone. Both ids have the same text.
 ///

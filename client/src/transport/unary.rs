@@ -16,10 +16,10 @@ use tonic::{Code, Request, Status};
 
 use crate::client::{Client, as_ms};
 use crate::core::{Call, Kind, Reply, Step};
-use crate::dial::AUTHORIZATION;
 use crate::error::{CallError, failed};
-use crate::link::status_text;
-use crate::peer::closed;
+use crate::transport::dial::AUTHORIZATION;
+use crate::transport::link::status_text;
+use crate::transport::peer::closed;
 
 /// An answer, of the type that the caller expects.
 pub(crate) type Answer = Box<dyn Any + Send>;

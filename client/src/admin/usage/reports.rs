@@ -1,6 +1,6 @@
 //! Reports of usage that happened without a reservation.
 
-use holdfast_proto::answers::Decided;
+use holdfast_proto::convert::answers::Decided;
 use holdfast_proto::ledger::command::{Report, Sender};
 use holdfast_proto::v1::{self, methods};
 

@@ -1,8 +1,18 @@
 //! Reads and operators' calls. Reads are linearizable unless the handle was made with [`Client::with_stale_reads`]. The answers
 //! are messages of the wire format.
 
+pub(crate) mod backup;
+mod clocks;
+mod emergency;
+pub(crate) mod events;
+mod lists;
+mod members;
+mod tenants;
+mod upgrades;
+mod usage;
+
 use futures_util::FutureExt;
-use holdfast_proto::answers::{Decided, Done};
+use holdfast_proto::convert::answers::{Decided, Done};
 use holdfast_proto::ledger::answer::Receipt;
 use holdfast_proto::ledger::command::{
     Freeze, RemoveCredential, ResolveUnknown, SetCredential, SetWebhook, Unfreeze,
@@ -19,7 +29,7 @@ use crate::client::Client;
 use crate::command::Command;
 use crate::core::Kind;
 use crate::error::{CallError, Unknown};
-use crate::unary::{Answer, bounded};
+use crate::transport::unary::{Answer, bounded};
 
 impl Client {
     /// Returns the reservation with an id.
@@ -238,7 +248,7 @@ impl Client {
         tenant: Option<&str>,
         after: &str,
     ) -> Result<v1::ListOpenResponse, CallError> {
-        let (tenant, page) = (tenant.map(str::to_owned), crate::lists::page(after));
+        let (tenant, page) = (tenant.map(str::to_owned), crate::admin::lists::page(after));
         let request = v1::ListOpenRequest { tenant, page, stale: self.options.stale };
         self.later_unary(Kind::Read, request, methods::OPERATIONS_LIST_OPEN).await
     }

@@ -1,8 +1,8 @@
 //! The messages of both streams that a member may offer.
 
 use bytes::Bytes;
-use holdfast_proto::answers::decode_batched_answer;
-use holdfast_proto::commands::encode_sender;
+use holdfast_proto::convert::answers::decode_batched_answer;
+use holdfast_proto::convert::commands::encode_sender;
 use holdfast_proto::fast::{self, CommandRef, FastAnswer, Head};
 use holdfast_proto::{Failure, FieldError, v1};
 use prost::Message;

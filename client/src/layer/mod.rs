@@ -16,8 +16,8 @@ use tower::{Layer, Service};
 use crate::client::Client;
 use crate::core::OperationEnd;
 use crate::error::CallError;
-use crate::request::Request;
-use crate::reservation::Reservation;
+use crate::reserve::guard::Reservation;
+use crate::reserve::request::Request;
 
 /// The amounts that a request has used. A handler puts them into the extensions of its response, and [`ReserveLayer`] settles with
 /// them.

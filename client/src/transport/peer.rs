@@ -6,9 +6,9 @@ use holdfast_proto::{ErrorReason, Failure};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
-use crate::dial::{Dial, lock};
 use crate::limits::QUEUE_COMMANDS_MAX;
-use crate::link::{Link, Submission};
+use crate::transport::dial::{Dial, lock};
+use crate::transport::link::{Link, Submission};
 
 /// One member. The stream's task does not hold the peer, so the task ends when the last client is gone.
 #[derive(Debug)]

@@ -3,20 +3,20 @@
 use std::sync::Arc;
 
 use holdfast_proto::ErrorReason;
-use holdfast_proto::answers::{Decided, Done};
+use holdfast_proto::convert::answers::{Decided, Done};
 use holdfast_proto::ledger::ReservationId;
 use holdfast_proto::ledger::command::{self, Reserve, Start};
 use holdfast_proto::ledger::ids::OperationId;
 use tokio::time::Instant;
 
-use crate::abandoned::Undo;
-use crate::ask::Ask;
-use crate::brief::Brief;
 use crate::client::Client;
 use crate::command::Command;
 use crate::error::CallError;
-use crate::request::{Request, name};
-use crate::reservation::Reservation;
+use crate::reserve::abandoned::Undo;
+use crate::reserve::brief::Brief;
+use crate::reserve::guard::Reservation;
+use crate::reserve::request::{Request, name};
+use crate::reserve::selection::Ask;
 
 impl Client {
     /// Reserves the amounts of a request on every limit that applies, or on none.

@@ -20,9 +20,9 @@ use tonic::metadata::{Ascii, MetadataValue};
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request, Status};
 
-use self::refusals::Refusals;
 use crate::limits::{HEADER_BYTES_MAX, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT};
-use crate::link::{OpenError, Stream, Wire, status_text};
+use crate::transport::link::{OpenError, Stream, Wire, status_text};
+use refusals::Refusals;
 
 /// The metadata with the credential.
 pub(crate) const AUTHORIZATION: &str = "authorization";
