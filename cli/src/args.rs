@@ -77,92 +77,92 @@ fn without_environment(command: &clap::Command, error: clap::Error) -> clap::Err
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Start a cluster on this machine: nodes, a gateway, a stand-in for the model, a sample plan and demo traffic
-    Dev(commands::dev::Args),
+    Dev(commands::run::dev::Args),
     /// Run one node
-    Serve(commands::serve::Args),
+    Serve(commands::run::serve::Args),
     /// Run a gateway: an HTTP proxy for a model's API and a rate limit service for Envoy
-    Gateway(commands::gateway::Args),
+    Gateway(commands::run::gateway::Args),
     /// Run the stand-in for a model provider that `dev` puts behind its gateway
     #[command(hide = true)]
-    StandIn(commands::stand_in::Args),
+    StandIn(commands::run::stand_in::Args),
     /// Check, apply, show and compare plans
     #[command(subcommand)]
     Plan(commands::plan::Command),
     /// Import the prices of models from public price lists
     #[command(subcommand)]
-    Prices(commands::prices::Command),
+    Prices(commands::plan::prices::Command),
     /// Import the limits of another gateway: models, prices, teams, keys and budgets become a plan
     #[command(subcommand)]
-    Import(commands::import::Command),
+    Import(commands::plan::import::Command),
     /// Set, show and list tenant records
     #[command(subcommand)]
-    Tenant(commands::tenant::Command),
+    Tenant(commands::plan::tenant::Command),
     /// Create, list, rotate and remove keys: credentials of callers, gateways and operators
     #[command(subcommand)]
-    Key(commands::key::Command),
+    Key(commands::access::key::Command),
     /// Make a certificate authority for a cluster; make and revoke certificates for nodes, gateways and people
     #[command(subcommand)]
-    Cert(commands::cert::Command),
+    Cert(commands::access::cert::Command),
     /// Show ended reservations, past events and statements from the history index
-    History(commands::history::Args),
+    History(commands::usage::history::Args),
     /// Reserve capacity
-    Reserve(commands::reserve::Args),
+    Reserve(commands::reservation::reserve::Args),
     /// Mark a reservation as started and bind an operation to it
-    Start(commands::start::Args),
+    Start(commands::reservation::start::Args),
     /// Extend the deadline of a reservation
-    Renew(commands::renew::Args),
+    Renew(commands::reservation::renew::Args),
     /// End a started reservation and book its usage
-    Settle(commands::settle::Args),
+    Settle(commands::reservation::settle::Args),
     /// Correct the usage of an estimated settlement, once
-    Correct(commands::correct::Args),
+    Correct(commands::reservation::correct::Args),
     /// End a reservation that was not started
-    Release(commands::release::Args),
+    Release(commands::reservation::release::Args),
     /// Book usage that happened without a reservation, whatever is left
     Report(commands::usage::report::Args),
     /// Show a reservation
-    Get(commands::get::Args),
+    Get(commands::reservation::get::Args),
     /// List the reservations that are open
-    Reservations(commands::usage::reservations::Args),
+    Reservations(commands::reservation::list::Args),
     /// List and resolve reservations with unknown usage
     #[command(subcommand)]
-    Unknown(commands::unknown::Command),
+    Unknown(commands::usage::unknown::Command),
     /// List, confirm and void disputed usage: the part of a breach that shared limits have not booked
     #[command(subcommand)]
     Disputed(commands::usage::disputed::Command),
     /// Freeze and unfreeze a route for a tenant or a user
     #[command(subcommand)]
-    Route(commands::route::Command),
+    Route(commands::plan::route::Command),
     /// List, issue and close shards: capacity that gateways may spend while they cannot reach the cluster
     #[command(subcommand)]
-    Shard(commands::shard::Command),
+    Shard(commands::reservation::shard::Command),
     /// Show the usage and the remaining quota of a tenant, a user or everybody together
-    Quota(commands::quota::Args),
+    Quota(commands::usage::quota::Args),
     /// Show who uses the most, what each model is used for, and who was refused and why
-    Top(commands::top::Args),
+    Top(commands::usage::top::Args),
     /// Adjust an account by hand: grant, take, charge, correct, set usage, boost
-    Adjust(commands::adjust::Args),
+    Adjust(commands::plan::adjust::Args),
     /// Show events, and follow new ones
-    Events(commands::events::Args),
+    Events(commands::usage::events::Args),
     /// Show the usage of accounting epochs that have ended
-    Statements(commands::statements::Args),
+    Statements(commands::usage::statements::Args),
     /// Show the state of every member: role, term, log, lag and clock
-    Status(commands::status::Args),
+    Status(commands::cluster::status::Args),
     /// Check the accounts on every member, and compare the members' digests
-    Audit(commands::audit::Args),
+    Audit(commands::cluster::audit::Args),
     /// List the members of the cluster; add, promote, remove and replace them
     #[command(subcommand)]
-    Member(commands::member::Command),
+    Member(commands::cluster::member::Command),
     /// Confirm the members' clocks after a large step
     #[command(subcommand)]
-    Clock(commands::clock::Command),
+    Clock(commands::cluster::clock::Command),
     /// Take backups of the ledger, check them, and begin a new cluster with one
     #[command(subcommand)]
-    Snapshot(commands::snapshot::Command),
+    Snapshot(commands::cluster::snapshot::Command),
     /// Show the state of an upgrade, and finish it: put the rules of the newer release in force
     #[command(subcommand)]
-    Upgrade(commands::upgrade::Command),
+    Upgrade(commands::cluster::upgrade::Command),
     /// Measure throughput and latency of a cluster or a gateway
-    Bench(commands::bench::Args),
+    Bench(commands::run::bench::Args),
     /// Print a completion script for a shell
     Completion(commands::completion::Args),
 }

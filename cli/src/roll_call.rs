@@ -22,12 +22,12 @@ pub struct Present {
 }
 
 /// One member, and what it answered.
-pub struct Asked {
+pub struct MemberReply {
     pub member: v1::Member,
     pub answer: Outcome<Present>,
 }
 
-impl Asked {
+impl MemberReply {
     /// Whether the member refuses the caller. Such a member is running, but does not report its status.
     pub fn refuses(&self) -> bool {
         let reason = self.answer.as_ref().err().and_then(|failure| failure.reason);
@@ -38,7 +38,7 @@ impl Asked {
 /// The answers of all members.
 pub struct RollCall {
     pub cluster_id: String,
-    pub members: Vec<Asked>,
+    pub members: Vec<MemberReply>,
 }
 
 impl RollCall {
@@ -60,12 +60,12 @@ impl RollCall {
             let client = client.clone();
             async move {
                 let answer = ask(&client, &member, deadline).await;
-                Asked { member, answer }
+                MemberReply { member, answer }
             }
         });
         let members = calls::at_once(asked).await?;
         let refusal = members.iter().find_map(|asked| asked.answer.as_ref().err());
-        match refusal.filter(|_| members.iter().all(Asked::refuses)).cloned() {
+        match refusal.filter(|_| members.iter().all(MemberReply::refuses)).cloned() {
             Some(refusal) => Err(refusal),
             None => Ok(RollCall { cluster_id: list.cluster_id, members }),
         }

@@ -126,14 +126,14 @@ fn less_than_asked_estimates_unknowns_and_freezes() {
     assert_eq!(corrected["correction"]["actual"]["tokens"], 400);
     assert_eq!(dev.ask(&["correct", id, "--operation", "op", "--actual", "tokens=401"]).code, 3);
     // The index is updated shortly after the ledger.
-    let patience = std::time::Instant::now() + std::time::Duration::from_secs(30);
+    let timeout = std::time::Instant::now() + std::time::Duration::from_secs(30);
     loop {
         let history = dev.ask(&["history", id]).document();
         let last = history["entries"].as_array().unwrap().last().cloned().unwrap_or_default();
         if last["reservation"]["correction"]["actual"]["tokens"] == 400 {
             break;
         }
-        assert!(std::time::Instant::now() < patience, "the correction never came: {history}");
+        assert!(std::time::Instant::now() < timeout, "the correction never came: {history}");
     }
 
     assert_eq!(dev.ask(&["unknown", "list"]).document()["unknown"].as_array().unwrap().len(), 0);

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_client::{Client, Request, ReservationId};
-use holdfast_node::points;
+use holdfast_node::failpoints;
 use holdfast_node::storage::RealDisk;
 use holdfast_node::storage::log::{EntryKind, Log, LogConfig, LogEntry};
 
@@ -263,17 +263,17 @@ fn a_full_disk_ends_the_process_and_nothing_acknowledged_is_lost() {
 /// The process aborts when it has applied an entry, before the caller gets the answer.
 #[test]
 fn a_process_that_crashes_at_a_failpoint_loses_nothing_acknowledged() {
-    if !points::EXIST {
+    if !failpoints::EXIST {
         return;
     }
     let folder = tempfile::tempdir().unwrap();
     let (site, held) = founded(folder.path());
     let with_orders = |orders: &str| {
         let mut command = program();
-        command.args(site.args(&[])).env(points::VARIABLE, orders);
+        command.args(site.args(&[])).env(failpoints::VARIABLE, orders);
         command
     };
-    assert_refused(&refused(with_orders("nowhere=crash")), &[points::VARIABLE, "\"nowhere\""]);
+    assert_refused(&refused(with_orders("nowhere=crash")), &[failpoints::VARIABLE, "\"nowhere\""]);
 
     // More than the entries that the node applies again when it starts.
     let node = Node::start(with_orders("applied=crash@60"));
@@ -292,13 +292,13 @@ fn a_process_that_crashes_at_a_failpoint_loses_nothing_acknowledged() {
 /// Its port for probes may already say that it is ready.
 #[test]
 fn a_signal_during_the_start_is_a_clean_stop() {
-    if !points::EXIST {
+    if !failpoints::EXIST {
         return;
     }
     let folder = tempfile::tempdir().unwrap();
     let mut command = program();
     command.args(Site::new(folder.path(), "").args(&["--bootstrap"]));
-    command.env(points::VARIABLE, "start_restored=wait:300");
+    command.env(failpoints::VARIABLE, "start_restored=wait:300");
     let (status, said) = terminated_at_its_start(command);
     assert!(
         status.success() && said.contains("asked to stop") && said.contains(" stopped"),

@@ -14,7 +14,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use crate::client::read;
-use crate::cluster::{Cluster, PATIENCE, eventually};
+use crate::cluster::{Cluster, TIMEOUT, eventually};
 use crate::envoy::client::EnvoyClient;
 use crate::world::{Door, World, plan};
 
@@ -41,7 +41,7 @@ async fn answer(connection: &mut TcpStream) -> String {
 }
 
 async fn served(door: &Door, tenant: &str) {
-    let answer = timeout(PATIENCE, door.chat(tenant, json!({"max_tokens": 5}))).await;
+    let answer = timeout(TIMEOUT, door.chat(tenant, json!({"max_tokens": 5}))).await;
     let answer = answer.expect("a neighbour waits");
     assert_eq!(answer.status, 200, "{}", answer.text);
 }
@@ -78,7 +78,7 @@ async fn case_207_unfinished_uploads_of_a_frozen_tenant_leave_memory_for_others(
     let mut answers: Vec<_> = uploads.iter_mut().map(|upload| Box::pin(answer(upload))).collect();
     // Five of them take half of the memory, and the sixth passes the half.
     for _ in 0..6 {
-        let (refused, _, left) = timeout(PATIENCE, select_all(answers)).await.expect("none is refused");
+        let (refused, _, left) = timeout(TIMEOUT, select_all(answers)).await.expect("none is refused");
         for part in ["HTTP/1.1 503", "retry-after: 1", "gateway_busy", "body_bytes"] {
             assert!(refused.contains(part), "{refused}");
         }
@@ -109,7 +109,7 @@ async fn a_tenant_cannot_take_all_connections() {
     };
     assert!(kept.len() >= 8, "alone, it may use half: {}", kept.len());
     assert!(refused.starts_with("HTTP/1.1 503") && refused.contains("connections"), "{refused}");
-    assert_eq!(timeout(PATIENCE, answer(&mut last)).await.expect("it stays open"), "");
+    assert_eq!(timeout(TIMEOUT, answer(&mut last)).await.expect("it stays open"), "");
     served(&door, "beta").await;
 }
 
@@ -126,7 +126,7 @@ async fn connections_that_name_nobody_keep_no_tenant_out() {
     assert!(answer(&mut earlier).await.starts_with("HTTP/1.1 200"));
     let _silent = join_all((0..12).map(|_| sent(&door, ""))).await;
     let mut later = sent(&door, &ask.replace("beta", "gamma")).await;
-    let told = timeout(PATIENCE, answer(&mut later)).await.expect("a tenant waits");
+    let told = timeout(TIMEOUT, answer(&mut later)).await.expect("a tenant waits");
     assert!(told.starts_with("HTTP/1.1 200"), "{told}");
     earlier.write_all(ask.as_bytes()).await.unwrap();
     assert!(answer(&mut earlier).await.starts_with("HTTP/1.1 200"), "a tenant's connection stays");

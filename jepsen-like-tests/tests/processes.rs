@@ -11,7 +11,7 @@ use jepsen_like_tests::torment::{Cluster, FaultKind, Options, holdfast_binary, h
 use jepsen_like_tests::workload::{PlanShape, document};
 
 /// How long the tests wait for a condition. Long, since the machine may be busy.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The faults that every machine allows, in short periods.
 #[test]
@@ -95,7 +95,7 @@ async fn caller(client: Client, number: u64, stop: Arc<AtomicBool>, done: Arc<At
 async fn until_more(done: &AtomicU64, more: u64) {
     let (from, began) = (done.load(Ordering::Relaxed), Instant::now());
     while done.load(Ordering::Relaxed) < from + more {
-        assert!(began.elapsed() < PATIENCE, "callers get nowhere");
+        assert!(began.elapsed() < TIMEOUT, "callers get nowhere");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }
@@ -109,12 +109,12 @@ async fn a_leader_that_is_asked_to_stop_hands_over_and_no_caller_sees_an_error()
     for node in cluster.ids() {
         cluster.start(node).expect("a process");
     }
-    let client = Client::builder(cluster.endpoints()).deadline(PATIENCE).connect_lazy().expect("a client");
-    cluster.wait_for_leader(&client, PATIENCE).await.expect("a leader");
+    let client = Client::builder(cluster.endpoints()).deadline(TIMEOUT).connect_lazy().expect("a client");
+    cluster.wait_for_leader(&client, TIMEOUT).await.expect("a leader");
     let shape = PlanShape { hold_ttl_ms: 3_600_000, usage_deadline_ms: 3_600_000, slots_per_tenant: 100 };
     let began = Instant::now();
     while let Err(error) = client.publish_plan(&document(shape), None, false, "test").await {
-        assert!(began.elapsed() < PATIENCE, "the plan is refused: {error}");
+        assert!(began.elapsed() < TIMEOUT, "the plan is refused: {error}");
     }
     let (stop, done) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
     let callers: Vec<_> = (1..=8)
@@ -123,8 +123,8 @@ async fn a_leader_that_is_asked_to_stop_hands_over_and_no_caller_sees_an_error()
 
     for _ in 0..3 {
         until_more(&done, 50).await;
-        let leader = cluster.wait_for_leader(&client, PATIENCE).await.expect("a leader");
-        let status = cluster.stop(leader, PATIENCE).await.expect("it ends");
+        let leader = cluster.wait_for_leader(&client, TIMEOUT).await.expect("a leader");
+        let status = cluster.stop(leader, TIMEOUT).await.expect("it ends");
         let said = std::fs::read_to_string(cluster.log_path(leader)).expect("its log");
         assert!(status.success(), "node {leader} ended with {status}:\n{said}");
         assert!(
@@ -140,7 +140,7 @@ async fn a_leader_that_is_asked_to_stop_hands_over_and_no_caller_sees_an_error()
         cluster.start(leader).expect("a process");
         let began = Instant::now();
         while client.at(cluster.endpoint(leader)).members().await.is_err() {
-            assert!(began.elapsed() < PATIENCE, "node {leader} does not restart");
+            assert!(began.elapsed() < TIMEOUT, "node {leader} does not restart");
         }
     }
     stop.store(true, Ordering::Relaxed);

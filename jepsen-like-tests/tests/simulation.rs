@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use holdfast_node::storage::sim_disk::Loss;
+use holdfast_node::testing::sim_disk::Loss;
 use jepsen_like_tests::sim::{
     Fault, Mutant, Scenario, Sim, SimOptions, SimRun, TRAPS, WorldOptions, one_fault_of_each_kind,
     one_fault_under_load, serves_again, simulate,

@@ -56,7 +56,7 @@ mod tests {
     use crate::replica::NoEffects;
 
     /// Enough for a loaded machine to run both threads.
-    const PATIENCE: Duration = Duration::from_secs(60);
+    const TIMEOUT: Duration = Duration::from_secs(60);
 
     const NOW_MS: u64 = 1_796_083_200_000;
 
@@ -111,7 +111,7 @@ mod tests {
                 if applied >= 500 {
                     break;
                 }
-                assert!(began.elapsed() < PATIENCE, "nothing is applied during an audit");
+                assert!(began.elapsed() < TIMEOUT, "nothing is applied during an audit");
             }
             ended.store(true, Ordering::SeqCst);
         });

@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 
 use holdfast_ledger::event::{Event, Statement};
 use holdfast_ledger::{BookSnapshot, Effect, Receipt};
-use holdfast_proto::events::encode_event;
+use holdfast_proto::convert::events::encode_event;
 use holdfast_proto::v1;
 use holdfast_proto::v1::history_entry::What;
 use prost::Message;

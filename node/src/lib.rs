@@ -6,13 +6,16 @@ pub mod backup;
 pub mod calendar;
 pub mod clock;
 pub mod config;
-mod earlier;
 pub mod events;
+pub mod failpoints;
+mod guards;
 pub mod history;
 pub mod http;
 pub mod limits;
+mod membership;
 pub mod metrics;
-pub mod points;
+mod moved;
+pub mod peers;
 pub mod propose;
 pub mod raft;
 pub mod recording;
@@ -20,5 +23,9 @@ pub mod replica;
 pub mod serve;
 mod signer;
 pub mod storage;
+pub mod testing;
 mod timers;
 mod webhooks;
+
+#[doc(hidden)]
+pub use crate::moved::root::*;

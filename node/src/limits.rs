@@ -4,6 +4,9 @@ use std::time::Duration;
 
 use holdfast_ledger::limits::PLAN_BYTES_MAX;
 
+#[doc(hidden)]
+pub use crate::moved::limits::*;
+
 /// Longest cluster id: every peer call and every data directory contain it.
 pub const CLUSTER_ID_BYTES_MAX: usize = 64;
 
@@ -199,7 +202,7 @@ pub const BACKUP_RECORDS_PER_STEP: u64 = 1 << 18;
 
 /// What a backup leaves free on the member's disk, beside `storage.free_bytes_min`, bytes. With less than that minimum, the member
 /// would stop.
-pub const BACKUP_ROOM_LEFT: u64 = 64 << 20;
+pub const BACKUP_FREE_BYTES_MIN: u64 = 64 << 20;
 
 /// Records of a backup that are written between two checks of the free disk space: a few MB.
 pub const BACKUP_RECORDS_PER_LOOK: u64 = 1 << 14;

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use holdfast_node::http::{Face, run};
+use holdfast_node::http::{StatusSource, run};
 use holdfast_node::metrics::{Metrics, Sample};
 use holdfast_tls::Acceptor;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -17,7 +17,7 @@ struct Node {
     metrics: Metrics,
 }
 
-impl Face for Node {
+impl StatusSource for Node {
     fn live(&self) -> Result<(), String> {
         Ok(())
     }

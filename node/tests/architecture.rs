@@ -55,7 +55,8 @@ const RULES: &[Rule] = &[
     Rule {
         sentence: "only node/src/storage/ touches a file",
         places: &["node/src"],
-        allowed: &["node/src/storage/"],
+        // The disk for tests of real processes reads its orders from a file.
+        allowed: &["node/src/storage/", "node/src/testing/faulty_disk.rs"],
         breaks: |line| {
             ["fs::", "File::", "OpenOptions", "std::fs", "sled::"].iter().any(|name| has(line, name))
         },
@@ -69,9 +70,9 @@ const RULES: &[Rule] = &[
         good: &["SnapshotFile::open(store)", "pub(super) files: Arc<SnapshotFiles>,", "/// std::fs::File"],
     },
     Rule {
-        sentence: "only node/src/clock.rs reads the wall clock",
+        sentence: "only node/src/clock/mod.rs reads the wall clock",
         places: &["ledger/src", "proto/src", "node/src"],
-        allowed: &["node/src/clock.rs"],
+        allowed: &["node/src/clock/mod.rs"],
         breaks: |line| {
             let names =
                 ["SystemTime", "UNIX_EPOCH", "Timestamp::now", "Zoned::now", "Utc::now", "Local::now"];
@@ -97,17 +98,19 @@ const RULES: &[Rule] = &[
         places: &[
             "node/src/propose",
             "node/src/raft",
+            "node/src/peers",
+            "node/src/membership",
+            "node/src/guards",
+            "node/src/testing",
             "node/src/timers.rs",
-            "node/src/replica.rs",
-            "node/src/clock.rs",
+            "node/src/replica",
             "node/src/clock",
             "node/src/storage",
         ],
-        // The two modules that use tokio, the threads of the log and the history index, and tests.
+        // The transport over gRPC, the threads of the log and the history index, and tests.
         allowed: &[
-            "node/src/raft/grpc.rs",
-            "node/src/raft/host.rs",
-            "node/src/raft/suite.rs",
+            "node/src/peers/grpc.rs",
+            "node/src/raft/storage/suite.rs",
             "node/src/storage/log/thread.rs",
             "node/src/storage/history/",
         ],

@@ -8,7 +8,8 @@ use bytes::Bytes;
 use holdfast_node::backup::{Contents, encode_head, inspect};
 use holdfast_node::storage::log::{EntryKind, Log, LogConfig, LogEntry, LogPosition, LogVote};
 use holdfast_node::storage::snapshot::{SnapshotMeta, SnapshotStore};
-use holdfast_node::storage::{Disk, DiskId, Identity, SimDisk, witness};
+use holdfast_node::storage::{Disk, DiskId, Identity, acknowledgements};
+use holdfast_node::testing::SimDisk;
 use holdfast_proto::v1;
 
 fn hex(bytes: &[u8]) -> String {
@@ -150,14 +151,14 @@ fn identity() {
 #[test]
 fn witness() {
     let at = |term, index| LogPosition { term, leader_node: 0, index };
-    let known = witness::Acknowledged::from([(1, at(7, 150)), (258, at(6, 99))]);
+    let known = acknowledgements::Acknowledged::from([(1, at(7, 150)), (258, at(6, 99))]);
     let disk = SimDisk::new();
-    witness::save(&disk, &known).unwrap();
+    acknowledgements::save(&disk, &known).unwrap();
     assert_eq!(String::from_utf8(disk.contents("witness").unwrap()).unwrap(), WITNESS);
 
     let disk = SimDisk::new();
     disk.create("witness").unwrap().write_at(0, WITNESS.as_bytes()).unwrap();
-    assert_eq!(witness::load(&disk).unwrap(), known);
+    assert_eq!(acknowledgements::load(&disk).unwrap(), known);
 }
 
 #[test]

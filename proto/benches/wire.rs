@@ -8,8 +8,8 @@ use holdfast_ledger::command::{Request, Reserve, Settle};
 use holdfast_ledger::plan::Level;
 use holdfast_ledger::record::Subject;
 use holdfast_ledger::{Amounts, Command, ReservationId, Unit};
-use holdfast_proto::answers::encode_answer;
-use holdfast_proto::commands::decode_batched;
+use holdfast_proto::convert::answers::encode_answer;
+use holdfast_proto::convert::commands::decode_batched;
 use holdfast_proto::fast::{
     CommandRef, Decision, Detail, Head, Reply, put_command, read_answer, read_command, split, write_answers,
 };

@@ -7,7 +7,7 @@ use holdfast_ledger::{Amounts, Unit};
 use prost::encoding::{DecodeContext, WireType, decode_key, skip_field};
 use prost::{DecodeError, Message};
 
-use crate::amount_list;
+use crate::convert::amount_list;
 use crate::field::{FieldError, name};
 use crate::varint::{push_field, push_varint, take_varint};
 use crate::words::word;

@@ -4,9 +4,9 @@ use holdfast_ledger::ids::ShardId;
 use holdfast_ledger::shard::{Fence, Shard, ShardKeyId, ShardSubject};
 use holdfast_ledger::unit::{Amounts, Unit};
 
-use crate::amounts::{amounts_or_none, none_if_empty};
+use crate::convert::amounts::{amounts_or_none, none_if_empty};
+use crate::convert::shards::{decode_key_id, decode_subject};
 use crate::field::{FieldError, InField, name, required};
-use crate::shards::{decode_key_id, decode_subject};
 use crate::v1;
 use crate::words::{Word, word};
 

@@ -9,16 +9,9 @@
 //! - Stored messages (`storage.proto`) and public messages are separate. They share only some basic types.
 
 pub mod access;
-pub mod adjust;
-mod amount_list;
-pub mod amounts;
-pub mod answers;
 mod by_hand;
 pub mod certificate;
-pub mod commands;
-pub mod credentials;
-pub mod disputes;
-pub mod events;
+pub mod convert;
 pub mod failure;
 pub mod fast;
 pub mod field;
@@ -26,23 +19,20 @@ pub mod figures;
 pub mod json;
 pub mod limits;
 pub mod log;
-pub mod members;
-pub mod operators;
-pub mod plans;
-pub mod queries;
 pub mod reasons;
-pub mod receipt;
 pub mod records;
 pub mod request;
-pub mod shadow;
-pub mod shards;
-pub mod tenants;
-pub mod traffic;
 pub mod unary;
 pub mod upgrades;
 mod varint;
-pub mod webhooks;
 pub mod words;
+
+/// The paths that these modules had in earlier releases.
+#[doc(hidden)]
+pub use convert::{
+    adjust, amounts, answers, commands, credentials, disputes, events, members, operators, plans, queries,
+    receipt, shadow, shards, tenants, traffic, webhooks,
+};
 
 pub use failure::{Facts, Failure, LeaderHint};
 pub use field::FieldError;

@@ -2,7 +2,7 @@
 
 use holdfast_ledger::command::Request;
 
-use crate::amounts::{amounts_or_none, none_if_empty};
+use crate::convert::amounts::{amounts_or_none, none_if_empty};
 use crate::field::{FieldError, InField, name, optional_name};
 use crate::v1;
 

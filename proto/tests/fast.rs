@@ -4,10 +4,10 @@ use bytes::Bytes;
 use holdfast_ledger::answer::{Answer, Receipt, State};
 use holdfast_ledger::command::{Correct, Reserve, Sender, Settle};
 use holdfast_ledger::{Amounts, Command, ReservationId};
-use holdfast_proto::answers::DigestAt;
+use holdfast_proto::convert::answers::DigestAt;
 use holdfast_proto::fast::{
-    Asked, CommandRef, Decision, Detail, FastAnswer, FastDone, Head, Heard, Reply, Want, put_command,
-    read_answer, read_command, split, write_answers,
+    CommandRef, Decision, DecodedCommand, Detail, FastAnswer, FastDone, Head, Heard, Reply, Want,
+    put_command, read_answer, read_command, split, write_answers,
 };
 use holdfast_proto::limits::MESSAGE_PARTS_MAX;
 use holdfast_proto::v1::batch_command::Command as Wire;
@@ -102,8 +102,10 @@ fn commands_have_the_bytes_of_the_generated_code() {
         assert_eq!(message, expected.encode_to_vec(), "seed {seed}");
         let read: Vec<_> =
             split(&message).unwrap().into_iter().map(|part| read_command(part).unwrap()).collect();
-        let sent: Vec<_> =
-            commands.into_iter().map(|(head, command)| Asked { head, command: Ok(command) }).collect();
+        let sent: Vec<_> = commands
+            .into_iter()
+            .map(|(head, command)| DecodedCommand { head, command: Ok(command) })
+            .collect();
         assert_eq!(read, sent, "seed {seed}");
     }
 }
@@ -122,7 +124,7 @@ fn other_forms_of_a_command_are_read_alike() {
         moved.extend_from_slice(&[
             0x98, 0x06, 0x01, 0x9a, 0x06, 0x01, b'x', 0x99, 0x06, 0, 1, 2, 3, 4, 5, 6, 7,
         ]);
-        assert_eq!(read_command(&moved), Ok(Asked { head, command: Ok(command) }), "seed {seed}");
+        assert_eq!(read_command(&moved), Ok(DecodedCommand { head, command: Ok(command) }), "seed {seed}");
     }
 }
 
@@ -175,7 +177,7 @@ fn a_wrong_field_is_an_error_of_its_command_and_is_named_as_in_a_batch() {
     let refused = |change: &dyn Fn(&mut v1::FastCommand)| {
         let mut wire = valid.clone();
         change(&mut wire);
-        let Asked { head, command } = read_command(&wire.encode_to_vec()).unwrap();
+        let DecodedCommand { head, command } = read_command(&wire.encode_to_vec()).unwrap();
         assert_eq!(head.correlation, 5);
         command.unwrap_err().to_string()
     };

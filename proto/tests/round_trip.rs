@@ -6,10 +6,10 @@ use holdfast_ledger::command::{
 };
 use holdfast_ledger::query::QuotaLine;
 use holdfast_ledger::{Adjust, Command};
-use holdfast_proto::answers::{
+use holdfast_proto::convert::answers::{
     Decided, DigestAt, Done, decode_batched_answer, encode_answer, encode_batched_answer,
 };
-use holdfast_proto::commands::decode_batched;
+use holdfast_proto::convert::commands::decode_batched;
 use holdfast_proto::failure::{Facts, Failure, LeaderHint};
 use holdfast_proto::log::{decode_entry, encode_entry};
 use holdfast_proto::records::{decode_record, encode_record};

@@ -1,47 +1,14 @@
-//! The commands, one file each. [`Command`] lists them with their help.
+//! The commands, one file each, in a folder for each topic. [`Command`] lists them with their help.
 
-pub mod adjust;
-pub mod audit;
-pub mod bench;
-pub mod cert;
+pub mod access;
 mod choices;
-pub mod clock;
+pub mod cluster;
 pub mod completion;
-pub mod correct;
-pub mod dev;
-pub mod events;
-pub mod gateway;
-pub mod get;
-pub mod history;
-pub mod import;
-pub mod key;
-pub mod member;
 mod money;
 pub mod plan;
-mod plan_notes;
-pub mod prices;
-pub mod quota;
-pub mod release;
-pub mod renew;
-mod reservation;
-pub mod reserve;
-pub mod route;
-pub mod serve;
-mod serve_init;
-pub mod settle;
-pub mod shard;
-pub mod snapshot;
-pub mod stand_in;
-pub mod start;
-pub mod statements;
-pub mod status;
-pub mod tenant;
-pub mod tenant_set;
-pub mod top;
-pub mod unknown;
-pub mod upgrade;
+pub mod reservation;
+pub mod run;
 pub mod usage;
-pub mod webhook;
 
 use std::pin::Pin;
 
@@ -74,43 +41,43 @@ pub fn run(settings: &Settings, command: Command) -> Outcome {
 
 fn run_one(settings: &Settings, command: Command) -> Outcome {
     match command {
-        Command::Dev(args) => wait(dev::run(settings, args)),
+        Command::Dev(args) => wait(run::dev::run(settings, args)),
         // A node makes its own runtimes.
-        Command::Serve(args) => serve::run(settings, args),
-        Command::Gateway(args) => wait(gateway::run(settings, args)),
-        Command::StandIn(args) => wait(stand_in::run(args)),
+        Command::Serve(args) => run::serve::run(settings, args),
+        Command::Gateway(args) => wait(run::gateway::run(settings, args)),
+        Command::StandIn(args) => wait(run::stand_in::run(args)),
         Command::Plan(command) => wait(plan::run(settings, command)),
-        Command::Prices(command) => prices::run(settings, command),
-        Command::Import(command) => import::run(settings, command),
-        Command::Tenant(command) => wait(tenant::run(settings, command)),
-        Command::Key(command) => wait(key::run(settings, command)),
-        Command::Cert(command) => cert::run(settings, command),
-        Command::History(args) => wait(history::run(settings, args)),
-        Command::Reserve(args) => wait(reserve::run(settings, args)),
-        Command::Start(args) => wait(start::run(settings, args)),
-        Command::Renew(args) => wait(renew::run(settings, args)),
-        Command::Settle(args) => wait(settle::run(settings, args)),
-        Command::Correct(args) => wait(correct::run(settings, args)),
-        Command::Release(args) => wait(release::run(settings, args)),
-        Command::Get(args) => wait(get::run(settings, args)),
-        Command::Unknown(command) => wait(unknown::run(settings, command)),
+        Command::Prices(command) => plan::prices::run(settings, command),
+        Command::Import(command) => plan::import::run(settings, command),
+        Command::Tenant(command) => wait(plan::tenant::run(settings, command)),
+        Command::Key(command) => wait(access::key::run(settings, command)),
+        Command::Cert(command) => access::cert::run(settings, command),
+        Command::History(args) => wait(usage::history::run(settings, args)),
+        Command::Reserve(args) => wait(reservation::reserve::run(settings, args)),
+        Command::Start(args) => wait(reservation::start::run(settings, args)),
+        Command::Renew(args) => wait(reservation::renew::run(settings, args)),
+        Command::Settle(args) => wait(reservation::settle::run(settings, args)),
+        Command::Correct(args) => wait(reservation::correct::run(settings, args)),
+        Command::Release(args) => wait(reservation::release::run(settings, args)),
+        Command::Get(args) => wait(reservation::get::run(settings, args)),
+        Command::Unknown(command) => wait(usage::unknown::run(settings, command)),
         Command::Report(args) => wait(usage::report::run(settings, args)),
-        Command::Reservations(args) => wait(usage::reservations::run(settings, args)),
+        Command::Reservations(args) => wait(reservation::list::run(settings, args)),
         Command::Disputed(command) => wait(usage::disputed::run(settings, command)),
-        Command::Route(command) => wait(route::run(settings, command)),
-        Command::Shard(command) => wait(shard::run(settings, command)),
-        Command::Quota(args) => wait(quota::run(settings, args)),
-        Command::Top(args) => wait(top::run(settings, args)),
-        Command::Adjust(args) => wait(adjust::run(settings, args)),
-        Command::Events(args) => wait(events::run(settings, args)),
-        Command::Statements(args) => wait(statements::run(settings, args)),
-        Command::Status(_) => wait(status::run(settings)),
-        Command::Audit(_) => wait(audit::run(settings)),
-        Command::Member(command) => wait(member::run(settings, command)),
-        Command::Clock(command) => wait(clock::run(settings, command)),
-        Command::Snapshot(command) => snapshot::run(settings, command),
-        Command::Upgrade(command) => wait(upgrade::run(settings, command)),
-        Command::Bench(args) => wait_on_one_thread(bench::run(settings, args)),
+        Command::Route(command) => wait(plan::route::run(settings, command)),
+        Command::Shard(command) => wait(reservation::shard::run(settings, command)),
+        Command::Quota(args) => wait(usage::quota::run(settings, args)),
+        Command::Top(args) => wait(usage::top::run(settings, args)),
+        Command::Adjust(args) => wait(plan::adjust::run(settings, args)),
+        Command::Events(args) => wait(usage::events::run(settings, args)),
+        Command::Statements(args) => wait(usage::statements::run(settings, args)),
+        Command::Status(_) => wait(cluster::status::run(settings)),
+        Command::Audit(_) => wait(cluster::audit::run(settings)),
+        Command::Member(command) => wait(cluster::member::run(settings, command)),
+        Command::Clock(command) => wait(cluster::clock::run(settings, command)),
+        Command::Snapshot(command) => cluster::snapshot::run(settings, command),
+        Command::Upgrade(command) => wait(cluster::upgrade::run(settings, command)),
+        Command::Bench(args) => wait_on_one_thread(run::bench::run(settings, args)),
         Command::Completion(args) => completion::run(&args),
     }
 }

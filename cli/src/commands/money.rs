@@ -15,7 +15,7 @@ use crate::settings::Settings;
 use crate::show::Money;
 
 /// How long to wait for the leader when a table needs the currency. After this time, any member may answer.
-const LEADER_PATIENCE: Duration = Duration::from_secs(1);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The typed amounts by unit.
 pub async fn typed(client: &Client, parts: &[UnitAmount]) -> Outcome<Amounts> {
@@ -73,7 +73,7 @@ pub async fn for_table(settings: &Settings, client: &Client, has_money: bool) ->
 
 /// The money format with the currency of the plan in force, even if the output is JSON.
 pub async fn in_currency(settings: &Settings, client: &Client) -> Money {
-    let asks_leader = client.with_deadline(settings.deadline.min(LEADER_PATIENCE));
+    let asks_leader = client.with_deadline(settings.deadline.min(LEADER_TIMEOUT));
     let plan = match in_force(&asks_leader).await {
         Ok(plan) => Some(plan),
         // Without the plan, the result still has its amounts in millionths.

@@ -17,7 +17,7 @@ use crate::failure::{Failure, Outcome};
 use crate::http::Connection;
 
 /// How long both processes may take until they serve.
-const SERVE_PATIENCE: Duration = Duration::from_secs(30);
+const SERVE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The running gateway and upstream.
 pub struct Door {
@@ -98,7 +98,7 @@ impl Door {
 /// Repeats the request until it succeeds.
 async fn wait_until_ok(address: &str, tls: Option<Connector>, path: &str) -> Outcome {
     let scheme = if tls.is_some() { "https" } else { "http" };
-    until_ready(&format!("{scheme}://{address}{path}"), SERVE_PATIENCE, || look(address, tls.clone(), path))
+    until_ready(&format!("{scheme}://{address}{path}"), SERVE_TIMEOUT, || look(address, tls.clone(), path))
         .await
 }
 

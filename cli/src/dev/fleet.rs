@@ -17,7 +17,7 @@ use crate::failure::{Failure, Outcome};
 use crate::task::task;
 
 /// How long a child may take to shut down before it is killed.
-const STOP_PATIENCE: Duration = Duration::from_secs(5);
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Lines of a dead child's log that are shown.
 const LOG_LINES_SHOWN: usize = 5;
 
@@ -149,7 +149,7 @@ async fn watch_child(
         return;
     }
     drop(pipe);
-    if tokio::time::timeout(STOP_PATIENCE, child.wait()).await.is_err() {
+    if tokio::time::timeout(STOP_TIMEOUT, child.wait()).await.is_err() {
         drop(child.kill().await);
     }
 }

@@ -10,18 +10,18 @@ const LOOK_PAUSE: Duration = Duration::from_millis(50);
 /// Repeats a check until it succeeds. `what` names the checked thing in the failure.
 pub async fn until_ready(
     what: &str,
-    patience: Duration,
+    timeout: Duration,
     look: impl AsyncFn() -> Result<(), String>,
 ) -> Outcome {
-    let until = Instant::now() + patience;
+    let until = Instant::now() + timeout;
     loop {
         let problem = match look().await {
             Ok(()) => return Ok(()),
             Err(problem) => problem,
         };
         if Instant::now() >= until {
-            let patience = patience.as_secs();
-            return Err(Failure::failed(format!("{what} is not ready after {patience} s: {problem}")));
+            let timeout = timeout.as_secs();
+            return Err(Failure::failed(format!("{what} is not ready after {timeout} s: {problem}")));
         }
         tokio::time::sleep(LOOK_PAUSE).await;
     }

@@ -17,7 +17,7 @@ use crate::commands::plan;
 use crate::failure::{Failure, Outcome};
 
 /// How long the nodes may take until they serve. Long enough for a busy machine with a slow disk.
-const SERVE_PATIENCE: Duration = Duration::from_secs(60);
+const SERVE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Deadline of one check of one node.
 const LOOK_DEADLINE: Duration = Duration::from_millis(500);
 /// Deadline of a call on the cluster. Longer than an election.
@@ -59,7 +59,7 @@ impl Running {
             .connect_lazy()
             .map_err(|error| calls::failure("the new cluster", error))?;
         let served = tokio::select! {
-            served = until_ready("the cluster", SERVE_PATIENCE, || look(&layout, &client)) => served,
+            served = until_ready("the cluster", SERVE_TIMEOUT, || look(&layout, &client)) => served,
             death = nodes.death() => Err(Failure::failed(format!("the cluster did not start: {}", death.describe()))),
             () = stop.asked() => Err(Failure::failed("stopped before the cluster was ready")),
         };

@@ -12,7 +12,7 @@ use super::fleet::Start;
 use super::layout::{CLUSTER_ID, Layout, NodePlace, write_whole};
 use crate::failure::{Failure, Outcome};
 
-/// How long the gateway's requests may continue when it is stopped, in ms. Must be less than `fleet::STOP_PATIENCE`.
+/// How long the gateway's requests may continue when it is stopped, in ms. Must be less than `fleet::STOP_TIMEOUT`.
 const DRAIN_MS: u64 = 3_000;
 
 impl Layout {

@@ -42,8 +42,9 @@ fn digits(text: &str) -> bool {
 pub fn plain(text: &str) -> Cow<'_, str> {
     let text = text.trim();
     let text = text.strip_prefix('+').unwrap_or(text);
-    let is_odd = text.contains('_') || text.starts_with('.') || text.contains(".e") || text.ends_with('.');
-    if !is_odd || !text.contains(|c: char| c.is_ascii_digit()) {
+    let has_diverged =
+        text.contains('_') || text.starts_with('.') || text.contains(".e") || text.ends_with('.');
+    if !has_diverged || !text.contains(|c: char| c.is_ascii_digit()) {
         return Cow::Borrowed(text);
     }
     let text = text.replace('_', "").replace(".e", ".0e");

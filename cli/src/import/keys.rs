@@ -1,4 +1,4 @@
-//! Commands that create the keys of callers anew.
+//! Commands that create the keys of callers again.
 
 use super::facts::Credential;
 use crate::show::argument;

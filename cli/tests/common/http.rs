@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use serde_json::Value;
 
-use super::PATIENCE;
+use super::TIMEOUT;
 
 /// An answer.
 pub struct Reply {
@@ -29,7 +29,7 @@ impl Reply {
 
 /// Sends a request, and repeats it if the gateway answers that the ledger was too slow: the machine may be busy.
 pub fn send(address: &str, method: &str, path: &str, headers: &[(&str, &str)], body: &str) -> Reply {
-    let give_up = Instant::now() + PATIENCE;
+    let give_up = Instant::now() + TIMEOUT;
     loop {
         let reply = send_once(address, method, path, headers, body);
         if reply.status != 503 || !reply.body.contains("limiter_unavailable") || Instant::now() > give_up {

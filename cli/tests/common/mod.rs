@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 
 /// How long a test waits before it fails. Long enough for elections on a busy machine.
-pub const PATIENCE: Duration = Duration::from_secs(30);
+pub const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The program, without the `HOLDFAST_` variables of the tests' environment.
 pub fn program() -> Command {
@@ -68,7 +68,7 @@ impl Dev {
     /// As [`Dev::start`], with more options. Retries while another test uses one of its ports, which is likely after a restart
     /// with kept data.
     pub fn start_with(data: &Path, options: &[&str]) -> Dev {
-        let give_up = Instant::now() + PATIENCE;
+        let give_up = Instant::now() + TIMEOUT;
         loop {
             match Dev::try_start(data, options) {
                 Ok(dev) => return dev,
@@ -116,7 +116,7 @@ impl Dev {
 
     /// Repeats the command until its document passes `is_so`. Panics with `what` after too long.
     pub fn until(&self, what: &str, args: &[&str], is_so: impl Fn(&Value) -> bool) -> Value {
-        let give_up = Instant::now() + PATIENCE;
+        let give_up = Instant::now() + TIMEOUT;
         loop {
             let document = self.ask(args).document();
             if is_so(&document) {

@@ -131,6 +131,6 @@ async fn case_213_envoy_does_not_wait_for_members_that_refuse_connections() {
     world.cluster.stop(0);
     let asked = envoy.ask(&[&[("tenant", "acme"), ("route", "open")]], 1);
     let answer =
-        tokio::time::timeout(crate::cluster::PATIENCE / 2, asked).await.expect("it waits for its deadline");
+        tokio::time::timeout(crate::cluster::TIMEOUT / 2, asked).await.expect("it waits for its deadline");
     assert_eq!(answer.unwrap().overall_code(), Code::Ok);
 }

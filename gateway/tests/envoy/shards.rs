@@ -5,7 +5,7 @@ use std::cell::Cell;
 use holdfast_client::v1;
 use holdfast_gateway::GatewayConfig;
 
-use crate::cluster::{PATIENCE, eventually};
+use crate::cluster::{TIMEOUT, eventually};
 use crate::envoy::client::{Code, EnvoyClient, Said, header, is_undecided, request};
 use crate::envoy::reports::count_tokens;
 use crate::world::{World, plan};
@@ -54,7 +54,7 @@ async fn case_52_envoy_gets_answers_from_a_shard() {
     };
     // Reports come first, so the first shard has tokens only. The gateway has to replace it when requests come.
     eventually("the gateway has a shard for the reports", async || {
-        tokio::time::sleep(PATIENCE / 300).await;
+        tokio::time::sleep(TIMEOUT / 300).await;
         envoy.count(&[TOKENS], 2).await;
         reported.set(reported.get() + 2);
         (envoy.metric("holdfast_gateway_shards").await > 0).then_some(())
@@ -62,7 +62,7 @@ async fn case_52_envoy_gets_answers_from_a_shard() {
     .await;
     eventually("the gateway can use a shard of the tenant", async || {
         // Slow enough that the traffic goes on for the whole wait, and stays far below the limits.
-        tokio::time::sleep(PATIENCE / 300).await;
+        tokio::time::sleep(TIMEOUT / 300).await;
         ask().await;
         envoy.count(&[TOKENS], 2).await;
         reported.set(reported.get() + 2);

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 use std::time::Instant;
 
 use clap::{Parser, ValueEnum};
-use holdfast_node::points;
+use holdfast_node::failpoints;
 use jepsen_like_tests::sim::{Mutant, SimOptions, SimRun, TRAPS, simulate};
 use jepsen_like_tests::summary::Verdict;
 use serde::Serialize;
@@ -79,7 +79,7 @@ fn main() -> ExitCode {
     if let Some(mutant) = args.mutant {
         return directed(&args, mutant);
     }
-    if !points::EXIST && !args.json {
+    if !failpoints::EXIST && !args.json {
         println!("this build has no failpoints; --profile simulate has them");
     }
     let report = run_seeds(&args);

@@ -96,12 +96,12 @@ impl Door {
     }
 
     /// Stops it with SIGTERM and waits for its end.
-    pub(crate) async fn stop(mut self, patience: Duration) -> Result<(), CutOffError> {
+    pub(crate) async fn stop(mut self, timeout: Duration) -> Result<(), CutOffError> {
         // The process id is still valid, since nobody has waited for the process yet.
         Command::new("kill").arg("-TERM").arg(self.process.id().to_string()).status()?;
         let began = Instant::now();
         while self.process.try_wait()?.is_none() {
-            if began.elapsed() > patience {
+            if began.elapsed() > timeout {
                 return Err(CutOffError::TooLong("the end of a gateway after SIGTERM"));
             }
             tokio::time::sleep(Duration::from_millis(10)).await;

@@ -29,7 +29,7 @@ limits:
 const TENANT: &str = "acme";
 
 /// How long the harness waits for each step. Long, since the machine may be busy.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Most requests before the cut.
 const WARM_MAX: u64 = 12;
@@ -84,7 +84,7 @@ pub enum CutOffError {
     #[error("{0}")]
     Io(#[from] std::io::Error),
     /// A step took too long.
-    #[error("{0} did not happen within {PATIENCE:?}")]
+    #[error("{0} did not happen within {TIMEOUT:?}")]
     TooLong(&'static str),
 }
 
@@ -103,8 +103,8 @@ pub async fn run(options: &Options) -> Result<Outcome, CutOffError> {
     for node in cluster.ids() {
         cluster.start(node)?;
     }
-    let client = Client::builder(direct).deadline(PATIENCE).connect_lazy()?;
-    let leader = cluster.wait_for_leader(&client, PATIENCE).await?;
+    let client = Client::builder(direct).deadline(TIMEOUT).connect_lazy()?;
+    let leader = cluster.wait_for_leader(&client, TIMEOUT).await?;
     // The nodes tell clients the addresses of the links, so the harness calls the leader directly.
     let ledger = client.at(cluster.endpoint(leader));
     until("the plan", async || ledger.publish_plan(PLAN, None, false, "cut-off").await.ok()).await?;
@@ -136,7 +136,7 @@ pub async fn run(options: &Options) -> Result<Outcome, CutOffError> {
         door.until_ready().await?;
     }
     for door in doors {
-        door.stop(PATIENCE).await?;
+        door.stop(TIMEOUT).await?;
     }
     let line = until("the return of all capacity", async || {
         let lines = ledger.quota(TENANT, None).await.ok()?.lines;
@@ -161,7 +161,7 @@ async fn warm(doors: &[Door], ledger: &Client) -> Result<u64, CutOffError> {
     })
     .await?;
     let (mut asked, began) = (0, Instant::now());
-    while began.elapsed() < PATIENCE {
+    while began.elapsed() < TIMEOUT {
         let shards = ledger.shards(v1::ListShardsRequest::default()).await?.shards;
         if shards.iter().filter(|shard| requests(shard) == 10).count() == doors.len() {
             return Ok(asked);
@@ -241,7 +241,7 @@ async fn until<T>(what: &'static str, mut ask: impl AsyncFnMut() -> Option<T>) -
         if let Some(found) = ask().await {
             return Ok(found);
         }
-        if began.elapsed() > PATIENCE {
+        if began.elapsed() > TIMEOUT {
             return Err(CutOffError::TooLong(what));
         }
         tokio::time::sleep(Duration::from_millis(50)).await;

@@ -3,8 +3,9 @@
 use std::io;
 use std::time::Duration;
 
-use holdfast_node::storage::sim_disk::Loss;
-use holdfast_node::storage::{Disk, SimDisk};
+use holdfast_node::storage::Disk;
+use holdfast_node::testing::SimDisk;
+use holdfast_node::testing::sim_disk::Loss;
 use openraft_rt::AsyncRuntime;
 
 use super::Sim;

@@ -10,8 +10,8 @@ use holdfast_ledger::command::{Command, PublishPlan};
 use holdfast_ledger::ids::ActorName;
 use holdfast_ledger::{Plan, ReservationId};
 use holdfast_node::propose::Decision;
-use holdfast_node::raft::cluster::{SimNode, client_address_of};
-use holdfast_node::raft::memory::Delivery;
+use holdfast_node::testing::cluster::{SimNode, client_address_of};
+use holdfast_node::testing::network::Delivery;
 use holdfast_proto::{ErrorReason, Failure};
 use openraft_rt::{AsyncRuntime, Instant};
 use openraft_rt_sim::SimInstant;
@@ -49,7 +49,7 @@ pub struct SimDoor {
     client: u64,
     routes: Routes,
     rng: ChaCha8Rng,
-    patience_ms: u64,
+    timeout_ms: u64,
 }
 
 enum Request {
@@ -58,18 +58,18 @@ enum Request {
 }
 
 impl SimDoor {
-    /// A client whose calls, with all retries, take at most `patience_ms`.
-    pub fn new(world: World, client: u32, mut rng: ChaCha8Rng, patience_ms: u64) -> Self {
+    /// A client whose calls, with all retries, take at most `timeout_ms`.
+    pub fn new(world: World, client: u32, mut rng: ChaCha8Rng, timeout_ms: u64) -> Self {
         let members = world.nodes().into_iter().map(client_address_of).collect();
         let routes = Routes::new(members, rng.random());
-        SimDoor { world, client: CLIENTS_FROM + u64::from(client), routes, rng, patience_ms }
+        SimDoor { world, client: CLIENTS_FROM + u64::from(client), routes, rng, timeout_ms }
     }
 
     /// A client that starts at one member, and follows its hints to the leader.
-    pub fn at(world: World, client: u32, rng: ChaCha8Rng, patience_ms: u64, node: u64) -> Self {
+    pub fn at(world: World, client: u32, rng: ChaCha8Rng, timeout_ms: u64, node: u64) -> Self {
         SimDoor {
             routes: Routes::new(vec![client_address_of(node)], 0),
-            ..SimDoor::new(world, client, rng, patience_ms)
+            ..SimDoor::new(world, client, rng, timeout_ms)
         }
     }
 
@@ -217,7 +217,7 @@ impl Door for SimDoor {
             Call::Publish { .. } => Kind::Once,
             _ => Kind::Repeatable,
         };
-        let mut state = core::Call::new(kind, self.now_ms() + self.patience_ms);
+        let mut state = core::Call::new(kind, self.now_ms() + self.timeout_ms);
         let mut step = state.resume(self.now_ms());
         let mut payload = None;
         loop {

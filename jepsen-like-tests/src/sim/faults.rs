@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use holdfast_node::points::Point;
-use holdfast_node::storage::sim_disk::Loss;
+use holdfast_node::failpoints::Point;
+use holdfast_node::testing::sim_disk::Loss;
 
 use super::partition::Partition;
 

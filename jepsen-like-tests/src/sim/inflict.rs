@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use holdfast_node::points::{Action, Point};
-use holdfast_node::storage::sim_disk::Loss;
+use holdfast_node::failpoints::{Action, Point};
+use holdfast_node::testing::sim_disk::Loss;
 use openraft_rt::AsyncRuntime;
 
 use super::faults::Fault;

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
 
-use holdfast_node::raft::memory::{Delivery, Links};
-use holdfast_node::raft::transport::Lane;
+use holdfast_node::peers::transport::Lane;
+use holdfast_node::testing::network::{Delivery, Links};
 use parking_lot::{Mutex, MutexGuard};
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;

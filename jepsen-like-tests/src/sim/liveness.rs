@@ -21,7 +21,7 @@ pub const SERVES_WITHIN: Duration = Duration::from_secs(10);
 pub const CATCHES_UP_WITHIN: Duration = Duration::from_secs(20);
 
 /// Longest duration of a write with its retries. Several fit into [`SERVES_WITHIN`].
-const CALL_PATIENCE_MS: u64 = 2_000;
+const CALL_TIMEOUT_MS: u64 = 2_000;
 
 /// Checks that the cluster serves again. Nobody else may use the number `client` meanwhile.
 ///
@@ -29,7 +29,7 @@ const CALL_PATIENCE_MS: u64 = 2_000;
 /// It does not. The text says what was too late.
 pub async fn serves_again(world: &World, recorder: &Recorder, client: u32, seed: u64) -> Result<(), String> {
     let mut rng = seed::stream(seed, "liveness", 0);
-    let mut door = SimDoor::new(world.clone(), client, seed::stream(seed, "liveness", 1), CALL_PATIENCE_MS);
+    let mut door = SimDoor::new(world.clone(), client, seed::stream(seed, "liveness", 1), CALL_TIMEOUT_MS);
     let give_up = SimInstant::now() + SERVES_WITHIN;
     loop {
         // The release of an unknown id closes the id, and leaves nothing to finish.

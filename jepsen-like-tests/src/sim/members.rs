@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_node::raft::cluster::SimNode;
-use holdfast_node::raft::memory::address_of;
-use holdfast_node::raft::transport::Transport;
+use holdfast_node::peers::transport::Transport;
 use holdfast_node::raft::{MembershipError, RaftStartMode};
-use holdfast_node::storage::sim_disk::Loss;
+use holdfast_node::testing::cluster::SimNode;
+use holdfast_node::testing::network::address_of;
+use holdfast_node::testing::sim_disk::Loss;
 use openraft_rt::{AsyncRuntime, Instant};
 use openraft_rt_sim::SimInstant;
 

@@ -33,7 +33,7 @@ pub use liveness::{CATCHES_UP_WITHIN, SERVES_WITHIN, serves_again};
 pub use nemesis::Strength;
 pub use partition::Partition;
 pub use run::{SimOptions, SimRun, simulate};
-pub use scenario::{PATIENCE, Scenario, one_fault_of_each_kind, one_fault_under_load};
+pub use scenario::{Scenario, TIMEOUT, one_fault_of_each_kind, one_fault_under_load};
 pub use world::{Mutant, World, WorldOptions};
 
 /// The runtime of the simulation. The nodes run on the machines of a [`World`], which are on it too.

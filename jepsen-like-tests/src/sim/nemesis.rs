@@ -3,8 +3,8 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use holdfast_node::points::{self, Point};
-use holdfast_node::storage::sim_disk::Loss;
+use holdfast_node::failpoints::{self, Point};
+use holdfast_node::testing::sim_disk::Loss;
 use openraft_rt::AsyncRuntime;
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
@@ -28,7 +28,7 @@ impl Strength {
                 Kind::KillLeader => drawn + 1,
                 // These take long.
                 Kind::LongOutage | Kind::RestartStorm | Kind::LostDisk | Kind::OldCopy => drawn.min(1),
-                Kind::CrashAtPoint if !points::EXIST => 0,
+                Kind::CrashAtPoint if !failpoints::EXIST => 0,
                 _ => drawn,
             }
         };

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use holdfast_node::storage::sim_disk::Loss;
+use holdfast_node::testing::sim_disk::Loss;
 use openraft_rt::AsyncRuntime;
 
 use super::Sim;

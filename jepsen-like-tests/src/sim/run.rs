@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use holdfast_interleavings::seed;
-use holdfast_node::storage::sim_disk::Loss;
+use holdfast_node::testing::sim_disk::Loss;
 use openraft_rt::AsyncRuntime;
 use rand::RngExt;
 
@@ -64,10 +64,10 @@ pub struct SimRun {
 }
 
 /// Longest duration of a call with all its retries.
-const CALL_PATIENCE_MS: u64 = 5_000;
+const CALL_TIMEOUT_MS: u64 = 5_000;
 
 /// Longest time for each of these: the cluster becomes ready, the clients finish their calls, the nodes reach the same state.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The client number of the operator, who publishes the plan and looks at everything in the end.
 const OPERATOR: u32 = u32::MAX;
@@ -111,7 +111,7 @@ async fn run(options: SimOptions) -> (Evidence, FaultLog) {
     for node in world.nodes() {
         world.ensure_up(node).await;
     }
-    if !world.wait_until(PATIENCE, || world.leader().is_some()).await {
+    if !world.wait_until(TIMEOUT, || world.leader().is_some()).await {
         world.mishap("no leader was elected at the start");
         return (collect(&world, &Recorder::default()), FaultLog::default());
     }
@@ -160,7 +160,7 @@ async fn run(options: SimOptions) -> (Evidence, FaultLog) {
     }
     winding_down.store(true, Ordering::Relaxed);
     for (client, task) in clients.into_iter().enumerate() {
-        if Sim::timeout(PATIENCE, task).await.is_err() {
+        if Sim::timeout(TIMEOUT, task).await.is_err() {
             world.mishap(format!("client {client} could not finish its calls after all faults had ended"));
         }
     }
@@ -178,7 +178,7 @@ fn divide(mut nodes: Vec<u64>, count: usize, from: usize) -> (Vec<u64>, Vec<u64>
 }
 
 fn door(world: &World, seed: u64, client: u32) -> SimDoor {
-    SimDoor::new(world.clone(), client, seed::stream(seed, "door", u64::from(client)), CALL_PATIENCE_MS)
+    SimDoor::new(world.clone(), client, seed::stream(seed, "door", u64::from(client)), CALL_TIMEOUT_MS)
 }
 
 /// Reads every reservation again, and waits until all nodes have the same state.
@@ -193,7 +193,7 @@ async fn read_everything(world: &World, operator: &mut SimDoor, recorder: &Recor
             break;
         }
     }
-    if !world.wait_until(PATIENCE, || world.has_converged()).await {
+    if !world.wait_until(TIMEOUT, || world.has_converged()).await {
         let seen: Vec<String> = world
             .nodes()
             .iter()

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use futures_util::future::join;
 use holdfast_interleavings::seed;
-use holdfast_node::points;
+use holdfast_node::failpoints;
 use holdfast_node::raft::RaftSettings;
-use holdfast_node::storage::sim_disk::Loss;
+use holdfast_node::testing::sim_disk::Loss;
 use openraft_rt::AsyncRuntime;
 
 use super::Sim;
@@ -34,7 +34,7 @@ pub struct Scenario {
 }
 
 /// How long a scenario waits for each condition, in virtual time.
-pub const PATIENCE: Duration = Duration::from_secs(30);
+pub const TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Scenario {
     /// Starts the cluster, waits for a leader and publishes `plan`. Must run on the simulation's runtime.
@@ -46,7 +46,7 @@ impl Scenario {
         for node in world.nodes() {
             world.ensure_up(node).await;
         }
-        assert!(world.wait_until(PATIENCE, || world.leader().is_some()).await, "no leader");
+        assert!(world.wait_until(TIMEOUT, || world.leader().is_some()).await, "no leader");
         let mut scenario = Scenario { door: door_of(&world, seed, 0), world, recorder: Recorder::default() };
         let published = scenario.call("", Call::Publish { document: plan.to_owned() }).await;
         assert!(published.revision.is_some(), "the plan was refused: {published:?}");
@@ -79,7 +79,7 @@ impl Scenario {
             self.world.ensure_up(node).await;
         }
         let world = self.world.clone();
-        if !world.wait_until(PATIENCE, || world.leader().is_some() && world.has_converged()).await {
+        if !world.wait_until(TIMEOUT, || world.leader().is_some() && world.has_converged()).await {
             world.mishap("the nodes did not reach the same state");
         }
         check::judge(&Evidence {
@@ -106,7 +106,7 @@ pub fn one_fault_of_each_kind(seed: u64, nodes: u64) -> Vec<Finding> {
         let mix = crate::workload::Mix { tenants: vec!["hot".into()], users: 1, hot_percent: 100 };
         let mut session = Session::new(seed::stream(seed, "session", 0), mix);
         let mut rng = seed::stream(seed, "faults", 0);
-        let kinds = Kind::ALL.into_iter().filter(|kind| points::EXIST || *kind != Kind::CrashAtPoint);
+        let kinds = Kind::ALL.into_iter().filter(|kind| failpoints::EXIST || *kind != Kind::CrashAtPoint);
         for (client, kind) in (1u32..).zip(kinds) {
             for _ in 0..5 {
                 let (id, call) = scenario.new_reservation(&mut session);
@@ -233,7 +233,7 @@ pub fn read_at_a_former_leader(seed: u64, mutant: Option<Mutant>) -> Vec<Finding
             world.ensure_up(*other).await;
         }
         let leads = |node: &u64| world.handle(*node).is_some_and(|(_, handle)| handle.seems_to_lead());
-        world.wait_until(PATIENCE, || others.iter().any(leads)).await;
+        world.wait_until(TIMEOUT, || others.iter().any(leads)).await;
         if let Some(new) = others.iter().copied().find(leads) {
             let at = |client: u32, node: u64| {
                 let rng = seed::stream(seed, "door", u64::from(client));

@@ -5,9 +5,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use holdfast_ledger::Effect;
-use holdfast_node::raft::machine::Machine;
 use holdfast_node::replica::EffectSink;
 use holdfast_node::storage::applied_log::AppliedRecord;
+use holdfast_node::testing::machine::Machine;
 use holdfast_proto::log::decode_entry;
 use parking_lot::Mutex;
 

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_interleavings::seed;
-use holdfast_node::points::Point;
-use holdfast_node::raft::cluster::{Cluster, SimClock, SimNode};
-use holdfast_node::raft::machine::Machine;
+use holdfast_node::failpoints::Point;
 use holdfast_node::raft::{NodeParts, RaftSettings, RaftStartMode, StartError};
-use holdfast_node::storage::SimDisk;
 use holdfast_node::storage::log::LogConfig;
-use holdfast_node::storage::sim_disk::Loss;
+use holdfast_node::testing::SimDisk;
+use holdfast_node::testing::cluster::{Cluster, SimClock, SimNode};
+use holdfast_node::testing::machine::Machine;
+use holdfast_node::testing::sim_disk::Loss;
 use openraft_rt::{AsyncRuntime, Instant, WatchReceiver};
 use openraft_rt_sim::SimInstant;
 use parking_lot::{Mutex, MutexGuard};
@@ -290,10 +290,10 @@ impl World {
         self.crash(node, loss).await;
     }
 
-    /// Waits until a machine loses power, but at most for `patience`.
-    pub async fn await_power_loss(&self, node: u64, patience: Duration) {
+    /// Waits until a machine loses power, but at most for `timeout`.
+    pub async fn await_power_loss(&self, node: u64, timeout: Duration) {
         let disk = self.disk(node);
-        let give_up = SimInstant::now() + patience;
+        let give_up = SimInstant::now() + timeout;
         while !disk.is_down() && SimInstant::now() < give_up {
             Sim::sleep(Duration::from_micros(500)).await;
         }
@@ -354,9 +354,9 @@ impl World {
         self.nodes().iter().filter_map(audit).collect()
     }
 
-    /// Waits until `done` is true, for at most `patience` of virtual time. False: it did not become true.
-    pub async fn wait_until(&self, patience: Duration, mut done: impl FnMut() -> bool) -> bool {
-        let give_up = SimInstant::now() + patience;
+    /// Waits until `done` is true, for at most `timeout` of virtual time. False: it did not become true.
+    pub async fn wait_until(&self, timeout: Duration, mut done: impl FnMut() -> bool) -> bool {
+        let give_up = SimInstant::now() + timeout;
         while !done() {
             if SimInstant::now() >= give_up {
                 return false;

@@ -242,19 +242,19 @@ impl Cluster {
     }
 
     /// Stops a node with SIGTERM and waits for its end. Only stops a process that this cluster started.
-    pub async fn stop(&mut self, node: u64, patience: Duration) -> Result<ExitStatus, ClusterError> {
+    pub async fn stop(&mut self, node: u64, timeout: Duration) -> Result<ExitStatus, ClusterError> {
         // The process id is still valid, since nobody has waited for the process yet.
         let Some(id) = self.process_id(node) else { return Err(ClusterError::NotRunning(node)) };
         // In its first milliseconds, no program can handle a signal.
         let began = Instant::now();
-        while handles_sigterm(id) == Some(false) && began.elapsed() < patience {
+        while handles_sigterm(id) == Some(false) && began.elapsed() < timeout {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
         let sent = Command::new("kill").arg("-TERM").arg(id.to_string()).status();
         sent.map_err(io_error(format!("SIGTERM to node {node}")))?;
-        match self.wait_for_end(node, patience).await? {
+        match self.wait_for_end(node, timeout).await? {
             Some(status) => Ok(status),
-            None => Err(ClusterError::TooLong("the end of a node after SIGTERM", patience)),
+            None => Err(ClusterError::TooLong("the end of a node after SIGTERM", timeout)),
         }
     }
 
@@ -288,16 +288,16 @@ impl Cluster {
         Ok(status)
     }
 
-    /// Waits until a running node ends. `None`: it still runs after `patience`.
+    /// Waits until a running node ends. `None`: it still runs after `timeout`.
     pub(super) async fn wait_for_end(
         &mut self,
         node: u64,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<Option<ExitStatus>, ClusterError> {
         let began = Instant::now();
         loop {
             let status = self.ended(node)?;
-            if status.is_some() || began.elapsed() > patience {
+            if status.is_some() || began.elapsed() > timeout {
                 return Ok(status);
             }
             tokio::time::sleep(Duration::from_millis(10)).await;
@@ -342,19 +342,15 @@ impl Cluster {
     }
 
     /// Waits until there is a leader.
-    pub async fn wait_for_leader(
-        &mut self,
-        client: &Client,
-        patience: Duration,
-    ) -> Result<u64, ClusterError> {
+    pub async fn wait_for_leader(&mut self, client: &Client, timeout: Duration) -> Result<u64, ClusterError> {
         let began = Instant::now();
         loop {
             self.check_alive()?;
             if let Some(leader) = self.leader(client).await {
                 return Ok(leader);
             }
-            if began.elapsed() > patience {
-                return Err(ClusterError::TooLong("an election", patience));
+            if began.elapsed() > timeout {
+                return Err(ClusterError::TooLong("an election", timeout));
             }
             tokio::time::sleep(Duration::from_millis(50)).await;
         }

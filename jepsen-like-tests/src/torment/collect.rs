@@ -6,7 +6,7 @@ use holdfast_client::Client;
 use holdfast_ledger::Unit;
 
 use super::cluster::{Cluster, tail_of};
-use super::nemesis::PATIENCE;
+use super::nemesis::TIMEOUT;
 use super::seat::Seat;
 use crate::applied::{NodeApplied, read_applied_log};
 use crate::evidence::{Evidence, FinalUsage, NodeAudit};
@@ -97,7 +97,7 @@ fn telling(log: &str) -> String {
 async fn final_audits(cluster: &Cluster) -> Result<Vec<NodeAudit>, String> {
     let began = Instant::now();
     // The audit of a large book takes longer than a usual attempt may.
-    let patient = Client::builder(cluster.endpoints()).deadline(PATIENCE).attempt_timeout(PATIENCE);
+    let patient = Client::builder(cluster.endpoints()).deadline(TIMEOUT).attempt_timeout(TIMEOUT);
     let patient = cluster.admin_key.iter().fold(patient, |builder, key| builder.token(key));
     let client = patient.connect_lazy().map_err(|error| error.to_string())?;
     let mut revision_min = None;
@@ -125,7 +125,7 @@ async fn final_audits(cluster: &Cluster) -> Result<Vec<NodeAudit>, String> {
                 return Ok(audits);
             }
         }
-        if began.elapsed() > PATIENCE {
+        if began.elapsed() > TIMEOUT {
             let revisions: Vec<_> = audits.iter().map(|audit| (audit.node, audit.revision)).collect();
             return Err(problem
                 .unwrap_or_else(|| format!("a node did not catch up; the revisions are {revisions:?}")));

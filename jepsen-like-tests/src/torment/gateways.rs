@@ -10,7 +10,7 @@ use holdfast_gateway::stand_in::StandIn;
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 
-use super::options::PATIENCE_SECONDS;
+use super::options::TIMEOUT_SECONDS;
 use crate::cut_off::CutOffError;
 use crate::cut_off::door::{self, Door, PLAIN, Settings};
 use crate::network::{Network, Party};
@@ -225,21 +225,21 @@ impl Gateways {
             // A caller that panicked shows in the numbers.
             drop(caller.await);
         }
-        let patience = Duration::from_secs(PATIENCE_SECONDS);
+        let timeout = Duration::from_secs(TIMEOUT_SECONDS);
         let mut problems = Vec::new();
         for door in self.doors.drain(..).flatten() {
-            if let Err(error) = door.stop(patience).await {
+            if let Err(error) = door.stop(timeout).await {
                 problems.push(error.to_string());
             }
         }
         problems.extend(NAMES.iter().flat_map(|name| door::panics(&self.directory, name)));
         for tenant in [STREAM_TENANT, SCARCE_TENANT] {
-            match booked(ledger, tenant, patience).await {
+            match booked(ledger, tenant, timeout).await {
                 Ok(booked) => problems.extend(self.compare(tenant, booked)),
                 Err(problem) => problems.push(problem),
             }
         }
-        wait_for_operations(ledger, patience).await;
+        wait_for_operations(ledger, timeout).await;
         problems
     }
 
@@ -272,10 +272,10 @@ fn party(at: usize) -> Party {
 }
 
 /// Gives the ledger the time to end what no gateway will settle. The checker `unknown_ends` finds what is left.
-async fn wait_for_operations(ledger: &Client, patience: Duration) {
+async fn wait_for_operations(ledger: &Client, timeout: Duration) {
     let began = Instant::now();
     for tenant in [STREAM_TENANT, SCARCE_TENANT] {
-        while began.elapsed() < patience && !matches!(is_any_started(ledger, tenant).await, Ok(false)) {
+        while began.elapsed() < timeout && !matches!(is_any_started(ledger, tenant).await, Ok(false)) {
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
     }
@@ -294,7 +294,7 @@ async fn is_any_started(ledger: &Client, tenant: &str) -> Result<bool, CallError
 }
 
 /// The requests that a tenant has used or that are still held, when nothing is in shards any more.
-async fn booked(ledger: &Client, tenant: &str, patience: Duration) -> Result<u64, String> {
+async fn booked(ledger: &Client, tenant: &str, timeout: Duration) -> Result<u64, String> {
     let began = Instant::now();
     loop {
         let said = match ledger.quota(tenant, None).await {
@@ -307,7 +307,7 @@ async fn booked(ledger: &Client, tenant: &str, patience: Duration) -> Result<u64
             },
             Err(error) => format!("the quota of {tenant} cannot be read: {error}"),
         };
-        if began.elapsed() > patience {
+        if began.elapsed() > timeout {
             return Err(said);
         }
         tokio::time::sleep(Duration::from_millis(200)).await;

@@ -8,7 +8,7 @@ use holdfast_interleavings::seed;
 use tokio::task::JoinHandle;
 
 use super::door::ClusterDoor;
-use super::nemesis::PATIENCE;
+use super::nemesis::TIMEOUT;
 use super::options::{Options, PLAN_PAUSE};
 use crate::drive::{Recorder, call_once, drive};
 use crate::history::{Call, Outcome};
@@ -91,7 +91,7 @@ impl Load {
     /// Waits until all clients have finished their reservations. Returns what went wrong.
     pub(super) async fn finish(self) -> Vec<String> {
         self.is_winding_down.store(true, Ordering::Relaxed);
-        let until = tokio::time::Instant::now() + PATIENCE;
+        let until = tokio::time::Instant::now() + TIMEOUT;
         let mut problems = Vec::new();
         for (client, task) in self.clients {
             if !matches!(tokio::time::timeout_at(until, task).await, Ok(Ok(()))) {

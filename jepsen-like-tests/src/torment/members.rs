@@ -20,7 +20,7 @@ impl Cluster {
         &mut self,
         node: u64,
         client: &Client,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<bool, ClusterError> {
         let began = Instant::now();
         loop {
@@ -30,8 +30,8 @@ impl Cluster {
             if client.at(self.endpoint(node)).with_deadline(ANSWER).members().await.is_ok() {
                 return Ok(true);
             }
-            if began.elapsed() > patience {
-                return Err(ClusterError::TooLong("an answer of a node that was started", patience));
+            if began.elapsed() > timeout {
+                return Err(ClusterError::TooLong("an answer of a node that was started", timeout));
             }
             tokio::time::sleep(POLL).await;
         }
@@ -42,7 +42,7 @@ impl Cluster {
         &mut self,
         node: u64,
         client: &Client,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<(), ClusterError> {
         let began = Instant::now();
         let mut wanted = None;
@@ -58,8 +58,8 @@ impl Cluster {
             {
                 return Ok(());
             }
-            if began.elapsed() > patience {
-                return Err(ClusterError::TooLong("the recovery of a node that was behind", patience));
+            if began.elapsed() > timeout {
+                return Err(ClusterError::TooLong("the recovery of a node that was behind", timeout));
             }
             tokio::time::sleep(POLL).await;
         }
@@ -70,7 +70,7 @@ impl Cluster {
         status.members.into_iter().next()
     }
 
-    /// Gives the disk of a node an order (`node/src/storage/test_disk.rs`), or withdraws it.
+    /// Gives the disk of a node an order (`node/src/testing/faulty_disk.rs`), or withdraws it.
     pub(super) fn order_disk(&self, node: u64, order: Option<&str>) -> Result<(), ClusterError> {
         let orders = self.seats[&node].disk_orders();
         let written = match order {
@@ -82,7 +82,7 @@ impl Cluster {
     }
 
     /// Replaces a node that has lost its disk by a new one. Returns the id of the new node.
-    pub(super) async fn replace(&mut self, lost: u64, patience: Duration) -> Result<u64, ClusterError> {
+    pub(super) async fn replace(&mut self, lost: u64, timeout: Duration) -> Result<u64, ClusterError> {
         let new = self.all_seats().map(|seat| seat.id).max().unwrap_or(0) + 1;
         let prepared =
             Seat::prepare(&self.directory, &[new], true).map_err(io_error("a new node's files"))?;
@@ -100,8 +100,8 @@ impl Cluster {
         let words = ["member", "replace", &lost_id, "--with", &new_id, "--peer", peer];
         let began = Instant::now();
         // Repeating the command does no harm. It is refused while there is no leader.
-        while let Err(error) = self.run_command(&endpoints, &words, patience).await {
-            if began.elapsed() > patience {
+        while let Err(error) = self.run_command(&endpoints, &words, timeout).await {
+            if began.elapsed() > timeout {
                 return Err(error);
             }
             tokio::time::sleep(10 * POLL).await;
@@ -115,13 +115,13 @@ impl Cluster {
         &self,
         endpoints: &str,
         words: &[&str],
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<(), ClusterError> {
         let command = format!("holdfast {}", words.join(" "));
         let mut running = tokio::process::Command::new(&self.program);
         running.args(["--endpoints", endpoints]).args(words).stdin(Stdio::null()).kill_on_drop(true);
-        let Ok(output) = tokio::time::timeout(patience, running.output()).await else {
-            return Err(ClusterError::Command { command, said: format!("it took more than {patience:?}") });
+        let Ok(output) = tokio::time::timeout(timeout, running.output()).await else {
+            return Err(ClusterError::Command { command, said: format!("it took more than {timeout:?}") });
         };
         let output = output.map_err(io_error(command.clone()))?;
         match output.status.success() {

@@ -10,7 +10,7 @@ use rand_chacha::ChaCha8Rng;
 use super::cluster::{Cluster, ClusterError};
 use super::faults::{Fault, FaultKind};
 use super::gateways::Gateways;
-use super::options::PATIENCE_SECONDS;
+use super::options::TIMEOUT_SECONDS;
 use super::run::RunError;
 use super::schedule::Schedule;
 use crate::drive::Recorder;
@@ -19,7 +19,7 @@ use crate::network::Network;
 use crate::recovery::{acknowledged_us, silence_ms};
 
 /// Most seconds for each of these: the cluster becomes ready, serves again, reaches the same state on all nodes.
-pub(super) const PATIENCE: Duration = Duration::from_secs(PATIENCE_SECONDS);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(TIMEOUT_SECONDS);
 
 /// How long a fault of the leader waits for one. Then it happens to any node.
 const LEADER_WAIT: Duration = Duration::from_secs(5);
@@ -137,13 +137,13 @@ impl Nemesis<'_> {
                 self.cluster.start(node)?;
             }
         }
-        self.cluster.wait_for_leader(self.client, PATIENCE).await?;
+        self.cluster.wait_for_leader(self.client, TIMEOUT).await?;
         // Members may have been replaced. The clients find the new ones by this answer.
         drop(self.client.members().await);
         let (healed, from_us) = (Instant::now(), self.now_us());
         while !self.recorder.read(|operations| is_acknowledged_since(operations, from_us)) {
-            if healed.elapsed() > PATIENCE {
-                return Err(ClusterError::TooLong("a write after all faults had ended", PATIENCE).into());
+            if healed.elapsed() > TIMEOUT {
+                return Err(ClusterError::TooLong("a write after all faults had ended", TIMEOUT).into());
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
         }

@@ -44,7 +44,7 @@ pub(super) const DOWN_SECONDS: std::ops::Range<f64> = 0.2..2.0;
 pub(super) const PAUSE_SECONDS: (f64, f64) = (0.2, 30.0);
 
 /// Most seconds for each of these: the cluster becomes ready, serves again, reaches the same state on all nodes.
-pub(super) const PATIENCE_SECONDS: u64 = 60;
+pub(super) const TIMEOUT_SECONDS: u64 = 60;
 
 /// Most seconds of a call with all its retries.
 pub(super) const CALL_SECONDS: u64 = 20;

@@ -15,7 +15,7 @@ use super::door::ClusterDoor;
 use super::faults::{Family, Fault, FaultKind, counts};
 use super::gateways::{GatewayCounts, Gateways};
 use super::load::{Load, TENANTS, plan};
-use super::nemesis::{Nemesis, PATIENCE};
+use super::nemesis::{Nemesis, TIMEOUT};
 use super::options::{CALL_SECONDS, Options, WARM_UP_SECONDS};
 use super::schedule::Schedule;
 use crate::check::{self, Finding, Severity};
@@ -89,7 +89,7 @@ pub async fn run(options: &Options) -> Result<Run, RunError> {
     let began = Instant::now();
     let clients = [client(cluster.endpoints())?, client(cluster.endpoints().into_iter().rev().collect())?];
     let first = &clients[0];
-    let leader = cluster.wait_for_leader(first, PATIENCE).await?;
+    let leader = cluster.wait_for_leader(first, TIMEOUT).await?;
 
     let recorder = Recorder::default();
     let doors = clients.each_ref().map(|client| ClusterDoor {

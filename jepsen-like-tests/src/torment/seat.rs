@@ -93,7 +93,7 @@ impl Seat {
         self.directory.join("stderr.log")
     }
 
-    /// Orders for the node's disk (`node/src/storage/test_disk.rs`).
+    /// Orders for the node's disk (`node/src/testing/faulty_disk.rs`).
     pub(super) fn disk_orders(&self) -> PathBuf {
         self.directory.join("disk-orders")
     }

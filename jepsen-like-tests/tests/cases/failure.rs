@@ -1,10 +1,10 @@
 //! Case 53, and a power loss of all machines.
 
 use holdfast_ledger::command::Command;
-use holdfast_node::storage::sim_disk::Loss;
+use holdfast_node::testing::sim_disk::Loss;
 use jepsen_like_tests::drive::call_once;
 use jepsen_like_tests::history::{Call, Outcome};
-use jepsen_like_tests::sim::{CLIENTS_FROM, PATIENCE, Scenario, Sim, WorldOptions};
+use jepsen_like_tests::sim::{CLIENTS_FROM, Scenario, Sim, TIMEOUT, WorldOptions};
 use openraft_rt::AsyncRuntime;
 
 use crate::{assert_sound, id, plan, reserve};
@@ -30,7 +30,7 @@ fn the_new_leader_gives_the_receipt_that_the_old_one_could_not_send() {
         let task = Sim::spawn(async move { call_once(client, &mut door, &recorder, asked, call).await });
         let is_applied =
             || world.handle(leader).is_some_and(|(_, handle)| handle.replica().revision() > before);
-        assert!(world.wait_until(PATIENCE, is_applied).await, "the command was never applied");
+        assert!(world.wait_until(TIMEOUT, is_applied).await, "the command was never applied");
         world.crash(leader, Loss::All).await;
         let ended = task.await.expect("the client's task ends normally");
 

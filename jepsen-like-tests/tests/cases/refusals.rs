@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use holdfast_ledger::command::Command;
-use holdfast_node::storage::sim_disk::Loss;
+use holdfast_node::testing::sim_disk::Loss;
 use jepsen_like_tests::applied::CommittedOrder;
 use jepsen_like_tests::check::Finding;
 use jepsen_like_tests::history::{Answered, Operation, Outcome};
-use jepsen_like_tests::sim::{PATIENCE, Scenario, Sim, WorldOptions};
+use jepsen_like_tests::sim::{Scenario, Sim, TIMEOUT, WorldOptions};
 use openraft_rt::AsyncRuntime;
 
 use crate::{all_at_once, id, plan, reserve};
@@ -55,7 +55,7 @@ async fn storm() -> (Vec<Finding>, BTreeMap<u128, usize>) {
         }
         if let Some(node) = world.leader() {
             world.crash(node, Loss::All).await;
-            assert!(world.wait_until(PATIENCE, || world.leader().is_some()).await, "nobody leads");
+            assert!(world.wait_until(TIMEOUT, || world.leader().is_some()).await, "nobody leads");
             world.ensure_up(node).await;
         }
     }

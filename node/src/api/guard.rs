@@ -25,7 +25,8 @@ use tonic::server::NamedService;
 
 use super::access::{Admitted, Caller, Claim, Lasting, Served};
 use super::connections::Connection;
-use super::{Context, failures, fast};
+use super::stream::fast;
+use super::{Context, failures};
 use crate::limits::TENANT_REQUEST_BYTES_MAX;
 
 /// A gRPC service with these checks.

@@ -9,36 +9,15 @@
 //! - Every service stands behind [`guard`], which checks the caller's role.
 
 mod access;
-mod backup;
-mod batch;
-mod clocks;
 mod connections;
-mod credentials;
 mod deadline;
-mod emergency;
-mod events;
 mod failures;
-mod fast;
 mod fields;
-mod gateways;
-mod groups;
 mod guard;
-mod health;
-mod history;
-mod ledger;
-mod members;
-mod operations;
 mod pages;
-mod plans;
-mod quota_lines;
-mod quotas;
 mod reads;
-mod starts;
-mod statements;
-mod upgrades;
-mod usage;
-mod webhooks;
-mod wire;
+mod services;
+mod stream;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -46,7 +25,7 @@ use std::time::Duration;
 use holdfast_ledger::answer::Refusal;
 use holdfast_ledger::command::Sender;
 use holdfast_ledger::{Answer, Command};
-use holdfast_proto::answers::DigestAt;
+use holdfast_proto::convert::answers::DigestAt;
 use holdfast_proto::{ErrorReason, FILE_DESCRIPTOR_SET, Failure, v1};
 use holdfast_tls::{Certificates, Connector, grpc};
 use tokio::sync::watch;
@@ -60,9 +39,9 @@ use crate::config::QueueBounds;
 use crate::events::EventEar;
 use crate::limits::STREAM_COMMANDS_PER_QUEUED;
 use crate::metrics::{Kind, Metrics};
+use crate::peers::grpc::GrpcTransport;
 use crate::propose::{Decision, ProposeError, Refused};
 use crate::raft::MemberRules;
-use crate::raft::grpc::GrpcTransport;
 use crate::replica::Replica;
 use crate::signer::Signer;
 use crate::storage::history::HistoryReader;
@@ -71,11 +50,11 @@ use crate::webhooks::Deliveries;
 pub(crate) use access::{Access, Claim, Shares};
 pub(crate) use connections::{Connection, ConnectionBounds, ConnectionPermit, Connections};
 pub(crate) use deadline::on_raft;
-pub(crate) use gateways::Gateways;
-pub(crate) use health::HealthTeller;
+pub(crate) use services::gateways::Gateways;
+pub(crate) use services::health::HealthTeller;
 
 /// The handle by which the services call the node. The node runs on its own runtime.
-pub(crate) type Node = crate::raft::host::TokioNode;
+pub(crate) type Node = crate::serve::raft_thread::TokioNode;
 
 /// What every service needs.
 pub(crate) struct Context {
@@ -279,22 +258,26 @@ pub(crate) fn routes(cx: &Arc<Context>) -> Result<(Routes, HealthTeller), tonic_
             serve_bounded!($server.max_decoding_message_size(bytes))
         };
     }
-    let single = v1::ledger_server::LedgerServer::new(ledger::LedgerService { cx: Arc::clone(cx) });
+    let single = v1::ledger_server::LedgerServer::new(services::ledger::LedgerService { cx: Arc::clone(cx) });
     let single = single.max_decoding_message_size(bytes);
-    serve_bounded!(fast::LedgerServer { cx: Arc::clone(cx), single });
-    serve_bounded!(fast::FastServer { cx: Arc::clone(cx) });
-    serve!(v1::quotas_server::QuotasServer::new(quotas::QuotasService { cx: Arc::clone(cx) }));
-    serve!(v1::plans_server::PlansServer::new(plans::PlansService { cx: Arc::clone(cx) }));
-    serve!(v1::operations_server::OperationsServer::new(operations::OperationsService {
+    serve_bounded!(stream::fast::LedgerServer { cx: Arc::clone(cx), single });
+    serve_bounded!(stream::fast::FastServer { cx: Arc::clone(cx) });
+    serve!(v1::quotas_server::QuotasServer::new(services::quotas::QuotasService { cx: Arc::clone(cx) }));
+    serve!(v1::plans_server::PlansServer::new(services::plans::PlansService { cx: Arc::clone(cx) }));
+    serve!(v1::operations_server::OperationsServer::new(services::operations::OperationsService {
         cx: Arc::clone(cx)
     }));
-    serve!(v1::members_server::MembersServer::new(members::MembersService { cx: Arc::clone(cx) }));
-    serve!(v1::clocks_server::ClocksServer::new(clocks::ClocksService { cx: Arc::clone(cx) }));
-    serve!(v1::upgrades_server::UpgradesServer::new(upgrades::UpgradesService { cx: Arc::clone(cx) }));
-    serve!(v1::emergency_server::EmergencyServer::new(emergency::EmergencyService { cx: Arc::clone(cx) }));
-    serve!(v1::backups_server::BackupsServer::new(backup::BackupsService { cx: Arc::clone(cx) }));
-    serve!(v1::usage_server::UsageServer::new(usage::UsageService::new(Arc::clone(cx))));
-    serve!(v1::history_server::HistoryServer::new(history::HistoryService { cx: Arc::clone(cx) }));
+    serve!(v1::members_server::MembersServer::new(services::members::MembersService { cx: Arc::clone(cx) }));
+    serve!(v1::clocks_server::ClocksServer::new(services::clocks::ClocksService { cx: Arc::clone(cx) }));
+    serve!(v1::upgrades_server::UpgradesServer::new(services::upgrades::UpgradesService {
+        cx: Arc::clone(cx)
+    }));
+    serve!(v1::emergency_server::EmergencyServer::new(services::emergency::EmergencyService {
+        cx: Arc::clone(cx)
+    }));
+    serve!(v1::backups_server::BackupsServer::new(services::backup::BackupsService { cx: Arc::clone(cx) }));
+    serve!(v1::usage_server::UsageServer::new(services::usage::UsageService::new(Arc::clone(cx))));
+    serve!(v1::history_server::HistoryServer::new(services::history::HistoryService { cx: Arc::clone(cx) }));
     routes
         .add_service(health)
         .add_service(guard::Guarded::of(reflection().build_v1()?, cx))

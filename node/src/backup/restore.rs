@@ -46,7 +46,7 @@ pub fn restore(path: &Path, config: &NodeConfig) -> Result<Contents, BackupError
             span(contents.book_ms - now_ms)
         ));
     }
-    book.begin_anew(now_ms);
+    book.begin_new_cluster(now_ms);
 
     let disk = open(config)?;
     let _lock =

@@ -16,7 +16,7 @@ use tonic::Status;
 
 use super::head::encode_head;
 use crate::limits::{
-    BACKUP_BLOCK_BYTES, BACKUP_IDLE, BACKUP_RECORDS_PER_LOOK, BACKUP_RECORDS_PER_STEP, BACKUP_ROOM_LEFT,
+    BACKUP_BLOCK_BYTES, BACKUP_FREE_BYTES_MIN, BACKUP_IDLE, BACKUP_RECORDS_PER_LOOK, BACKUP_RECORDS_PER_STEP,
     BACKUPS_AT_ONCE_MAX,
 };
 use crate::storage::disk::read_up_to;
@@ -27,15 +27,15 @@ use crate::storage::{Disk, DiskFile};
 /// The backups that this node sends.
 pub(crate) struct Backups {
     disk: Arc<dyn Disk>,
-    room_left: u64,
+    free_bytes_min: u64,
     places: Arc<Semaphore>,
 }
 
 impl Backups {
     /// Writes them to `disk` before it sends them. The node stops if the disk has less than `free_bytes_min` free.
     pub(crate) fn new(disk: Arc<dyn Disk>, free_bytes_min: u64) -> Self {
-        let room_left = free_bytes_min.saturating_add(BACKUP_ROOM_LEFT);
-        Backups { disk, room_left, places: Arc::new(Semaphore::new(BACKUPS_AT_ONCE_MAX)) }
+        let free_bytes_min = free_bytes_min.saturating_add(BACKUP_FREE_BYTES_MIN);
+        Backups { disk, free_bytes_min, places: Arc::new(Semaphore::new(BACKUPS_AT_ONCE_MAX)) }
     }
 
     /// A permit for one more backup. `None`: the maximum number of backups is already running.
@@ -48,16 +48,16 @@ impl Backups {
     }
 
     /// What a backup leaves free on the disk, bytes.
-    pub(crate) fn room_left(&self) -> u64 {
-        self.room_left
+    pub(crate) fn free_bytes_min(&self) -> u64 {
+        self.free_bytes_min
     }
 }
 
 /// A backup on its way to a caller.
 pub(crate) struct Sending {
     pub(crate) disk: Arc<dyn Disk>,
-    /// See [`Backups::room_left`].
-    pub(crate) room_left: u64,
+    /// See [`Backups::free_bytes_min`].
+    pub(crate) free_bytes_min: u64,
     pub(crate) head: v1::BackupHead,
     pub(crate) parts: mpsc::Sender<Result<v1::SaveBackupResponse, Status>>,
     /// Becomes true when the node stops.
@@ -121,7 +121,7 @@ impl Sending {
         self.push(Ok(part(Part::Block(head.into()))))?;
         let mut offset = 0;
         while offset < snapshot_bytes {
-            self.check_room()?;
+            self.check_disk_space()?;
             let length = (snapshot_bytes - offset).min(BACKUP_BLOCK_BYTES as u64) as usize;
             let block = read_up_to(file.as_ref(), offset, length)?;
             if block.len() < length {
@@ -151,7 +151,7 @@ impl Sending {
         let mut bytes = Vec::new();
         for record in book.records() {
             if progress.records_written.is_multiple_of(BACKUP_RECORDS_PER_LOOK) {
-                self.check_room()?;
+                self.check_disk_space()?;
             }
             bytes.clear();
             encode_record(&record, &mut bytes);
@@ -165,11 +165,11 @@ impl Sending {
     }
 
     /// Ends a backup before it takes the room that the node's own log needs. Without that room, the node would stop.
-    fn check_room(&self) -> Result<(), Unsent> {
+    fn check_disk_space(&self) -> Result<(), Unsent> {
         match self.disk.space()? {
-            Some(space) if space.free_bytes < self.room_left => Err(Unsent::Disk(format!(
+            Some(space) if space.free_bytes < self.free_bytes_min => Err(Unsent::Disk(format!(
                 "less than {} MiB would be free for its log. Make room, or take the backup from another member",
-                self.room_left >> 20
+                self.free_bytes_min >> 20
             ))),
             _ => Ok(()),
         }
@@ -215,7 +215,7 @@ mod tests {
     use holdfast_ledger::Book;
 
     use super::*;
-    use crate::storage::SimDisk;
+    use crate::testing::SimDisk;
 
     fn sending(
         backups: &Backups,
@@ -223,9 +223,9 @@ mod tests {
         let (parts, received) = mpsc::channel(1);
         let (stopping, stop) = watch::channel(false);
         let place = backups.place().unwrap();
-        let (disk, room_left) = (backups.disk(), backups.room_left());
+        let (disk, free_bytes_min) = (backups.disk(), backups.free_bytes_min());
         let (head, runtime) = (v1::BackupHead::default(), Handle::current());
-        (Sending { disk, room_left, head, parts, stop, runtime, _place: place }, received, stopping)
+        (Sending { disk, free_bytes_min, head, parts, stop, runtime, _place: place }, received, stopping)
     }
 
     #[tokio::test(flavor = "multi_thread")]
@@ -259,7 +259,7 @@ mod tests {
         sent.await.unwrap();
 
         // The second disk has room for this backup, but then too little for the node's log.
-        for capacity in [10, BACKUP_ROOM_LEFT] {
+        for capacity in [10, BACKUP_FREE_BYTES_MIN] {
             disk.set_capacity(Some(capacity));
             let (full, mut received, _stopping) = sending(&backups);
             tokio::task::spawn_blocking(move || full.run(Book::new().snapshot())).await.unwrap();

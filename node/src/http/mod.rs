@@ -25,6 +25,9 @@ use tokio::task::JoinSet;
 
 use crate::limits::{ACCEPT_PAUSE, HTTP_CONNECTIONS_MAX, HTTP_HEADER_TIMEOUT};
 
+#[doc(hidden)]
+pub use crate::moved::http::*;
+
 /// A request that is refused because of its caller.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refused {
@@ -35,7 +38,7 @@ pub struct Refused {
 }
 
 /// What the HTTP port shows of a node.
-pub trait Face: Send + Sync + 'static {
+pub trait StatusSource: Send + Sync + 'static {
     /// Fails if the caller may not see the path of a request.
     fn admit(&self, _request: &Request<Incoming>, _source: IpAddr) -> Result<(), Refused> {
         Ok(())
@@ -58,7 +61,7 @@ pub trait Face: Send + Sync + 'static {
 pub async fn run(
     listener: TcpListener,
     acceptor: Acceptor,
-    face: Arc<dyn Face>,
+    status: Arc<dyn StatusSource>,
     mut stop: watch::Receiver<bool>,
 ) {
     let mut connections = JoinSet::new();
@@ -72,7 +75,7 @@ pub async fn run(
         };
         match accepted {
             Ok((stream, address)) => {
-                let (acceptor, face, stop) = (acceptor.clone(), Arc::clone(&face), stopped(stop.clone()));
+                let (acceptor, status, stop) = (acceptor.clone(), Arc::clone(&status), stopped(stop.clone()));
                 let serve = async move {
                     let mut stop = std::pin::pin!(stop);
                     let accepted = tokio::select! {
@@ -81,7 +84,7 @@ pub async fn run(
                     };
                     // Errors are callers that were refused or have hung up.
                     if let Ok(connection) = accepted {
-                        serve_connection(connection, face, stop).await;
+                        serve_connection(connection, status, stop).await;
                     }
                 };
                 connections.spawn(serve.boxed());
@@ -98,14 +101,14 @@ async fn stopped(mut stop: watch::Receiver<bool>) {
     let _ = stop.wait_for(|stop| *stop).await;
 }
 
-async fn serve_connection(stream: Connection, face: Arc<dyn Face>, stop: impl Future<Output = ()>) {
+async fn serve_connection(stream: Connection, status: Arc<dyn StatusSource>, stop: impl Future<Output = ()>) {
     let (peer, source) = (stream.peer().cloned(), stream.address().ip());
     let answer = service_fn(move |mut request: Request<Incoming>| {
         if let Some(peer) = &peer {
             request.extensions_mut().insert(peer.clone());
         }
-        let response = match face.admit(&request, source) {
-            Ok(()) => respond(request.method(), request.uri().path(), face.as_ref()),
+        let response = match status.admit(&request, source) {
+            Ok(()) => respond(request.method(), request.uri().path(), status.as_ref()),
             Err(refused) => refuse(refused),
         };
         async move { Ok::<_, Infallible>(response) }
@@ -123,7 +126,7 @@ async fn serve_connection(stream: Connection, face: Arc<dyn Face>, stop: impl Fu
     let _ = tokio::time::timeout(HTTP_HEADER_TIMEOUT, connection).await;
 }
 
-fn respond(method: &Method, path: &str, face: &dyn Face) -> Response<Full<Bytes>> {
+fn respond(method: &Method, path: &str, status: &dyn StatusSource) -> Response<Full<Bytes>> {
     const TEXT: &str = "text/plain; charset=utf-8";
     const PROMETHEUS: &str = "text/plain; version=0.0.4; charset=utf-8";
     if method != Method::GET && method != Method::HEAD {
@@ -133,13 +136,15 @@ fn respond(method: &Method, path: &str, face: &dyn Face) -> Response<Full<Bytes>
         return response;
     }
     match path {
-        "/livez" => probe(face.live(), TEXT),
-        "/readyz" => match (face.ready(), face.warning()) {
+        "/livez" => probe(status.live(), TEXT),
+        "/readyz" => match (status.ready(), status.warning()) {
             (Ok(()), Some(warning)) => response(StatusCode::OK, TEXT, format!("ok\n{warning}\n")),
             (ready, _) => probe(ready, TEXT),
         },
-        "/metrics" => response(StatusCode::OK, PROMETHEUS, face.metrics()),
-        "/" => response(StatusCode::OK, "text/html; charset=utf-8", page::page(&face.about(), &face.ready())),
+        "/metrics" => response(StatusCode::OK, PROMETHEUS, status.metrics()),
+        "/" => {
+            response(StatusCode::OK, "text/html; charset=utf-8", page::page(&status.about(), &status.ready()))
+        }
         _ => response(StatusCode::NOT_FOUND, TEXT, "unknown path; use / /livez /readyz or /metrics\n".into()),
     }
 }

@@ -3,6 +3,7 @@
 //! Names begin with `holdfast_`, amounts are in base units, counters end in `_total`. Every label has a
 //! fixed set of values, so that the number of series does not depend on tenants, users or limits.
 
+pub mod counters;
 mod sample;
 
 use std::collections::BTreeMap;

@@ -12,7 +12,7 @@ use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Unit;
 
-use crate::raft::metrics::HistogramSnapshot;
+use crate::metrics::counters::HistogramSnapshot;
 use crate::raft::status::CounterSnapshot;
 
 /// The node's values at one moment. Times are in ms.
@@ -195,8 +195,8 @@ impl Page<'_> {
             "How often the leader refused to stamp because of its clock",
             c.clock_faults,
         )?;
-        let odd = "Members whose book differs from that of a majority";
-        self.counter("digest_mismatches", odd, c.digest_mismatches)?;
+        let diverged = "Members whose book differs from that of a majority";
+        self.counter("digest_mismatches", diverged, c.digest_mismatches)?;
         let refused = "Connections refused before they had said who they are";
         self.counter("handshakes_refused", refused, s.handshakes_refused)?;
         self.counter("log_syncs", "Syncs of the log to disk", s.log_syncs)?;

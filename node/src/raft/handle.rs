@@ -7,47 +7,47 @@ use holdfast_ledger::rules::RULES_VERSION_FIRST;
 use holdfast_ledger::{Book, Command, Refusal, ReservationId};
 use openraft_rt::{AsyncRuntime, Instant, Mutex as _};
 
-use super::heard::{Attendance, NoLeader, attendance};
+use super::incoming::PeerServer;
 use super::leadership::{Leadership, MemberRules};
 use super::limits::{HAND_OVER_POLL, HAND_OVER_WAIT, RULES_WAIT};
-use super::metrics::RaftCounters;
-use super::peers::PeerServer;
 use super::reads::{ReadError, Reads};
-use super::room::DiskRoom;
 use super::shared::{RaftNode, Shared, WatchReceiverOf};
 use super::status::{NodeStatus, status};
-use super::sync::Syncing;
-use super::transport::Peer;
+use super::storage::sync::Syncing;
 use super::types::NodeId;
 use super::watch::LeaderView;
 use crate::clock::ClockFault;
+use crate::guards::disk_space::DiskUsage;
+use crate::metrics::counters::RaftCounters;
+use crate::peers::heard::{Attendance, NoLeader, attendance};
+use crate::peers::transport::Peer;
 use crate::propose::{Decision, LeaderAt, ProposeError, Proposer, Refused};
 use crate::replica::{AppliedCommands, Replica};
 use crate::storage::identity::Identity;
 use crate::storage::log::Log;
 
 /// The node, which all clones of a handle share.
-pub(super) struct Inner<R: AsyncRuntime> {
-    pub(super) shared: Arc<Shared<R>>,
+pub(crate) struct Inner<R: AsyncRuntime> {
+    pub(crate) shared: Arc<Shared<R>>,
     pub(super) raft: RaftNode<R>,
-    pub(super) leadership: Leadership<R>,
+    pub(crate) leadership: Leadership<R>,
     pub(super) proposer: Proposer<R>,
-    pub(super) reads: Reads<R>,
-    pub(super) peers: PeerServer<R>,
-    pub(super) metrics: Arc<RaftCounters>,
-    pub(super) log: Log,
+    pub(crate) reads: Reads<R>,
+    pub(crate) peers: PeerServer<R>,
+    pub(crate) metrics: Arc<RaftCounters>,
+    pub(crate) log: Log,
     pub(super) leader_rx: WatchReceiverOf<R, Option<LeaderView>>,
-    pub(super) tasks: R::Mutex<Option<Vec<R::JoinHandle<()>>>>,
+    pub(crate) tasks: R::Mutex<Option<Vec<R::JoinHandle<()>>>>,
     pub(super) syncing: R::Mutex<Option<Syncing<R>>>,
     /// Set by the first hand-over before a stop. There is only one attempt.
     pub(super) handed_over: AtomicBool,
     /// Whether this node is changing the membership. It makes one change at a time.
-    pub(super) is_changing_members: AtomicBool,
+    pub(crate) is_changing_members: AtomicBool,
 }
 
 /// A handle to a running node. Cheap to clone, and usable from any thread.
 pub struct NodeHandle<R: AsyncRuntime> {
-    pub(super) inner: Arc<Inner<R>>,
+    pub(crate) inner: Arc<Inner<R>>,
 }
 
 impl<R: AsyncRuntime> Clone for NodeHandle<R> {
@@ -57,7 +57,7 @@ impl<R: AsyncRuntime> Clone for NodeHandle<R> {
 }
 
 impl<R: AsyncRuntime> NodeHandle<R> {
-    pub(super) fn new(inner: Inner<R>) -> Self {
+    pub(crate) fn new(inner: Inner<R>) -> Self {
         NodeHandle { inner: Arc::new(inner) }
     }
 
@@ -286,13 +286,13 @@ impl<R: AsyncRuntime> NodeHandle<R> {
     }
 
     /// The room on the node's disk, if it is known.
-    pub fn disk_room(&self) -> Option<DiskRoom> {
-        self.inner.shared.room.last()
+    pub fn disk_usage(&self) -> Option<DiskUsage> {
+        self.inner.shared.disk_usage.last()
     }
 
     /// Whether the node has failed because its disk has no room.
-    pub fn is_out_of_room(&self) -> bool {
-        self.inner.shared.room.is_full()
+    pub fn is_disk_full(&self) -> bool {
+        self.inner.shared.disk_usage.is_full()
     }
 
     /// Whether Raft's core and its thread respond. Waits until the core has handled a request.
@@ -308,7 +308,7 @@ impl<R: AsyncRuntime> NodeHandle<R> {
 
     /// What this node lacks because its disk was put back to an older copy, and what to do about it. `None` if it lacks nothing.
     pub fn old_copy(&self) -> Option<String> {
-        self.inner.shared.witness.problem()
+        self.inner.shared.rollback.problem()
     }
 
     /// Answers the calls of this node's peers. The caller connects it to a transport.
@@ -362,7 +362,7 @@ impl<R: AsyncRuntime> NodeHandle<R> {
         }
     }
 
-    pub(super) fn another_leads(&self) -> bool {
+    pub(crate) fn another_leads(&self) -> bool {
         self.leader().is_some_and(|leader| leader.node_id != self.identity().node_id)
     }
 

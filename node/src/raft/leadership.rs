@@ -11,13 +11,13 @@ use openraft_rt::watch::WatchReceiver;
 use openraft_rt::{AsyncRuntime, Instant};
 use parking_lot::{Mutex, MutexGuard};
 
-use super::heard::{NoLeader, known_leader};
 use super::limits::{
     CLOCK_POLL, CLOCK_SAMPLE_HEARTBEATS, HAND_OVER_INTERVAL, HAND_OVERS_MAX, SETTLE_MAX, SETTLE_POLL,
 };
 use super::shared::{RaftNode, Shared};
 use super::types::{Member, NodeId};
 use crate::clock::ClockFault;
+use crate::peers::heard::NoLeader;
 use crate::propose::LeaderAt;
 use crate::replica::Replica;
 
@@ -57,7 +57,7 @@ impl<R: AsyncRuntime> Clone for Leadership<R> {
 }
 
 impl<R: AsyncRuntime> Leadership<R> {
-    pub(super) fn new(shared: Arc<Shared<R>>, raft: RaftNode<R>) -> Self {
+    pub(crate) fn new(shared: Arc<Shared<R>>, raft: RaftNode<R>) -> Self {
         let hand_overs = Arc::new(Mutex::new(HandOvers { term: 0, count: 0, last: None }));
         Leadership { shared, raft, hand_overs }
     }
@@ -206,7 +206,7 @@ impl<R: AsyncRuntime> Leadership<R> {
         let to = match fault {
             // Too few members answer. One of them may still hear this leader, and can lead the others. But a member with an older copy
             // of its disk gets its vote back from this leader only.
-            ClockFault::NoQuorum { .. } if !self.shared.witness.knows_old_copies() => self.best_voter(),
+            ClockFault::NoQuorum { .. } if !self.shared.rollback.knows_old_copies() => self.best_voter(),
             _ => self.successor(),
         };
         if let Some(to) = to {
@@ -249,7 +249,7 @@ impl<R: AsyncRuntime> Leadership<R> {
 
     /// Whether a voter answers, and lacks no entries because of an older copy of its disk.
     fn can_lead(&self, id: NodeId) -> bool {
-        self.has_heard_of(id) && self.shared.witness.member_lacks(id).is_none()
+        self.has_heard_of(id) && self.shared.rollback.member_lacks(id).is_none()
     }
 
     /// As [`Leadership::can_lead`]. Waits for a member's next answers, since a new leader has not heard from all of them yet.
@@ -262,7 +262,7 @@ impl<R: AsyncRuntime> Leadership<R> {
     }
 
     fn heard_max(&self) -> Duration {
-        self.shared.patience.heartbeat * CLOCK_SAMPLE_HEARTBEATS
+        self.shared.timeouts.heartbeat * CLOCK_SAMPLE_HEARTBEATS
     }
 
     /// The voter to hand leadership to. `None` if no other one can lead. After a hand-over begins, this leader serves no calls
@@ -280,7 +280,7 @@ impl<R: AsyncRuntime> Leadership<R> {
         let voters = self.shared.voters();
         // A member that lacks entries would refuse to lead.
         let is_able =
-            |id: &NodeId| *id != self.shared.me() && self.shared.witness.member_lacks(*id).is_none();
+            |id: &NodeId| *id != self.shared.me() && self.shared.rollback.member_lacks(*id).is_none();
         let others = voters.iter().copied().filter(is_able);
         let own_off_ms = self.shared.clock.off_ms(self.shared.me(), &voters).unwrap_or(0);
         let heard_max = self.heard_max();
@@ -293,4 +293,35 @@ impl<R: AsyncRuntime> Leadership<R> {
             (is_heard, !self.shared.clock.is_beyond(off), index, Reverse(off), Reverse(*id))
         })
     }
+}
+
+/// The leader, if it was active within `Timeouts::leader_silence`: a follower has heard from it, or a quorum has
+/// answered this node.
+pub(super) fn known_leader<R: AsyncRuntime>(
+    shared: &Shared<R>,
+    raft: &RaftNode<R>,
+) -> Result<NodeId, NoLeader> {
+    // Copies the values, so that the borrow of the metrics ends before anything else reads them.
+    let (leader, quorum_acked, is_alone) = {
+        let metrics = raft.metrics();
+        let seen = metrics.borrow_watched();
+        let is_alone = seen.membership_config.voter_ids().all(|id| id == shared.me());
+        (seen.current_leader, seen.last_quorum_acked, is_alone)
+    };
+    let leader = leader.ok_or(NoLeader::Unknown)?;
+    let is_me = leader == shared.me();
+    // A single voter is a quorum by itself and gets no answers.
+    if is_me && is_alone {
+        return Ok(leader);
+    }
+    let age = if is_me { quorum_acked.map(|at| (*at).elapsed()) } else { shared.heard.leader_age(leader) };
+    if age.is_some_and(|age| age <= shared.timeouts.leader_silence) {
+        return Ok(leader);
+    }
+    let silent_ms = age.map(|age| age.as_millis() as u64);
+    Err(if is_me {
+        NoLeader::NoQuorum { silent_ms }
+    } else {
+        NoLeader::Silent { node_id: leader, silent_ms }
+    })
 }

@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+#[doc(hidden)]
+pub use crate::moved::raft_limits::*;
+
 /// Most commands of one log entry. At 1 µs each, applying an entry locks the book for about 1 ms.
 pub const ENTRY_COMMANDS_MAX: usize = 1024;
 
@@ -35,7 +38,7 @@ pub const CLOCK_SAMPLE_HEARTBEATS: u32 = 4;
 pub const LEADER_SILENCE_ELECTIONS: u32 = 2;
 
 /// After a silence of this many heartbeats, a follower checks whether the leader's process still runs.
-pub const VACANCY_HEARTBEATS: u32 = 2;
+pub const FAILOVER_HEARTBEATS: u32 = 2;
 
 /// Shortest time between two attempts to hand leadership over because of the clock.
 pub const HAND_OVER_INTERVAL: Duration = Duration::from_secs(1);
@@ -128,16 +131,16 @@ pub const TICK_DEADLINE: Duration = Duration::from_secs(2);
 pub const FOUND_POLL: Duration = Duration::from_millis(200);
 
 /// Pause after the first round of questions to the other voters, which a member asks when it starts. The pause doubles.
-pub const RECALL_PAUSE_MIN: Duration = Duration::from_millis(50);
+pub const ROLLBACK_CHECK_PAUSE_MIN: Duration = Duration::from_millis(50);
 
 /// Longest pause between two rounds. A voter that was down asks by itself when it starts.
-pub const RECALL_PAUSE_MAX: Duration = Duration::from_secs(5);
+pub const ROLLBACK_CHECK_PAUSE_MAX: Duration = Duration::from_secs(5);
 
 /// How often a node looks for new knowledge of the members' acknowledgements to store.
-pub const WITNESS_POLL: Duration = Duration::from_millis(100);
+pub const ACKNOWLEDGEMENTS_POLL: Duration = Duration::from_millis(100);
 
 /// Shortest time between two such writes under the same leader. Each one syncs a file and a directory.
-pub const WITNESS_SAVE_INTERVAL: Duration = Duration::from_secs(1);
+pub const ACKNOWLEDGEMENTS_SAVE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How long a copy of a member's disk is reported after it was seen: longer than a service manager waits before it starts a
 /// process again.
@@ -150,7 +153,7 @@ pub const RUN_RECENT: Duration = Duration::from_secs(2);
 pub const RUNS_REMEMBERED: usize = 8;
 
 /// How often the leader checks for pending membership changes.
-pub const CARE_POLL: Duration = Duration::from_millis(200);
+pub const RECONCILE_POLL: Duration = Duration::from_millis(200);
 
 /// How often a node checks whether it must announce itself to the other members.
 pub const PRESENCE_POLL: Duration = Duration::from_millis(500);
@@ -185,11 +188,11 @@ pub const LARGE_SNAPSHOT_BYTES: u64 = 256 << 20;
 pub const QUIET_COMMANDS_PER_POLL: u64 = 1_000;
 
 /// How often a node checks the room on its disk. At full speed the log grows by some 20 MB in that time.
-pub const ROOM_POLL: Duration = Duration::from_secs(1);
+pub const DISK_SPACE_POLL: Duration = Duration::from_secs(1);
 
 /// How long a member with a nearly full disk waits for each member with a lower id, before it stops too: long enough to notice
 /// that one of them has stopped.
-pub const ROOM_TURN: Duration = Duration::from_secs(5);
+pub const DISK_FULL_TURN: Duration = Duration::from_secs(5);
 
 /// How long a member keeps commands and reads while leadership changes hands, so that their callers need not ask again. A planned
 /// hand-over takes a few syncs of the log.

@@ -17,22 +17,22 @@ use openraft::{RPCTypes, RaftNetworkFactory, RaftNetworkV2};
 use openraft_rt::{AsyncRuntime, BoxFuture, BoxStream, Instant, Select2};
 
 use super::limits::{PEER_CALL_TIMEOUT, SNAPSHOT_INSTALL_MAX};
-use super::log_store::position;
 use super::shared::Shared;
 use super::snapshot::{Offload, OpenSnapshot};
-use super::transport::{Lane, Peer, PeerError, Transport, hit};
+use super::storage::log_store::position;
 use super::types::{Member, NodeId, RaftSnapshotMeta, RaftVote, TypeConfig};
 use super::{commits, wire};
-use crate::points::Point;
+use crate::failpoints::Point;
+use crate::peers::transport::{Lane, Peer, PeerError, Transport, hit};
 use crate::storage::identity::Identity;
 
 type Snapshot = openraft::Snapshot<super::types::CommittedLeader, NodeId, Member, OpenSnapshot>;
 
 /// Creates links for openraft.
 pub(super) struct Network<R: AsyncRuntime> {
-    pub(super) shared: Arc<Shared<R>>,
-    pub(super) transport: Arc<dyn Transport>,
-    pub(super) offload: Offload,
+    pub(crate) shared: Arc<Shared<R>>,
+    pub(crate) transport: Arc<dyn Transport>,
+    pub(crate) offload: Offload,
 }
 
 impl<R: AsyncRuntime> Network<R> {
@@ -116,7 +116,7 @@ impl<R: AsyncRuntime> Link<R> {
 
     /// openraft gives control calls the heartbeat's deadline. On a real network that is too short for the first
     /// connection, and waiting longer for a vote does no harm.
-    fn patience(option: &RPCOption) -> Duration {
+    fn timeout(option: &RPCOption) -> Duration {
         option.hard_ttl().max(PEER_CALL_TIMEOUT)
     }
 
@@ -134,7 +134,7 @@ impl<R: AsyncRuntime> Link<R> {
             rules_version: self.shared.rules_version,
             clocks: self.shared.member_clocks(),
             digests: self.shared.digests(),
-            odd_ones: self.shared.odd_ones().iter().map(|odd| odd.node_id).collect(),
+            odd_ones: self.shared.diverged_members().iter().map(|diverged| diverged.node_id).collect(),
             ledger_ms,
             missed_ms,
             acknowledged: self.shared.acknowledged(),
@@ -149,7 +149,7 @@ impl<R: AsyncRuntime> Link<R> {
         self.shared.clock.learn((response.ledger_ms, response.missed_ms));
         self.shared.clock.observe(self.to.node_id, response.clock_ms, sent);
         self.shared.note_peer(self.to.node_id, response.rules_version, &response.digests);
-        self.shared.witness.reported(self.to.node_id, response.lacks_until);
+        self.shared.rollback.reported(self.to.node_id, response.lacks_until);
         wire::decode_append_outcome::<R>(append).inspect(|outcome| self.note_acknowledged(outcome))
     }
 
@@ -157,7 +157,7 @@ impl<R: AsyncRuntime> Link<R> {
     /// count: the peer also accepts one that it does not need, before it has synced its log up to there.
     fn note_acknowledged(&self, outcome: &StreamAppendResult<TypeConfig<R>>) {
         if let Ok(Some(last)) = outcome {
-            self.shared.witness.acknowledged(self.to.node_id, position(last));
+            self.shared.rollback.acknowledged(self.to.node_id, position(last));
         }
     }
 
@@ -171,7 +171,7 @@ impl<R: AsyncRuntime> Link<R> {
         let mut request = wire::encode_vote_request(self.envelope(), &request);
         request.acknowledged = self.shared.acknowledged();
         let sent = R::Instant::now();
-        let response = self.peer.vote(request, pre, Self::patience(option)).await?;
+        let response = self.peer.vote(request, pre, Self::timeout(option)).await?;
         self.shared.check_answer(&response.envelope, &self.to, Some(sent))?;
         self.shared.heard.note(self.to.node_id);
         wire::decode_vote_response(response)
@@ -224,8 +224,8 @@ impl<R: AsyncRuntime> RaftNetworkV2<TypeConfig<R>> for Link<R> {
                 wire::encode_append(envelope.clone(), request)
             });
             let opened =
-                R::timeout(self.shared.patience.append_idle, self.peer.stream_append(requests.boxed())).await;
-            let opened = opened.unwrap_or(Err(PeerError::TimedOut(self.shared.patience.append_idle)));
+                R::timeout(self.shared.timeouts.append_idle, self.peer.stream_append(requests.boxed())).await;
+            let opened = opened.unwrap_or(Err(PeerError::TimedOut(self.shared.timeouts.append_idle)));
             let responses = opened.map_err(|e| self.rpc_error(RPCTypes::AppendEntries, e))?;
             Ok(answers(self, responses, unanswered).boxed())
         })
@@ -274,14 +274,14 @@ impl<R: AsyncRuntime> RaftNetworkV2<TypeConfig<R>> for Link<R> {
     ) -> Result<TransferLeaderResponse<TypeConfig<R>>, RPCError<TypeConfig<R>>> {
         self.follow();
         let request = wire::encode_transfer(self.envelope(), &request);
-        let answer = self.peer.transfer_leadership(request, Self::patience(&option)).await;
+        let answer = self.peer.transfer_leadership(request, Self::timeout(&option)).await;
         let checked =
             answer.and_then(|response| self.shared.check_answer(&response.envelope, &self.to, None));
         checked.map(Ok).map_err(|e| self.rpc_error(RPCTypes::TransferLeader, e))
     }
 
     fn backoff(&self) -> Option<Backoff> {
-        let pause = self.shared.patience.heartbeat;
+        let pause = self.shared.timeouts.heartbeat;
         Some(Backoff::new(std::iter::repeat(pause)))
     }
 }
@@ -302,7 +302,7 @@ impl<R: AsyncRuntime> Link<R> {
         let parts = file.parts::<R>(head, taken.clone(), self.offload.clone());
         let parts = parts.inspect(move |part| was_read.store(part.is_ok(), Ordering::Relaxed));
         let mut call = self.peer.install_snapshot(parts.boxed());
-        let idle = self.shared.patience.snapshot_idle;
+        let idle = self.shared.timeouts.snapshot_idle;
         let (mut seen, mut quiet) = (0, Duration::ZERO);
         loop {
             match R::timeout(idle, &mut call).await {
@@ -374,7 +374,7 @@ impl<R: AsyncRuntime> Answers<'_, R> {
     async fn next(&mut self) -> Option<Result<StreamAppendResult<TypeConfig<R>>, PeerError>> {
         let mut owed_before = false;
         loop {
-            match R::timeout(self.link.shared.patience.append_idle, self.responses.next()).await {
+            match R::timeout(self.link.shared.timeouts.append_idle, self.responses.next()).await {
                 Ok(None) => return None,
                 Ok(Some(Err(error))) => return Some(Err(error)),
                 Ok(Some(Ok(response))) => {
@@ -394,7 +394,7 @@ impl<R: AsyncRuntime> Answers<'_, R> {
                 Err(_) => {
                     let owed = self.unanswered.load(Ordering::Relaxed) > 0;
                     if owed && owed_before {
-                        return Some(Err(PeerError::TimedOut(self.link.shared.patience.append_idle * 2)));
+                        return Some(Err(PeerError::TimedOut(self.link.shared.timeouts.append_idle * 2)));
                     }
                     owed_before = owed;
                 }

@@ -13,9 +13,9 @@ use openraft_rt::{AsyncRuntime, Mpsc, MpscReceiver, MpscSender, Oneshot, Oneshot
 
 use super::leadership::Leadership;
 use super::limits::READS_WAITING_MAX;
-use super::metrics::RaftCounters;
 use super::settings::RaftSettings;
-use crate::points::{self, Point};
+use crate::failpoints::{self, Point};
+use crate::metrics::counters::RaftCounters;
 use crate::propose::LeaderAt;
 
 /// Why a read got no answer. A read has no effect, so the caller may repeat it at any member.
@@ -43,7 +43,7 @@ type Sender<R> = <<R as AsyncRuntime>::Mpsc as Mpsc>::Sender<Once<R>>;
 type Receiver<R> = <<R as AsyncRuntime>::Mpsc as Mpsc>::Receiver<Once<R>>;
 
 /// Passes readers to the barrier task. Cheap to clone.
-pub(super) struct Reads<R: AsyncRuntime> {
+pub(crate) struct Reads<R: AsyncRuntime> {
     queue: Sender<R>,
     waiting: Arc<AtomicUsize>,
 }
@@ -56,7 +56,7 @@ impl<R: AsyncRuntime> Clone for Reads<R> {
 
 impl<R: AsyncRuntime> Reads<R> {
     /// Starts the barrier task. It ends when the last clone is dropped.
-    pub(super) fn start(
+    pub(crate) fn start(
         leadership: Leadership<R>,
         settings: &RaftSettings,
         metrics: Arc<RaftCounters>,
@@ -131,10 +131,10 @@ async fn round<R: AsyncRuntime>(leadership: &Leadership<R>, rounds: &Rounds) -> 
     if !leadership.may_lead() {
         return Err(ReadError::NotLeader(leadership.leader()));
     }
-    points::hit(Point::ReadRound).map_err(|_| ReadError::Stopping)?;
+    failpoints::hit(Point::ReadRound).map_err(|_| ReadError::Stopping)?;
     let confirmed = leadership.raft().ensure_linearizable(rounds.policy.clone());
     match R::timeout(rounds.time_max, confirmed).await {
-        Ok(Ok(_)) => points::hit(Point::ReadConfirmed).map_err(|_| ReadError::Stopping),
+        Ok(Ok(_)) => failpoints::hit(Point::ReadConfirmed).map_err(|_| ReadError::Stopping),
         Ok(Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(_)))) => {
             leadership.settle(true).await;
             Err(ReadError::NotLeader(leadership.leader()))

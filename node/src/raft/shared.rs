@@ -15,20 +15,20 @@ use openraft_rt::watch::WatchReceiver;
 use openraft_rt::{AsyncRuntime, Watch, WatchSender};
 use parking_lot::{Mutex, MutexGuard};
 
-use super::copies::Runs;
-use super::heard::Contacts;
-use super::log_store::position;
-use super::metrics::RaftCounters;
-use super::odd::{DivergedMember, find_odd};
-use super::presence::MovedMembers;
-use super::purge::LogNeeds;
-use super::room::RoomSeen;
-use super::state_machine::StateMachine;
-use super::transport::PeerError;
+use super::storage::log_store::position;
+use super::storage::purge::LogNeeds;
+use super::storage::state_machine::StateMachine;
 use super::types::{GROUP, Member, NodeId, RaftStoredMembership, TypeConfig};
 use super::wire;
-use super::witness::Witness;
 use crate::clock::StampClock;
+use crate::guards::disk_copies::Runs;
+use crate::guards::disk_space::LastDiskUsage;
+use crate::guards::divergence::{DivergedMember, find_diverged};
+use crate::guards::rollback::RollbackGuard;
+use crate::metrics::counters::RaftCounters;
+use crate::peers::addresses::MovedMembers;
+use crate::peers::heard::Contacts;
+use crate::peers::transport::PeerError;
 use crate::replica::{EntryDigest, Replica};
 use crate::storage::identity::Identity;
 
@@ -43,10 +43,10 @@ const DIGESTS_SENT: usize = 4;
 
 /// How long a node waits for its peers.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Patience {
-    pub(super) heartbeat: Duration,
+pub(crate) struct Timeouts {
+    pub(crate) heartbeat: Duration,
     /// Silence after which a leader no longer counts as known.
-    pub(super) leader_silence: Duration,
+    pub(crate) leader_silence: Duration,
     /// The leader ends an append stream if an answer is overdue for twice this time.
     pub(super) append_idle: Duration,
     /// Silence after which either end stops a snapshot transfer.
@@ -56,40 +56,40 @@ pub(super) struct Patience {
 /// What a peer reported with its last heartbeat.
 #[derive(Clone, Debug, Default)]
 pub(super) struct PeerReport {
-    pub(super) rules_version: u32,
+    pub(crate) rules_version: u32,
     digests: Vec<EntryDigest>,
 }
 
-pub(super) struct Shared<R: AsyncRuntime> {
-    pub(super) identity: Identity,
-    pub(super) patience: Patience,
+pub(crate) struct Shared<R: AsyncRuntime> {
+    pub(crate) identity: Identity,
+    pub(crate) timeouts: Timeouts,
     /// The newest rules version that this member supports.
-    pub(super) rules_version: u32,
-    pub(super) clock: Arc<StampClock<R>>,
-    pub(super) replica: Arc<Replica>,
-    pub(super) heard: Contacts<R>,
+    pub(crate) rules_version: u32,
+    pub(crate) clock: Arc<StampClock<R>>,
+    pub(crate) replica: Arc<Replica>,
+    pub(crate) heard: Contacts<R>,
     /// Which processes of the members take part.
-    pub(super) runs: Runs<R>,
+    pub(crate) runs: Runs<R>,
     /// What the members have acknowledged, and whether this one may vote.
-    pub(super) witness: Witness,
+    pub(crate) rollback: RollbackGuard,
     pub(super) log_needs: LogNeeds<R>,
-    pub(super) room: RoomSeen,
+    pub(crate) disk_usage: LastDiskUsage,
     /// Set when Raft has been built.
     pub(super) raft: OnceLock<RaftNode<R>>,
     metrics: Arc<RaftCounters>,
     reports: Mutex<BTreeMap<NodeId, PeerReport>>,
-    pub(super) moved: MovedMembers,
+    pub(crate) moved: MovedMembers,
     /// Members whose book differs from a majority's and that were already logged.
-    odd: Mutex<BTreeSet<NodeId>>,
+    diverged: Mutex<BTreeSet<NodeId>>,
     // In a mutex, because the runtimes' senders are not `Sync`.
     fatal: Mutex<WatchSenderOf<R, Option<String>>>,
     stopping: Mutex<WatchSenderOf<R, bool>>,
 }
 
 impl<R: AsyncRuntime> Shared<R> {
-    pub(super) fn new(
+    pub(crate) fn new(
         identity: Identity,
-        patience: Patience,
+        timeouts: Timeouts,
         rules_version: u32,
         clock: Arc<StampClock<R>>,
         replica: Arc<Replica>,
@@ -100,19 +100,19 @@ impl<R: AsyncRuntime> Shared<R> {
         Shared {
             runs: Runs::new(identity.node_id),
             identity,
-            patience,
+            timeouts,
             rules_version,
             clock,
             replica,
             heard: Contacts::default(),
-            witness: Witness::default(),
+            rollback: RollbackGuard::default(),
             log_needs: LogNeeds::default(),
-            room: RoomSeen::default(),
+            disk_usage: LastDiskUsage::default(),
             raft: OnceLock::new(),
             metrics,
             reports: Mutex::default(),
             moved: MovedMembers::default(),
-            odd: Mutex::default(),
+            diverged: Mutex::default(),
             fatal: Mutex::new(fatal),
             stopping: Mutex::new(stopping),
         }
@@ -147,12 +147,12 @@ impl<R: AsyncRuntime> Shared<R> {
         .boxed()
     }
 
-    pub(super) fn me(&self) -> NodeId {
+    pub(crate) fn me(&self) -> NodeId {
         self.identity.node_id
     }
 
     /// Stops this node because of a fatal error. Keeps the first reason. Returns whether `why` is the first.
-    pub(super) fn fail(&self, why: impl Into<String>) -> bool {
+    pub(crate) fn fail(&self, why: impl Into<String>) -> bool {
         let why = why.into();
         self.fatal.lock().send_if_modified(|held| {
             let first = held.is_none();
@@ -168,25 +168,25 @@ impl<R: AsyncRuntime> Shared<R> {
         self.fatal.lock().subscribe()
     }
 
-    pub(super) fn fatal(&self) -> Option<String> {
+    pub(crate) fn fatal(&self) -> Option<String> {
         self.fatal.lock().borrow_watched().clone()
     }
 
     /// The membership that this node uses. `None` before Raft runs.
-    pub(super) fn membership(&self) -> Option<Arc<RaftStoredMembership>> {
+    pub(crate) fn membership(&self) -> Option<Arc<RaftStoredMembership>> {
         self.raft.get().map(|raft| raft.metrics().borrow_watched().membership_config.clone())
     }
 
-    pub(super) fn member(&self, id: NodeId) -> Option<Member> {
+    pub(crate) fn member(&self, id: NodeId) -> Option<Member> {
         self.membership().and_then(|m| m.get_node(&id).cloned())
     }
 
-    pub(super) fn voters(&self) -> Vec<NodeId> {
+    pub(crate) fn voters(&self) -> Vec<NodeId> {
         self.membership().map(|m| m.voter_ids().collect()).unwrap_or_default()
     }
 
     /// What this node tells the others about the members' acknowledgements.
-    pub(super) fn acknowledged(&self) -> Vec<v1::Acknowledged> {
+    pub(crate) fn acknowledged(&self) -> Vec<v1::Acknowledged> {
         // On the leader, the replication metrics show the last entry that the leader itself has synced.
         let synced = self.raft.get().and_then(|raft| {
             let metrics = raft.metrics();
@@ -194,12 +194,12 @@ impl<R: AsyncRuntime> Shared<R> {
             let own = seen.replication.as_ref().and_then(|matched| matched.get(&self.me())?.as_ref());
             own.map(position)
         });
-        self.witness.tell(synced)
+        self.rollback.tell(synced)
     }
 
     /// Notes what another member knows of the members' acknowledgements.
-    pub(super) fn hear(&self, from: NodeId, says: &[v1::Acknowledged]) {
-        self.witness.hear(from, says);
+    pub(crate) fn hear(&self, from: NodeId, says: &[v1::Acknowledged]) {
+        self.rollback.hear(from, says);
         self.settle_elections();
     }
 
@@ -208,15 +208,15 @@ impl<R: AsyncRuntime> Shared<R> {
         let Some(raft) = self.raft.get() else { return };
         // Raft shows an empty membership until it runs.
         if let Some(membership) = self.membership().filter(|membership| membership.log_id().is_some()) {
-            self.witness.set_voters(membership.get_joint_config());
+            self.rollback.set_voters(membership.get_joint_config());
         }
-        raft.runtime_config().elect(self.witness.may_vote());
+        raft.runtime_config().elect(self.rollback.may_vote());
     }
 
     /// Refuses a leader that this member must not follow.
     pub(super) fn check_leader(&self, vote: Option<&v1::BallotVote>) -> Result<(), PeerError> {
         match vote {
-            Some(vote) if !self.witness.may_follow(vote.term) => Err(PeerError::Unreachable(format!(
+            Some(vote) if !self.rollback.may_follow(vote.term) => Err(PeerError::Unreachable(format!(
                 "node {} lacks entries that it acknowledged to the leader of a later term than {}",
                 self.me(),
                 vote.term
@@ -226,12 +226,12 @@ impl<R: AsyncRuntime> Shared<R> {
     }
 
     /// This node as the sender of a message.
-    pub(super) fn sender(&self) -> v1::Identity {
+    pub(crate) fn sender(&self) -> v1::Identity {
         v1::Identity { run: self.runs.own(), ..wire::encode_identity(&self.identity) }
     }
 
     /// The head of a message to another node.
-    pub(super) fn envelope(&self, to: &Identity) -> v1::Envelope {
+    pub(crate) fn envelope(&self, to: &Identity) -> v1::Envelope {
         wire::envelope(self.sender(), to)
     }
 
@@ -306,7 +306,7 @@ impl<R: AsyncRuntime> Shared<R> {
         self.clock.samples().into_iter().map(clock).collect()
     }
 
-    pub(super) fn digests(&self) -> Vec<v1::DigestAt> {
+    pub(crate) fn digests(&self) -> Vec<v1::DigestAt> {
         let kept = self.replica.digests();
         let newest = &kept[kept.len().saturating_sub(DIGESTS_SENT)..];
         let wire = |d: &EntryDigest| v1::DigestAt {
@@ -321,11 +321,11 @@ impl<R: AsyncRuntime> Shared<R> {
     pub(super) fn note_peer(&self, id: NodeId, rules_version: u32, digests: &[v1::DigestAt]) {
         let digests = digests.iter().filter_map(decode_digest).collect();
         self.reports().insert(id, PeerReport { rules_version, digests });
-        self.note_odd(&self.odd_ones());
+        self.note_diverged(&self.diverged_members());
     }
 
     /// Notes the rules version of a node that has sent no report yet. 0: the node sent no version.
-    pub(super) fn note_rules(&self, id: NodeId, rules_version: u32) {
+    pub(crate) fn note_rules(&self, id: NodeId, rules_version: u32) {
         if rules_version > 0 {
             self.reports().entry(id).or_insert(PeerReport { rules_version, digests: Vec::new() });
         }
@@ -336,7 +336,7 @@ impl<R: AsyncRuntime> Shared<R> {
     }
 
     /// Voters whose book differs from a majority's.
-    pub(super) fn odd_ones(&self) -> Vec<DivergedMember> {
+    pub(super) fn diverged_members(&self) -> Vec<DivergedMember> {
         let mine = self.replica.digests();
         let mut digests: BTreeMap<NodeId, Vec<EntryDigest>> = {
             let reports = self.reports();
@@ -346,25 +346,25 @@ impl<R: AsyncRuntime> Shared<R> {
             reports.iter().map(|(id, report)| (*id, report.digests.clone())).collect()
         };
         digests.insert(self.me(), mine);
-        find_odd(&self.voters(), &digests)
+        find_diverged(&self.voters(), &digests)
     }
 
     /// Counts and logs members whose book was not known to differ. Stops this node if it is one of them.
-    fn note_odd(&self, odd: &[DivergedMember]) {
-        let mut known = self.odd.lock();
-        for one in odd.iter().filter(|one| !known.contains(&one.node_id)) {
+    fn note_diverged(&self, diverged: &[DivergedMember]) {
+        let mut known = self.diverged.lock();
+        for one in diverged.iter().filter(|one| !known.contains(&one.node_id)) {
             self.metrics.digest_mismatches.fetch_add(1, Ordering::Relaxed);
             tracing::error!(node = self.me(), odd = one.node_id, index = one.index, "{one}");
         }
-        *known = odd.iter().map(|one| one.node_id).collect();
+        *known = diverged.iter().map(|one| one.node_id).collect();
         drop(known);
-        if let Some(me) = odd.iter().find(|one| one.node_id == self.me()) {
+        if let Some(me) = diverged.iter().find(|one| one.node_id == self.me()) {
             self.fail(me.to_string());
         }
     }
 
     /// Stops this node because another node found that its book differs from a majority's.
-    pub(super) fn fail_as_odd(&self, says: NodeId, digests: &[v1::DigestAt]) {
+    pub(super) fn fail_as_diverged(&self, says: NodeId, digests: &[v1::DigestAt]) {
         let mine = self.replica.digests();
         let differs = digests.iter().filter_map(decode_digest).find_map(|theirs| {
             let mine = mine.iter().find(|mine| mine.index == theirs.index && mine.digest != theirs.digest)?;

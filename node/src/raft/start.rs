@@ -9,38 +9,38 @@ use openraft::StorageHelper;
 use openraft_rt::{AsyncRuntime, Instant, Mutex as _, Watch};
 use rand::RngExt;
 
-use super::found::{Founding, FoundingMember};
+use super::failover::Failover;
 use super::handle::NodeHandle;
-use super::health::{resume_clock, watch_health};
+use super::incoming::PeerServer;
 use super::leadership::Leadership;
 use super::limits::{CLOCK_SAMPLE_HEARTBEATS, LEADER_SILENCE_ELECTIONS};
-use super::log_store::LogStore;
-use super::metrics::{RaftCounters, micros};
 use super::network::Network;
-use super::peers::PeerServer;
-use super::presence::Presence;
-use super::purge::purge_log;
 use super::reads::Reads;
-use super::recall::{ask_voters, keep};
-use super::room::watch_room;
 use super::settings::RaftSettings;
-use super::shared::{Patience, RaftNode, Shared};
+use super::shared::{RaftNode, Shared, Timeouts};
 use super::snapshot::{Offload, SnapshotFiles};
-use super::state_machine::StateMachine;
-use super::steward::care_for_members;
-use super::sync::{SyncDrive, Syncing};
-use super::transport::Transport;
+use super::storage::log_store::LogStore;
+use super::storage::purge::purge_log;
+use super::storage::state_machine::StateMachine;
+use super::storage::sync::{SyncDrive, Syncing};
 use super::types::{GROUP, Member, NodeId};
-use super::vacancy::VacancyWatch;
 use super::watch::{watch_core, watch_snapshots};
 use crate::clock::{Clock, ClockBounds, StampClock};
-use crate::points::{self, Point};
+use crate::failpoints::{self, Point};
+use crate::guards::disk_space::watch_disk_space;
+use crate::guards::health::{resume_clock, watch_health};
+use crate::guards::rollback::tasks::{ask_voters, keep};
+use crate::membership::bootstrap::{Founding, FoundingMember};
+use crate::membership::reconciler::reconcile_members;
+use crate::metrics::counters::{RaftCounters, micros};
+use crate::peers::addresses::Presence;
+use crate::peers::transport::Transport;
 use crate::propose::{Batcher, Proposer};
 use crate::replica::{EffectSink, Replica};
 use crate::storage::identity::{DiskId, Identity, IdentityError};
 use crate::storage::log::{Log, LogConfig, LogOpenError};
 use crate::storage::snapshot::{SnapshotError, SnapshotStore};
-use crate::storage::{Disk, SyncedBy, witness};
+use crate::storage::{Disk, SyncedBy, acknowledgements};
 use crate::timers::Timers;
 
 /// How a node becomes part of its cluster, with the members that it contacts for that.
@@ -151,7 +151,7 @@ pub async fn start<R: AsyncRuntime>(parts: NodeParts) -> Result<NodeHandle<R>, S
     let draw = || DiskId(R::thread_rng().random());
     let identity = Identity::load_or_create(disk.as_ref(), &cluster_id, node_id, may_create, draw)?;
     tracing::info!("this is {identity}");
-    points::hit(Point::StartIdentity)?;
+    failpoints::hit(Point::StartIdentity)?;
 
     let metrics = Arc::new(RaftCounters::new(ticker::<R>()));
     let timing = metrics.clone();
@@ -163,9 +163,9 @@ pub async fn start<R: AsyncRuntime>(parts: NodeParts) -> Result<NodeHandle<R>, S
     }));
     let (log, worker) = Log::open(timed, LogConfig { group: GROUP, ..log_config })?;
     let syncing = Syncing::<R>::start(&log, worker, &sync)?;
-    points::hit(Point::StartLog)?;
+    failpoints::hit(Point::StartLog)?;
     let files = Arc::new(SnapshotFiles::open(SnapshotStore::open(disk.clone())?)?);
-    points::hit(Point::StartSnapshots)?;
+    failpoints::hit(Point::StartSnapshots)?;
     let replica = Arc::new(Replica::new(effects, settings.rules_version));
     let bounds = ClockBounds {
         off_ms_max: settings.clock_bound_ms,
@@ -173,7 +173,7 @@ pub async fn start<R: AsyncRuntime>(parts: NodeParts) -> Result<NodeHandle<R>, S
     };
     let clock = Arc::new(StampClock::<R>::new(clock, bounds));
     resume_clock(&clock, disk.as_ref());
-    let patience = Patience {
+    let timeouts = Timeouts {
         heartbeat: settings.heartbeat,
         leader_silence: settings.election_max * LEADER_SILENCE_ELECTIONS,
         append_idle: settings.election_max.max(Duration::from_millis(500)),
@@ -181,7 +181,7 @@ pub async fn start<R: AsyncRuntime>(parts: NodeParts) -> Result<NodeHandle<R>, S
     };
     let shared = Arc::new(Shared::new(
         identity.clone(),
-        patience,
+        timeouts,
         settings.rules_version,
         clock,
         replica.clone(),
@@ -194,15 +194,15 @@ pub async fn start<R: AsyncRuntime>(parts: NodeParts) -> Result<NodeHandle<R>, S
     // Replays the log after the snapshot. openraft then starts with the restored state.
     let state = StorageHelper::new(&mut store, &mut machine).with_id(node_id).get_initial_state().await;
     let state = state.map_err(|e| StartError::State(e.to_string()))?;
-    points::hit(Point::StartRestored)?;
+    failpoints::hit(Point::StartRestored)?;
     let membership = state.membership_state.effective().clone();
     check_own_disk(&identity, membership.get_node(&node_id))?;
     let is_new = membership.log_id().is_none();
     // A leader may have removed the end of the log just before a crash. The removed entries count too, because they were once on
     // this disk.
     let had = log.bounds()?.last.max(log.dropped());
-    let acknowledged = witness::load(disk.as_ref())?;
-    shared.witness.begin(node_id, membership.get_joint_config(), had, acknowledged);
+    let acknowledged = acknowledgements::load(disk.as_ref())?;
+    shared.rollback.begin(node_id, membership.get_joint_config(), had, acknowledged);
 
     let network = Network { shared: shared.clone(), transport: transport.clone(), offload: offload.clone() };
     let raft = RaftNode::<R>::build(node_id, config, network, store, machine).await;
@@ -233,13 +233,13 @@ pub async fn start<R: AsyncRuntime>(parts: NodeParts) -> Result<NodeHandle<R>, S
         ))),
         R::spawn(shared.until_stop(watch_health(
             shared.clone(),
-            raft.clone(),
+            leadership.clone(),
             disk.clone(),
             offload.clone(),
         ))),
         R::spawn(shared.until_stop(ask_voters(shared.clone(), transport.clone(), membership))),
         R::spawn(shared.until_stop(keep(shared.clone(), disk.clone(), offload))),
-        R::spawn(shared.until_stop(watch_room(
+        R::spawn(shared.until_stop(watch_disk_space(
             shared.clone(),
             leadership.clone(),
             disk,
@@ -256,11 +256,11 @@ pub async fn start<R: AsyncRuntime>(parts: NodeParts) -> Result<NodeHandle<R>, S
         seeds: mode.peers(),
     };
     tasks.push(R::spawn(shared.until_stop(presence.run())));
-    let vacancy =
-        VacancyWatch { shared: shared.clone(), leadership: leadership.clone(), transport: transport.clone() };
-    tasks.push(R::spawn(shared.until_stop(vacancy.run())));
+    let failover =
+        Failover { shared: shared.clone(), leadership: leadership.clone(), transport: transport.clone() };
+    tasks.push(R::spawn(shared.until_stop(failover.run())));
     if is_new {
-        let founding = Founding { shared: shared.clone(), raft: raft.clone(), transport, me };
+        let founding = Founding { shared: shared.clone(), transport, me };
         tasks.push(R::spawn(shared.until_stop(founding.run(mode))));
     }
     let node = NodeHandle::new(super::handle::Inner {
@@ -278,7 +278,7 @@ pub async fn start<R: AsyncRuntime>(parts: NodeParts) -> Result<NodeHandle<R>, S
         handed_over: AtomicBool::new(false),
         is_changing_members: AtomicBool::new(false),
     });
-    drop(R::spawn(shared.until_stop(care_for_members(Arc::downgrade(&node.inner)))));
+    drop(R::spawn(shared.until_stop(reconcile_members(Arc::downgrade(&node.inner)))));
     Ok(node)
 }
 
@@ -293,7 +293,7 @@ fn check_own_disk(identity: &Identity, member: Option<&Member>) -> Result<(), St
     }
 }
 
-fn ticker<R: AsyncRuntime>() -> super::metrics::Ticker {
+fn ticker<R: AsyncRuntime>() -> crate::metrics::counters::Ticker {
     let began = R::Instant::now();
     Box::new(move || micros(R::Instant::now().saturating_duration_since(began)))
 }

@@ -5,11 +5,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use openraft::ServerState;
 use openraft_rt::{AsyncRuntime, Instant, WatchReceiver};
 
-use super::heard::known_leader;
-use super::metrics::{HistogramSnapshot, RaftCounters};
+use super::leadership::known_leader;
 use super::shared::{RaftNode, Shared};
 use super::types::{Member, NodeId};
 use crate::clock::ClockFault;
+use crate::metrics::counters::{HistogramSnapshot, RaftCounters};
 use crate::replica::EntryDigest;
 use crate::storage::identity::Identity;
 use crate::storage::log::{Log, LogStats};
@@ -163,7 +163,7 @@ pub struct NodeStatus {
     pub fatal: Option<String>,
 }
 
-pub(super) fn status<R: AsyncRuntime>(
+pub(crate) fn status<R: AsyncRuntime>(
     shared: &Shared<R>,
     raft: &RaftNode<R>,
     log: &Log,
@@ -191,8 +191,8 @@ pub(super) fn status<R: AsyncRuntime>(
             clock_age_ms: sample.map(|s| s.age.as_millis() as u64),
             rules_version: reports.get(id).map(|r| r.rules_version),
             lacks_until: match *id == shared.me() {
-                true => shared.witness.lacks(),
-                false => seen.replication.as_ref().and_then(|_| shared.witness.member_lacks(*id)),
+                true => shared.rollback.lacks(),
+                false => seen.replication.as_ref().and_then(|_| shared.rollback.member_lacks(*id)),
             },
         }
     };
@@ -230,8 +230,8 @@ pub(super) fn status<R: AsyncRuntime>(
         clocks_unconfirmed_ms: shared.clock.unconfirmed_ms(shared.me(), &voters),
         clock_fault: clock_fault.map(|fault| fault.to_string()),
         digest: shared.replica.digests().last().copied(),
-        lacks_until: shared.witness.lacks(),
-        lacks_why: shared.witness.problem(),
+        lacks_until: shared.rollback.lacks(),
+        lacks_why: shared.rollback.problem(),
         members,
         members_change: seen.membership_config.get_joint_config().len() > 1,
         queued_commands,

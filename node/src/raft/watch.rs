@@ -9,10 +9,10 @@ use super::limits::{
     LARGE_SNAPSHOT_BYTES, QUIET_COMMANDS_PER_POLL, QUIET_SNAPSHOT_BYTES_PER_COMMAND, QUIET_SNAPSHOT_COMMANDS,
     SNAPSHOT_POLL,
 };
-use super::metrics::RaftCounters;
 use super::settings::RaftSettings;
 use super::shared::{RaftNode, Shared};
 use super::types::NodeId;
+use crate::metrics::counters::RaftCounters;
 use crate::storage::disk::is_full;
 use crate::storage::log::Log;
 
@@ -56,7 +56,7 @@ pub(super) async fn watch_core<R: AsyncRuntime>(
     let state = changes.borrow_watched().running_state.clone();
     let why = match (log.health(), state) {
         (Err(error), _) if is_full(error.kind()) => {
-            shared.room.note_full();
+            shared.disk_usage.note_full();
             error.to_string()
         }
         (Err(error), _) => format!(
@@ -121,7 +121,7 @@ impl LogGrowth {
 
 /// The minimum log size between two snapshots of this size on a busy node. Without this bound, a node with a large book would
 /// write snapshots all the time.
-pub(super) fn log_bytes_min(snapshot_bytes: u64) -> u64 {
+pub(crate) fn log_bytes_min(snapshot_bytes: u64) -> u64 {
     if snapshot_bytes > LARGE_SNAPSHOT_BYTES { snapshot_bytes / 2 } else { 0 }
 }
 

@@ -11,11 +11,11 @@ use openraft::raft::{
 use openraft::vote::RaftLeaderId;
 use openraft_rt::AsyncRuntime;
 
-use super::transport::PeerError;
 use super::types::{
     GROUP, Member, Payload, RaftEntry, RaftLogId, RaftMembership, RaftSnapshotMeta, RaftStoredMembership,
     RaftVote, TypeConfig, log_id,
 };
+use crate::peers::transport::PeerError;
 use crate::storage::identity::{DiskId, Identity};
 
 fn malformed(field: &str) -> PeerError {
@@ -36,17 +36,17 @@ pub(super) fn encode_identity(identity: &Identity) -> v1::Identity {
 }
 
 /// The run of a sender. 0: the sender did not send one.
-pub(super) fn run_of(sender: &Option<v1::Identity>) -> u64 {
+pub(crate) fn run_of(sender: &Option<v1::Identity>) -> u64 {
     sender.as_ref().map_or(0, |sender| sender.run)
 }
 
-pub(super) fn decode_identity(wire: Option<v1::Identity>) -> Result<Identity, PeerError> {
+pub(crate) fn decode_identity(wire: Option<v1::Identity>) -> Result<Identity, PeerError> {
     let wire = required("identity", wire)?;
     let disk_id = DiskId::from_bytes(&wire.disk_id).ok_or_else(|| malformed("disk_id"))?;
     Ok(Identity { cluster_id: wire.cluster_id, node_id: wire.node_id, disk_id })
 }
 
-pub(super) fn envelope(from: v1::Identity, to: &Identity) -> v1::Envelope {
+pub(crate) fn envelope(from: v1::Identity, to: &Identity) -> v1::Envelope {
     v1::Envelope { group: GROUP, from: Some(from), to: Some(encode_identity(to)) }
 }
 

@@ -15,7 +15,7 @@ use openraft_rt::{AsyncRuntime, Oneshot};
 
 use super::leadership::Leadership;
 use super::types::{ApplyResult, Payload, TypeConfig, log_id};
-use crate::points::{self, Point};
+use crate::failpoints::{self, Point};
 use crate::propose::{LeaderAt, UnknownWhy};
 use crate::replica::AppliedCommands;
 
@@ -57,7 +57,7 @@ impl<R: AsyncRuntime> Leadership<R> {
         payload: Bytes,
         only_in_term: Option<u64>,
     ) -> Result<PendingWrite<R>, UnknownWhy> {
-        points::hit(Point::Propose).map_err(|_| UnknownWhy::Stopped)?;
+        failpoints::hit(Point::Propose).map_err(|_| UnknownWhy::Stopped)?;
         let (tx, result) = R::Oneshot::channel();
         let responder = OneshotResponder::new(tx);
         let written = match only_in_term {
@@ -69,7 +69,7 @@ impl<R: AsyncRuntime> Leadership<R> {
         };
         match written {
             Ok(()) => {
-                points::hit(Point::Proposed).map_err(|_| UnknownWhy::Stopped)?;
+                failpoints::hit(Point::Proposed).map_err(|_| UnknownWhy::Stopped)?;
                 Ok(PendingWrite { result })
             }
             Err(fatal) => {

@@ -11,7 +11,7 @@ use tokio::task::JoinHandle;
 use tonic::transport::Server;
 
 use super::Fatal;
-use super::face::NodeFace;
+use super::http_state::NodeStatusSource;
 use super::incoming::incoming;
 use super::tls::acceptor;
 use crate::api::{Connections, Context, HealthTeller, routes};
@@ -59,7 +59,7 @@ impl Clients {
         let (routes, teller) = routes(&cx)
             .map_err(|error| Fatal::Start(format!("gRPC reflection is not available: {error}")))?;
         let (wanted, still_wanted) = watch::channel(true);
-        let face = Arc::new(NodeFace { cx: Arc::clone(&cx), wanted: still_wanted.clone() });
+        let status = Arc::new(NodeStatusSource { cx: Arc::clone(&cx), wanted: still_wanted.clone() });
         let mut stopped = stop.subscribe();
         let connections = Connections::new(
             cx.bounds.connections,
@@ -81,7 +81,7 @@ impl Clients {
         let (stop_http, http_stopped) = watch::channel(false);
         Ok(Clients {
             grpc: tokio::spawn(grpc.boxed()),
-            http: tokio::spawn(http::run(http, http_acceptor, face, http_stopped).boxed()),
+            http: tokio::spawn(http::run(http, http_acceptor, status, http_stopped).boxed()),
             watch: tokio::spawn(tell_health(Arc::clone(&cx), teller, still_wanted).boxed()),
             webhooks,
             cx,

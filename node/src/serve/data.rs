@@ -9,7 +9,8 @@ use holdfast_tls::report_permissions;
 use super::Fatal;
 use super::fatal::comes_from_full_disk;
 use crate::config::NodeConfig;
-use crate::storage::{DirectoryLock, Disk, RealDisk, test_disk};
+use crate::storage::{DirectoryLock, Disk, RealDisk};
+use crate::testing::faulty_disk;
 
 /// The node's directory. Dropping it unlocks it.
 pub(super) struct DataDirectory {
@@ -42,7 +43,7 @@ impl DataDirectory {
     }
 
     pub(super) fn disk(&self) -> Arc<dyn Disk> {
-        test_disk::for_process(self.disk.clone())
+        faulty_disk::for_process(self.disk.clone())
     }
 
     /// The error for a running node whose disk has no room.

@@ -22,12 +22,13 @@
 
 mod clients;
 mod data;
-mod face;
 mod fatal;
 mod history;
+mod http_state;
 mod incoming;
 mod ports;
 mod raft;
+pub mod raft_thread;
 mod tls;
 
 use std::future::Future;
@@ -51,9 +52,9 @@ use crate::config::NodeConfig;
 use crate::events::EventBell;
 use crate::limits::{CLIENT_THREADS_MAX, DRAIN_TIMEOUT, RUNTIME_STOP_TIMEOUT};
 use crate::metrics::Metrics;
-use crate::raft::grpc::GrpcTransport;
-use crate::raft::host::{RaftThread, TokioNode};
+use crate::peers::grpc::GrpcTransport;
 use crate::replica::EffectSink;
+use crate::serve::raft_thread::{RaftThread, TokioNode};
 use crate::signer::Signer;
 
 pub use fatal::Fatal;
@@ -111,7 +112,7 @@ impl Running {
         let addresses = ports.addresses().clone();
         let version = env!("CARGO_PKG_VERSION");
         tracing::info!(version, mode = ?options.mode, "starting: {}", config.one_line());
-        crate::points::read_environment().map_err(Fatal::Start)?;
+        crate::failpoints::read_environment().map_err(Fatal::Start)?;
         let Ports { client, peer, http, .. } = ports;
         let certificates = tls::certificates(config)?;
         let peers = tls::acceptor(certificates.as_ref(), Callers::Nodes, Protocol::Http2)?;
@@ -234,7 +235,7 @@ impl Running {
         stop_raft(raft);
         history.stop();
         let failure =
-            failure.map(|why| if node.is_out_of_room() { data.full(&why) } else { Fatal::Stopped(why) });
+            failure.map(|why| if node.is_disk_full() { data.full(&why) } else { Fatal::Stopped(why) });
         drop(data);
         runtime.shutdown_timeout(RUNTIME_STOP_TIMEOUT);
         match failure {

@@ -11,11 +11,11 @@ use super::data::{DataDirectory, refused};
 use super::{Addresses, Fatal, StartMode, StartOptions};
 use crate::clock::{Clock, RealClock, WrongClock};
 use crate::config::NodeConfig;
-use crate::raft::grpc::GrpcTransport;
-use crate::raft::host::{RaftThread, TokioNode};
+use crate::peers::grpc::GrpcTransport;
 use crate::raft::{FoundingMember, NodeParts, Offload, RaftSettings, RaftStartMode, StartError, SyncDrive};
 use crate::recording::Recording;
 use crate::replica::EffectSink;
+use crate::serve::raft_thread::{RaftThread, TokioNode};
 use crate::storage::log::LogConfig;
 use crate::storage::{DiskId, Identity};
 

@@ -54,7 +54,7 @@ fn decode(text: &str) -> Option<u64> {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
-    use crate::storage::SimDisk;
+    use crate::testing::SimDisk;
 
     #[test]
     fn a_note_is_read_replaced_and_removed() {

@@ -1,5 +1,8 @@
 //! The limits of storage, each with its reason.
 
+#[doc(hidden)]
+pub use crate::moved::storage_limits::*;
+
 /// A log segment ends with the frame that reaches this size. Small enough that purging soon frees disk space, and large
 /// enough that the two extra syncs for each new segment do not matter.
 pub const LOG_SEGMENT_BYTES: u64 = 64 << 20;
@@ -33,7 +36,7 @@ pub const SNAPSHOT_MEMBERSHIP_BYTES_MAX: usize = 1 << 20;
 pub const SNAPSHOTS_KEPT: usize = 2;
 
 /// Most members in the file `witness`. Clusters have far fewer.
-pub const WITNESS_MEMBERS_MAX: usize = 1_000;
+pub const ACKNOWLEDGEMENTS_MEMBERS_MAX: usize = 1_000;
 
 const _: () = assert!(
     LOG_SEGMENT_BYTES as usize + LOG_ENTRY_PAYLOAD_BYTES_MAX + LOG_FRAME_PAYLOAD_BYTES < u32::MAX as usize

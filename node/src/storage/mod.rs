@@ -4,11 +4,12 @@
 //!
 //! - Storage keeps bytes. It does not use openraft, commands or the book.
 //! - The log, snapshots and the identity use files only through [`Disk`], so that the same code runs on a real disk and on
-//!   [`SimDisk`].
+//!   a simulated one.
 //! - Data survives a power loss after its completion was called with `Ok`, or after the call returned `Ok`.
 //! - Storage never returns damaged data. It removes a damaged end of the log that was never synced, and fails otherwise.
 //! - After the first write or sync error nothing is written or retried, and the node exits.
 
+pub mod acknowledgements;
 pub mod applied_log;
 pub mod clock_note;
 mod codec;
@@ -21,18 +22,17 @@ mod lock;
 pub mod log;
 mod real_disk;
 mod secret_file;
-pub mod sim_disk;
 pub mod snapshot;
 mod synced_by;
-pub mod test_disk;
 mod uptime;
-pub mod witness;
 
 pub use disk::{Disk, DiskFile, DiskSpace};
 pub use identity::{DiskId, Identity, IdentityError};
 pub use lock::{DirectoryLock, LockError};
 pub use real_disk::{RealDisk, open_to_read};
 pub use secret_file::{read_secret, write_secret};
-pub use sim_disk::SimDisk;
 pub use synced_by::{SyncFile, SyncedBy};
 pub use uptime::uptime;
+
+#[doc(hidden)]
+pub use crate::moved::storage::*;

@@ -5,7 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 use hmac::{Hmac, Mac};
 use holdfast_ledger::event::Event;
 use holdfast_ledger::webhook::WebhookSecret;
-use holdfast_proto::events::encode_event;
+use holdfast_proto::convert::events::encode_event;
 use holdfast_proto::json::{event_document, instant};
 use serde_json::{Map, Value, json};
 use sha2::Sha256;

@@ -10,15 +10,15 @@ use holdfast_ledger::Command;
 use holdfast_ledger::command::AdvanceWebhook;
 use holdfast_ledger::event::{Event, EventKind};
 use holdfast_ledger::ids::TenantId;
-use holdfast_proto::events::tenant_of;
+use holdfast_proto::convert::events::tenant_of;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::courses::{Courses, DueEvent};
 use super::delivery::{Delivery, delivery};
 use super::post::Poster;
+use super::schedule::{DueEvent, Schedule};
 use crate::api::{Context, on_raft};
 use crate::limits::{WEBHOOK_POLL, WEBHOOK_RECORD_PAUSE};
 
@@ -57,7 +57,7 @@ pub(crate) struct Sender {
     cx: Arc<Context>,
     poster: Poster,
     /// The progress of all webhooks. `None` if this node does not lead.
-    courses: Option<Courses>,
+    schedule: Option<Schedule>,
     under_way: JoinSet<TaskResult>,
     recording: bool,
     /// The last index of the log when this node began to lead.
@@ -72,7 +72,7 @@ impl Sender {
         Sender {
             cx,
             poster: Poster::new(deadline),
-            courses: None,
+            schedule: None,
             under_way: JoinSet::new(),
             recording: false,
             inherited_index: None,
@@ -116,7 +116,7 @@ impl Sender {
     /// A hint about leadership is enough here. If two nodes believe that they lead, both deliver the same events. That is
     /// allowed, and all of these events are committed.
     fn follow_leadership(&mut self) {
-        match (self.cx.node.seems_to_lead(), self.courses.is_some()) {
+        match (self.cx.node.seems_to_lead(), self.schedule.is_some()) {
             (true, false) => {
                 if self.has_caught_up() {
                     self.begin();
@@ -136,16 +136,16 @@ impl Sender {
     }
 
     fn begin(&mut self) {
-        let courses = self.cx.node.replica().read(|book| {
+        let schedule = self.cx.node.replica().read(|book| {
             let cursors = book.webhooks().map(|row| (row.tenant.clone(), row.cursor));
-            Courses::begin(cursors, book.first_event())
+            Schedule::begin(cursors, book.first_event())
         });
-        self.courses = Some(courses);
+        self.schedule = Some(schedule);
     }
 
     fn end_if_begun(&mut self) {
         self.inherited_index = None;
-        if self.courses.take().is_none() {
+        if self.schedule.take().is_none() {
             return;
         }
         self.under_way = JoinSet::new();
@@ -155,8 +155,8 @@ impl Sender {
 
     /// Reads new events from the book.
     fn look(&mut self) {
-        let Some(courses) = &mut self.courses else { return };
-        let next = courses.seen() + 1;
+        let Some(schedule) = &mut self.schedule else { return };
+        let next = schedule.seen() + 1;
         let replica = self.cx.node.replica();
         let (first, events): (u64, Vec<Arc<Event>>) =
             replica.read(|book| (book.first_event(), book.events_from(next).cloned().collect()));
@@ -170,17 +170,17 @@ impl Sender {
         for event in events {
             if let EventKind::WebhookSet { tenant, .. } = &event.kind {
                 let cursor = replica.read(|book| book.webhook(tenant).map(|row| row.cursor));
-                courses.on_webhook(tenant, cursor);
+                schedule.on_webhook(tenant, cursor);
             }
-            courses.on_event(event.sequence, tenant_of(&event.kind));
+            schedule.on_event(event.sequence, tenant_of(&event.kind));
         }
     }
 
     /// Starts the deliveries that are due.
     fn send(&mut self) {
         let now_ms = self.now_ms();
-        let Some(courses) = &mut self.courses else { return };
-        for due in courses.take_due(now_ms) {
+        let Some(schedule) = &mut self.schedule else { return };
+        for due in schedule.take_due(now_ms) {
             match prepare(&self.cx, &due) {
                 PreparedDelivery::Delivery(url, delivery) => {
                     let poster = self.poster.clone();
@@ -190,19 +190,19 @@ impl Sender {
                     };
                     self.under_way.spawn(post.boxed());
                 }
-                PreparedDelivery::Forgotten => courses.on_forgotten(&due.tenant, due.sequence),
-                PreparedDelivery::Nowhere => courses.on_webhook(&due.tenant, None),
+                PreparedDelivery::Forgotten => schedule.on_forgotten(&due.tenant, due.sequence),
+                PreparedDelivery::Nowhere => schedule.on_webhook(&due.tenant, None),
             }
         }
     }
 
     /// Stores the cursors of all webhooks in the book, with one log entry at a time.
     fn record(&mut self) {
-        let Some(courses) = &self.courses else { return };
+        let Some(schedule) = &self.schedule else { return };
         if self.recording || Instant::now() < self.record_after {
             return;
         }
-        let cursors = courses.to_record();
+        let cursors = schedule.to_record();
         if cursors.is_empty() {
             return;
         }
@@ -227,14 +227,14 @@ impl Sender {
 
     fn on_ended(&mut self, ended: TaskResult) {
         let now_ms = self.now_ms();
-        let Some(courses) = &mut self.courses else { return };
+        let Some(schedule) = &mut self.schedule else { return };
         match ended {
             TaskResult::Delivery(due, Ok(())) => {
                 self.cx.deliveries.delivered.fetch_add(1, Ordering::Relaxed);
                 if let Some((first, last)) = due.missed {
                     self.cx.deliveries.missed.fetch_add(last - first + 1, Ordering::Relaxed);
                 }
-                courses.on_delivered(&due.tenant, due.sequence);
+                schedule.on_delivered(&due.tenant, due.sequence);
             }
             TaskResult::Delivery(DueEvent { tenant, sequence, .. }, Err(problem)) => {
                 self.cx.deliveries.failed.fetch_add(1, Ordering::Relaxed);
@@ -243,27 +243,27 @@ impl Sender {
                     event = sequence,
                     "cannot deliver an event to the tenant's webhook, will try again: {problem}"
                 );
-                courses.on_failed(&tenant, problem, now_ms, rand::random());
+                schedule.on_failed(&tenant, problem, now_ms, rand::random());
             }
             TaskResult::Recorded(cursors) => {
                 self.recording = false;
-                courses.on_recorded(&cursors.unwrap_or_default());
+                schedule.on_recorded(&cursors.unwrap_or_default());
             }
         }
     }
 
     fn tell(&self) {
-        let Some(courses) = &self.courses else { return };
-        let since_ms = courses.oldest_waiting().map_or(0, |sequence| {
+        let Some(schedule) = &self.schedule else { return };
+        let since_ms = schedule.oldest_waiting().map_or(0, |sequence| {
             let replica = self.cx.node.replica();
             replica.read(|book| book.events_from(sequence).next().map_or(0, |event| event.at_ms))
         });
-        self.cx.deliveries.tell(courses.problems(), since_ms);
+        self.cx.deliveries.tell(schedule.problems(), since_ms);
     }
 
     fn pause(&self) -> Duration {
-        let Some(courses) = &self.courses else { return WEBHOOK_POLL };
-        let due_ms = courses.next_due_ms().map_or(u64::MAX, |due_ms| due_ms.saturating_sub(self.now_ms()));
+        let Some(schedule) = &self.schedule else { return WEBHOOK_POLL };
+        let due_ms = schedule.next_due_ms().map_or(u64::MAX, |due_ms| due_ms.saturating_sub(self.now_ms()));
         WEBHOOK_POLL.min(Duration::from_millis(due_ms.max(1)))
     }
 }

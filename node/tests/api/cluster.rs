@@ -10,7 +10,7 @@ use tonic::transport::Channel;
 use crate::held_port::HeldPort;
 
 /// Longest wait before a test fails: enough for elections on a loaded machine.
-pub const PATIENCE: Duration = Duration::from_secs(30);
+pub const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A cluster. Each node has its own directory.
 pub struct Cluster {
@@ -131,7 +131,7 @@ pub fn apart<T: Send>(work: impl FnOnce() -> T + Send) -> T {
 
 /// Calls `probe` until it returns a value. Panics with `what` if that takes too long.
 pub async fn eventually<T>(what: &str, probe: impl AsyncFn() -> Option<T>) -> T {
-    let give_up = Instant::now() + PATIENCE;
+    let give_up = Instant::now() + TIMEOUT;
     loop {
         if let Some(found) = probe().await {
             return found;

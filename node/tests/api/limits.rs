@@ -9,8 +9,8 @@ use tokio::io::AsyncReadExt;
 use tonic::transport::Channel;
 
 use crate::client::*;
-use crate::cluster::{Cluster, PATIENCE, eventually};
-use crate::stream::{Stream, command, failed};
+use crate::cluster::{Cluster, TIMEOUT, eventually};
+use crate::streams::batch::{Stream, command, failed};
 
 fn release(n: u64) -> v1::BatchCommand {
     command(n, Command::Release(v1::ReleaseRequest { id: id() }))
@@ -49,7 +49,7 @@ async fn a_connection_too_many_is_told_so_and_closed() {
     // The node also closes a surplus connection without calls.
     let mut silent = tokio::net::TcpStream::connect(&address).await.unwrap();
     let mut rest = Vec::new();
-    tokio::time::timeout(PATIENCE, silent.read_to_end(&mut rest)).await.expect("it is closed").unwrap();
+    tokio::time::timeout(TIMEOUT, silent.read_to_end(&mut rest)).await.expect("it is closed").unwrap();
 
     drop(held.pop());
     eventually("a place is free again", async || {

@@ -2,28 +2,16 @@
 #![allow(clippy::unwrap_used)]
 
 mod access;
-mod adjusting;
-mod backup;
 mod bad_input;
 mod bad_operations;
+mod calls;
 mod client;
 mod cluster;
-mod credentials;
-mod events;
-mod fast;
 mod held_port;
-mod history;
 mod lifecycle;
 mod limits;
-mod lists;
-mod members;
 mod neighbours;
-mod quota_lines;
 mod refusals;
-mod reservations;
-mod services;
 mod stopping;
-mod stream;
+mod streams;
 mod tls;
-mod usage;
-mod webhooks;

@@ -1,7 +1,7 @@
 //! What a tenant's key cannot do at a node: end a gateway's reservation, pay less, or close a limit of others.
 
 use holdfast_client::{CallError, Client, Command, Done, ErrorReason, Request, ReservationId, State};
-use holdfast_proto::answers::Decided;
+use holdfast_proto::convert::answers::Decided;
 use holdfast_proto::ledger::command::{Correct, Release, Renew, Report, ReportUnknown, Settle};
 use holdfast_proto::ledger::credential::Holder;
 use holdfast_proto::ledger::dispute::{ResolveDispute, Verdict};

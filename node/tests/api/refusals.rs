@@ -7,7 +7,7 @@ use tonic::transport::Channel;
 
 use crate::client::*;
 use crate::cluster::Cluster;
-use crate::stream::{Stream, command, failed};
+use crate::streams::batch::{Stream, command, failed};
 
 /// A plan without time-dependent limits, so that only commands make log entries.
 const HUNDRED: &str = "

@@ -7,7 +7,7 @@ use holdfast_proto::v1::batch_command::Command;
 
 use crate::client::*;
 use crate::cluster::{Cluster, eventually};
-use crate::stream::{Stream, command, failed};
+use crate::streams::batch::{Stream, command, failed};
 
 /// Releases unknown ids as fast as the node answers, until the stream ends. Returns the acknowledged ids.
 async fn release_until_it_ends(channel: tonic::transport::Channel) -> Vec<String> {

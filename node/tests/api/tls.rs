@@ -11,7 +11,7 @@ use holdfast_tls::{Certificates, Connector, Mode, Protocol, Role, Server, Server
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::cluster::{Cluster, PATIENCE, eventually};
+use crate::cluster::{Cluster, TIMEOUT, eventually};
 
 const PLAN: &str = "
 schema: admissionBudget.v1
@@ -114,7 +114,7 @@ async fn every_port_refuses_what_has_no_right_certificate() {
     let refused = eventually("all places are taken", async || {
         let connection = caller.connect(host, port).await.unwrap();
         held.lock().unwrap().push(connection);
-        let client = Client::builder([client]).tls(nobody.clone()).deadline(PATIENCE).connect_lazy().unwrap();
+        let client = Client::builder([client]).tls(nobody.clone()).deadline(TIMEOUT).connect_lazy().unwrap();
         let client = client.with_one_attempt();
         match client.audit().await {
             Err(CallError::Unavailable(failure)) if failure.reason == ErrorReason::Overloaded => {
@@ -124,7 +124,7 @@ async fn every_port_refuses_what_has_no_right_certificate() {
         }
     });
     assert!(refused.await.to_string().contains("queue.connections_max"));
-    let admin = Client::builder([client]).tls(admin).deadline(PATIENCE).connect().await.unwrap();
+    let admin = Client::builder([client]).tls(admin).deadline(TIMEOUT).connect().await.unwrap();
     let status = admin.status(true).await.unwrap();
     assert!(!status.members[0].open.iter().any(|open| open.contains("TLS")), "{status:?}");
 }
@@ -139,7 +139,7 @@ async fn certificates_have_their_roles_at_every_member_of_a_closed_cluster() {
     let addresses: Vec<&String> = cluster.configs.iter().map(|config| &config.client.listen).collect();
     let with = |role, name: &str| {
         let certificates = Certificates::read(&site.files(role, name, Validity::days(100))).unwrap();
-        Client::builder(addresses.clone()).tls(certificates).deadline(PATIENCE).connect_lazy().unwrap()
+        Client::builder(addresses.clone()).tls(certificates).deadline(TIMEOUT).connect_lazy().unwrap()
     };
     let admin = with(Role::Admin, "ada");
     eventually("the plan is in force", async || admin.publish_plan(PLAN, None, false, "somebody").await.ok())
@@ -213,7 +213,7 @@ async fn a_cluster_changes_to_tls_while_it_serves() {
     let mut cluster = Cluster::found(3, |_| {});
     cluster.leader().await;
     let addresses: Vec<String> = cluster.configs.iter().map(|config| config.client.listen.clone()).collect();
-    let builder = || Client::builder(&addresses).deadline(PATIENCE);
+    let builder = || Client::builder(&addresses).deadline(TIMEOUT);
     let plain = builder().connect().await.unwrap();
     plain.publish_plan(PLAN, None, false, "test").await.unwrap();
     let (done, stop) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicBool::new(false)));

@@ -6,8 +6,8 @@ use futures_util::future::{join, join_all};
 use holdfast_ledger::limits::{ENTRY_COST_MAX, SHORT_ENTRY_COST_MAX, SMALL_BOOK_LINEAGES_MAX};
 use holdfast_ledger::{Command, ReservationId};
 use holdfast_node::propose::ProposeError;
-use holdfast_node::raft::cluster::BEGIN_MS;
 use holdfast_node::raft::{RaftStartMode, ReadError, StartError};
+use holdfast_node::testing::cluster::BEGIN_MS;
 use openraft_rt::AsyncRuntime;
 use openraft_rt_sim::SimRuntime;
 

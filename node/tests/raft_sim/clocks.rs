@@ -5,8 +5,8 @@ use std::time::Duration;
 use holdfast_ledger::{Answer, ReservationId};
 use holdfast_node::propose::{ProposeError, UnknownWhy};
 use holdfast_node::raft::RaftStartMode;
-use holdfast_node::raft::cluster::BEGIN_MS;
-use holdfast_node::storage::sim_disk::Loss;
+use holdfast_node::testing::cluster::BEGIN_MS;
+use holdfast_node::testing::sim_disk::Loss;
 use openraft_rt::AsyncRuntime;
 use openraft_rt_sim::SimRuntime;
 

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use holdfast_ledger::command::Release;
 use holdfast_ledger::{Command, ReservationId};
+use holdfast_node::peers::transport::Lane;
 use holdfast_node::propose::ProposeError;
 use holdfast_node::raft::RaftSettings;
-use holdfast_node::raft::cluster::Cluster;
-use holdfast_node::raft::memory::{Delivery, Links};
-use holdfast_node::raft::transport::Lane;
 use holdfast_node::replica::AppliedCommands;
+use holdfast_node::testing::cluster::Cluster;
+use holdfast_node::testing::network::{Delivery, Links};
 use openraft_rt::{AsyncRuntime, Instant};
 use openraft_rt_sim::SimRuntime;
 use rand::rngs::SmallRng;
@@ -127,7 +127,7 @@ pub async fn settled(sim: &Sim) -> u64 {
 /// A command that leaves a trace with its number: the release of an unknown id makes a tombstone.
 pub fn mark(n: u64) -> Command {
     Command::Release(Release {
-        id: ReservationId::from_parts(holdfast_node::raft::cluster::BEGIN_MS, u128::from(n)),
+        id: ReservationId::from_parts(holdfast_node::testing::cluster::BEGIN_MS, u128::from(n)),
     })
 }
 

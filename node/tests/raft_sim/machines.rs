@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use holdfast_node::points::{self, Action, Point};
+use holdfast_node::failpoints::{self, Action, Point};
 use holdfast_node::raft::{RaftSettings, RaftStartMode};
-use holdfast_node::storage::sim_disk::Loss;
+use holdfast_node::testing::sim_disk::Loss;
 use openraft_rt::AsyncRuntime;
 use openraft_rt_sim::SimRuntime;
 
@@ -52,7 +52,7 @@ fn a_leader_that_is_busy_for_long_loses_its_leadership_and_one_that_is_busy_shor
 
 #[test]
 fn a_crash_or_an_error_at_a_point_ends_the_node_and_loses_nothing() {
-    if !points::EXIST {
+    if !failpoints::EXIST {
         return;
     }
     for (seed, action) in [(1, Action::Crash), (2, Action::Fail)] {
@@ -79,7 +79,7 @@ fn a_crash_or_an_error_at_a_point_ends_the_node_and_loses_nothing() {
 /// stops. This reaches every point.
 #[test]
 fn every_point_is_reached() {
-    if !points::EXIST {
+    if !failpoints::EXIST {
         return;
     }
     run(3, async {

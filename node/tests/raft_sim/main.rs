@@ -3,18 +3,15 @@
 
 mod basics;
 mod clocks;
-mod copied_disks;
+mod disks;
 mod epochs;
-mod failures;
-mod full_disk;
+mod failover;
 mod harness;
 mod machines;
 mod members;
 mod new_ids;
-mod old_copies;
 mod peers;
 mod plans;
-mod read_errors;
 mod reads;
 mod restarts;
 mod restored;
@@ -22,4 +19,3 @@ mod snapshot_crashes;
 mod snapshots;
 mod stops;
 mod upgrades;
-mod vacancies;

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use futures_util::future::join;
 use holdfast_ledger::{Answer, ReservationId};
-use holdfast_node::raft::cluster::{BEGIN_MS, SimNode};
 use holdfast_node::raft::{MemberChange, MembershipError, NewMember, RaftStartMode};
-use holdfast_node::storage::SimDisk;
-use holdfast_node::storage::sim_disk::Loss;
+use holdfast_node::testing::SimDisk;
+use holdfast_node::testing::cluster::{BEGIN_MS, SimNode};
+use holdfast_node::testing::sim_disk::Loss;
 use openraft_rt::{AsyncRuntime, Instant};
 use openraft_rt_sim::SimRuntime;
 

@@ -7,7 +7,7 @@ use futures_util::future::{join, join3};
 use holdfast_ledger::command::Start;
 use holdfast_ledger::{Command, ReservationId, Unit};
 use holdfast_node::propose::ProposeError;
-use holdfast_node::raft::cluster::BEGIN_MS;
+use holdfast_node::testing::cluster::BEGIN_MS;
 use openraft_rt::{AsyncRuntime, Instant};
 use openraft_rt_sim::SimRuntime;
 

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use holdfast_ledger::Book;
-use holdfast_node::raft::cluster::CLUSTER_ID;
-use holdfast_node::raft::transport::PeerError;
+use holdfast_node::peers::transport::PeerError;
 use holdfast_node::storage::{DiskId, Identity};
+use holdfast_node::testing::cluster::CLUSTER_ID;
 use holdfast_proto::v1;
 
 use crate::harness::{SOON, Sim, converged, founded, put, put_acked, run};
@@ -80,27 +80,29 @@ fn the_member_whose_book_differs_stops_itself() {
             let (sim, _, leader) = founded(3).await;
             put_acked(&sim, 1).await;
             converged(&sim).await;
-            let odd = if which == "the leader" { leader } else { (1..=3).find(|id| *id != leader).unwrap() };
+            let diverged =
+                if which == "the leader" { leader } else { (1..=3).find(|id| *id != leader).unwrap() };
             // Simulates a memory fault: the node loses its book.
-            sim.node(odd).unwrap().replica().restore(Book::new(), 0);
+            sim.node(diverged).unwrap().replica().restore(Book::new(), 0);
             let failed = |sim: &Sim| {
-                sim.node(odd).unwrap().status().fatal.is_some_and(|why| why.contains("book differs"))
+                sim.node(diverged).unwrap().status().fatal.is_some_and(|why| why.contains("book differs"))
             };
             // Nodes store digests at every 256th index.
             for n in 2..=300 {
                 if failed(&sim) {
                     break;
                 }
-                // If the leader is the odd one, it refuses commands after it has failed.
+                // If the leader is the diverged one, it refuses commands after it has failed.
                 let _ = put(&sim, leader, n).await;
             }
-            sim.wait_for("the odd one fails", SOON, failed).await.unwrap();
-            let others = sim.nodes().filter(|(id, node)| *id != odd && node.status().fatal.is_some()).count();
+            sim.wait_for("the diverged one fails", SOON, failed).await.unwrap();
+            let others =
+                sim.nodes().filter(|(id, node)| *id != diverged && node.status().fatal.is_some()).count();
             assert_eq!(others, 0, "{which} differed, and others stopped too");
-            let why = sim.node(odd).unwrap().status().fatal.unwrap();
+            let why = sim.node(diverged).unwrap().status().fatal.unwrap();
             assert!(why.contains("log index 256") && why.contains("digest is"), "{why}");
             let counted = |id| sim.node(id).unwrap().status().counters.digest_mismatches;
-            assert_eq!((counted(odd), counted(leader)), (1, 1), "{which} differed");
+            assert_eq!((counted(diverged), counted(leader)), (1, 1), "{which} differed");
         });
     }
 }

@@ -6,8 +6,8 @@ use holdfast_ledger::command::PublishPlan;
 use holdfast_ledger::ids::ActorName;
 use holdfast_ledger::{Answer, Command, Plan, Refusal};
 use holdfast_node::propose::ProposeError;
-use holdfast_node::raft::cluster::BEGIN_MS;
 use holdfast_node::replica::AppliedCommands;
+use holdfast_node::testing::cluster::BEGIN_MS;
 
 use crate::harness::{SOON, Sim, converged, founded, put_acked, run, soon};
 

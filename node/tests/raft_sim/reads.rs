@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use holdfast_node::raft::RaftStartMode;
-use holdfast_node::storage::sim_disk::Loss;
+use holdfast_node::testing::sim_disk::Loss;
 
 use crate::harness::{SOON, Sim, converged, put, put_acked, run, settled, soon, three};
 

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use holdfast_node::raft::cluster::CLUSTER_ID;
 use holdfast_node::raft::{RaftStartMode, StartError};
-use holdfast_node::storage::sim_disk::Loss;
-use holdfast_node::storage::{Disk, DiskId, Identity, SimDisk};
+use holdfast_node::storage::{Disk, DiskId, Identity};
+use holdfast_node::testing::SimDisk;
+use holdfast_node::testing::cluster::CLUSTER_ID;
+use holdfast_node::testing::sim_disk::Loss;
 use openraft_rt::AsyncRuntime;
 use openraft_rt_sim::SimRuntime;
 

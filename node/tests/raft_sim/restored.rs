@@ -4,10 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_ledger::BookSnapshot;
-use holdfast_node::raft::cluster::CLUSTER_ID;
 use holdfast_node::raft::{Member, RaftStartMode, StartError, write_restored};
-use holdfast_node::storage::sim_disk::Loss;
-use holdfast_node::storage::{Disk, DiskId, Identity, SimDisk};
+use holdfast_node::storage::{Disk, DiskId, Identity};
+use holdfast_node::testing::SimDisk;
+use holdfast_node::testing::cluster::CLUSTER_ID;
+use holdfast_node::testing::sim_disk::Loss;
 use openraft_rt::AsyncRuntime;
 use openraft_rt_sim::SimRuntime;
 

@@ -2,7 +2,7 @@
 
 use holdfast_node::raft::RaftStartMode;
 use holdfast_node::storage::Disk;
-use holdfast_node::storage::sim_disk::Loss;
+use holdfast_node::testing::sim_disk::Loss;
 
 use crate::harness::{SOON, Sim, converged, put_acked, run, settled};
 

@@ -1,7 +1,7 @@
 //! Snapshots: purging the log, catching up from a snapshot, and restarting from one.
 
 use holdfast_node::raft::RaftStartMode;
-use holdfast_node::storage::sim_disk::Loss;
+use holdfast_node::testing::sim_disk::Loss;
 
 use crate::harness::{SOON, Sim, converged, founded, put_acked, run, settled};
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use holdfast_node::propose::ProposeError;
 use holdfast_node::raft::RaftSettings;
-use holdfast_node::storage::sim_disk::Loss;
+use holdfast_node::testing::sim_disk::Loss;
 use openraft_rt::AsyncRuntime;
 use openraft_rt_sim::SimRuntime;
 

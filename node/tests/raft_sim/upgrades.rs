@@ -11,7 +11,7 @@ use holdfast_ledger::{Answer, Command, Plan, Refusal};
 use holdfast_node::propose::ProposeError;
 use holdfast_node::raft::RaftStartMode;
 use holdfast_node::replica::AppliedCommands;
-use holdfast_node::storage::sim_disk::Loss;
+use holdfast_node::testing::sim_disk::Loss;
 
 use crate::harness::{SOON, Sim, converged, put_acked, run, settled, soon, three};
 use crate::snapshots::snapshot_all;

@@ -5,11 +5,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
-use holdfast_node::raft::NodeId;
-use holdfast_node::raft::grpc::GrpcTransport;
-use holdfast_node::raft::transport::{
+use holdfast_node::peers::grpc::GrpcTransport;
+use holdfast_node::peers::transport::{
     AppendRequests, AppendResponses, Lane, Peer, Reply, SnapshotParts, Transport,
 };
+use holdfast_node::raft::NodeId;
 use holdfast_proto::v1;
 use tokio::sync::watch;
 

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use holdfast_node::raft::RaftSettings;
-use holdfast_node::raft::host::TokioNode;
+use holdfast_node::serve::raft_thread::TokioNode;
 use tokio::task::JoinHandle;
 
 use crate::harness::{Cluster, mark, put, until};

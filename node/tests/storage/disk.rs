@@ -2,8 +2,8 @@
 
 use std::io::ErrorKind;
 
-use holdfast_node::storage::sim_disk::{Loss, SimDisk};
 use holdfast_node::storage::{Disk, RealDisk};
+use holdfast_node::testing::sim_disk::{Loss, SimDisk};
 
 fn contract(disk: &dyn Disk) {
     disk.create_dir("a/b").unwrap();

@@ -1,7 +1,7 @@
 //! The identity file and the lock of a data directory.
 
-use holdfast_node::storage::sim_disk::{Loss, SimDisk};
 use holdfast_node::storage::{DirectoryLock, Disk, DiskId, Identity, IdentityError, LockError, RealDisk};
+use holdfast_node::testing::sim_disk::{Loss, SimDisk};
 
 fn identity() -> Identity {
     Identity { cluster_id: "prod".into(), node_id: 3, disk_id: DiskId(7) }

@@ -4,7 +4,7 @@ use std::io::ErrorKind;
 use std::sync::Arc;
 
 use holdfast_node::storage::log::{Log, LogConfig, LogVote};
-use holdfast_node::storage::sim_disk::{Loss, SimDisk, SplitMix};
+use holdfast_node::testing::sim_disk::{Loss, SimDisk, SplitMix};
 
 use super::log_world::{Model, Step, World, entry, position, small_config};
 

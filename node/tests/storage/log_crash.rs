@@ -1,6 +1,6 @@
 //! Power losses at every disk call of fixed workloads, with every kind of data loss.
 
-use holdfast_node::storage::sim_disk::{Loss, SimDisk, SplitMix};
+use holdfast_node::testing::sim_disk::{Loss, SimDisk, SplitMix};
 
 use super::log_world::{Step, World, small_config};
 use Step::{Append, Commit, Purge, PurgeBeyond, Run, Truncate, Vote, Write};

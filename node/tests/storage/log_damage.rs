@@ -1,7 +1,7 @@
 //! Damaged and missing files of the log.
 
 use holdfast_node::storage::log::LogOpenError;
-use holdfast_node::storage::sim_disk::SimDisk;
+use holdfast_node::testing::sim_disk::SimDisk;
 
 use super::log_world::{Life, Step, World, small_config};
 

@@ -1,7 +1,7 @@
 //! Random workloads with restarts and power losses, compared with the model.
 
 use holdfast_node::storage::log::LogConfig;
-use holdfast_node::storage::sim_disk::{Loss, SimDisk, SplitMix};
+use holdfast_node::testing::sim_disk::{Loss, SimDisk, SplitMix};
 
 use super::log_world::{Step, World};
 

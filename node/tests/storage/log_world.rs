@@ -11,7 +11,7 @@ use bytes::Bytes;
 use holdfast_node::storage::log::{
     Done, EntryKind, Log, LogBounds, LogConfig, LogEntry, LogOpenError, LogPosition, LogVote, SyncWorker,
 };
-use holdfast_node::storage::sim_disk::{SimDisk, SplitMix};
+use holdfast_node::testing::sim_disk::{SimDisk, SplitMix};
 
 pub fn position(term: u64, index: u64) -> LogPosition {
     LogPosition { term, leader_node: term % 3, index }

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use holdfast_node::storage::sim_disk::{Loss, SimDisk};
 use holdfast_node::storage::snapshot::{
     SnapshotError, SnapshotFile, SnapshotMeta, SnapshotStore, SnapshotWriter,
 };
 use holdfast_node::storage::{Disk, disk::read_whole};
+use holdfast_node::testing::sim_disk::{Loss, SimDisk};
 
 use super::log_world::position;
 

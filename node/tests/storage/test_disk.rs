@@ -3,8 +3,8 @@
 use std::io::ErrorKind;
 use std::sync::Arc;
 
-use holdfast_node::storage::test_disk::TestDisk;
 use holdfast_node::storage::{Disk, RealDisk};
+use holdfast_node::testing::faulty_disk::TestDisk;
 
 #[test]
 fn writes_reach_the_disk_when_they_are_synced_and_not_before() {

@@ -1,8 +1,8 @@
 //! The file with what the members have acknowledged.
 
+use holdfast_node::storage::acknowledgements::{Acknowledged, load, save};
 use holdfast_node::storage::log::{EntryKind, Log, LogConfig, LogEntry, LogPosition};
-use holdfast_node::storage::sim_disk::{Loss, SimDisk, SplitMix};
-use holdfast_node::storage::witness::{Acknowledged, load, save};
+use holdfast_node::testing::sim_disk::{Loss, SimDisk, SplitMix};
 
 fn at(term: u64, index: u64) -> LogPosition {
     LogPosition { term, leader_node: 0, index }

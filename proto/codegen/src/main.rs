@@ -61,7 +61,7 @@ fn holdfast(out: &Path) -> Result<(), Box<dyn Error>> {
     }
     fs::write(out.join("descriptors.bin"), bare.encode_to_vec())?;
     // `Bytes` fields share the buffer of the received message instead of copying it.
-    // A webhook contains a secret, so it gets no derived `Debug`: see proto/src/webhooks.rs.
+    // A webhook contains a secret, so it gets no derived `Debug`: see proto/src/convert/webhooks.rs.
     tonic_prost_build::configure()
         .bytes(".")
         .skip_debug(["holdfast.v1.Webhook"])

@@ -7,8 +7,8 @@ use prost::encoding::message;
 
 use super::command::Want;
 use super::receipt::{Changes, put_receipt, read_receipt};
-use crate::answers::{Decided, DigestAt, Done, refusal};
 use crate::by_hand::{Fields, Malformed, Value, decode, put_message, put_number};
+use crate::convert::answers::{Decided, DigestAt, Done, refusal};
 use crate::failure::Failure;
 use crate::field::{FieldError, InField};
 use crate::v1;

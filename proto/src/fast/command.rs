@@ -10,7 +10,7 @@ use crate::by_hand::{
     Fields, Malformed, Value, put_amounts, put_bytes, put_message, put_number, put_present, read_amounts,
     read_name,
 };
-use crate::commands::{check_attempt, check_request, decode_sender, encode_sender};
+use crate::convert::commands::{check_attempt, check_request, decode_sender, encode_sender};
 use crate::field::{FieldError, InField, fixed, required};
 use crate::v1::batch_command::Command as Wire;
 
@@ -42,7 +42,7 @@ pub struct Want {
 
 /// A command of a message, as a member reads it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Asked {
+pub struct DecodedCommand {
     /// What the command says besides its content.
     pub head: Head,
     /// The command, or what is wrong with it.
@@ -212,9 +212,9 @@ struct Fragments<'a> {
 /// Reads one of the commands that [`split`](super::split) found.
 ///
 /// # Errors
-/// The bytes are not a `FastCommand`. A wrong field is an error of the command alone, in [`Asked::command`].
+/// The bytes are not a `FastCommand`. A wrong field is an error of the command alone, in [`DecodedCommand::command`].
 #[inline]
-pub fn read_command(bytes: &[u8]) -> Result<Asked, FieldError> {
+pub fn read_command(bytes: &[u8]) -> Result<DecodedCommand, FieldError> {
     let mut head = Head::default();
     let mut found = Fragments::default();
     let (mut by_gateway, mut caller_tenant) = (false, None);
@@ -247,7 +247,7 @@ pub fn read_command(bytes: &[u8]) -> Result<Asked, FieldError> {
     if by_gateway || caller_tenant.is_some() {
         match decode_sender(by_gateway, caller_tenant) {
             Ok(by) => head.by = by,
-            Err(error) => return Ok(Asked { head, command: Err(error) }),
+            Err(error) => return Ok(DecodedCommand { head, command: Err(error) }),
         }
     }
     let command = match found.kind {
@@ -261,7 +261,7 @@ pub fn read_command(bytes: &[u8]) -> Result<Asked, FieldError> {
         0 => Err(FieldError::missing("kind")),
         other => Err(FieldError::new("kind", format!("has the number {other}, which is not known here"))),
     };
-    Ok(Asked { head, command })
+    Ok(DecodedCommand { head, command })
 }
 
 impl Fragments<'_> {

@@ -10,7 +10,10 @@ pub use answer::{
     Decision, Detail, FastAnswer, FastDone, Heard, Reply, decided_for, read_answer, write_answers,
 };
 pub use codec::BytesCodec;
-pub use command::{Asked, CommandRef, Head, Want, put_command, read_command};
+/// The name in earlier releases.
+#[doc(hidden)]
+pub use command::DecodedCommand as Asked;
+pub use command::{CommandRef, DecodedCommand, Head, Want, put_command, read_command};
 pub use receipt::Changes;
 
 use crate::by_hand::{Fields, Malformed, Value};

@@ -13,11 +13,11 @@ use holdfast_ledger::rules::RULES_VERSION_MAX;
 use holdfast_ledger::webhook::Webhook;
 use holdfast_ledger::{Command, ReservationId};
 
-use crate::amounts::{amounts_or_none, none_if_empty};
-use crate::commands::{decode_sender, encode_sender};
+use crate::convert::amounts::{amounts_or_none, none_if_empty};
+use crate::convert::commands::{decode_sender, encode_sender};
+use crate::convert::operators::decode_scope;
+use crate::convert::tenants::optional_record;
 use crate::field::{FieldError, InField, fixed, name, optional_name, required};
-use crate::operators::decode_scope;
-use crate::tenants::optional_record;
 use crate::v1;
 use crate::v1::log_command::Command as Wire;
 

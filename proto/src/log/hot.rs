@@ -9,7 +9,7 @@ use holdfast_ledger::command::{Release, Request, Reserve, Settle, Start};
 use holdfast_ledger::{Amounts, Command, ReservationId};
 use prost::encoding::encoded_len_varint;
 
-use crate::amount_list;
+use crate::convert::amount_list;
 use crate::varint::{push_field, push_varint, take_varint};
 
 /// A protobuf tag in one byte: the field's number · 8 + its wire type.

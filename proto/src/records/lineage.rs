@@ -7,7 +7,7 @@ use holdfast_ledger::record::{Lane, Lineage, LineageKey};
 
 use super::text;
 use super::wide::{number, signed_number, signed_wide, wide};
-use crate::adjust::{decode_adjustment_id, encode_adjustment_id};
+use crate::convert::adjust::{decode_adjustment_id, encode_adjustment_id};
 use crate::field::{FieldError, InField, name, optional_name, required};
 use crate::v1;
 use crate::words::{Word, word};

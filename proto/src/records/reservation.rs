@@ -8,12 +8,12 @@ use holdfast_ledger::record::{Leg, ReservationEnd, ReservationRow, Subject};
 use prost::encoding::message;
 
 use super::text;
-use crate::amounts::{amounts_or_none, none_if_empty};
 use crate::by_hand::{put_amounts, put_bytes, put_message, put_number};
+use crate::convert::amounts::{amounts_or_none, none_if_empty};
+use crate::convert::receipt::optional_extras;
+use crate::convert::shadow::shadow_or_none;
 use crate::field::{FieldError, InField, fixed, name, optional_name};
 use crate::log::{decode_id, encode_id};
-use crate::receipt::optional_extras;
-use crate::shadow::shadow_or_none;
 use crate::v1;
 use crate::words::{Word, word};
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 pub const SHARE_PERCENT: u64 = 10;
 
 /// How long a new connection keeps its seat without saying who calls: enough for a first request over a slow network.
-pub const STRANGER_PATIENCE: Duration = Duration::from_secs(1);
+pub const STRANGER_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Only so many of the newest connections get that patience. Otherwise a fast caller could fill all seats with new connections.
+/// Only so many of the newest connections get that timeout. Otherwise a fast caller could fill all seats with new connections.
 pub const STRANGERS_SPARED: usize = 64;

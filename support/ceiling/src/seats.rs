@@ -11,7 +11,7 @@ use holdfast_proto::ledger::ids::TenantId;
 use parking_lot::Mutex;
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
-use crate::limits::{STRANGER_PATIENCE, STRANGERS_SPARED};
+use crate::limits::{STRANGER_TIMEOUT, STRANGERS_SPARED};
 use crate::{Ceiling, Full, Permit};
 
 /// The seats of one port.
@@ -71,7 +71,7 @@ impl Strangers {
     fn push_out(&mut self, now: Instant) -> Option<Permit> {
         let are_many = self.by_number.len() > STRANGERS_SPARED;
         let oldest = self.by_number.first_entry()?;
-        if !are_many && now < oldest.get().since + STRANGER_PATIENCE {
+        if !are_many && now < oldest.get().since + STRANGER_TIMEOUT {
             return None;
         }
         let Stranger { permit, lost, .. } = oldest.remove();
@@ -126,7 +126,7 @@ mod tests {
         let (named, silent) = (seats.take(now).unwrap(), seats.take(now).unwrap());
         named.name(None).unwrap();
         assert!(seats.take(now).is_none());
-        let new = seats.take(now + STRANGER_PATIENCE).unwrap();
+        let new = seats.take(now + STRANGER_TIMEOUT).unwrap();
         assert!(silent.lost.is_cancelled() && !named.lost.is_cancelled());
         drop(silent);
         assert_eq!(seats.ceiling().figure().used, 2);

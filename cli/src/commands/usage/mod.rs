@@ -1,9 +1,14 @@
-//! Commands on usage that needs an operator, or that no reservation has held.
+//! Commands on usage: who has used what, and usage that needs an operator.
 
 pub mod disputed;
+pub mod events;
+pub mod history;
+pub mod quota;
 pub mod report;
-pub mod reservations;
 pub mod resolve_many;
+pub mod statements;
+pub mod top;
+pub mod unknown;
 
 use holdfast_ledger::ids::GatewayName;
 use holdfast_proto::v1;
@@ -13,13 +18,13 @@ use indicatif::{ProgressBar, ProgressStyle};
 const CALLS_AT_ONCE: usize = 64;
 
 /// Whether this gateway has started the reservation: its operation ids are `NAME/ID`.
-fn is_run_by(receipt: &v1::Receipt, gateway: &GatewayName) -> bool {
+pub(super) fn is_run_by(receipt: &v1::Receipt, gateway: &GatewayName) -> bool {
     let rest = receipt.operation.as_ref().and_then(|operation| operation.strip_prefix(gateway.as_str()));
     rest.is_some_and(|rest| rest.starts_with('/'))
 }
 
 /// A counter on standard error, which goes away when it is dropped. It is hidden if that is not a terminal.
-fn progress(what: &'static str) -> ProgressBar {
+pub(super) fn progress(what: &'static str) -> ProgressBar {
     let bar = ProgressBar::no_length().with_message(what);
     if let Ok(style) = ProgressStyle::with_template("{human_pos} {msg} {elapsed}") {
         bar.set_style(style);

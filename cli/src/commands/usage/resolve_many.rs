@@ -10,7 +10,7 @@ use serde_json::json;
 use super::{CALLS_AT_ONCE, counted, is_run_by, progress};
 use crate::calls;
 use crate::commands::plan::named_actor;
-use crate::commands::unknown::place_after;
+use crate::commands::usage::unknown::place_after;
 use crate::failure::{Failure, Outcome};
 use crate::parse;
 use crate::settings::Settings;

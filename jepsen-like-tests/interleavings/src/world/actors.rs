@@ -8,7 +8,7 @@ use holdfast_client::core::{
 use holdfast_ledger::ReservationId;
 use holdfast_ledger::answer::Answer;
 use holdfast_ledger::command::Sender;
-use holdfast_proto::answers::Decided;
+use holdfast_proto::convert::answers::Decided;
 
 use super::cheats::Cheat;
 use super::proxied::Proxied;

@@ -4,7 +4,7 @@ use holdfast_client::core::{Advice, Reply, advice};
 use holdfast_client::limits::{ATTEMPT_TIMEOUT, CALL_DEADLINE};
 use holdfast_ledger::answer::Answer;
 use holdfast_ledger::command::{Command, Request, Sender, Start};
-use holdfast_proto::answers::{Decided, Done};
+use holdfast_proto::convert::answers::{Decided, Done};
 use holdfast_proto::{ErrorReason, Failure, LeaderHint};
 
 use super::World;
@@ -80,7 +80,7 @@ impl World<'_> {
             self.report.counts.lost += 1;
             return;
         }
-        // The member's deadline is later than the end of the gateway's patience. So an attempt that the gateway has given up may
+        // The member's deadline is later than the end of the gateway's timeout. So an attempt that the gateway has given up may
         // still take effect.
         let body = Body::Request { command, deadline_ms: self.now_ms + DEADLINE_MS };
         self.put(Message { origin, member, body });

@@ -4,7 +4,7 @@
 use holdfast_client::Command;
 use holdfast_client::core::{CommandCall, Next, OperationEnd, Reconcile, ReconcileStep, Reconciled, Stage};
 use holdfast_ledger::{Amounts, ReservationId, Unit};
-use holdfast_proto::answers::Decided;
+use holdfast_proto::convert::answers::Decided;
 
 use super::actors::{Actor, Driver, NextAction, reservation_of};
 use super::program::{CALL_MS, operation_of};

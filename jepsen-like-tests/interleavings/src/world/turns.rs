@@ -31,7 +31,7 @@ pub struct Shares {
 }
 
 /// A request that waits or has a slot.
-struct Asked {
+struct QueuedRequest {
     actor: usize,
     tenant: usize,
     cost: u64,
@@ -41,7 +41,7 @@ struct Asked {
 pub struct Turns {
     shares: Shares,
     queue: FairQueue,
-    asked: BTreeMap<Ticket, Asked>,
+    asked: BTreeMap<Ticket, QueuedRequest>,
     waiting: [u32; TENANTS.len()],
     cost_max: [u64; TENANTS.len()],
     given: [u64; TENANTS.len()],
@@ -69,7 +69,7 @@ impl Turns {
         let (weight, priority) = (self.shares.weights[tenant], self.shares.priorities[route]);
         let turn = Turn { tenant: TENANT_IDS[tenant].clone(), weight, priority, cost };
         let ticket = self.queue.arrive(turn).ok()?;
-        self.asked.insert(ticket, Asked { actor, tenant, cost });
+        self.asked.insert(ticket, QueuedRequest { actor, tenant, cost });
         self.waiting[tenant] += 1;
         self.cost_max[tenant] = self.cost_max[tenant].max(cost);
         if self.ahead.is_none() && self.waiting.iter().all(|waiting| *waiting > 0) {

@@ -29,7 +29,7 @@ impl Hostile<'_> {
         let began = std::time::Instant::now();
         let is_open =
             |decided: Decided| matches!(decided.done, Done::Receipt(receipt) if receipt.state.is_open());
-        while self.client.get(id).await.is_ok_and(is_open) && began.elapsed() < super::PATIENCE {
+        while self.client.get(id).await.is_ok_and(is_open) && began.elapsed() < super::TIMEOUT {
             tokio::time::sleep(std::time::Duration::from_millis(20)).await;
         }
         self.change(id).await && while_it_runs

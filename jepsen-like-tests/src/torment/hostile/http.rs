@@ -6,7 +6,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::torment::nemesis::PATIENCE;
+use crate::torment::nemesis::TIMEOUT;
 
 /// The path of chats.
 pub(super) const CHATS: &str = "/v1/chat/completions";
@@ -55,10 +55,10 @@ pub(super) fn request(method: &str, path: &str, key: &str, body: &str) -> String
 
 /// A new connection on which `text` was sent.
 pub(super) async fn send(address: &str, text: &str) -> io::Result<TcpStream> {
-    let mut connection = timeout(PATIENCE, TcpStream::connect(address)).await??;
+    let mut connection = timeout(TIMEOUT, TcpStream::connect(address)).await??;
     connection.set_nodelay(true)?;
     // The gateway may answer and close before it has read everything. The answer tells.
-    drop(timeout(PATIENCE, connection.write_all(text.as_bytes())).await);
+    drop(timeout(TIMEOUT, connection.write_all(text.as_bytes())).await);
     Ok(connection)
 }
 
@@ -75,7 +75,7 @@ pub(super) async fn read(connection: &mut TcpStream) -> Answer {
 async fn read_until(connection: &mut TcpStream, is_enough: fn(&Answer) -> bool) -> Answer {
     let (mut answer, mut part) = (Answer(String::new()), vec![0; 16_384]);
     while !is_enough(&answer) {
-        let Ok(Ok(length @ 1..)) = timeout(PATIENCE, connection.read(&mut part)).await else { break };
+        let Ok(Ok(length @ 1..)) = timeout(TIMEOUT, connection.read(&mut part)).await else { break };
         answer.0.push_str(&String::from_utf8_lossy(&part[..length]));
     }
     answer

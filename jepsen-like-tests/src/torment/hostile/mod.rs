@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 use holdfast_client::{Client, ReservationId};
 use serde::Serialize;
 
-use super::nemesis::PATIENCE;
+use super::nemesis::TIMEOUT;
 use super::run::RunError;
 use crate::summary::{Percentiles, Verdict};
 use judge::{Act, Seen};
@@ -86,7 +86,7 @@ pub async fn run(options: &Options) -> Result<Outcome, RunError> {
         quiet.measure(true);
         let (began, mut rounds) = (Instant::now(), 0);
         let is_owed =
-            |seen: &Seen| turn == 1 && seen.unmet().next().is_some() && began.elapsed() < 3 * PATIENCE;
+            |seen: &Seen| turn == 1 && seen.unmet().next().is_some() && began.elapsed() < 3 * TIMEOUT;
         while rounds == 0 || began.elapsed() < options.turn || is_owed(&hostile.seen) {
             // Past the length of the turn, only what has not met its share yet is tried again.
             hostile.round(rounds > 0 && began.elapsed() >= options.turn).await;

@@ -15,7 +15,7 @@ use crate::evidence::Evidence;
 use crate::torment::binary::holdfast_binary;
 use crate::torment::cluster::{Cluster, ClusterError};
 use crate::torment::collect::collect;
-use crate::torment::nemesis::PATIENCE;
+use crate::torment::nemesis::TIMEOUT;
 use crate::torment::run::RunError;
 
 pub(super) const HOSTILE: &str = "hostile";
@@ -96,7 +96,7 @@ impl Stage {
             cluster.start(node)?;
         }
         let admin = client(&cluster, &admin_key)?;
-        cluster.wait_for_leader(&admin, PATIENCE).await?;
+        cluster.wait_for_leader(&admin, TIMEOUT).await?;
         admin.publish_plan(&plan(), None, false, "torment").await.map_err(ClusterError::from)?;
         let tenant = |name: &str| Ok::<_, RunError>(Holder::Tenant { tenant: parsed(name)?, user: None });
         let quiet_key = new_key(&admin, QUIET, tenant(QUIET)?).await?;
@@ -150,14 +150,14 @@ impl Stage {
         let began = Instant::now();
         // Gateways settle after the answer.
         while let Err(problem) = self.read_booked(seen).await {
-            if began.elapsed() > PATIENCE {
+            if began.elapsed() > TIMEOUT {
                 mishaps.push(problem);
                 break;
             }
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
         for door in self.doors.drain(..) {
-            mishaps.extend(door.stop(PATIENCE).await.err().map(|error| error.to_string()));
+            mishaps.extend(door.stop(TIMEOUT).await.err().map(|error| error.to_string()));
         }
         mishaps.extend(GATEWAYS.iter().flat_map(|name| door::panics(&self.directory, name)));
         mishaps.extend(self.cluster.check_alive().err().map(|error| error.to_string()));
@@ -181,7 +181,7 @@ impl Stage {
 
 fn client(cluster: &Cluster, key: &str) -> Result<Client, ClusterError> {
     // No member fails in this run, but the machine may be busy.
-    let patient = Client::builder(cluster.endpoints()).deadline(PATIENCE).attempt_timeout(PATIENCE);
+    let patient = Client::builder(cluster.endpoints()).deadline(TIMEOUT).attempt_timeout(TIMEOUT);
     Ok(patient.token(key).connect_lazy()?)
 }
 

@@ -8,7 +8,7 @@ use rand::seq::IndexedRandom;
 
 use crate::torment::abilities::Clocks;
 use crate::torment::cluster::{Launch, io_error};
-use crate::torment::nemesis::{Nemesis, PATIENCE, name};
+use crate::torment::nemesis::{Nemesis, TIMEOUT, name};
 use crate::torment::run::RunError;
 
 /// By how much a clock jumps, ms. Above and below the bound for a leader's clock, and less than the shortest hold.
@@ -47,7 +47,7 @@ impl Nemesis<'_> {
                 written.map_err(io_error(path.display().to_string()))?;
             }
             Clocks::Flag => {
-                self.cluster.stop(node, PATIENCE).await?;
+                self.cluster.stop(node, TIMEOUT).await?;
                 self.cluster.start_with(node, &Launch { clock_ahead_ms: ahead_ms, ..Launch::default() })?;
             }
             Clocks::Fixed => {}

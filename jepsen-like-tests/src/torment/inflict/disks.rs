@@ -10,7 +10,7 @@ use rand::seq::IndexedRandom;
 use rand_chacha::ChaCha8Rng;
 
 use crate::torment::cluster::io_error;
-use crate::torment::nemesis::{Nemesis, PATIENCE, name};
+use crate::torment::nemesis::{Nemesis, TIMEOUT, name};
 use crate::torment::run::RunError;
 
 /// How long a node may take to notice its disk. Then it is killed.
@@ -50,16 +50,16 @@ impl Nemesis<'_> {
         let node = self.follower().await?;
         let data = self.cluster.seats[&node].data();
         let spare = data.with_extension("spare");
-        self.cluster.stop(node, PATIENCE).await?;
+        self.cluster.stop(node, TIMEOUT).await?;
         copy(&data, &spare).map_err(io_error(spare.display().to_string()))?;
         tokio::time::sleep(KNOWN_TO_OTHERS).await;
         let what = damage(&data, &mut self.rng).map_err(io_error(data.display().to_string()))?;
         self.cluster.start(node)?;
-        if !self.cluster.comes_up(node, self.client, PATIENCE).await? {
+        if !self.cluster.comes_up(node, self.client, TIMEOUT).await? {
             put_back(&spare, &data).map_err(io_error(data.display().to_string()))?;
             self.cluster.start(node)?;
         }
-        self.cluster.catches_up(node, self.client, PATIENCE).await?;
+        self.cluster.catches_up(node, self.client, TIMEOUT).await?;
         remove(&spare).map_err(io_error(spare.display().to_string()))?;
         Ok(format!("{}: {what}", name(&[node])))
     }
@@ -69,16 +69,16 @@ impl Nemesis<'_> {
         let node = self.follower().await?;
         let data = self.cluster.seats[&node].data();
         let spare = data.with_extension("spare");
-        self.cluster.stop(node, PATIENCE).await?;
+        self.cluster.stop(node, TIMEOUT).await?;
         copy(&data, &spare).map_err(io_error(spare.display().to_string()))?;
         self.cluster.start(node)?;
-        self.cluster.catches_up(node, self.client, PATIENCE).await?;
+        self.cluster.catches_up(node, self.client, TIMEOUT).await?;
         self.wait(1.0..8.0).await;
-        self.cluster.stop(node, PATIENCE).await?;
+        self.cluster.stop(node, TIMEOUT).await?;
         tokio::time::sleep(KNOWN_TO_OTHERS).await;
         put_back(&spare, &data).map_err(io_error(data.display().to_string()))?;
         self.cluster.start(node)?;
-        self.cluster.catches_up(node, self.client, PATIENCE).await?;
+        self.cluster.catches_up(node, self.client, TIMEOUT).await?;
         Ok(name(&[node]))
     }
 
@@ -88,8 +88,8 @@ impl Nemesis<'_> {
         let data = self.cluster.seats[&lost].data();
         self.cluster.kill(lost)?;
         remove(&data).map_err(io_error(data.display().to_string()))?;
-        let new = self.cluster.replace(lost, PATIENCE).await?;
-        self.cluster.catches_up(new, self.client, PATIENCE).await?;
+        let new = self.cluster.replace(lost, TIMEOUT).await?;
+        self.cluster.catches_up(new, self.client, TIMEOUT).await?;
         Ok(format!("node {lost}, replaced by node {new}"))
     }
 }

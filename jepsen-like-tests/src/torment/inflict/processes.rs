@@ -7,11 +7,11 @@ use rand::seq::{IndexedRandom, SliceRandom};
 
 use crate::torment::cluster::{ClusterError, Launch, tail_of};
 use crate::torment::faults::FaultKind;
-use crate::torment::nemesis::{Nemesis, PATIENCE, name};
+use crate::torment::nemesis::{Nemesis, TIMEOUT, name};
 use crate::torment::options::{DOWN_SECONDS, PAUSE_SECONDS};
 use crate::torment::run::RunError;
 
-/// Failpoints that a node reaches under load (`node/src/points/list.rs`).
+/// Failpoints that a node reaches under load (`node/src/failpoints/list.rs`).
 const POINTS: [&str; 20] = [
     "proposed",
     "append",
@@ -65,7 +65,7 @@ impl Nemesis<'_> {
             FaultKind::RollingRestart => self.restart_all().await,
             FaultKind::Transfer => {
                 let leader = self.leader().await?;
-                let at = self.client.at(self.cluster.endpoint(leader)).with_deadline(PATIENCE);
+                let at = self.client.at(self.cluster.endpoint(leader)).with_deadline(TIMEOUT);
                 // It may be refused, for example because no other node can be reached.
                 drop(at.transfer_leader(0).await);
                 Ok(name(&[leader]))
@@ -103,7 +103,7 @@ impl Nemesis<'_> {
     async fn restart_all(&mut self) -> Result<String, RunError> {
         let nodes = self.cluster.ids();
         for node in &nodes {
-            let status = self.cluster.stop(*node, PATIENCE).await?;
+            let status = self.cluster.stop(*node, TIMEOUT).await?;
             if !status.success() {
                 let tail = tail_of(&self.cluster.log_path(*node), 30);
                 return Err(ClusterError::Ended { node: *node, status: status.to_string(), tail }.into());

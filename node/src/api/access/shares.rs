@@ -5,7 +5,7 @@
 use holdfast_ceiling::{Ceiling, Ceilings, Full, Permit};
 use holdfast_ledger::ids::TenantId;
 
-use crate::api::fast;
+use crate::api::stream::fast;
 use crate::config::QueueBounds;
 use crate::limits::{EVENT_STREAMS_MAX, TENANT_CALLS_MAX, TENANT_QUOTA_READS_MAX, TENANT_STREAMS_MAX};
 

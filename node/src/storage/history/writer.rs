@@ -45,7 +45,7 @@ impl Writer {
         match Index::open(&self.paths, self.config.disk_id) {
             Ok(index) => drop(self.set(Ok(index))),
             // The node replays the log, so records that are still in it come again.
-            Err(error) => self.begin_anew(&error),
+            Err(error) => self.rebuild(&error),
         }
         loop {
             match message {
@@ -56,7 +56,7 @@ impl Writer {
                     }
                 }
                 Message::Failed { life, error } if life == self.shared.dropped.load(Ordering::Relaxed) => {
-                    self.begin_anew(&error);
+                    self.rebuild(&error);
                     self.lost = true;
                 }
                 Message::Failed { .. } | Message::Look => {}
@@ -123,7 +123,7 @@ impl Writer {
             // There is no index until the next start.
             Err(HistoryError::Unavailable(_)) => {}
             Err(error) => {
-                self.begin_anew(&error);
+                self.rebuild(&error);
                 self.lost = true;
             }
         }
@@ -177,7 +177,7 @@ impl Writer {
     }
 
     /// Drops the index and creates a new one. If that fails, there is no index until the next start.
-    fn begin_anew(&self, error: &HistoryError) {
+    fn rebuild(&self, error: &HistoryError) {
         tracing::warn!(%error, "the history index is dropped and begun anew; older history may be missing on this node");
         drop(self.set(Err(HistoryError::Unavailable("the node is rebuilding it; try again later".into()))));
         let fresh = self.paths.drop_index().and_then(|()| Index::open(&self.paths, self.config.disk_id));

@@ -10,7 +10,7 @@ use super::segment::{self, CREATED, CREATED_TEXT, DIR, Head, Segment, StoredSegm
 use super::state::LogState;
 use super::types::{LogBounds, LogConfig, LogStats};
 use super::worker::RecoveredLog;
-use crate::points::{self, Point};
+use crate::failpoints::{self, Point};
 use crate::storage::disk::{Disk, DiskFile};
 use crate::storage::limits::{
     LOG_ENTRY_PAYLOAD_BYTES_MAX, LOG_FRAME_PAYLOAD_BYTES, LOG_SEGMENT_FILE_BYTES_MAX,
@@ -240,7 +240,7 @@ impl<'a> Scan<'a> {
     /// Makes all kept frames durable. After a failed sync before the restart, the operating system may wrongly treat pages
     /// as written. So this writes all frames after `synced_seq` again before it syncs the file.
     fn make_durable(&mut self) -> io::Result<()> {
-        points::hit(Point::LogRecover)?;
+        failpoints::hit(Point::LogRecover)?;
         let Some(last) = self.kept.last() else { return Ok(()) };
         // The buffer still has the last segment, unless the end of the log was removed.
         if self.buffer.is_empty() {

@@ -10,7 +10,7 @@ use super::spans::{Span, SpanChange};
 use super::state::{ChangeGroup, Op};
 use super::types::{Done, LogConfig, committed_within};
 use super::{SharedLog, frame};
-use crate::points::{self, Point};
+use crate::failpoints::{self, Point};
 use crate::storage::disk::Disk;
 use crate::storage::limits::LOG_FRAME_PAYLOAD_BYTES;
 
@@ -154,7 +154,7 @@ impl SyncWorker {
             self.waiting_bytes += queued.bytes;
         }
         failure?;
-        points::hit(Point::LogWrite)?;
+        failpoints::hit(Point::LogWrite)?;
         if let Some(committed) = group.committed {
             self.head.committed = committed;
             self.record_alone(&Record::Committed(committed));
@@ -280,9 +280,9 @@ impl SyncWorker {
 
     fn sync(&mut self) -> io::Result<()> {
         if self.unsynced {
-            points::hit(Point::LogSync)?;
+            failpoints::hit(Point::LogSync)?;
             self.current()?.segment.file.sync()?;
-            points::hit(Point::LogSynced)?;
+            failpoints::hit(Point::LogSynced)?;
             self.unsynced = false;
         }
         self.synced_seq = self.seq;
@@ -303,7 +303,7 @@ impl SyncWorker {
         self.current()?.segment.file.sync()?;
         self.unsynced = false;
         self.synced_seq = self.seq;
-        points::hit(Point::LogRotate)?;
+        failpoints::hit(Point::LogRotate)?;
         let number = self.current()?.segment.number + 1;
         let (segment, bytes) =
             segment::create(self.disk.as_ref(), number, self.seq + 1, self.config.group, &self.head)?;
@@ -320,13 +320,13 @@ impl SyncWorker {
         let mut deleted = false;
         while self.segments.len() > 1 && self.segments.front().is_some_and(|kept| kept.highest <= purged) {
             if let Some(kept) = self.segments.pop_front() {
-                points::hit(Point::SegmentRemove)?;
+                failpoints::hit(Point::SegmentRemove)?;
                 self.disk.remove(&kept.segment.path())?;
                 deleted = true;
             }
         }
         if deleted {
-            points::hit(Point::SegmentRemoved)?;
+            failpoints::hit(Point::SegmentRemoved)?;
             self.disk.sync_dir(segment::DIR)?;
             self.publish(None);
         }

@@ -10,7 +10,7 @@ use super::format::SnapshotMeta;
 use super::reader::SnapshotReader;
 use super::receiver::SnapshotReceiver;
 use super::writer::{SnapshotWriter, Temporary};
-use crate::points::{self, Point};
+use crate::failpoints::{self, Point};
 use crate::storage::disk::Disk;
 use crate::storage::limits::SNAPSHOTS_KEPT;
 use crate::storage::log::LogPosition;
@@ -139,12 +139,12 @@ pub(super) fn install(
     let disk = Arc::clone(&temporary.disk);
     disk.rename(&temporary.path, &format!("{DIR}/{}", name_of(snapshot.meta.last)))?;
     temporary.renamed = true;
-    points::hit(Point::SnapshotRenamed)?;
+    failpoints::hit(Point::SnapshotRenamed)?;
     disk.sync_dir(DIR)?;
     let names: Vec<String> = disk.list(DIR)?.into_iter().filter(|name| is_name(name)).collect();
     let old = &names[..names.len().saturating_sub(SNAPSHOTS_KEPT)];
     for name in old {
-        points::hit(Point::SnapshotRemove)?;
+        failpoints::hit(Point::SnapshotRemove)?;
         disk.remove(&format!("{DIR}/{name}"))?;
     }
     if !old.is_empty() {

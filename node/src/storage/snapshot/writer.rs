@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::error::SnapshotError;
 use super::format::{self, End, RECORD_PREFIX_BYTES, SnapshotMeta};
 use super::store::{SnapshotFile, install};
-use crate::points::{self, Point};
+use crate::failpoints::{self, Point};
 use crate::storage::disk::{Disk, DiskFile};
 use crate::storage::limits::{SNAPSHOT_BLOCK_BYTES, SNAPSHOT_RECORD_BYTES_MAX, SNAPSHOT_SYNC_BYTES};
 
@@ -70,9 +70,9 @@ impl SnapshotWriter {
     /// Completes the file, makes it durable, and gives it its final name.
     pub fn finish(mut self) -> Result<SnapshotFile, SnapshotError> {
         self.write_end()?;
-        points::hit(Point::SnapshotWritten)?;
+        failpoints::hit(Point::SnapshotWritten)?;
         self.temporary.file.sync()?;
-        points::hit(Point::SnapshotSynced)?;
+        failpoints::hit(Point::SnapshotSynced)?;
         let (bytes, crc32c) = (self.end.bytes, self.end.crc);
         install(self.temporary, SnapshotFile { meta: self.meta, bytes, crc32c })
     }

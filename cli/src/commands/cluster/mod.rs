@@ -1,0 +1,8 @@
+//! Commands on a running cluster and its members.
+
+pub mod audit;
+pub mod clock;
+pub mod member;
+pub mod snapshot;
+pub mod status;
+pub mod upgrade;

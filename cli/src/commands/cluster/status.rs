@@ -1,0 +1,298 @@
+//! `holdfast status`: asks every member for its own status.
+
+use holdfast_proto::v1;
+use serde_json::{Map, Value, json};
+
+use crate::failure::{Failure, Outcome};
+use crate::output::{Rows, grouped, put_u64};
+use crate::roll_call::{MemberReply, Present, RollCall};
+use crate::settings::Settings;
+use crate::show::{about, bytes_hex, role};
+
+/// A member's clock is reported if it differs from the others by this much, ms. This is the default of `raft.clock_bound_ms`.
+const CLOCK_OFF_MS: u64 = 500;
+
+/// The ledger's time is reported if it differs from the members' clocks by this much, ms.
+const LEDGER_AHEAD_MS: u64 = 10_000;
+
+/// Options of `status`.
+#[derive(Debug, clap::Args)]
+pub struct Args {}
+
+/// Asks every member and shows one row for each.
+pub async fn run(settings: &Settings) -> Outcome {
+    let call = RollCall::take(settings).await?;
+    let last = call.present().map(|(_, present)| present.status.last_index).max();
+    let notes = notes(&call);
+    let document = json!({
+        "cluster_id": call.cluster_id,
+        "leader": call.leader(),
+        "quorum": call.attendance().has_quorum(),
+        "members": call.members.iter().map(|asked| member_document(asked, last)).collect::<Vec<_>>(),
+        "notes": notes,
+        "open": open(&call),
+    });
+    settings.output.show(&document, || text(&call, last, &notes))
+}
+
+/// Log entries that a member has not applied yet, compared to the longest log among the answers.
+fn lag(present: &Present, last: Option<u64>) -> u64 {
+    last.unwrap_or(present.status.last_index).saturating_sub(present.status.applied_index)
+}
+
+fn member_document(asked: &MemberReply, last: Option<u64>) -> Value {
+    let mut object = Map::new();
+    object.insert("id".into(), asked.member.id.into());
+    object.insert("client".into(), asked.member.client_address.clone().into());
+    object.insert("peer".into(), asked.member.peer_address.clone().into());
+    object.insert("http".into(), asked.member.http_address.clone().into());
+    object.insert("voter".into(), asked.member.voter.into());
+    object.insert("reachable".into(), asked.answer.is_ok().into());
+    match &asked.answer {
+        Err(failure) => drop(object.insert("problem".into(), failure.problem.clone().into())),
+        Ok(present) => {
+            let status = &present.status;
+            object.insert("role".into(), role(status.role).into());
+            object.insert("version".into(), status.version.clone().into());
+            object.insert("digest".into(), bytes_hex(&status.digest).into());
+            object.insert("clock_off_ms".into(), status.clock_off_ms.into());
+            let access = if status.access_closed { "closed" } else { "open" };
+            object.insert("access".into(), access.into());
+            for (name, value) in [
+                ("term", status.term),
+                ("last_index", status.last_index),
+                ("committed_index", status.committed_index),
+                ("applied_index", status.applied_index),
+                ("snapshot_index", status.snapshot_index),
+                ("lag", lag(present, last)),
+                ("revision", status.revision),
+                ("generation", status.generation),
+                ("clock_ms", status.clock_ms),
+            ] {
+                put_u64(&mut object, name, value);
+            }
+            if let Some(lacks_until) = status.lacks_until {
+                put_u64(&mut object, "lacks_until", lacks_until);
+            }
+        }
+    }
+    object.into()
+}
+
+fn text(call: &RollCall, last: Option<u64>, notes: &[String]) -> String {
+    let titles =
+        ["id", "client", "role", "term", "last", "applied", "lag", "revision", "generation", "clock"];
+    let mut rows = Rows::new(titles);
+    for asked in &call.members {
+        let (id, client) = (asked.member.id.to_string(), asked.member.client_address.clone());
+        match &asked.answer {
+            Ok(present) => rows.add([
+                id,
+                client,
+                role(present.status.role),
+                present.status.term.to_string(),
+                grouped(present.status.last_index),
+                grouped(present.status.applied_index),
+                grouped(lag(present, last)),
+                grouped(present.status.revision),
+                present.status.generation.to_string(),
+                present.status.clock_off_ms.map(signed).unwrap_or_default(),
+            ]),
+            Err(_) => {
+                let nothing = String::new;
+                rows.add([
+                    id,
+                    client,
+                    if asked.refuses() { "refuses".into() } else { "no answer".into() },
+                    nothing(),
+                    nothing(),
+                    nothing(),
+                    nothing(),
+                    nothing(),
+                    nothing(),
+                    nothing(),
+                ]);
+            }
+        }
+    }
+    let lines: String = notes.iter().chain(&open(call)).map(|line| format!("\n{line}")).collect();
+    rows.text() + &lines + if lines.is_empty() { "" } else { "\n" }
+}
+
+/// A difference between clocks, for example `+12 ms` or `-8 h`.
+fn signed(off_ms: i64) -> String {
+    let sign = if off_ms < 0 { '-' } else { '+' };
+    format!("{sign}{}", about(off_ms.unsigned_abs()))
+}
+
+/// What an operator has to know beside the table, one sentence or two each.
+fn notes(call: &RollCall) -> Vec<String> {
+    let problem =
+        |asked: &MemberReply| asked.answer.as_ref().err().map(|failure: &Failure| failure.problem.clone());
+    let mut notes: Vec<String> = call.members.iter().filter_map(problem).collect();
+    notes.extend(leader_note(call));
+    for (member, present) in call.present() {
+        if !present.status.lacks_why.is_empty() {
+            notes.push(format!("Node {}: {}.", member.id, present.status.lacks_why));
+        }
+    }
+    notes.extend(clock_notes(call));
+    notes.extend(said_by_members(call, |status| &status.notes));
+    notes
+}
+
+/// Notes on what is accessible to anybody who can reach the members' ports.
+fn open(call: &RollCall) -> Vec<String> {
+    said_by_members(call, |status| &status.open)
+}
+
+/// The messages that members report about themselves. Each message appears once, with all members that report it.
+fn said_by_members(call: &RollCall, of: fn(&v1::MemberStatus) -> &Vec<String>) -> Vec<String> {
+    let mut said: Vec<(&String, Vec<String>)> = Vec::new();
+    for (member, present) in call.present() {
+        for sentence in of(&present.status) {
+            match said.iter_mut().find(|(known, _)| *known == sentence) {
+                Some((_, nodes)) => nodes.push(member.id.to_string()),
+                None => said.push((sentence, vec![member.id.to_string()])),
+            }
+        }
+    }
+    let line = |(sentence, nodes): (&String, Vec<String>)| {
+        let word = if nodes.len() == 1 { "Node" } else { "Nodes" };
+        format!("{word} {}: {sentence}.", nodes.join(", "))
+    };
+    said.into_iter().map(line).collect()
+}
+
+fn leader_note(call: &RollCall) -> Option<String> {
+    let attendance = call.attendance();
+    match (call.leader(), attendance.has_quorum()) {
+        (Some(_), true) => None,
+        (Some(leader), false) => Some(format!(
+            "A member has heard from the leader, node {leader}, within the last seconds. Either the leader has just ended, or this \
+             machine cannot reach it."
+        )),
+        (None, true) => Some(
+            "No member leads at the moment. The members elect one within seconds; if not, look into their logs.".to_owned(),
+        ),
+        (None, false) => Some(format!(
+            "There is {attendance}. Nothing can be changed until more than half of the members run."
+        )),
+    }
+}
+
+fn clock_notes(call: &RollCall) -> Vec<String> {
+    let unconfirmed = call.present().find_map(|(_, present)| present.status.clocks_unconfirmed_ms);
+    if let Some(ahead_ms) = unconfirmed {
+        let ahead = about(ahead_ms);
+        return vec![format!(
+            "The members' clocks are {ahead} ahead of the ledger's time, which does not follow such a step at once. If the clocks are \
+             right, run `holdfast clock accept`. If not, correct their time source."
+        )];
+    }
+    let mut notes = Vec::new();
+    for (member, present) in call.present() {
+        let off_ms = present.status.clock_off_ms.unwrap_or_default();
+        if off_ms.unsigned_abs() > CLOCK_OFF_MS {
+            let side = if off_ms > 0 { "ahead of" } else { "behind" };
+            let off = about(off_ms.unsigned_abs());
+            notes
+                .push(format!("The clock of node {} is {off} {side} the others. Set this clock.", member.id));
+        }
+    }
+    let leads = |member: u64, present: &Present| present.leader == Some(member);
+    let leader = call.present().find(|(member, present)| leads(member.id, present));
+    let ahead_ms = leader.map_or(0, |(_, present)| present.ledger_ms.saturating_sub(present.status.clock_ms));
+    if ahead_ms > LEDGER_AHEAD_MS && notes.is_empty() {
+        notes.push(format!(
+            "The ledger's time is {} ahead of the members' clocks. It never goes back, and runs 10 % slower until they agree.",
+            about(ahead_ms)
+        ));
+    }
+    notes
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_client::ErrorReason;
+
+    use super::*;
+
+    fn gone(id: u64) -> MemberReply {
+        let member = v1::Member { id, client_address: format!("n{id}:1"), voter: true, ..Default::default() };
+        MemberReply { member, answer: Err(Failure::failed("gone")) }
+    }
+
+    fn present(id: u64, leader: Option<u64>, status: v1::MemberStatus) -> MemberReply {
+        MemberReply { answer: Ok(Present { status, leader, ledger_ms: 0 }), ..gone(id) }
+    }
+
+    fn said(members: Vec<MemberReply>) -> String {
+        let call = RollCall { cluster_id: "test".into(), members };
+        text(&call, None, &notes(&call))
+    }
+
+    #[test]
+    fn a_cluster_without_a_quorum_is_named_with_the_silent_members() {
+        let healthy = || v1::MemberStatus { access_closed: true, ..Default::default() };
+        let all = said(vec![present(1, Some(1), healthy()), present(2, Some(1), healthy()), gone(3)]);
+        assert!(all.ends_with("gone\n"), "{all}");
+        let alone = said(vec![present(1, None, healthy()), gone(2), gone(3)]);
+        assert!(
+            alone
+                .contains("no quorum: 1 of 3 members answers; no answer from node 2 at n2:1, node 3 at n3:1"),
+            "{alone}"
+        );
+        let electing = said(vec![present(1, None, healthy()), present(2, None, healthy()), gone(3)]);
+        assert!(electing.contains("No member leads at the moment"), "{electing}");
+    }
+
+    /// While a cluster changes to closed access, some members accept a caller without a credential, and others do not.
+    #[test]
+    fn a_member_that_refuses_the_caller_is_not_down() {
+        let refusal = |id| {
+            let reason = Some(ErrorReason::Unauthenticated);
+            MemberReply { answer: Err(Failure { reason, ..Failure::failed("who are you?") }), ..gone(id) }
+        };
+        let status = v1::MemberStatus { access_closed: true, ..Default::default() };
+        let said = said(vec![present(1, Some(1), status), refusal(2), refusal(3)]);
+        assert!(said.contains("refuses") && said.contains("who are you?"), "{said}");
+        assert!(!said.contains("no answer") && !said.contains("has just ended"), "{said}");
+    }
+
+    #[test]
+    fn a_wrong_clock_is_named_and_the_right_ones_are_not() {
+        let clock = |off_ms| v1::MemberStatus { clock_off_ms: Some(off_ms), ..Default::default() };
+        let one = said(vec![present(1, Some(1), clock(3)), present(2, Some(1), clock(28_800_000)), gone(3)]);
+        assert!(one.contains("+3 ms") && one.contains("+8 h"), "{one}");
+        assert!(
+            one.contains("The clock of node 2 is 8 h ahead of the others")
+                && !one.contains("clock of node 1"),
+            "{one}"
+        );
+        let step = v1::MemberStatus { clocks_unconfirmed_ms: Some(28_800_000), ..clock(28_800_000) };
+        let all = said(vec![present(1, Some(1), step.clone()), present(2, Some(1), step)]);
+        assert!(all.contains("`holdfast clock accept`") && !all.contains("Set this clock"), "{all}");
+    }
+
+    #[test]
+    fn what_is_open_is_said_once_with_its_members() {
+        let open = v1::MemberStatus { open: vec!["The ports have no TLS".into()], ..Default::default() };
+        let ends = v1::MemberStatus { notes: vec!["The certificate ends".into()], ..Default::default() };
+        let all = said(vec![
+            present(1, Some(1), open.clone()),
+            present(2, Some(1), open),
+            present(3, Some(1), ends),
+        ]);
+        assert!(
+            all.ends_with("\nNode 3: The certificate ends.\nNodes 1, 2: The ports have no TLS.\n"),
+            "{all}"
+        );
+    }
+
+    #[test]
+    fn a_member_that_lacks_entries_says_so() {
+        let status = v1::MemberStatus { lacks_why: "it lacks entries".into(), ..Default::default() };
+        assert!(said(vec![present(1, Some(1), status)]).contains("Node 1: it lacks entries."));
+    }
+}

@@ -1,0 +1,136 @@
+//! `holdfast upgrade`: shows the rules version in force and who supports newer ones, and puts a newer one in force.
+
+use holdfast_proto::v1;
+use serde_json::{Map, Value, json};
+
+use crate::calls;
+use crate::commands::plan::actor;
+use crate::failure::Outcome;
+use crate::output::{Rows, put_u64};
+use crate::settings::Settings;
+
+/// Commands on upgrades.
+#[derive(Debug, clap::Subcommand)]
+pub enum Command {
+    /// Show the rules version in force, and the versions that members and gateways support
+    Status,
+    /// Put the newest rules version in force. All members and gateways must support it; afterwards no member can be downgraded
+    Finish {
+        /// Finish even if some gateways do not support the version; those gateways keep their current plan
+        #[arg(long)]
+        force: bool,
+    },
+}
+
+/// Runs the command.
+pub async fn run(settings: &Settings, command: Command) -> Outcome {
+    let client = calls::client(settings)?;
+    match command {
+        Command::Status => {
+            let status = client.upgrade_status().await;
+            let status = status.map_err(|error| calls::failure("upgrade status", error))?;
+            settings.output.show(&document(&status), || text(&status))
+        }
+        Command::Finish { force } => {
+            let done = client.finish_upgrade(&actor(), force).await;
+            let done = done.map_err(|error| calls::failure("upgrade finish", error))?;
+            let mut object = Map::new();
+            object.insert("rules_version".into(), done.rules_version.into());
+            object.insert("raised".into(), done.raised.into());
+            put_u64(&mut object, "revision", done.revision);
+            settings.output.show(&Value::from(object), || match done.raised {
+                true => format!("rules version {} is in force\n", done.rules_version),
+                false => format!("rules version {} was in force already\n", done.rules_version),
+            })
+        }
+    }
+}
+
+fn document(status: &v1::UpgradeStatusResponse) -> Value {
+    let version = |supports: u32| Some(supports).filter(|supports| *supports > 0);
+    let member = |member: &v1::MemberRules| {
+        json!({
+            "id": member.id,
+            "client": member.client_address,
+            "reachable": member.reachable,
+            "program": Some(member.program.as_str()).filter(|program| !program.is_empty()),
+            "supports": version(member.supports),
+        })
+    };
+    let gateway = |gateway: &v1::GatewayRules| {
+        json!({
+            "name": Some(gateway.name.as_str()).filter(|name| !name.is_empty()),
+            "address": gateway.address,
+            "supports": version(gateway.supports),
+            "connected": gateway.connected,
+        })
+    };
+    json!({
+        "rules_version": status.rules_version,
+        "newest": status.newest,
+        "can_finish": can_finish(status),
+        "members": status.members.iter().map(member).collect::<Vec<_>>(),
+        "gateways": status.gateways.iter().map(gateway).collect::<Vec<_>>(),
+    })
+}
+
+/// Whether the cluster knows a newer version and all members and gateways support it.
+fn can_finish(status: &v1::UpgradeStatusResponse) -> bool {
+    status.newest > status.rules_version && behind(status).is_empty()
+}
+
+/// Members and gateways that do not support the newest version, or have not reported what they support.
+fn behind(status: &v1::UpgradeStatusResponse) -> Vec<String> {
+    let members = status.members.iter().filter(|member| member.supports < status.newest);
+    let gateways = status.gateways.iter().filter(|gateway| gateway.supports < status.newest);
+    let gateway = |gateway: &v1::GatewayRules| match gateway.name.as_str() {
+        "" => format!("the unnamed client at {}", gateway.address),
+        name => format!("gateway {name}"),
+    };
+    members.map(|member| format!("node {}", member.id)).chain(gateways.map(gateway)).collect()
+}
+
+fn text(status: &v1::UpgradeStatusResponse) -> String {
+    let v1::UpgradeStatusResponse { rules_version, newest, .. } = status;
+    let mut rows = Rows::new(["who", "at", "supports", "state"]);
+    for member in &status.members {
+        let state = if member.reachable { "answers" } else { "no answer" };
+        rows.add([
+            format!("node {}", member.id),
+            member.client_address.clone(),
+            supports(member.supports),
+            state.to_owned(),
+        ]);
+    }
+    for gateway in &status.gateways {
+        let name = match gateway.name.as_str() {
+            "" => "unnamed client".to_owned(),
+            name => format!("gateway {name}"),
+        };
+        let state = if gateway.connected { "connected" } else { "gone" };
+        rows.add([name, gateway.address.clone(), supports(gateway.supports), state.to_owned()]);
+    }
+    let next = match () {
+        () if *rules_version == 0 => {
+            format!("The cluster's first command puts version {newest} in force if all members support it.")
+        }
+        () if newest <= rules_version => "There is no newer version.".to_owned(),
+        () if can_finish(status) => format!("`holdfast upgrade finish` puts version {newest} in force."),
+        () => format!(
+            "These do not support version {newest} yet: {}. Start them with the newer program, then run `holdfast upgrade finish`.",
+            behind(status).join(", ")
+        ),
+    };
+    let in_force = match rules_version {
+        0 => "no rules version is in force yet: the cluster has not processed any command".to_owned(),
+        version => format!("rules version {version} is in force"),
+    };
+    format!("{in_force}\n\n{}\n{next}\n", rows.text())
+}
+
+fn supports(version: u32) -> String {
+    match version {
+        0 => "unknown".to_owned(),
+        version => format!("version {version}"),
+    }
+}

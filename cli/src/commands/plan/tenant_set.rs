@@ -1,0 +1,157 @@
+//! `holdfast tenant set`: changes a tenant's record, or replaces the whole record.
+
+use std::path::{Path, PathBuf};
+
+use holdfast_client::{CallError, Client};
+use holdfast_ledger::ids::{LimitId, TierId};
+use holdfast_ledger::plan::{Override, TenantRecord};
+use holdfast_proto::{ErrorReason, v1};
+
+use super::tenant::{entries_text, entry_document, hidden_text};
+use super::{
+    actor, published, published_document, published_text, read_document, with_lookalikes, wrong_document,
+};
+use crate::calls;
+use crate::commands::choices;
+use crate::failure::{Failure, Outcome};
+use crate::parse::{self, Amount};
+use crate::settings::Settings;
+
+/// Options of `tenant set`.
+#[derive(Debug, clap::Args)]
+#[group(skip)]
+#[command(group = clap::ArgGroup::new("content").required(true).multiple(true).args(["file", "tier", "limits", "no_limits", "remove"]))]
+pub struct Args {
+    /// The tenant
+    tenant: String,
+    /// Replace the whole record with this document (schema tenantRecord.v1)
+    #[arg(long, conflicts_with_all = ["tier", "limits", "no_limits", "remove"])]
+    file: Option<PathBuf>,
+    /// The tenant's tier
+    #[arg(long)]
+    tier: Option<TierId>,
+    /// Override the amount of a limit for this tenant, for example tenant-qps=20, tenant-qps=unlimited or
+    /// tenant-money-month="150 EUR"; may be repeated
+    #[arg(long = "limit", value_name = "LIMIT=AMOUNT", value_parser = limit_override)]
+    limits: Vec<(LimitId, Typed)>,
+    /// Remove the override of a limit. The amount of the tenant's tier, or of the limit itself, then applies again; may be
+    /// repeated
+    #[arg(long = "no-limit", value_name = "LIMIT")]
+    no_limits: Vec<LimitId>,
+    /// Remove the record. The plan's own record or defaults for the tenant then apply again
+    #[arg(long, conflicts_with_all = ["tier", "limits", "no_limits"])]
+    remove: bool,
+    /// Refuse unless this generation is in force
+    #[arg(long, value_name = "N")]
+    expected_generation: Option<u64>,
+}
+
+/// The amount of an override as it was typed; `None`: unlimited.
+type Typed = Option<Amount>;
+
+/// Replaces the whole record if a file is given. Otherwise changes only what the options name.
+pub async fn run(settings: &Settings, client: &Client, args: Args) -> Outcome {
+    let record = match &args.file {
+        Some(path) => Some(record_of_file(client, path).await?),
+        None if args.remove => None,
+        None => return change(settings, client, &args).await,
+    };
+    let answer = client.set_tenant(&args.tenant, record.as_ref(), args.expected_generation, &actor()).await;
+    let answer = answer.map_err(|error| failure(&args.tenant, error))?;
+    let what = format!("the record of {}", args.tenant);
+    if record.is_some() {
+        return published(settings, &answer, &what);
+    }
+    settings.output.show(&published_document(&answer).into(), || match answer.changed {
+        true => format!("{what} is removed: generation {}\n", answer.generation),
+        false => format!("nothing changed: no command has set {what}\n"),
+    })
+}
+
+/// Changes the current record as the options say, and shows the new one.
+async fn change(settings: &Settings, client: &Client, args: &Args) -> Outcome {
+    let limits = args.overrides(client).await?;
+    let (mut before, mut record) = (TenantRecord::default(), TenantRecord::default());
+    let changed = client
+        .change_tenant(&args.tenant, args.expected_generation, &actor(), |current| {
+            before = current.clone();
+            args.apply_to(current, &limits);
+            record = current.clone();
+        })
+        .await;
+    let answer = match changed {
+        Ok(answer) => answer,
+        Err(error @ CallError::Invalid(_)) => {
+            let advice = choices::for_record(client, &before, &record).await;
+            return Err(advice.into_iter().fold(failure(&args.tenant, error), Failure::advise));
+        }
+        // The record was written by a newer release.
+        Err(CallError::Unavailable(answered)) if answered.reason == ErrorReason::Unsupported => {
+            return Err(Failure::failed(answered.message));
+        }
+        Err(error) => return Err(failure(&args.tenant, error)),
+    };
+    let entry = v1::TenantEntry { tenant: args.tenant.clone(), record: Some((&record).into()) };
+    let mut document = published_document(&answer);
+    document.extend(entry_document(&entry));
+    let money = crate::commands::money::for_table(settings, client, true).await;
+    settings.output.show(&document.into(), || {
+        let what = format!("the record of {}", args.tenant);
+        let hidden = if answer.changed { hidden_text(&args.tenant, &money) } else { String::new() };
+        format!("{}\n{}{hidden}", published_text(&answer, &what), entries_text(&[entry], &money))
+    })?;
+    args.limits
+        .iter()
+        .for_each(|(limit, typed)| crate::commands::money::note_doubts(&money, limit, typed.iter()));
+    Ok(())
+}
+
+impl Args {
+    /// The overrides that the options set.
+    async fn overrides(&self, client: &Client) -> Outcome<Vec<(LimitId, Override)>> {
+        let typed = self.limits.iter().filter_map(|(_, typed)| typed.as_ref());
+        let plan = crate::commands::money::plan_for(client, typed).await?;
+        let read = |(limit, typed): &(LimitId, Typed)| -> Outcome<_> {
+            let rule = match typed {
+                None => Override::Unlimited,
+                Some(typed) => {
+                    let amount = crate::commands::money::of_limit(typed, limit, plan.as_ref())?;
+                    Override::Amount { amount, burst: None }
+                }
+            };
+            Ok((limit.clone(), rule))
+        };
+        self.limits.iter().map(read).collect()
+    }
+
+    /// Changes what the options name. The rest of the record stays as it is.
+    fn apply_to(&self, record: &mut TenantRecord, limits: &[(LimitId, Override)]) {
+        if let Some(tier) = &self.tier {
+            record.tier = Some(tier.clone());
+        }
+        record.overrides.retain(|limit, _| !self.no_limits.contains(limit));
+        record.overrides.extend(limits.iter().cloned());
+    }
+}
+
+fn failure(tenant: &str, error: CallError) -> Failure {
+    calls::failure(&format!("tenant set {tenant}"), error)
+}
+
+/// A record can only be read with the plan in force, which has the limits and tiers.
+async fn record_of_file(client: &Client, path: &Path) -> Outcome<TenantRecord> {
+    let document = read_document(path)?;
+    let plan = super::in_force(client).await?;
+    TenantRecord::parse(&document, &plan)
+        .map_err(|problems| wrong_document(path, &with_lookalikes(&document, problems)))
+}
+
+fn limit_override(text: &str) -> Result<(LimitId, Typed), String> {
+    let (limit, amount) = text
+        .split_once('=')
+        .ok_or_else(|| format!("{text:?} is not LIMIT=AMOUNT, for example tenant-qps=20"))?;
+    let limit = limit.parse::<LimitId>().map_err(|e| format!("the limit {e}"))?;
+    let is_unlimited = amount.trim().eq_ignore_ascii_case("unlimited");
+    let typed = if is_unlimited { None } else { Some(parse::amount(amount)?) };
+    Ok((limit, typed))
+}

@@ -1,0 +1,52 @@
+//! Commands on reservations and shards, and what they share.
+
+pub mod correct;
+pub mod get;
+pub mod list;
+pub mod release;
+pub mod renew;
+pub mod reserve;
+pub mod settle;
+pub mod shard;
+pub mod start;
+
+use holdfast_client::{Client, Command, Decided, Done, Receipt, v1};
+use holdfast_ledger::ids::ReservationId;
+
+use super::money;
+use crate::calls;
+use crate::failure::Outcome;
+use crate::settings::Settings;
+use crate::show::{at_ms, receipt_document, receipt_text, receipt_units, tombstone_document};
+
+/// A new id: this machine's time and 80 random bits.
+pub fn new_id() -> ReservationId {
+    ReservationId::from_parts(at_ms(), rand::random())
+}
+
+/// Submits a command and shows the answer.
+pub async fn submit(settings: &Settings, client: &Client, what: &str, command: Command) -> Outcome {
+    let decided = client.submit(command).await.map_err(|error| calls::failure(what, error))?;
+    show(settings, client, &decided).await
+}
+
+/// Shows the ledger's decision.
+pub async fn show(settings: &Settings, client: &Client, decided: &Decided) -> Outcome {
+    match &decided.done {
+        Done::Receipt(receipt) => show_receipt(settings, client, decided.revision, receipt).await,
+        Done::Tombstone(id) => {
+            settings.output.show(&tombstone_document(decided.revision, *id), || {
+                format!(
+                    "there was no reservation {id}. The id is closed now: a later reserve with this id is refused as RELEASED\n"
+                )
+            })
+        }
+    }
+}
+
+/// Shows a receipt.
+pub async fn show_receipt(settings: &Settings, client: &Client, revision: u64, receipt: &Receipt) -> Outcome {
+    let receipt = v1::Receipt::from(receipt);
+    let money = money::shown(settings, client, receipt_units(&receipt)).await;
+    settings.output.show(&receipt_document(revision, &receipt), || receipt_text(&receipt, &money))
+}

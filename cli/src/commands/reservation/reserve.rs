@@ -1,0 +1,99 @@
+//! `holdfast reserve`: reserves capacity.
+
+use std::time::Duration;
+
+use holdfast_client::{CallError, Client, Request};
+use holdfast_ledger::ids::ReservationId;
+
+use crate::calls;
+use crate::commands::{money, reservation};
+use crate::failure::{Failure, Outcome};
+use crate::parse::{self, UnitAmount};
+use crate::settings::Settings;
+
+/// Options of `reserve`.
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    /// The tenant that pays
+    tenant: String,
+    /// The tenant's user
+    #[arg(long)]
+    user: Option<String>,
+    /// The plan's route, for example chat.generate
+    #[arg(long)]
+    route: String,
+    /// The model of the request
+    #[arg(long)]
+    model: Option<String>,
+    /// The region that serves the request
+    #[arg(long)]
+    region: Option<String>,
+    /// Amount of a unit to reserve, for example tokens=1200; may be repeated. requests and slots are 1 by default
+    #[arg(long = "amount", value_name = "UNIT=AMOUNT", value_parser = parse::unit_amount)]
+    amounts: Vec<UnitAmount>,
+    /// Accept less than --amount, but at least this, for example tokens=200; may be repeated
+    #[arg(long = "min", value_name = "UNIT=AMOUNT", value_parser = parse::unit_amount)]
+    minimum: Vec<UnitAmount>,
+    /// How long the capacity is held before `holdfast start` [default: the route's hold time]
+    #[arg(long, value_name = "DURATION", value_parser = parse::duration_ms)]
+    hold_ttl: Option<u64>,
+    /// The tenant's idempotency key: the same request with the same key returns the first request's receipt
+    #[arg(long)]
+    key: Option<String>,
+    /// The reservation's id, a ULID; repeat a command with the same id to get the same receipt [default: a new id]
+    #[arg(long)]
+    id: Option<ReservationId>,
+}
+
+/// Reserves and shows the receipt.
+pub async fn run(settings: &Settings, args: Args) -> Outcome {
+    let id = args.id.unwrap_or_else(reservation::new_id);
+    let client = calls::client(settings)?;
+    let request = request(&client, id, args).await?;
+    match client.reserve(request).await {
+        Ok(reservation) => {
+            let revision = reservation.revision();
+            // The reservation must not be released when this program ends: the user ends it by its id.
+            reservation::show_receipt(settings, &client, revision, &reservation.detach()).await
+        }
+        Err(error) => Err(failure(id, error)),
+    }
+}
+
+async fn request(client: &Client, id: ReservationId, args: Args) -> Outcome<Request> {
+    let mut request = Request::new(args.tenant, args.route).id(id);
+    for (unit, amount) in money::typed(client, &args.amounts).await?.iter() {
+        request = request.amount(unit, amount);
+    }
+    for (unit, amount) in money::typed(client, &args.minimum).await?.iter() {
+        request = request.at_least(unit, amount);
+    }
+    if let Some(user) = args.user {
+        request = request.user(user);
+    }
+    if let Some(model) = args.model {
+        request = request.model(model);
+    }
+    if let Some(region) = args.region {
+        request = request.region(region);
+    }
+    if let Some(key) = args.key {
+        request = request.idempotency_key(key);
+    }
+    if let Some(ms) = args.hold_ttl {
+        request = request.hold_ttl(Duration::from_millis(ms));
+    }
+    Ok(request)
+}
+
+/// If the outcome is unknown, the advice names the id. The caller can look up the outcome with this id.
+fn failure(id: ReservationId, error: CallError) -> Failure {
+    let unknown = matches!(error, CallError::Unknown(_));
+    let failure = calls::failure(&format!("reserve {id}"), error);
+    match unknown {
+        true => failure.advise(format!(
+            "Check the reservation with `holdfast get {id}`, or end it with `holdfast release {id}`."
+        )),
+        false => failure,
+    }
+}

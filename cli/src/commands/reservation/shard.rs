@@ -1,0 +1,330 @@
+//! `holdfast shard`: shards, the capacity that gateways may spend while they cannot reach the cluster.
+
+use std::collections::BTreeMap;
+use std::iter::once_with;
+
+use holdfast_client::{Client, v1};
+use holdfast_ledger::ids::{GatewayName, RouteName, ShardId, TenantId};
+use serde_json::{Map, Value, json};
+
+use crate::calls;
+use crate::commands::money;
+use crate::commands::plan::actor;
+use crate::failure::{Failure, Outcome};
+use crate::listing::Listing;
+use crate::output::{Rows, print, put_u64};
+use crate::parse::{self, UnitAmount};
+use crate::settings::Settings;
+use crate::show::{Money, amounts_text, at_ms, bytes_hex, instant, name, shard_state, unit};
+
+/// Commands on shards.
+#[derive(Debug, clap::Subcommand)]
+pub enum Command {
+    /// List the shards, their holders, and the total that is not yet accounted for
+    List {
+        /// Only shards of this tenant
+        #[arg(long)]
+        tenant: Option<String>,
+        /// Only shards of this gateway or limiter
+        #[arg(long)]
+        gateway: Option<String>,
+        /// Also shards that have ended, while the cluster still remembers them
+        #[arg(long)]
+        all: bool,
+    },
+    /// Give another limiter a fixed budget during a migration; only its slots are returned
+    Issue(Issue),
+    /// Book the usage of a shard whose gateway does not come back, or correct a usage that was unknown
+    Close(Close),
+    /// List the keys that sign shards and the registered gateways, or remove a key
+    Keys {
+        /// Remove this key; all shards that it signed become invalid at once. Give the node another key first
+        #[arg(long, value_name = "KEY")]
+        remove: Option<String>,
+    },
+}
+
+/// Options of `shard issue`.
+#[derive(Debug, clap::Args)]
+pub struct Issue {
+    /// The limiter's name
+    #[arg(long)]
+    limiter: GatewayName,
+    /// The tenant that pays
+    #[arg(long)]
+    tenant: TenantId,
+    /// The route of the requests
+    #[arg(long)]
+    route: RouteName,
+    /// The model, if the plan has limits by model
+    #[arg(long)]
+    model: Option<String>,
+    /// The region, if the plan has limits by region
+    #[arg(long)]
+    region: Option<String>,
+    /// Amount of a unit, for example tokens=100000; may be repeated. Either all amounts are issued or none
+    #[arg(long = "amount", value_name = "UNIT=AMOUNT", value_parser = parse::unit_amount, required = true)]
+    amount: Vec<UnitAmount>,
+    /// How long slots are held [default: a year]
+    #[arg(long, value_name = "DURATION", value_parser = parse::duration_ms)]
+    ttl: Option<u64>,
+    /// The shard's id; repeat a command with the same id if its answer was lost [default: a new id]
+    #[arg(long)]
+    id: Option<ShardId>,
+}
+
+/// Options of `shard close`.
+#[derive(Debug, clap::Args)]
+pub struct Close {
+    /// The shard's id
+    id: ShardId,
+    /// Usage of a unit, for example tokens=800; may be repeated
+    #[arg(long = "actual", value_name = "UNIT=AMOUNT", value_parser = parse::unit_amount)]
+    actual: Vec<UnitAmount>,
+    /// The usage is unknown: the whole shard counts as used. You can correct it once, with --actual
+    #[arg(long, conflicts_with = "actual")]
+    unknown: bool,
+    /// How you know it; recorded
+    #[arg(long)]
+    reason: String,
+}
+
+/// Runs the command.
+pub async fn run(settings: &Settings, command: Command) -> Outcome {
+    let client = calls::client(settings)?;
+    match command {
+        Command::List { tenant, gateway, all } => list(settings, &client, tenant, gateway, all).await,
+        Command::Issue(args) => issue(settings, &client, args).await,
+        Command::Close(args) => close(settings, &client, args).await,
+        Command::Keys { remove: Some(key) } => remove(settings, &client, &key).await,
+        Command::Keys { remove: None } => keys(settings, &client).await,
+    }
+}
+
+async fn list(
+    settings: &Settings,
+    client: &Client,
+    tenant: Option<String>,
+    gateway: Option<String>,
+    all: bool,
+) -> Outcome {
+    let mut list = Listing::new(settings.output, "shards", TITLES);
+    let mut request = v1::ListShardsRequest { tenant, gateway, all, ..Default::default() };
+    let (mut out, mut money) = (BTreeMap::new(), Money::default());
+    loop {
+        let page = client.shards(request.clone()).await;
+        let v1::ListShardsResponse { shards, more } =
+            page.map_err(|error| calls::failure("shard list", error))?;
+        money = money::for_page(settings, client, money, units(&shards)).await;
+        for shard in &shards {
+            add_out(&mut out, shard);
+            list.add(|| document(shard), once_with(|| row(shard, &money)));
+        }
+        request.after = shards.last().filter(|_| more).map(|shard| shard.id.clone());
+        if !list.end_page()? || request.after.is_none() {
+            let mut sums = Map::new();
+            out.iter().for_each(|(number, sum)| put_u64(&mut sums, &unit(*number), *sum));
+            let about = Map::from_iter([("out".to_owned(), sums.into())]);
+            return list.end(about, "no shards found\n", &out_text(&out, &money));
+        }
+    }
+}
+
+fn units(shards: &[v1::ShardEntry]) -> impl Iterator<Item = i32> {
+    let amounts = shards.iter().filter_map(|shard| shard.amounts.as_ref());
+    amounts.flat_map(|amounts| &amounts.amounts).map(|part| part.unit)
+}
+
+/// Adds what the gateway may still spend of a shard, or has not yet reported, to the sums by the unit's number.
+fn add_out(sums: &mut BTreeMap<i32, u64>, shard: &v1::ShardEntry) {
+    let open = [v1::ShardState::Issued as i32, v1::ShardState::Expired as i32];
+    if shard.limiter || !open.contains(&shard.state) {
+        return;
+    }
+    for v1::UnitAmount { unit, amount } in shard.amounts.iter().flat_map(|all| &all.amounts) {
+        let sum = sums.entry(*unit).or_default();
+        *sum = sum.saturating_add(*amount);
+    }
+}
+
+fn out_text(sums: &BTreeMap<i32, u64>, money: &Money) -> String {
+    let sums: Vec<String> = sums.iter().map(|(unit, sum)| money.with_unit(*unit, *sum)).collect();
+    let out = if sums.is_empty() { "nothing".to_owned() } else { sums.join(", ") };
+    format!("total not accounted for: {out}\n")
+}
+
+/// The name of the schema of shards in JSON.
+const SHARD_SCHEMA: &str = "emergencyShard.v1";
+
+const TITLES: [&str; 9] =
+    ["shard", "holder", "tenant", "route", "state", "amounts", "until", "used", "unknown"];
+
+fn row(shard: &v1::ShardEntry, money: &Money) -> [String; 9] {
+    let subject = shard.subject.clone().unwrap_or_default();
+    [
+        shard.id.clone(),
+        shard.holder.clone(),
+        name(&subject.tenant),
+        name(&subject.route),
+        shard_state(shard.state).to_owned(),
+        amounts_text(shard.amounts.as_ref(), money),
+        instant(shard.expires_at_ms),
+        amounts_text(shard.spent.as_ref(), money),
+        amounts_text(shard.unknown.as_ref(), money),
+    ]
+}
+
+fn document(shard: &v1::ShardEntry) -> Value {
+    let subject = shard.subject.clone().unwrap_or_default();
+    let mut object = Map::new();
+    object.insert("schema".into(), SHARD_SCHEMA.into());
+    object.insert("id".into(), shard.id.clone().into());
+    object.insert("holder".into(), shard.holder.clone().into());
+    object.insert("limiter".into(), shard.limiter.into());
+    put_u64(&mut object, "boot_epoch", shard.boot_epoch);
+    object.insert("tenant".into(), subject.tenant.into());
+    object.insert("route".into(), subject.route.into());
+    object.insert("model".into(), subject.model.into());
+    object.insert("region".into(), subject.region.into());
+    object.insert("state".into(), shard_state(shard.state).into());
+    for (name, amounts) in [
+        ("amounts", &shard.amounts),
+        ("spent", &shard.spent),
+        ("unknown", &shard.unknown),
+        ("back", &shard.back),
+    ] {
+        let mut by_unit = Map::new();
+        for v1::UnitAmount { unit: number, amount } in amounts.iter().flat_map(|all| &all.amounts) {
+            put_u64(&mut by_unit, &unit(*number), *amount);
+        }
+        object.insert(name.into(), by_unit.into());
+    }
+    object.insert("issued_at".into(), instant(shard.issued_at_ms).into());
+    object.insert("expires_at".into(), instant(shard.expires_at_ms).into());
+    object.insert("lost_at".into(), instant(shard.lost_at_ms).into());
+    object.insert("ended_at".into(), shard.ended_at_ms.map(instant).into());
+    object.into()
+}
+
+async fn show(settings: &Settings, client: &Client, shard: &v1::ShardEntry) -> Outcome {
+    let money = money::shown(settings, client, units(std::slice::from_ref(shard))).await;
+    settings.output.show(&document(shard), || {
+        let (mut rows, mut out) = (Rows::new(TITLES), BTreeMap::new());
+        rows.add(row(shard, &money));
+        add_out(&mut out, shard);
+        rows.text() + &out_text(&out, &money)
+    })
+}
+
+async fn issue(settings: &Settings, client: &Client, args: Issue) -> Outcome {
+    let amounts = money::typed(client, &args.amount).await?;
+    let id = args.id.unwrap_or_else(|| ShardId::from_parts(at_ms(), rand::random()));
+    let request = v1::IssueBudgetRequest {
+        id: id.to_string(),
+        limiter: args.limiter.to_string(),
+        subject: Some(v1::ShardSubject {
+            tenant: args.tenant.to_string(),
+            route: args.route.to_string(),
+            model: args.model,
+            region: args.region,
+        }),
+        amounts: Some(amounts.into()),
+        ttl_ms: args.ttl,
+        actor: actor(),
+    };
+    let answer = client.issue_budget(request).await;
+    let shard = answer.map_err(|error| calls::failure(&format!("shard issue --id {id}"), error))?;
+    show(settings, client, &shard).await
+}
+
+async fn close(settings: &Settings, client: &Client, args: Close) -> Outcome {
+    let Close { id, actual, unknown, reason } = args;
+    let what = format!("shard close {id}");
+    let spent = money::typed(client, &actual).await?;
+    if spent.is_empty() && !unknown {
+        return Err(Failure::usage(
+            "no usage is given: add --actual UNIT=AMOUNT, for example tokens=0, or --unknown",
+        ));
+    }
+    let mut request = v1::CloseShardRequest {
+        id: id.to_string(),
+        actor: actor(),
+        reason,
+        spent: Some(spent.into()),
+        ..Default::default()
+    };
+    if unknown {
+        request.unknown = amounts_of(client, id).await?;
+    }
+    let answer = client.close_shard(request).await.map_err(|error| calls::failure(&what, error))?;
+    show(settings, client, &answer).await
+}
+
+/// The amounts of a shard.
+async fn amounts_of(client: &Client, id: ShardId) -> Outcome<Option<v1::Amounts>> {
+    let after = Some(ShardId(id.0.saturating_sub(1)).to_string());
+    let request = v1::ListShardsRequest { all: true, after, entries_max: 1, ..Default::default() };
+    let page = client.shards(request).await.map_err(|error| calls::failure("shard close", error))?;
+    let found = page.shards.into_iter().find(|shard| shard.id == id.to_string());
+    let shard = found.ok_or_else(|| Failure::failed(format!("there is no shard {id}")))?;
+    Ok(shard.amounts)
+}
+
+async fn keys(settings: &Settings, client: &Client) -> Outcome {
+    let mut list = Listing::new(settings.output, "gateways", ["gateway", "boot epoch", "registered"]);
+    let mut after = String::new();
+    loop {
+        let page = client.shard_keys_page(&after).await;
+        let page = page.map_err(|error| calls::failure("shard keys", error))?;
+        if after.is_empty() && !settings.output.is_json() {
+            print(&format!("{}\n", keys_text(&page.keys)))?;
+        }
+        for gateway in &page.gateways {
+            let at = instant(gateway.registered_at_ms);
+            let row = || [gateway.name.clone(), gateway.boot_epoch.to_string(), at];
+            list.add(|| gateway_document(gateway), once_with(row));
+        }
+        after = page.next;
+        if !list.end_page()? || after.is_empty() {
+            let mut about = Map::new();
+            about.insert("cluster".into(), page.cluster_id.into());
+            about.insert("keys".into(), page.keys.iter().map(key_document).collect());
+            return list.end(about, "no gateway is registered\n", "");
+        }
+    }
+}
+
+fn key_document(key: &v1::ShardKeyEntry) -> Value {
+    json!({
+        "id": key.id,
+        "public_key": bytes_hex(&key.public_key),
+        "added_at": instant(key.added_at_ms),
+        "actor": key.actor,
+    })
+}
+
+fn gateway_document(gateway: &v1::GatewayEntry) -> Value {
+    let mut object = Map::new();
+    object.insert("name".into(), gateway.name.clone().into());
+    put_u64(&mut object, "boot_epoch", gateway.boot_epoch);
+    object.insert("registered_at".into(), instant(gateway.registered_at_ms).into());
+    object.into()
+}
+
+fn keys_text(keys: &[v1::ShardKeyEntry]) -> String {
+    let mut rows = Rows::new(["key", "public key", "added", "by"]);
+    for key in keys {
+        let v1::ShardKeyEntry { id, public_key, added_at_ms, actor } = key;
+        rows.add([id.clone(), bytes_hex(public_key), instant(*added_at_ms), actor.clone()]);
+    }
+    rows.text()
+}
+
+async fn remove(settings: &Settings, client: &Client, key: &str) -> Outcome {
+    let changed = client.remove_shard_key(key, &actor()).await;
+    let changed = changed.map_err(|error| calls::failure("shard keys --remove", error))?;
+    settings.output.show(&json!({ "changed": changed }), || match changed {
+        true => format!("key {key} removed; the shards that it signed are invalid\n"),
+        false => format!("nothing changed: there is no key {key}\n"),
+    })
+}

@@ -1,0 +1,225 @@
+//! `holdfast bench`: measures a cluster under reservations, or a gateway under requests.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use holdfast_ledger::ids::{RouteName, UserId};
+use hyper::header::HeaderValue;
+
+use crate::bench::{self, Asks, Mix, Plan, Process, Target};
+use crate::dev::{FirstPlan, Running, StopSignal, Wanted};
+use crate::failure::{Failure, Outcome};
+use crate::settings::Settings;
+
+/// One account for each tenant, too large to run out.
+const BENCH_PLAN: &str = include_str!("../../../plans/bench.yaml");
+
+/// More limits of that plan, so that each request touches one account of each level.
+const OTHER_LEVELS: &str = concat!(
+    "  bench-all: { scope: global, unit: tokens, period: { limit: 1_000_000_000_000_000_000, every: lifetime }, ladder: none }\n",
+    "  bench-user: { scope: user, unit: tokens, period: { limit: 1_000_000_000_000_000_000, every: lifetime }, ladder: none }\n",
+);
+
+/// Default number of callers. Over HTTP each has a connection, and the usual limit on open files is 1024.
+const CLIENTS_DEFAULT: u32 = 2_048;
+const HTTP_CLIENTS_DEFAULT: u32 = 256;
+
+/// Options of `bench`.
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    /// Start a cluster with a suitable plan for the measurement, and stop it afterwards. Without --dev, the plan of the
+    /// cluster at --endpoints must have the --route; scripts/plans/bench.yaml is such a plan
+    #[arg(long)]
+    dev: bool,
+    /// With --dev: use TLS on every port
+    #[arg(long, requires = "dev")]
+    tls: bool,
+    /// With --dev: directory for the cluster's data, which is kept [default: a temporary directory]
+    #[arg(long, value_name = "DIR", requires = "dev")]
+    data: Option<PathBuf>,
+    /// With --dev: number of nodes
+    #[arg(long, requires = "dev", default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=9))]
+    nodes: u16,
+    /// Send chat completions to the gateway at HOST:PORT. With --dev give no address: it starts a gateway and a stand-in for
+    /// the model
+    #[arg(long, value_name = "HOST:PORT", group = "door")]
+    #[arg(conflicts_with_all = ["mix", "storm", "gateways", "batch", "route"])]
+    http: Option<Option<String>>,
+    /// Reserve, start and settle over the JSON API of the gateway at HOST:PORT. With --dev give no address
+    #[arg(long, value_name = "HOST:PORT", group = "door")]
+    #[arg(conflicts_with_all = ["mix", "storm", "gateways", "batch"])]
+    json_api: Option<Option<String>>,
+    /// With --http or --json-api: file with the callers' secrets from `holdfast key create`, one per line. Without it, callers
+    /// name their tenant in X-Tenant, which the gateway accepts only with dev_identity
+    #[arg(long, value_name = "FILE", requires = "door", conflicts_with_all = ["dev", "accounts", "tenant_prefix"])]
+    keys: Option<PathBuf>,
+    /// With --http: ask for streamed answers
+    #[arg(long, requires = "http")]
+    stream: bool,
+    /// The commands of each round
+    #[arg(long, value_enum, default_value_t = Mix::Pairs)]
+    mix: Mix,
+    /// Number of accounts; requests are spread evenly over them. The mix hot has one
+    #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
+    accounts: u32,
+    /// With --dev: each request also counts on a limit for everybody and on one for its user, not only on its tenant's
+    #[arg(long, requires = "dev", conflicts_with = "http")]
+    three_levels: bool,
+    /// Number of concurrent callers in all, each with one command at a time [default: 2048, with --http or --json-api 256]
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=100_000))]
+    clients: Option<u32>,
+    /// Rounds per second that all callers together try to make [default: as many as possible]
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=10_000_000))]
+    rate: Option<u32>,
+    /// Number of additional callers whose requests are always refused; they use a tenant of their own
+    #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u32).range(0..=100_000))]
+    storm: u32,
+    /// Number of client library instances; callers of one instance share its stream and its batches
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=1_000))]
+    gateways: u32,
+    /// Number of gateways that renew 128 emergency shards each, once a minute, meanwhile
+    #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u32).range(0..=1_000))]
+    #[arg(conflicts_with_all = ["http", "json_api"])]
+    shards: u32,
+    /// Most commands per message of a stream
+    #[arg(long, default_value_t = 1_024, value_parser = clap::value_parser!(u16).range(1..=1_024))]
+    batch: u16,
+    /// Use the stream of the first release, to compare both
+    #[arg(long, hide = true, conflicts_with_all = ["http", "json_api"])]
+    old_stream: bool,
+    /// Seconds to measure, after two seconds of warm-up
+    #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=86_400))]
+    seconds: u64,
+    /// The route of the requests
+    #[arg(long, default_value = "bench")]
+    route: RouteName,
+    /// Prefix of the tenants' names, before a number
+    #[arg(long, default_value = "bench-")]
+    tenant_prefix: String,
+    /// Local processes whose CPU time to measure, as PID or NAME=PID
+    #[arg(long, value_delimiter = ',', value_name = "PIDS", value_parser = process)]
+    pids: Vec<Process>,
+}
+
+/// Measures and reports.
+pub async fn run(settings: &Settings, args: Args) -> Outcome {
+    let asks = match (&args.json_api, args.stream) {
+        (Some(_), _) => Asks::Reservations,
+        (None, true) => Asks::Streams,
+        (None, false) => Asks::Chats,
+    };
+    let target = match args.http.or(args.json_api) {
+        None => None,
+        Some(address) if address.is_some() == args.dev => {
+            let flag = if asks == Asks::Reservations { "--json-api" } else { "--http" };
+            let problem =
+                format!("{flag} needs the address HOST:PORT of a gateway; with --dev it takes none");
+            return Err(Failure::usage(problem));
+        }
+        Some(address) => Some(Target {
+            address: address.unwrap_or_default(),
+            tls: None,
+            keys: args.keys.as_deref().map_or(Ok(Arc::default()), keys)?,
+            asks,
+        }),
+    };
+    let (clients_default, gateways) =
+        if target.is_some() { (HTTP_CLIENTS_DEFAULT, 1) } else { (CLIENTS_DEFAULT, args.gateways) };
+    let mut plan = Plan {
+        endpoints: Vec::new(),
+        token: settings.token.clone(),
+        certificates: None,
+        target,
+        mix: args.mix,
+        accounts: args.accounts,
+        clients: args.clients.unwrap_or(clients_default),
+        rate: args.rate,
+        upstream: None,
+        storm: args.storm,
+        gateways,
+        shards: args.shards,
+        batch: args.batch.into(),
+        old_stream: args.old_stream,
+        seconds: args.seconds,
+        user: args.three_levels.then(user).transpose()?,
+        route: args.route,
+        tenant_prefix: args.tenant_prefix,
+        processes: args.pids,
+    };
+    if !args.dev {
+        if plan.target.is_none() {
+            plan.endpoints = settings.endpoints()?;
+            plan.certificates = settings.certificates()?;
+        }
+        return report(settings, &plan).await;
+    }
+    let mut stop = StopSignal::listen(false)?;
+    let wanted = Wanted { data: args.data, nodes: Some(args.nodes), port_base: None, tls: args.tls };
+    let limits = if args.three_levels { OTHER_LEVELS } else { "" };
+    let document = format!("{BENCH_PLAN}{limits}");
+    let mut running = Running::start(&wanted, FirstPlan::Publish(document), &mut stop).await?;
+    let outcome = measure(settings, &mut plan, &mut running, &mut stop).await;
+    running.stop().await;
+    outcome
+}
+
+async fn measure(
+    settings: &Settings,
+    plan: &mut Plan,
+    running: &mut Running,
+    stop: &mut StopSignal,
+) -> Outcome {
+    if let Some(target) = &mut plan.target {
+        running.open_door(stop).await?;
+        target.address = running.gateway();
+        target.tls = running.gateway_tls()?;
+        plan.upstream = (target.asks != Asks::Reservations).then(|| running.upstream());
+    }
+    plan.endpoints = running.client_addresses();
+    plan.certificates = running.certificates.clone();
+    plan.processes.extend(running.processes());
+    tokio::select! {
+        outcome = report(settings, plan) => outcome,
+        death = running.death() => Err(Failure::failed(death.describe())),
+        () = stop.asked() => Err(Failure::failed("the measurement was stopped before its end")),
+    }
+}
+
+async fn report(settings: &Settings, plan: &Plan) -> Outcome {
+    let report = bench::measure(plan).await?;
+    settings.output.show(&report.document(), || report.text())?;
+    if report.tally.operations == 0 {
+        let kinds: Vec<&str> = report.tally.errors.keys().copied().collect();
+        return Err(Failure::failed(format!("no command succeeded; errors: {}", kinds.join(", ")))
+            .advise("Check that the plan in force has the route. `holdfast plan apply scripts/plans/bench.yaml` applies one with it."));
+    }
+    Ok(())
+}
+
+/// Reads the values for the header `Authorization`. Error messages must not contain a secret.
+fn keys(path: &Path) -> Outcome<Arc<[HeaderValue]>> {
+    let problem = |problem: String| Failure::usage(format!("--keys {}: {problem}", path.display()));
+    let text = std::fs::read_to_string(path).map_err(|error| problem(error.to_string()))?;
+    let secrets = text.lines().map(str::trim).enumerate().filter(|(_, secret)| !secret.is_empty());
+    let keys = secrets.map(|(at, secret)| {
+        let value = HeaderValue::from_str(&format!("Bearer {secret}"));
+        let mut value = value.map_err(|_| problem(format!("line {} is not a key's secret", at + 1)))?;
+        value.set_sensitive(true);
+        Ok(value)
+    });
+    let keys: Arc<[HeaderValue]> = keys.collect::<Outcome<_>>()?;
+    if keys.is_empty() { Err(problem("the file has no secrets".to_owned())) } else { Ok(keys) }
+}
+
+fn user() -> Outcome<UserId> {
+    "user".parse().map_err(|error| Failure::failed(format!("user name: {error}")))
+}
+
+fn process(text: &str) -> Result<Process, String> {
+    let (name, pid) = match text.split_once('=') {
+        Some((name, pid)) => (name.to_owned(), pid),
+        None => (format!("pid-{text}"), text),
+    };
+    let pid = pid.parse::<u32>().map_err(|_| format!("{pid:?} is not a process id"))?;
+    Ok(Process { name, pid })
+}

@@ -1,0 +1,93 @@
+//! `holdfast events`: the events of the cluster, in order of their sequence numbers.
+
+use holdfast_proto::json::event_document;
+use holdfast_proto::v1;
+
+use crate::calls;
+use crate::commands::money;
+use crate::failure::Outcome;
+use crate::settings::Settings;
+use crate::show::{Money, instant, name, one_line};
+
+/// Options of `events`.
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    /// Start at this sequence number [default: the oldest event that is kept]
+    #[arg(long, value_name = "N", default_value_t = 0, hide_default_value = true)]
+    from: u64,
+    /// With --follow: only events from now on
+    #[arg(long, requires = "follow", conflicts_with = "from")]
+    new: bool,
+    /// Keep running and show new events as they happen
+    #[arg(long)]
+    follow: bool,
+    /// Only events of this tenant
+    #[arg(long)]
+    tenant: Option<String>,
+}
+
+/// Shows one event per line; with `--json` one document per line.
+pub async fn run(settings: &Settings, args: Args) -> Outcome {
+    let client = calls::client(settings)?;
+    let tenant = args.tenant.as_deref();
+    let mut events = match args.new {
+        true => client.new_events(tenant).await.map_err(|error| calls::failure("events", error))?,
+        false => client.events(args.from, args.follow, tenant),
+    };
+    let mut money = None;
+    loop {
+        match events.next().await.map_err(|error| calls::failure("events", error))? {
+            None => return Ok(()),
+            Some(found) => {
+                if found.iter().any(|event| event.kind == "PLAN_PUBLISHED") {
+                    // The plan may have another currency.
+                    money = None;
+                }
+                if money.is_none() && found.iter().any(|event| event.text.contains(" micros")) {
+                    money = Some(money::for_table(settings, &client, true).await);
+                }
+                for event in &found {
+                    let shown = || line(event, money.as_ref().unwrap_or(&Money::default()));
+                    if !settings.output.show_one(&event_document(event), shown)? {
+                        return Ok(());
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// Columns have fixed widths, since a line is printed before later ones are known.
+fn line(event: &v1::Event, money: &Money) -> String {
+    let v1::Event { sequence, kind, text, limit, .. } = event;
+    let money = limit.as_ref().map_or(money, |limit| money.of_past(limit));
+    let text = one_line(&money.in_text(text));
+    let about = [limit, &event.tenant, &event.user].into_iter().flatten();
+    let about = about.map(|text| name(text)).collect::<Vec<_>>().join(" ");
+    format!("{sequence:>8}  {:<24}  {kind:<18}  {about:<28}  {text}\n", instant(event.at_ms))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn details_begin_in_one_column() {
+        let event = |at_ms, kind: &str, limit: Option<&str>, tenant: Option<&str>| v1::Event {
+            at_ms,
+            kind: kind.into(),
+            limit: limit.map(str::to_owned),
+            tenant: tenant.map(str::to_owned),
+            text: "detail".into(),
+            ..Default::default()
+        };
+        for event in [
+            event(1_000, "CROSSED", Some("tenant-tokens-month"), Some("acme")),
+            event(1_001, "CREDENTIAL_REMOVED", None, Some("acme")),
+            event(1_001, "PLAN_PUBLISHED", None, None),
+        ] {
+            let line = line(&event, &Money::default());
+            assert_eq!(line.find("detail"), Some(86), "{line}");
+        }
+    }
+}

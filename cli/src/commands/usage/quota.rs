@@ -1,0 +1,53 @@
+//! `holdfast quota`: usage and remaining quota of a tenant, a user or everybody together.
+
+use holdfast_proto::json::quota_document;
+use serde_json::Value;
+
+use crate::calls;
+use crate::commands::money;
+use crate::failure::Outcome;
+use crate::settings::Settings;
+use crate::show::quota_text;
+
+/// Options of `quota`.
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    /// The tenant
+    #[arg(required_unless_present = "global")]
+    tenant: Option<String>,
+    /// Show the limits of the global level, which count the requests of all tenants together
+    #[arg(long, conflicts_with_all = ["tenant", "user", "shadow"])]
+    global: bool,
+    /// A user of the tenant: also shows the limits of the user level
+    #[arg(long)]
+    user: Option<String>,
+    /// Show the accounts of the shadow lane, which never refuses a request
+    #[arg(long)]
+    shadow: bool,
+    /// Read from any member without asking the leader; the answer may be out of date
+    #[arg(long)]
+    stale: bool,
+}
+
+/// Shows one row for each limit that applies.
+pub async fn run(settings: &Settings, args: Args) -> Outcome {
+    let Args { tenant, global: _, user, shadow, stale } = args;
+    let (tenant, user) = (tenant.as_deref(), user.as_deref());
+    let client = calls::client(settings)?;
+    let client = if stale { client.with_stale_reads() } else { client };
+    let answer = match (tenant, shadow) {
+        (None, _) => client.quota_global().await,
+        (Some(tenant), false) => client.quota(tenant, user).await,
+        (Some(tenant), true) => client.quota_in_shadow(tenant, user).await,
+    };
+    let whose = tenant.unwrap_or("the global level");
+    let quota = answer.map_err(|error| calls::failure(&format!("quota of {whose}"), error))?;
+    let mut document = quota_document(tenant.unwrap_or_default(), user, &quota);
+    if tenant.is_none() {
+        document.insert("tenant".into(), Value::Null);
+    }
+    let units =
+        quota.lines.iter().map(|line| line.unit).chain(quota.freezes.iter().map(|freeze| freeze.unit));
+    let money = money::shown(settings, &client, units).await;
+    settings.output.show(&document.into(), || quota_text(&quota, &money))
+}

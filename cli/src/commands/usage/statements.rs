@@ -1,0 +1,115 @@
+//! `holdfast statements`: usage of accounting epochs that have ended.
+
+use std::iter::once_with;
+
+use holdfast_proto::v1;
+use serde_json::{Map, Value, json};
+
+use crate::calls;
+use crate::commands::money;
+use crate::failure::Outcome;
+use crate::listing::Listing;
+use crate::output::put_u64;
+use crate::parse;
+use crate::settings::Settings;
+use crate::show::{Money, instant, name, unit};
+
+/// Options of `statements`.
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    /// The tenant
+    tenant: String,
+    /// A user of the tenant: also shows the limits of the user level
+    #[arg(long)]
+    user: Option<String>,
+    /// Only this limit
+    #[arg(long)]
+    limit: Option<String>,
+    /// Only the epoch that begins at this time
+    #[arg(long, value_name = "INSTANT", value_parser = parse::instant_ms)]
+    epoch: Option<u64>,
+    /// Read from any member without asking the leader; the answer may be out of date
+    #[arg(long)]
+    stale: bool,
+}
+
+/// Shows one row for each statement.
+pub async fn run(settings: &Settings, args: Args) -> Outcome {
+    let Args { tenant, user, limit, epoch, stale } = args;
+    let what = format!("statements of {tenant}");
+    let request = v1::ListStatementsRequest { tenant, user, limit, epoch_start_ms: epoch, stale };
+    let client = calls::client(settings)?;
+    let titles = ["limit", "user", "epoch", "unit", "used", "held"];
+    let mut list = Listing::new(settings.output, "statements", titles);
+    let (mut after, mut money) = (String::new(), Money::default());
+    loop {
+        let page = client.statements_page(request.clone(), &after).await;
+        let page = page.map_err(|error| calls::failure(&what, error))?;
+        let units = page.statements.iter().map(|statement| statement.unit);
+        money = money::for_page(settings, &client, money, units).await;
+        for statement in &page.statements {
+            list.add(|| statement_document(statement), once_with(|| row(statement, &money)));
+        }
+        after = page.next;
+        if !list.end_page()? || after.is_empty() {
+            let mut about = Map::new();
+            put_u64(&mut about, "revision", page.revision);
+            put_u64(&mut about, "complete_from_ms", page.complete_from_ms);
+            let left_out = left_out(page.complete_from_ms);
+            let nothing = format!("no statements: no epoch with usage has ended yet\n{left_out}");
+            return list.end(about, &nothing, &left_out);
+        }
+    }
+}
+
+fn statement_document(statement: &v1::EpochStatement) -> Value {
+    let subject = statement.subject.clone().unwrap_or_default();
+    let mut object = Map::new();
+    for (name, value) in [
+        ("limit", json!(subject.limit)),
+        ("user", json!(subject.user)),
+        ("route", json!(subject.route)),
+        ("model", json!(subject.model)),
+        ("region", json!(subject.region)),
+        ("unit", unit(statement.unit).into()),
+        ("epoch", instant(statement.epoch_start_ms).into()),
+    ] {
+        object.insert(name.to_owned(), value);
+    }
+    put_u64(&mut object, "used", statement.used);
+    put_u64(&mut object, "held", statement.held);
+    put_u64(&mut object, "generation", statement.generation);
+    let columns: std::collections::BTreeMap<_, _> = statement.columns.iter().collect();
+    object.insert("columns".into(), json!(columns));
+    object.into()
+}
+
+/// Names the epochs whose statements may be missing.
+fn left_out(complete_from_ms: u64) -> String {
+    match complete_from_ms {
+        0 => String::new(),
+        from_ms => format!(
+            "Epochs that began before {} may be missing or incomplete; `holdfast history` may have them.\n",
+            instant(from_ms)
+        ),
+    }
+}
+
+fn row(statement: &v1::EpochStatement, money: &Money) -> [String; 6] {
+    let subject = statement.subject.clone().unwrap_or_default();
+    let money = money.of_past(&subject.limit);
+    let keys = [subject.route, subject.model, subject.region].into_iter().flatten();
+    let keys = keys.map(|key| name(&key)).collect::<Vec<_>>();
+    let limit = match keys.is_empty() {
+        true => subject.limit,
+        false => format!("{} [{}]", subject.limit, keys.join(" ")),
+    };
+    [
+        limit,
+        name(&subject.user.unwrap_or_default()),
+        instant(statement.epoch_start_ms),
+        money.unit(statement.unit),
+        money.amount(statement.unit, statement.used),
+        money.amount(statement.unit, statement.held),
+    ]
+}

@@ -1,0 +1,160 @@
+//! The `Backups` service: takes a backup of this member's book at a linearizable point, and streams it.
+
+use std::sync::Arc;
+
+use holdfast_proto::v1::backups_client::BackupsClient;
+use holdfast_proto::{ErrorReason, Failure, v1};
+use tokio::runtime::Handle;
+use tokio::sync::mpsc;
+use tokio::time::{Instant, timeout};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Code, Request, Response, Status};
+
+use crate::api::{Context, access, deadline, failures};
+use crate::backup::Sending;
+use crate::limits::{BACKUP_MESSAGES_WAITING, BACKUP_POLL};
+use crate::propose::LeaderAt;
+use crate::raft::{MemberStatus, ReadError};
+
+pub(crate) struct BackupsService {
+    pub(crate) cx: Arc<Context>,
+}
+
+type Parts = ReceiverStream<Result<v1::SaveBackupResponse, Status>>;
+
+#[tonic::async_trait]
+impl v1::backups_server::Backups for BackupsService {
+    type SaveStream = Parts;
+
+    async fn save(&self, request: Request<v1::SaveBackupRequest>) -> Result<Response<Parts>, Status> {
+        self.cx.answer(self.begin(request).await)
+    }
+
+    async fn read_point(
+        &self,
+        request: Request<v1::ReadPointRequest>,
+    ) -> Result<Response<v1::ReadPointResponse>, Status> {
+        self.cx.answer(self.confirm_point(request).await)
+    }
+}
+
+impl BackupsService {
+    async fn begin(&self, request: Request<v1::SaveBackupRequest>) -> Result<Parts, Failure> {
+        let at = deadline::of_call(request.metadata(), self.cx.bounds.deadline)?;
+        let place = self.cx.backups.place().ok_or_else(|| {
+            let message =
+                "this member already sends a backup; take this one from another member, or try again later";
+            Failure::new(ErrorReason::Overloaded, message).with_metadata("ceiling", "backups")
+        })?;
+        self.reach_point(at).await?;
+        let members = self.settled_members(at).await?;
+        let book = self.cx.replica().begin_snapshot();
+        let head = v1::BackupHead {
+            cluster_id: self.cx.cluster_id.clone(),
+            taken_at_ms: self.cx.now_ms(),
+            program: env!("CARGO_PKG_VERSION").to_owned(),
+            members: members.iter().map(encode_member).collect(),
+        };
+        let (parts, stream) = mpsc::channel(BACKUP_MESSAGES_WAITING);
+        let backups = &self.cx.backups;
+        let sending = Sending {
+            disk: backups.disk(),
+            free_bytes_min: backups.free_bytes_min(),
+            head,
+            parts,
+            stop: self.cx.stop.clone(),
+            runtime: Handle::current(),
+            _place: place,
+        };
+        // The task ends by itself when the caller has gone, and when the node stops.
+        drop(tokio::task::spawn_blocking(move || sending.run(book)));
+        Ok(ReceiverStream::new(stream))
+    }
+
+    /// Waits until this member has applied every command that was acknowledged before this call.
+    async fn reach_point(&self, at: Instant) -> Result<(), Failure> {
+        let leader = match self.cx.node.read_barrier(deadline::on_raft(at)).await {
+            Ok(()) => return Ok(()),
+            Err(ReadError::NotLeader(Some(leader))) if leader.node_id != self.cx.node_id => leader,
+            Err(error) => return Err(failures::of_read(error)),
+        };
+        let revision = self.ask_leader(&leader, at).await?;
+        while self.cx.replica().revision() < revision {
+            if Instant::now() >= at {
+                let message =
+                    format!("this member has not applied revision {revision} in time; ask another member");
+                return Err(Failure::new(ErrorReason::DroppedLate, message));
+            }
+            tokio::time::sleep(BACKUP_POLL).await;
+        }
+        Ok(())
+    }
+
+    async fn ask_leader(&self, leader: &LeaderAt, at: Instant) -> Result<u64, Failure> {
+        let LeaderAt { node_id, client_address } = leader;
+        let unconfirmed = |reason, why: &str| {
+            let message =
+                format!("the leader, node {node_id} at {client_address}, did not confirm the backup: {why}");
+            Failure::new(reason, message)
+        };
+        let within = at.saturating_duration_since(Instant::now());
+        let asking = async {
+            let channel = self.cx.channel_to(client_address, within).await;
+            let channel = channel.map_err(|error| unconfirmed(ErrorReason::NoQuorum, &error.to_string()))?;
+            let request = access::on_behalf(v1::ReadPointRequest { cluster_id: self.cx.cluster_id.clone() });
+            let answer = BackupsClient::new(channel).read_point(request).await;
+            let answer = answer.map_err(|status| match Failure::from_status(&status) {
+                Some(failure) => failure,
+                None if status.code() == Code::Unimplemented => {
+                    unconfirmed(ErrorReason::Unsupported, "it runs an earlier release. Upgrade it first")
+                }
+                None => unconfirmed(ErrorReason::NoQuorum, status.message()),
+            })?;
+            Ok::<u64, Failure>(answer.into_inner().revision)
+        };
+        match timeout(within, asking).await {
+            Ok(revision) => revision,
+            Err(_) => Err(unconfirmed(ErrorReason::NoQuorum, "there was no answer in time")),
+        }
+    }
+
+    /// The members, once no change of them is under way.
+    async fn settled_members(&self, at: Instant) -> Result<Vec<MemberStatus>, Failure> {
+        loop {
+            let status = self.cx.node.status();
+            if !status.members_change {
+                return Ok(status.members);
+            }
+            if Instant::now() >= at {
+                let message = "the members of the cluster are changing, so no backup was taken; try again when \
+                               `holdfast member list` shows the result";
+                return Err(Failure::new(ErrorReason::DroppedLate, message));
+            }
+            tokio::time::sleep(BACKUP_POLL).await;
+        }
+    }
+
+    async fn confirm_point(
+        &self,
+        request: Request<v1::ReadPointRequest>,
+    ) -> Result<v1::ReadPointResponse, Failure> {
+        let at = deadline::of_call(request.metadata(), self.cx.bounds.deadline)?;
+        let asking = &request.get_ref().cluster_id;
+        if *asking != self.cx.cluster_id {
+            let message =
+                format!("this member belongs to cluster {:?}, not to {asking:?}", self.cx.cluster_id);
+            return Err(Failure::new(ErrorReason::WrongIdentity, message));
+        }
+        self.cx.point(false, at).await?;
+        Ok(v1::ReadPointResponse { revision: self.cx.replica().revision() })
+    }
+}
+
+fn encode_member(member: &MemberStatus) -> v1::BackupMember {
+    v1::BackupMember {
+        id: member.node_id,
+        client_address: member.member.client_address.clone(),
+        peer_address: member.member.peer_address.clone(),
+        voter: member.is_voter,
+    }
+}

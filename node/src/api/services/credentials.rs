@@ -1,0 +1,83 @@
+//! The part of the `Plans` service for credentials.
+
+use holdfast_ledger::Command;
+use holdfast_ledger::command::{RemoveCredential, SetCredential};
+use holdfast_ledger::ids::CredentialId;
+use holdfast_ledger::rules::{ACCESS_ROLES, NEIGHBOURS};
+use holdfast_proto::convert::answers::encode_credential_set;
+use holdfast_proto::convert::credentials::decode_secret_hash;
+use holdfast_proto::upgrades::RULES_METADATA;
+use holdfast_proto::{ErrorReason, Failure, v1};
+use tonic::Request;
+
+use super::plans::PlansService;
+use crate::api::{deadline, failures, pages};
+
+impl PlansService {
+    pub(super) async fn propose_credential(
+        &self,
+        request: Request<v1::SetCredentialRequest>,
+        command: fn(SetCredential) -> Command,
+    ) -> Result<v1::SetCredentialResponse, Failure> {
+        let at = deadline::of_call(request.metadata(), self.cx.bounds.deadline)?;
+        let set = SetCredential::try_from(request.get_ref())?;
+        let (answer, revision) = self.cx.propose_one(command(set), at).await?;
+        encode_credential_set(&answer, revision)
+    }
+
+    pub(super) async fn propose_no_credential(
+        &self,
+        request: Request<v1::RemoveCredentialRequest>,
+    ) -> Result<v1::SetCredentialResponse, Failure> {
+        let at = deadline::of_call(request.metadata(), self.cx.bounds.deadline)?;
+        let remove = RemoveCredential::try_from(request.get_ref())?;
+        let (answer, revision) = self.cx.propose_one(Command::RemoveCredential(remove), at).await?;
+        encode_credential_set(&answer, revision)
+    }
+
+    pub(super) async fn read_credentials(
+        &self,
+        request: Request<v1::ListCredentialsRequest>,
+    ) -> Result<v1::ListCredentialsResponse, Failure> {
+        let at = deadline::of_call(request.metadata(), self.cx.bounds.deadline)?;
+        let v1::ListCredentialsRequest { stale, page } = request.into_inner();
+        let after = pages::after::<CredentialId>(page.as_ref())?;
+        self.cx.point(stale, at).await?;
+        let (revision, listed) = self.cx.replica().read(|book| {
+            let credentials = book.credentials_after(after.as_ref()).map(v1::CredentialEntry::from);
+            (book.revision(), self.cx.listed(page.as_ref(), credentials, |entry| entry.id.clone()))
+        });
+        let (credentials, next) = listed?;
+        Ok(v1::ListCredentialsResponse { revision, credentials, next })
+    }
+
+    pub(super) async fn read_credential(
+        &self,
+        request: Request<v1::FindCredentialRequest>,
+    ) -> Result<v1::FindCredentialResponse, Failure> {
+        let at = deadline::of_call(request.metadata(), self.cx.bounds.deadline)?;
+        let hash = decode_secret_hash(request.get_ref())?;
+        let supports =
+            request.metadata().get(RULES_METADATA).and_then(|value| value.to_str().ok()?.parse().ok());
+        let supports = |needed: u32| supports.is_some_and(|version: u32| version >= needed);
+        self.cx.point(request.get_ref().stale, at).await?;
+        let now_ms = self.cx.now_ms();
+        let (revision, found) = self.cx.replica().read(|book| {
+            let found = book.find_credential(&hash, now_ms);
+            (book.revision(), found.map(v1::CredentialEntry::from))
+        });
+        // A gateway of an earlier release would treat every holder without a tenant as an operator.
+        let found = found.filter(|found| found.role == 0 || supports(ACCESS_ROLES));
+        // It would also let a key for forwarded requests reserve.
+        let found = found.filter(|found| !found.forward_only || supports(NEIGHBOURS));
+        let credential = found.ok_or_else(|| match self.cx.expired_at_ms(&hash) {
+            // Gateways of earlier releases refuse the caller only for this reason.
+            Some(end_ms) => {
+                Failure::new(ErrorReason::NotFound, "the credential with that secret has expired")
+                    .with_metadata("expired_at_ms", end_ms)
+            }
+            None => failures::not_found("credential with that secret"),
+        })?;
+        Ok(v1::FindCredentialResponse { revision, credential: Some(credential) })
+    }
+}

@@ -1,0 +1,141 @@
+//! The stream of events. It begins at any event that the book still keeps, and goes on with new ones.
+//!
+//! Each stream is one state machine. The connection drives it when it reads events: a stream has no task, and a
+//! caller that does not read only takes a place among the streams.
+
+use std::sync::Arc;
+
+use futures_util::stream::{Stream, unfold};
+use holdfast_ceiling::Permit;
+use holdfast_ledger::event::Event;
+use holdfast_ledger::ids::TenantId;
+use holdfast_proto::convert::events::{encode_event, tenant_of};
+use holdfast_proto::{ErrorReason, Failure, FieldError, v1};
+use tokio::sync::watch;
+use tonic::{Request, Status};
+
+use super::gateways::Following;
+use crate::api::{Context, failures, fields};
+use crate::limits::{EVENT_STREAMS_MAX, EVENTS_PER_MESSAGE_MAX};
+
+/// One caller's stream of events.
+struct Watch {
+    cx: Arc<Context>,
+    /// The number of the next event to look at; 0 until it is known.
+    next: u64,
+    /// Begins after the last event, not at the first one that the book keeps.
+    new_only: bool,
+    follow: bool,
+    tenant: Option<TenantId>,
+    news: watch::Receiver<u64>,
+    stop: watch::Receiver<bool>,
+    ended: bool,
+    /// Its place among the streams of this node.
+    _place: Permit,
+    /// Set if the caller is a gateway.
+    _gateway: Option<Following>,
+}
+
+/// A piece of the log of events.
+struct Piece {
+    events: Vec<Arc<Event>>,
+    /// The number of the event after this piece.
+    next: u64,
+    /// Whether the book already has events after this piece.
+    more: bool,
+}
+
+/// The events that a caller asked for.
+///
+/// # Errors
+/// The request is malformed, the book no longer keeps the first event, or there are too many streams.
+pub(super) fn watch_events(
+    cx: &Arc<Context>,
+    call: &Request<v1::WatchEventsRequest>,
+) -> Result<impl Stream<Item = Result<v1::WatchEventsResponse, Status>> + Send + 'static, Failure> {
+    let request = call.get_ref();
+    let tenant: Option<TenantId> = fields::optional_name("tenant", request.tenant.as_deref())?;
+    if request.new_only && request.from != 0 {
+        return Err(FieldError::new("from", "must be 0 if new_only is set").into());
+    }
+    let place = cx.shares.event_streams.take(None, 1);
+    let place =
+        place.map_err(|full| Failure::from(full).with_metadata("event_streams_max", EVENT_STREAMS_MAX))?;
+    // Subscribes before it reads the book, so that it misses no event.
+    let watch = Watch {
+        news: cx.events.listen(),
+        stop: cx.stop.clone(),
+        cx: Arc::clone(cx),
+        next: request.from,
+        new_only: request.new_only,
+        follow: request.follow,
+        tenant,
+        ended: false,
+        _place: place,
+        _gateway: cx.gateways.follow(call),
+    };
+    watch.check_kept()?;
+    Ok(unfold(watch, |mut watch| async move {
+        let item = watch.step().await?;
+        Some((item, watch))
+    }))
+}
+
+impl Watch {
+    /// Fails if the book no longer keeps the next event.
+    fn check_kept(&self) -> Result<(), Failure> {
+        let (first, revision) = self.cx.replica().read(|book| (book.first_event(), book.revision()));
+        if self.next == 0 || self.next >= first {
+            return Ok(());
+        }
+        let message = format!("event {} was removed; the first one that is kept is {first}", self.next);
+        let failure = Failure::new(ErrorReason::EventsGone, message).with_metadata("first_kept", first);
+        Err(failure.at_revision(revision))
+    }
+
+    async fn step(&mut self) -> Option<Result<v1::WatchEventsResponse, Status>> {
+        while !self.ended {
+            self.news.borrow_and_update();
+            if let Err(failure) = self.check_kept() {
+                // The caller reads so slowly that the book removed events before it got them.
+                self.ended = true;
+                return Some(Err(failure.to_status()));
+            }
+            let Piece { events, next, more } = self.read();
+            let passed = next != self.next;
+            self.next = next;
+            self.ended = !more && !self.follow;
+            if passed {
+                let events = events.iter().map(|event| encode_event(event)).collect();
+                return Some(Ok(v1::WatchEventsResponse { events, next }));
+            }
+            if self.ended {
+                return None;
+            }
+            tokio::select! {
+                changed = self.news.changed() => self.ended = changed.is_err(),
+                _ = self.stop.wait_for(|stop| *stop) => {
+                    self.ended = true;
+                    return Some(Err(failures::shutting_down().to_status()));
+                }
+            }
+        }
+        None
+    }
+
+    fn read(&self) -> Piece {
+        self.cx.replica().read(|book| {
+            let from = match self.next {
+                0 if self.new_only => book.last_event() + 1,
+                next => next.max(book.first_event()),
+            };
+            let piece: Vec<_> = book.events_from(from).take(EVENTS_PER_MESSAGE_MAX).cloned().collect();
+            let next = from + piece.len() as u64;
+            let wanted = |event: &Arc<Event>| {
+                self.tenant.as_ref().is_none_or(|tenant| tenant_of(&event.kind) == Some(tenant))
+            };
+            let more = next <= book.last_event();
+            Piece { events: piece.into_iter().filter(wanted).collect(), next, more }
+        })
+    }
+}

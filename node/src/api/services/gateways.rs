@@ -1,0 +1,151 @@
+//! The gateways that follow this member's events, and the rules version that each supports.
+//!
+//! A gateway reads plans, so a plan may use only what every gateway supports. A gateway sends its name and rules version
+//! with the call that follows events. Gateways of the first release send neither: the node recognizes them by the fields
+//! of that call.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Instant;
+
+use holdfast_ledger::rules::RULES_VERSION_FIRST;
+use holdfast_proto::upgrades::{GATEWAY_METADATA, RULES_METADATA};
+use holdfast_proto::v1;
+use parking_lot::{Mutex, MutexGuard};
+use tonic::Request;
+
+use crate::api::connections::Connection;
+use crate::limits::{GATEWAY_REMEMBERED, GATEWAYS_MAX};
+
+#[derive(Debug, Default)]
+pub(crate) struct Gateways {
+    known: Mutex<BTreeMap<GatewayKey, GatewayStreams>>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct GatewayKey {
+    name: String,
+    address: String,
+    supports: u32,
+}
+
+#[derive(Debug)]
+struct GatewayStreams {
+    streams: usize,
+    last: Instant,
+}
+
+/// Counts a gateway's stream of events until it is dropped.
+#[derive(Debug)]
+pub(crate) struct Following {
+    all: Arc<Gateways>,
+    gateway: GatewayKey,
+}
+
+impl Gateways {
+    /// Counts a stream of events. `None` if the caller is not a gateway, or if too many gateways are known.
+    pub(crate) fn follow(self: &Arc<Self>, request: &Request<v1::WatchEventsRequest>) -> Option<Following> {
+        let gateway = gateway_of(request)?;
+        let mut known = self.recent();
+        if known.len() >= GATEWAYS_MAX && !known.contains_key(&gateway) {
+            return None;
+        }
+        known
+            .entry(gateway.clone())
+            .or_insert(GatewayStreams { streams: 0, last: Instant::now() })
+            .streams += 1;
+        drop(known);
+        Some(Following { all: Arc::clone(self), gateway })
+    }
+
+    /// The gateways that follow events, or did so less than [`GATEWAY_REMEMBERED`] ago.
+    pub(crate) fn list(&self) -> Vec<v1::GatewayRules> {
+        let known = self.recent();
+        let gateway = |(gateway, seen): (&GatewayKey, &GatewayStreams)| v1::GatewayRules {
+            name: gateway.name.clone(),
+            address: gateway.address.clone(),
+            supports: gateway.supports,
+            connected: seen.streams > 0,
+        };
+        known.iter().map(gateway).collect()
+    }
+
+    fn recent(&self) -> MutexGuard<'_, BTreeMap<GatewayKey, GatewayStreams>> {
+        let mut known = self.known.lock();
+        known.retain(|_, seen| seen.streams > 0 || seen.last.elapsed() < GATEWAY_REMEMBERED);
+        known
+    }
+}
+
+impl Drop for Following {
+    fn drop(&mut self) {
+        if let Some(seen) = self.all.recent().get_mut(&self.gateway) {
+            seen.streams -= 1;
+            seen.last = Instant::now();
+        }
+    }
+}
+
+fn gateway_of(request: &Request<v1::WatchEventsRequest>) -> Option<GatewayKey> {
+    let said = |key| request.metadata().get(key).and_then(|value| value.to_str().ok());
+    let (name, supports) = match (said(GATEWAY_METADATA), said(RULES_METADATA)) {
+        (Some(name), supports) => (name.to_owned(), supports?.parse().ok()?),
+        // A program of a later release, but not a gateway.
+        (None, Some(_)) => return None,
+        (None, None) => {
+            // Such a gateway asks for new events only. After a change of member it asks from its last event on.
+            let v1::WatchEventsRequest { new_only, from, follow, tenant } = request.get_ref();
+            if !follow || tenant.is_some() || (!new_only && *from == 0) {
+                return None;
+            }
+            (String::new(), RULES_VERSION_FIRST)
+        }
+    };
+    // Without the port, because a gateway that connects again has another one. The address distinguishes gateways
+    // without a name.
+    let caller = request.extensions().get::<Connection>();
+    let address = caller.map(|caller| caller.address().to_string()).unwrap_or_default();
+    Some(GatewayKey { name, address, supports })
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    fn watch(new_only: bool, metadata: &[(&'static str, &str)]) -> Request<v1::WatchEventsRequest> {
+        let mut request =
+            Request::new(v1::WatchEventsRequest { new_only, follow: true, ..Default::default() });
+        for (key, value) in metadata {
+            request.metadata_mut().insert(*key, value.parse().unwrap());
+        }
+        request
+    }
+
+    #[test]
+    fn a_gateway_is_known_while_it_follows_and_for_a_moment_after() {
+        let all = Arc::new(Gateways::default());
+        let named = [(GATEWAY_METADATA, "edge-1"), (RULES_METADATA, "2")];
+        let first = all.follow(&watch(true, &named)).unwrap();
+        let again = all.follow(&watch(false, &named)).unwrap();
+        drop(first);
+        let listed = all.list();
+        assert_eq!((listed.len(), listed[0].name.as_str(), listed[0].supports), (1, "edge-1", 2));
+        assert!(listed[0].connected);
+        drop(again);
+        assert!(!all.list()[0].connected);
+    }
+
+    #[test]
+    fn one_that_says_nothing_is_of_the_first_release_and_others_are_no_gateways() {
+        let all = Arc::new(Gateways::default());
+        let _unnamed = all.follow(&watch(true, &[])).unwrap();
+        let mut again = watch(false, &[]);
+        again.get_mut().from = 7;
+        let _from_another_member = all.follow(&again).unwrap();
+        assert_eq!(all.list().len(), 1);
+        assert_eq!((all.list()[0].name.as_str(), all.list()[0].supports), ("", 1));
+        assert!(all.follow(&watch(false, &[])).is_none(), "it reads events from the first one on");
+        assert!(all.follow(&watch(true, &[(RULES_METADATA, "2")])).is_none(), "`holdfast events`");
+    }
+}

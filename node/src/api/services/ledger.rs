@@ -1,0 +1,164 @@
+//! The `Ledger` service: reserve, start, settle and the other commands of a reservation, as single calls.
+
+use std::sync::Arc;
+
+use holdfast_ledger::Command;
+use holdfast_ledger::command::Sender;
+use holdfast_ledger::ids::ReservationId;
+use holdfast_proto::convert::answers::encode_answer;
+use holdfast_proto::{Failure, FieldError, v1};
+use tonic::codegen::BoxStream;
+use tonic::{Request, Response, Status, Streaming};
+
+use crate::api::{Context, access, deadline, failures};
+
+pub(crate) struct LedgerService {
+    pub(crate) cx: Arc<Context>,
+}
+
+impl LedgerService {
+    /// Decodes one command, proposes it, and encodes its answer.
+    async fn handle_command<W>(&self, request: Request<W>) -> Result<Response<v1::CommandAnswer>, Status>
+    where
+        W: Into<v1::batch_command::Command>,
+    {
+        let outcome = self.decide(request).await;
+        outcome.map(Response::new).map_err(|failure| failure.to_status())
+    }
+
+    async fn decide<W>(&self, request: Request<W>) -> Result<v1::CommandAnswer, Failure>
+    where
+        W: Into<v1::batch_command::Command>,
+    {
+        let at = deadline::of_call(request.metadata(), self.cx.bounds.deadline)?;
+        let by = sender(&request, None)?;
+        let (answer, revision) = self.cx.propose_sent(decode(&request.into_inner().into())?, by, at).await?;
+        encode_answer(&answer, revision, None)
+    }
+
+    async fn propose_report(
+        &self,
+        request: Request<v1::ReportRequest>,
+    ) -> Result<v1::CommandAnswer, Failure> {
+        let at = deadline::of_call(request.metadata(), self.cx.bounds.deadline)?;
+        let by = sender(&request, request.get_ref().by_gateway.then_some(Sender::Gateway))?;
+        let report = Command::Report(Box::new(request.get_ref().try_into()?));
+        let (answer, revision) = self.cx.propose_sent(report, by, at).await?;
+        encode_answer(&answer, revision, None)
+    }
+}
+
+/// Who sends the command of a call that names `said` as its sender.
+fn sender<T>(request: &Request<T>, said: Option<Sender>) -> Result<Option<Sender>, Failure> {
+    let admitted = request.extensions().get::<access::Admitted>();
+    Ok(admitted.ok_or_else(|| failures::node_failed("the caller of a command is not known"))?.sender(said))
+}
+
+/// Decodes as in a batch, but the field paths in errors begin at the call's own message.
+fn decode(wire: &v1::batch_command::Command) -> Result<Command, FieldError> {
+    use v1::batch_command::Command as Wire;
+    Ok(match wire {
+        Wire::Reserve(wire) => Command::Reserve(wire.try_into()?),
+        Wire::Start(wire) => Command::Start(wire.try_into()?),
+        Wire::Settle(wire) => Command::Settle(wire.try_into()?),
+        Wire::Correct(wire) => Command::Correct(wire.try_into()?),
+        Wire::Renew(wire) => Command::Renew(wire.try_into()?),
+        Wire::Release(wire) => Command::Release(wire.try_into()?),
+        Wire::ReportUnknown(wire) => Command::ReportUnknown(wire.try_into()?),
+    })
+}
+
+/// Converts a request into a command of a batch.
+struct As<T>(T);
+
+macro_rules! batched {
+    ($($wire:ident => $variant:ident),*) => {$(
+        impl From<As<v1::$wire>> for v1::batch_command::Command {
+            fn from(As(wire): As<v1::$wire>) -> Self {
+                v1::batch_command::Command::$variant(wire)
+            }
+        }
+    )*};
+}
+batched!(
+    ReserveRequest => Reserve, StartRequest => Start, SettleRequest => Settle,
+    CorrectRequest => Correct, RenewRequest => Renew, ReleaseRequest => Release, ReportUnknownRequest => ReportUnknown
+);
+
+#[tonic::async_trait]
+impl v1::ledger_server::Ledger for LedgerService {
+    type BatchStream = BoxStream<v1::BatchResponse>;
+
+    async fn reserve(&self, r: Request<v1::ReserveRequest>) -> Result<Response<v1::CommandAnswer>, Status> {
+        self.handle_command(r.map(As)).await
+    }
+
+    async fn start(&self, r: Request<v1::StartRequest>) -> Result<Response<v1::CommandAnswer>, Status> {
+        self.handle_command(r.map(As)).await
+    }
+
+    async fn settle(&self, r: Request<v1::SettleRequest>) -> Result<Response<v1::CommandAnswer>, Status> {
+        self.handle_command(r.map(As)).await
+    }
+
+    async fn correct(&self, r: Request<v1::CorrectRequest>) -> Result<Response<v1::CommandAnswer>, Status> {
+        self.handle_command(r.map(As)).await
+    }
+
+    async fn renew(&self, r: Request<v1::RenewRequest>) -> Result<Response<v1::CommandAnswer>, Status> {
+        self.handle_command(r.map(As)).await
+    }
+
+    async fn release(&self, r: Request<v1::ReleaseRequest>) -> Result<Response<v1::CommandAnswer>, Status> {
+        self.handle_command(r.map(As)).await
+    }
+
+    async fn report_unknown(
+        &self,
+        r: Request<v1::ReportUnknownRequest>,
+    ) -> Result<Response<v1::CommandAnswer>, Status> {
+        self.handle_command(r.map(As)).await
+    }
+
+    async fn report(&self, r: Request<v1::ReportRequest>) -> Result<Response<v1::CommandAnswer>, Status> {
+        self.cx.answer(self.propose_report(r).await)
+    }
+
+    async fn get_reservation(
+        &self,
+        request: Request<v1::GetReservationRequest>,
+    ) -> Result<Response<v1::GetReservationResponse>, Status> {
+        self.cx.answer(self.read_reservation(request).await)
+    }
+
+    /// Is never called: [`fast::LedgerServer`](crate::api::stream::fast::LedgerServer) serves this path.
+    async fn batch(
+        &self,
+        _: Request<Streaming<v1::BatchRequest>>,
+    ) -> Result<Response<Self::BatchStream>, Status> {
+        Err(Status::unimplemented(""))
+    }
+}
+
+impl LedgerService {
+    async fn read_reservation(
+        &self,
+        request: Request<v1::GetReservationRequest>,
+    ) -> Result<v1::GetReservationResponse, Failure> {
+        let at = deadline::of_call(request.metadata(), self.cx.bounds.deadline)?;
+        let wire = request.into_inner();
+        let id: ReservationId = wire.id.parse().map_err(|error| FieldError::new("id", format!("{error}")))?;
+        self.cx.point(wire.stale, at).await?;
+        let now_ms = self.cx.now_ms();
+        let (revision, receipt) =
+            self.cx.replica().read(|book| (book.revision(), book.reservation(id, now_ms)));
+        let caller = access::caller();
+        let receipt = receipt.filter(|receipt| {
+            let subject = &receipt.hold.subject;
+            caller.is_none_or(|caller| caller.may_see(&subject.tenant, subject.user.as_ref()))
+        });
+        let receipt =
+            receipt.ok_or_else(|| failures::not_found(format!("reservation {id}")).at_revision(revision))?;
+        Ok(v1::GetReservationResponse { revision, receipt: Some((&receipt).into()) })
+    }
+}

@@ -1,0 +1,319 @@
+//! The `Members` service: the list of members, their status, changing them, and handing leadership over.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use holdfast_proto::v1::members_client::MembersClient;
+use holdfast_proto::{ErrorReason, Failure, FieldError, v1};
+use holdfast_tls::Certificates;
+use tokio::time::Instant;
+use tonic::{Request, Response, Status};
+
+use crate::api::{Context, access, deadline, failures};
+use crate::config::Address;
+use crate::limits::{HAND_OVER_POLL, MEMBER_STATUS_TIMEOUT};
+use crate::propose::ProposeError;
+use crate::raft::{Member, MemberChange, MemberStatus, MembershipError, NewMember, NodeStatus, Role};
+
+pub(crate) struct MembersService {
+    pub(crate) cx: Arc<Context>,
+}
+
+#[tonic::async_trait]
+impl v1::members_server::Members for MembersService {
+    async fn status(
+        &self,
+        request: Request<v1::StatusRequest>,
+    ) -> Result<Response<v1::StatusResponse>, Status> {
+        self.cx.answer(self.read_status(request).await)
+    }
+
+    async fn list(
+        &self,
+        _request: Request<v1::ListMembersRequest>,
+    ) -> Result<Response<v1::ListMembersResponse>, Status> {
+        let status = self.cx.node.status();
+        Ok(Response::new(v1::ListMembersResponse {
+            cluster_id: self.cx.cluster_id.clone(),
+            term: status.term,
+            leader: self.leader(),
+            members: status.members.iter().map(encode_member).collect(),
+        }))
+    }
+
+    async fn transfer_leader(
+        &self,
+        request: Request<v1::TransferLeaderRequest>,
+    ) -> Result<Response<v1::TransferLeaderResponse>, Status> {
+        self.cx.answer(self.propose_transfer(request).await)
+    }
+
+    async fn add(
+        &self,
+        request: Request<v1::AddMemberRequest>,
+    ) -> Result<Response<v1::MemberChange>, Status> {
+        self.cx.answer(self.add_member(request).await)
+    }
+
+    async fn promote(
+        &self,
+        request: Request<v1::PromoteMemberRequest>,
+    ) -> Result<Response<v1::MemberChange>, Status> {
+        self.cx.answer(self.promote_member(request).await)
+    }
+
+    async fn remove(
+        &self,
+        request: Request<v1::RemoveMemberRequest>,
+    ) -> Result<Response<v1::MemberChange>, Status> {
+        self.cx.answer(self.remove_member(request).await)
+    }
+
+    async fn replace(
+        &self,
+        request: Request<v1::ReplaceMemberRequest>,
+    ) -> Result<Response<v1::MemberChange>, Status> {
+        self.cx.answer(self.replace_member(request).await)
+    }
+}
+
+impl MembersService {
+    fn leader(&self) -> Option<v1::Leader> {
+        self.cx.node.leader().map(|leader| (&failures::leader_hint(leader)).into())
+    }
+
+    async fn read_status(&self, request: Request<v1::StatusRequest>) -> Result<v1::StatusResponse, Failure> {
+        let at = deadline::of_call(request.metadata(), self.cx.bounds.deadline)?;
+        let status = self.cx.node.status();
+        let own = self.own_status(&status);
+        let mut members = vec![own];
+        if !request.get_ref().only_this {
+            let others = status.members.iter().filter(|member| member.node_id != self.cx.node_id);
+            members.extend(join_all(others.map(|member| ask(&self.cx, member, at))).await);
+            members.sort_by_key(|member| member.member.as_ref().map_or(0, |member| member.id));
+            fill_lags(&mut members, &status);
+        }
+        Ok(v1::StatusResponse {
+            cluster_id: self.cx.cluster_id.clone(),
+            node_id: self.cx.node_id,
+            leader: self.leader(),
+            members,
+            ledger_ms: status.ledger_ms,
+        })
+    }
+
+    fn own_status(&self, status: &NodeStatus) -> v1::MemberStatus {
+        let own = status.members.iter().find(|member| member.node_id == self.cx.node_id);
+        // One read, so that digest and revision match.
+        let (revision, generation, digest) =
+            self.cx.replica().read(|book| (book.revision(), book.generation(), book.digest()));
+        v1::MemberStatus {
+            member: own.map(encode_member),
+            reachable: true,
+            role: encode_role(status.role).into(),
+            term: status.term,
+            last_index: status.last_index.unwrap_or(0),
+            committed_index: status.committed_index.unwrap_or(0),
+            applied_index: status.applied_index.unwrap_or(0),
+            lag: own.and_then(|own| own.lag),
+            clock_ms: status.wall_clock_ms,
+            revision,
+            generation,
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            digest: holdfast_proto::convert::answers::encode_digest(digest),
+            snapshot_index: status.snapshot_index.unwrap_or(0),
+            lacks_until: status.lacks_until,
+            lacks_why: status.lacks_why.clone().unwrap_or_default(),
+            clock_off_ms: status.off_median_ms.or(status.off_ledger_ms),
+            clocks_unconfirmed_ms: status.clocks_unconfirmed_ms,
+            access_closed: self.cx.access.is_closed,
+            open: self.cx.open(),
+            notes: self.notes(),
+        }
+    }
+
+    /// What an operator has to do about this member or its cluster.
+    fn notes(&self) -> Vec<String> {
+        let mut notes = self.cx.certificates.as_ref().map(Certificates::notices).unwrap_or_default();
+        notes.extend(self.cx.node.copied_disks());
+        notes
+    }
+
+    async fn add_member(&self, request: Request<v1::AddMemberRequest>) -> Result<v1::MemberChange, Failure> {
+        let at = deadline::of_call(request.metadata(), self.cx.bounds.deadline)?;
+        let v1::AddMemberRequest { id, peer_address, learner } = request.into_inner();
+        let new = NewMember { stays_learner: learner, ..new_member("id", id, &peer_address)? };
+        let change = self.cx.node.admit_member(&self.cx.transport, new, deadline::on_raft(at)).await;
+        self.answer_change(id, change)
+    }
+
+    async fn promote_member(
+        &self,
+        request: Request<v1::PromoteMemberRequest>,
+    ) -> Result<v1::MemberChange, Failure> {
+        let at = deadline::of_call(request.metadata(), self.cx.bounds.deadline)?;
+        let id = request.get_ref().id;
+        self.answer_change(id, self.cx.node.grant_vote(id, deadline::on_raft(at)).await)
+    }
+
+    async fn remove_member(
+        &self,
+        request: Request<v1::RemoveMemberRequest>,
+    ) -> Result<v1::MemberChange, Failure> {
+        let at = deadline::of_call(request.metadata(), self.cx.bounds.deadline)?;
+        let v1::RemoveMemberRequest { id, force } = request.into_inner();
+        self.answer_change(id, self.cx.node.remove_member(id, force, deadline::on_raft(at)).await)
+    }
+
+    async fn replace_member(
+        &self,
+        request: Request<v1::ReplaceMemberRequest>,
+    ) -> Result<v1::MemberChange, Failure> {
+        let at = deadline::of_call(request.metadata(), self.cx.bounds.deadline)?;
+        let v1::ReplaceMemberRequest { id, new_id, peer_address } = request.into_inner();
+        let new = new_member("new_id", new_id, &peer_address)?;
+        if id == new_id {
+            let problem = format!("is {id}, the id of the member to replace; a new member needs a new id");
+            return Err(FieldError::new("new_id", problem).into());
+        }
+        let change = self.cx.node.replace_member(&self.cx.transport, id, new, deadline::on_raft(at)).await;
+        self.answer_change(new_id, change)
+    }
+
+    fn answer_change(
+        &self,
+        id: u64,
+        change: Result<MemberChange, MembershipError>,
+    ) -> Result<v1::MemberChange, Failure> {
+        let MemberChange { member, changed, done, lag } = change.map_err(|error| match error {
+            MembershipError::NotLeader(leader) => Failure::not_leader(leader.map(failures::leader_hint)),
+            MembershipError::Unreachable(why) => FieldError::new("peer_address", why).into(),
+            MembershipError::WrongIdentity(why) => Failure::new(ErrorReason::WrongIdentity, why),
+            MembershipError::NotFound(why) => Failure::new(ErrorReason::NotFound, why),
+            MembershipError::Refused(why) => Failure::new(ErrorReason::WrongState, why),
+            MembershipError::Propose(ProposeError::Refused(refused)) => self.cx.refused(&refused),
+            MembershipError::Propose(error) => failures::of_propose(error),
+        })?;
+        let member = member.map(|(member, is_voter)| encode_entry(id, &member, is_voter));
+        Ok(v1::MemberChange { member, changed, done, lag })
+    }
+
+    async fn propose_transfer(
+        &self,
+        request: Request<v1::TransferLeaderRequest>,
+    ) -> Result<v1::TransferLeaderResponse, Failure> {
+        let at = deadline::of_call(request.metadata(), self.cx.bounds.deadline)?;
+        let to = Some(request.get_ref().to).filter(|to| *to != 0);
+        let node = &self.cx.node;
+        if !node.seems_to_lead() {
+            return Err(Failure::not_leader(node.leader().map(failures::leader_hint)));
+        }
+        if let Some(to) = to {
+            self.check_target(to)?;
+        }
+        // This node already leads: there is nothing to hand over.
+        let asked = if to == Some(self.cx.node_id) { to } else { node.transfer_leader(to).await };
+        let Some(asked) = asked else {
+            return Err(match to {
+                Some(to) => Failure::new(
+                    ErrorReason::WrongState,
+                    format!(
+                        "node {to} does not answer, so it cannot lead now; start it, or name another member"
+                    ),
+                ),
+                None => Failure::new(ErrorReason::NoQuorum, "no other member can lead now; try again later"),
+            });
+        };
+        while node.leader().is_none_or(|leader| leader.node_id != asked) {
+            if Instant::now() >= at {
+                let message = format!(
+                    "node {asked} does not lead yet, though this member asked it to; check who leads"
+                );
+                return Err(Failure::new(ErrorReason::TimedOut, message));
+            }
+            tokio::time::sleep(HAND_OVER_POLL).await;
+        }
+        Ok(v1::TransferLeaderResponse { leader: self.leader(), term: node.status().term })
+    }
+
+    fn check_target(&self, to: u64) -> Result<(), FieldError> {
+        match self.cx.node.status().members.iter().find(|member| member.node_id == to) {
+            None => Err(FieldError::new("to", format!("is {to}, but the cluster has no such member"))),
+            Some(member) if !member.is_voter => {
+                Err(FieldError::new("to", format!("is {to}, but that member does not vote and cannot lead")))
+            }
+            Some(member) if member.lacks_until.is_some() => {
+                let problem = format!("is {to}, but that member lacks log entries and cannot lead yet");
+                Err(FieldError::new("to", problem))
+            }
+            Some(_) => Ok(()),
+        }
+    }
+}
+
+/// Asks one member for its status. Reports a member that does not answer in time as unreachable.
+async fn ask(cx: &Context, member: &MemberStatus, deadline: Instant) -> v1::MemberStatus {
+    let within = deadline.saturating_duration_since(Instant::now()).min(MEMBER_STATUS_TIMEOUT);
+    let answer = tokio::time::timeout(within, ask_at(cx, &member.member.client_address, within)).await;
+    let known = encode_member(member);
+    match answer.ok().flatten() {
+        Some(told) => v1::MemberStatus { member: Some(known), lag: member.lag, ..told },
+        None => v1::MemberStatus { member: Some(known), reachable: false, ..v1::MemberStatus::default() },
+    }
+}
+
+async fn ask_at(cx: &Context, address: &str, within: Duration) -> Option<v1::MemberStatus> {
+    let channel = cx.channel_to(address, within).await.ok()?;
+    let request = access::on_behalf(v1::StatusRequest { only_this: true });
+    let answer = MembersClient::new(channel).status(request).await.ok()?;
+    answer.into_inner().members.into_iter().next()
+}
+
+/// Computes missing lags from the last indexes that the members reported: a follower's Raft does not know them.
+fn fill_lags(members: &mut [v1::MemberStatus], status: &NodeStatus) {
+    let led = members.iter().find(|member| member.member.as_ref().map(|m| m.id) == status.leader);
+    let Some(last) = led.filter(|leader| leader.reachable).map(|leader| leader.last_index) else { return };
+    for member in members.iter_mut().filter(|member| member.reachable && member.lag.is_none()) {
+        member.lag = Some(last.saturating_sub(member.last_index));
+    }
+}
+
+/// Checks the id and the address of a new member.
+fn new_member<'a>(field: &str, node_id: u64, peer_address: &'a str) -> Result<NewMember<'a>, FieldError> {
+    if node_id == 0 {
+        return Err(FieldError::new(field, "is 0; must be at least 1"));
+    }
+    let wrong = |problem| FieldError::new("peer_address", format!("is {peer_address:?}; {problem}"));
+    let at: Address = peer_address.parse().map_err(wrong)?;
+    if at.port == 0 || at.is_wildcard() {
+        return Err(wrong("must be an address that the other members can connect to"));
+    }
+    Ok(NewMember { node_id, peer_address, stays_learner: false })
+}
+
+fn encode_member(status: &MemberStatus) -> v1::Member {
+    encode_entry(status.node_id, &status.member, status.is_voter)
+}
+
+fn encode_entry(id: u64, member: &Member, voter: bool) -> v1::Member {
+    v1::Member {
+        id,
+        client_address: member.client_address.clone(),
+        peer_address: member.peer_address.clone(),
+        http_address: member.http_address.clone(),
+        disk_id: Bytes::copy_from_slice(&member.disk_id.to_bytes()),
+        voter,
+    }
+}
+
+fn encode_role(role: Role) -> v1::Role {
+    match role {
+        Role::Leader => v1::Role::Leader,
+        Role::Follower => v1::Role::Follower,
+        Role::Candidate => v1::Role::Candidate,
+        Role::Learner => v1::Role::Learner,
+        Role::Stopped => v1::Role::Unspecified,
+    }
+}

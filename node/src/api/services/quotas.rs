@@ -1,0 +1,186 @@
+//! The `Quotas` service: used and remaining quota, statements and events.
+
+use std::sync::Arc;
+
+use futures_util::StreamExt;
+use futures_util::stream::BoxStream;
+use holdfast_ledger::ids::{LimitId, ReservationId, TenantId, UserId};
+use holdfast_ledger::record::Lane;
+use holdfast_proto::figures::line_order;
+use holdfast_proto::{Failure, FieldError, v1};
+use prost::Message;
+use tonic::{Request, Response, Status};
+
+use super::events::watch_events;
+use super::statements::StatementPlace;
+use crate::api::pages::ENTRIES_BYTES_MAX;
+use crate::api::{Context, access, deadline, fields};
+use crate::limits::{
+    PAGE_BYTES_MAX, QUOTA_ACCOUNTS_MAX, QUOTA_ACCOUNTS_PER_LOOK, QUOTA_FREEZES_MAX, QUOTA_LOOK_BYTES_MAX,
+};
+
+pub(crate) struct QuotasService {
+    pub(crate) cx: Arc<Context>,
+}
+
+#[tonic::async_trait]
+impl v1::quotas_server::Quotas for QuotasService {
+    async fn get_quota(
+        &self,
+        request: Request<v1::GetQuotaRequest>,
+    ) -> Result<Response<v1::GetQuotaResponse>, Status> {
+        self.cx.answer(self.read_quota(request).await)
+    }
+
+    async fn list_statements(
+        &self,
+        request: Request<v1::ListStatementsRequest>,
+    ) -> Result<Response<v1::ListStatementsResponse>, Status> {
+        self.cx.answer(self.read_statements(request.map(|list| (list, None))).await)
+    }
+
+    async fn list_statements_page(
+        &self,
+        request: Request<v1::ListStatementsPageRequest>,
+    ) -> Result<Response<v1::ListStatementsResponse>, Status> {
+        let request = request.map(|v1::ListStatementsPageRequest { list, page }| {
+            (list.unwrap_or_default(), Some(page.unwrap_or_default()))
+        });
+        self.cx.answer(self.read_statements(request).await)
+    }
+
+    type WatchEventsStream = BoxStream<'static, Result<v1::WatchEventsResponse, Status>>;
+
+    async fn watch_events(
+        &self,
+        request: Request<v1::WatchEventsRequest>,
+    ) -> Result<Response<Self::WatchEventsStream>, Status> {
+        self.cx.answer(self.follow_events(&request))
+    }
+}
+
+impl QuotasService {
+    async fn read_statements(
+        &self,
+        request: Request<(v1::ListStatementsRequest, Option<v1::Page>)>,
+    ) -> Result<v1::ListStatementsResponse, Failure> {
+        let at = deadline::of_call(request.metadata(), self.cx.bounds.deadline)?;
+        let (wire, page) = request.into_inner();
+        let tenant: TenantId = fields::name("tenant", &wire.tenant)?;
+        let user: Option<UserId> = fields::optional_name("user", wire.user.as_deref())?;
+        let limit: Option<LimitId> = fields::optional_name("limit", wire.limit.as_deref())?;
+        let after = StatementPlace::after(page.as_ref(), &tenant)?;
+        self.cx.point(wire.stale, at).await?;
+        let now_ms = self.cx.now_ms();
+        let (revision, complete_from_ms, mut found) = self.cx.replica().read(|book| {
+            (book.revision(), book.statements_from_ms(), book.statements(&tenant, user.as_ref(), now_ms))
+        });
+        found.retain(|statement| {
+            limit.as_ref().is_none_or(|limit| statement.lineage.limit == *limit)
+                && wire.epoch_start_ms.is_none_or(|start_ms| statement.epoch_start_ms == start_ms)
+                && after.as_ref().is_none_or(|after| StatementPlace::of(statement) > *after)
+        });
+        let statements = found.iter().map(v1::EpochStatement::from);
+        let (statements, next) = self.cx.listed(page.as_ref(), statements, StatementPlace::text)?;
+        Ok(v1::ListStatementsResponse { revision, statements, complete_from_ms, next })
+    }
+
+    fn follow_events(
+        &self,
+        request: &Request<v1::WatchEventsRequest>,
+    ) -> Result<BoxStream<'static, Result<v1::WatchEventsResponse, Status>>, Failure> {
+        Ok(watch_events(&self.cx, request)?.boxed())
+    }
+
+    async fn read_quota(
+        &self,
+        request: Request<v1::GetQuotaRequest>,
+    ) -> Result<v1::GetQuotaResponse, Failure> {
+        let at = deadline::of_call(request.metadata(), self.cx.bounds.deadline)?;
+        let wire = request.into_inner();
+        let subject = subject_of(&wire)?;
+        if let Some(caller) = access::caller() {
+            match &subject {
+                Some((tenant, user)) => caller.check_quota(tenant, user.as_ref())?,
+                None => caller.check_global()?,
+            }
+        }
+        let lane = if wire.shadow { Lane::Shadow } else { Lane::Enforced };
+        let from = place_of(wire.page.as_ref())?;
+        let reservation = wire.reservation.as_deref().map(str::parse::<ReservationId>).transpose();
+        let reservation = reservation.map_err(|error| FieldError::new("reservation", error.to_string()))?;
+        let (tenant, user) =
+            subject.as_ref().map_or((None, None), |(tenant, user)| (Some(tenant), user.as_ref()));
+        self.cx.point(wire.stale, at).await?;
+        let now_ms = self.cx.now_ms();
+        let (mut accounts_left, bytes_max) = match &wire.page {
+            Some(page) => (self.cx.entries_max(page.entries_max), PAGE_BYTES_MAX),
+            None => (QUOTA_ACCOUNTS_MAX, ENTRIES_BYTES_MAX - QUOTA_LOOK_BYTES_MAX),
+        };
+        let mut most = accounts_left.min(QUOTA_ACCOUNTS_PER_LOOK);
+        let (mut answer, (mut lines, mut next)) = self.cx.replica().read(|book| {
+            // Another subject's reservation is treated like an unknown one, so that the answer tells nothing about it.
+            let receipt = reservation.and_then(|id| book.reservation(id, now_ms)).filter(|receipt| {
+                let subject = &receipt.hold.subject;
+                lane == Lane::Enforced && Some(&subject.tenant) == tenant && subject.user.as_ref() == user
+            });
+            let part = match receipt {
+                Some(receipt) => (book.quota_of_hold(&receipt.hold, now_ms), None),
+                None if reservation.is_some() => {
+                    (book.quota_part(tenant, user, lane, now_ms, None, 0).0, None)
+                }
+                None => book.quota_part(tenant, user, lane, now_ms, from.as_ref(), most),
+            };
+            let freezes = tenant.into_iter().flat_map(|tenant| book.freezes_of(tenant, user));
+            let answer = v1::GetQuotaResponse {
+                revision: book.revision(),
+                at_ms: now_ms.max(book.clock_ms()),
+                generation: book.generation(),
+                freezes: freezes.take(QUOTA_FREEZES_MAX).map(v1::FreezeInForce::from).collect(),
+                ..Default::default()
+            };
+            (answer, part)
+        });
+        let mut bytes = answer.encoded_len();
+        loop {
+            let known = answer.lines.len();
+            answer.lines.extend(lines.iter().map(v1::QuotaLine::from));
+            // The key and the length of a line take up to three bytes.
+            bytes += answer.lines[known..].iter().map(|line| line.encoded_len() + 3).sum::<usize>();
+            accounts_left -= most;
+            most = accounts_left.min(QUOTA_ACCOUNTS_PER_LOOK);
+            let Some(from) = next.as_ref().filter(|_| most > 0 && bytes < bytes_max) else { break };
+            // Entries are applied meanwhile, and other calls get the thread.
+            tokio::task::yield_now().await;
+            (lines, next) =
+                self.cx.replica().read(|book| book.quota_part(tenant, user, lane, now_ms, Some(from), most));
+        }
+        answer.lines.sort_by(|one, other| line_order(one).cmp(&line_order(other)));
+        answer.next = next.map(|(limit, slot)| format!("{slot}.{limit}")).unwrap_or_default();
+        Ok(answer)
+    }
+}
+
+/// Where a page of quota lines begins. `None`: at the start.
+fn place_of(page: Option<&v1::Page>) -> Result<Option<(LimitId, u32)>, FieldError> {
+    let Some(after) = page.map(|page| page.after.as_str()).filter(|after| !after.is_empty()) else {
+        return Ok(None);
+    };
+    let place = after.split_once('.').and_then(|(slot, limit)| limit.parse().ok().zip(slot.parse().ok()));
+    place.map(Some).ok_or_else(|| FieldError::new("page.after", "must be `next` of the page before"))
+}
+
+/// The tenant and the user whose limits are asked for. `None`: the global ones.
+fn subject_of(wire: &v1::GetQuotaRequest) -> Result<Option<(TenantId, Option<UserId>)>, FieldError> {
+    if !wire.global {
+        let tenant = fields::name("tenant", &wire.tenant)?;
+        return Ok(Some((tenant, fields::optional_name("user", wire.user.as_deref())?)));
+    }
+    let user = wire.user.as_deref().unwrap_or_default();
+    for (field, name) in [("tenant", wire.tenant.as_str()), ("user", user)] {
+        if !name.is_empty() {
+            return Err(FieldError::new(field, "must be empty, since the global limits are asked for"));
+        }
+    }
+    Ok(None)
+}

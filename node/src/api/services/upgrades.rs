@@ -1,0 +1,193 @@
+//! The `Upgrades` service: shows the rules versions that members and gateways support, and raises the one in force.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use holdfast_ledger::ids::ActorName;
+use holdfast_ledger::rules::RULES_VERSION_FIRST;
+use holdfast_ledger::{Answer, Command};
+use holdfast_proto::v1::upgrades_client::UpgradesClient;
+use holdfast_proto::{ErrorReason, Failure, v1};
+use tokio::time::Instant;
+use tonic::{Code, Request, Response, Status};
+
+use crate::api::{Context, access, deadline, failures, fields};
+use crate::limits::MEMBER_STATUS_TIMEOUT;
+use crate::raft::Member;
+
+pub(crate) struct UpgradesService {
+    pub(crate) cx: Arc<Context>,
+}
+
+#[tonic::async_trait]
+impl v1::upgrades_server::Upgrades for UpgradesService {
+    async fn status(
+        &self,
+        request: Request<v1::UpgradeStatusRequest>,
+    ) -> Result<Response<v1::UpgradeStatusResponse>, Status> {
+        self.cx.answer(self.read_status(request).await)
+    }
+
+    async fn finish(
+        &self,
+        request: Request<v1::FinishUpgradeRequest>,
+    ) -> Result<Response<v1::FinishUpgradeResponse>, Status> {
+        self.cx.answer(self.raise(request).await)
+    }
+}
+
+impl UpgradesService {
+    async fn read_status(
+        &self,
+        request: Request<v1::UpgradeStatusRequest>,
+    ) -> Result<v1::UpgradeStatusResponse, Failure> {
+        let at = deadline::of_call(request.metadata(), self.cx.bounds.deadline)?;
+        match request.get_ref().only_this {
+            true => Ok(self.own()),
+            false => Ok(self.everybody(at).await),
+        }
+    }
+
+    /// The rules version in force. 0 for an empty book: its first log entry sets the version.
+    fn rules_in_force(&self) -> u32 {
+        self.cx.replica().read(|book| if book.revision() == 0 { 0 } else { book.rules_version() })
+    }
+
+    /// This member's own status.
+    fn own(&self) -> v1::UpgradeStatusResponse {
+        let supports = self.cx.node.rules_supported();
+        let members = self.cx.node.status().members;
+        let own = members.iter().find(|member| member.node_id == self.cx.node_id);
+        let own = v1::MemberRules {
+            id: self.cx.node_id,
+            client_address: own.map(|own| own.member.client_address.clone()).unwrap_or_default(),
+            reachable: true,
+            program: env!("CARGO_PKG_VERSION").to_owned(),
+            supports,
+        };
+        v1::UpgradeStatusResponse {
+            rules_version: self.rules_in_force(),
+            newest: supports,
+            members: vec![own],
+            gateways: self.cx.gateways.list(),
+        }
+    }
+
+    /// The status of all members.
+    async fn everybody(&self, deadline: Instant) -> v1::UpgradeStatusResponse {
+        let mut status = self.own();
+        let members = self.cx.node.status().members;
+        let others = members.iter().filter(|member| member.node_id != self.cx.node_id);
+        let answers =
+            join_all(others.map(|other| ask(&self.cx, other.node_id, &other.member, deadline))).await;
+        // A gateway that switched members may be known to both. It counts as connected if it follows events at either member.
+        let mut gateways = BTreeMap::new();
+        let told = answers.iter().flat_map(|answer| answer.gateways.iter().cloned());
+        for gateway in status.gateways.drain(..).chain(told) {
+            let key = (gateway.name.clone(), gateway.address.clone(), gateway.supports);
+            let known: &mut v1::GatewayRules = gateways.entry(key).or_insert_with(|| gateway.clone());
+            known.connected |= gateway.connected;
+        }
+        status.gateways = gateways.into_values().collect();
+        status.members.extend(answers.into_iter().flat_map(|answer| answer.members));
+        status.members.sort_by_key(|member| member.id);
+        status.newest = status.members.iter().map(|member| member.supports).max().unwrap_or(0);
+        status
+    }
+
+    async fn raise(
+        &self,
+        request: Request<v1::FinishUpgradeRequest>,
+    ) -> Result<v1::FinishUpgradeResponse, Failure> {
+        let at = deadline::of_call(request.metadata(), self.cx.bounds.deadline)?;
+        let actor: ActorName = fields::name("actor", &request.get_ref().actor)?;
+        // After this barrier the leader has applied all acknowledged commands and knows which members answer.
+        self.cx.point(false, at).await?;
+        let status = self.everybody(at).await;
+        let (in_force, newest) = (self.rules_in_force(), status.newest);
+        if newest <= in_force {
+            let revision = self.cx.replica().revision();
+            return Ok(v1::FinishUpgradeResponse { rules_version: in_force, raised: false, revision });
+        }
+        let mut behind = members_behind(&status, &self.cx.node.rules_of_members());
+        if !request.get_ref().force {
+            behind.extend(gateways_behind(&status));
+        }
+        if !behind.is_empty() {
+            let message = format!(
+                "cannot put rules version {newest} in force yet: {}. Version {in_force} stays in force",
+                behind.join("; ")
+            );
+            let failure = Failure::new(ErrorReason::Unsupported, message);
+            return Err(failure.with_metadata("needs", newest).with_metadata("rules_version", in_force));
+        }
+        let raise = Command::RaiseRules { rules_version: newest, actor: Some(actor) };
+        match self.cx.propose_one(raise, at).await? {
+            (Answer::Rules { rules_version }, revision) => {
+                Ok(v1::FinishUpgradeResponse { rules_version, raised: true, revision })
+            }
+            _ => Err(failures::lost_answer()),
+        }
+    }
+}
+
+/// A sentence for each member that does not support the newest rules version.
+fn members_behind(status: &v1::UpgradeStatusResponse, heard: &[crate::raft::MemberRules]) -> Vec<String> {
+    let mut behind = Vec::new();
+    for member in &status.members {
+        let heard = heard.iter().find(|heard| heard.node_id == member.id).and_then(|heard| heard.supports);
+        let who = format!("node {} at {}", member.id, member.client_address);
+        match heard.map(|heard| heard.min(member.supports)) {
+            None | Some(0) => {
+                behind.push(format!("{who} does not answer, so its rules version is unknown: start it"))
+            }
+            Some(supports) if supports < status.newest => {
+                behind.push(format!("{who} supports version {supports}: start it with the newer program"));
+            }
+            Some(_) => {}
+        }
+    }
+    behind
+}
+
+/// A sentence for each gateway that does not support the newest rules version.
+fn gateways_behind(status: &v1::UpgradeStatusResponse) -> impl Iterator<Item = String> + '_ {
+    status.gateways.iter().filter(|gateway| gateway.supports < status.newest).map(|gateway| {
+        let v1::GatewayRules { name, address, supports, .. } = gateway;
+        match name.as_str() {
+            "" => format!(
+                "a program of the first release at {address} follows events and may be a gateway: stop it, start it \
+                 with the newer program, or use --force"
+            ),
+            name => format!(
+                "the gateway {name} at {address} supports version {supports}: start it with the newer program, or use \
+                 --force"
+            ),
+        }
+    })
+}
+
+/// Asks one member for its own status.
+async fn ask(cx: &Context, id: u64, member: &Member, deadline: Instant) -> v1::UpgradeStatusResponse {
+    let within = deadline.saturating_duration_since(Instant::now()).min(MEMBER_STATUS_TIMEOUT);
+    let answer = tokio::time::timeout(within, ask_at(cx, &member.client_address, within)).await;
+    let silent = v1::MemberRules { id, client_address: member.client_address.clone(), ..Default::default() };
+    match answer {
+        Ok(Ok(told)) => told,
+        // The first release does not have this service.
+        Ok(Err(status)) if status.code() == Code::Unimplemented => {
+            let first = v1::MemberRules { reachable: true, supports: RULES_VERSION_FIRST, ..silent };
+            v1::UpgradeStatusResponse { members: vec![first], ..Default::default() }
+        }
+        Ok(Err(_)) | Err(_) => v1::UpgradeStatusResponse { members: vec![silent], ..Default::default() },
+    }
+}
+
+async fn ask_at(cx: &Context, address: &str, within: Duration) -> Result<v1::UpgradeStatusResponse, Status> {
+    let channel = cx.channel_to(address, within).await;
+    let channel = channel.map_err(|error| Status::unavailable(error.to_string()))?;
+    let request = access::on_behalf(v1::UpgradeStatusRequest { only_this: true });
+    Ok(UpgradesClient::new(channel).status(request).await?.into_inner())
+}

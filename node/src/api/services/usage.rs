@@ -1,0 +1,221 @@
+//! The `Usage` service: who uses most of a limit, and what gateways have counted.
+
+use std::sync::Arc;
+
+use holdfast_ledger::ids::{LimitId, TenantId};
+use holdfast_ledger::traffic::{ReportTraffic, TRAFFIC_HOUR_MS, TrafficHour};
+use holdfast_ledger::{Answer, Book, Command, QuotaLine, Top};
+use holdfast_proto::limits::MESSAGE_TEXT_BYTES_MAX;
+use holdfast_proto::{Failure, FieldError, v1};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::Instant;
+use tonic::{Request, Response, Status};
+
+use crate::api::{Context, deadline, failures, fields, pages};
+use crate::limits::{TOP_LINES, TOP_LINES_MAX, TOP_SLOTS_PER_LOOK};
+use crate::propose::ProposeError;
+use crate::raft::ReadError;
+
+pub(crate) struct UsageService {
+    cx: Arc<Context>,
+    /// One report is proposed at a time. So admissions wait for one report at most, even if all gateways report at once.
+    reports: Arc<Semaphore>,
+    /// One search for top users runs at a time, so that searches take one core at most.
+    searches: Arc<Semaphore>,
+}
+
+#[tonic::async_trait]
+impl v1::usage_server::Usage for UsageService {
+    async fn list_top(
+        &self,
+        request: Request<v1::ListTopRequest>,
+    ) -> Result<Response<v1::ListTopResponse>, Status> {
+        self.cx.answer(self.read_top(request).await)
+    }
+
+    async fn report_traffic(
+        &self,
+        request: Request<v1::ReportTrafficRequest>,
+    ) -> Result<Response<v1::ReportTrafficResponse>, Status> {
+        self.cx.answer(self.propose_report(request).await)
+    }
+
+    async fn list_traffic(
+        &self,
+        request: Request<v1::ListTrafficRequest>,
+    ) -> Result<Response<v1::ListTrafficResponse>, Status> {
+        self.cx.answer(self.read_traffic(request).await)
+    }
+}
+
+impl UsageService {
+    pub(crate) fn new(cx: Arc<Context>) -> Self {
+        UsageService { cx, reports: Arc::new(Semaphore::new(1)), searches: Arc::new(Semaphore::new(1)) }
+    }
+
+    async fn read_top(&self, request: Request<v1::ListTopRequest>) -> Result<v1::ListTopResponse, Failure> {
+        let at = deadline::of_call(request.metadata(), self.cx.bounds.deadline)?;
+        let v1::ListTopRequest { limit, tenant, most, stale } = request.into_inner();
+        let limit: LimitId = fields::name("limit", &limit)?;
+        let tenant: Option<TenantId> = fields::optional_name("tenant", tenant.as_deref())?;
+        let lines_max = match usize::try_from(most) {
+            Ok(0) => TOP_LINES,
+            Ok(most) if most <= TOP_LINES_MAX => most,
+            _ => {
+                let problem = format!("is {most}; at most {TOP_LINES_MAX} are allowed");
+                return Err(FieldError::new("most", problem).into());
+            }
+        };
+        self.cx.point(stale, at).await?;
+        let now_ms = self.cx.now_ms();
+        let (revision, generation, at_ms, known) = self.cx.replica().read(|book| {
+            let known = check_limit(book, &limit);
+            (book.revision(), book.generation(), now_ms.max(book.clock_ms()), known)
+        });
+        known.map_err(|failure| failure.at_revision(revision))?;
+        let too_late = || failures::of_read(ReadError::TimedOut);
+        let turn = wait_for_turn(&self.searches, at).await.ok_or_else(too_late)?;
+        let replica = Arc::clone(self.cx.node.replica());
+        // The search reads all subjects, which takes too long for a thread that serves other calls.
+        let search = move || {
+            let _turn = turn;
+            let mut top = Top::new(limit, tenant, lines_max, at_ms);
+            let mut from = Some(0);
+            while let Some(slot) = from {
+                if Instant::now() >= at {
+                    return None;
+                }
+                from = replica.read(|book| book.add_to_top(&mut top, slot, TOP_SLOTS_PER_LOOK));
+            }
+            Some(top)
+        };
+        let found = tokio::task::spawn_blocking(search).await;
+        let found = found.map_err(|error| failures::node_failed(error.to_string()))?;
+        let top = found.ok_or_else(too_late)?;
+        let line = |(tenant, quota): (Option<&TenantId>, &QuotaLine)| v1::TopLine {
+            tenant: tenant.map(ToString::to_string),
+            quota: Some(v1::QuotaLine::from(quota)),
+        };
+        Ok(v1::ListTopResponse {
+            revision,
+            at_ms: top.at_ms,
+            generation,
+            lines: top.lines().map(line).collect(),
+            subjects: top.subjects,
+            used: top.used.to_string(),
+            held: top.held.to_string(),
+        })
+    }
+
+    async fn propose_report(
+        &self,
+        request: Request<v1::ReportTrafficRequest>,
+    ) -> Result<v1::ReportTrafficResponse, Failure> {
+        let at = deadline::of_call(request.metadata(), self.cx.bounds.deadline)?;
+        let report = ReportTraffic::try_from(request.get_ref())?;
+        let too_late = || failures::of_propose(ProposeError::Late);
+        let _turn = wait_for_turn(&self.reports, at).await.ok_or_else(too_late)?;
+        match self.cx.propose_one(Command::ReportTraffic(report), at).await? {
+            (Answer::TrafficReported, _) => Ok(v1::ReportTrafficResponse {}),
+            (Answer::Refused(refusal), revision) => Err(Failure::from(&refusal).at_revision(revision)),
+            _ => Err(failures::lost_answer()),
+        }
+    }
+
+    async fn read_traffic(
+        &self,
+        request: Request<v1::ListTrafficRequest>,
+    ) -> Result<v1::ListTrafficResponse, Failure> {
+        let at = deadline::of_call(request.metadata(), self.cx.bounds.deadline)?;
+        let v1::ListTrafficRequest { from_ms, tenant, stale } = request.into_inner();
+        let tenant: Option<TenantId> = fields::optional_name("tenant", tenant.as_deref())?;
+        self.cx.point(stale, at).await?;
+        let now_ms = self.cx.now_ms();
+        let ends_later = |hour: &&Arc<TrafficHour>| hour.start_ms.saturating_add(TRAFFIC_HOUR_MS) > from_ms;
+        let (revision, at_ms, hours) = self.cx.replica().read(|book| {
+            let hours: Vec<_> = book.traffic().filter(ends_later).cloned().collect();
+            (book.revision(), now_ms.max(book.clock_ms()), hours)
+        });
+        // An answer may have several megabytes.
+        let encoded = tokio::task::spawn_blocking(move || encode_hours(&hours, tenant.as_ref())).await;
+        let hours = encoded.map_err(|error| failures::node_failed(error.to_string()))?;
+        Ok(v1::ListTrafficResponse { revision, at_ms, hours })
+    }
+}
+
+/// `None`: the deadline has passed. Nobody closes the semaphores.
+async fn wait_for_turn(turns: &Arc<Semaphore>, at: Instant) -> Option<OwnedSemaphorePermit> {
+    tokio::time::timeout_at(at, Arc::clone(turns).acquire_owned()).await.ok()?.ok()
+}
+
+/// Refuses a limit that the plan in force does not have, and names those that it has, as far as they fit in a message.
+fn check_limit(book: &Book, limit: &LimitId) -> Result<(), Failure> {
+    let Some(published) = book.plan() else {
+        return Err(failures::not_found(format!("limit {limit}, because no plan is published yet")));
+    };
+    if published.plan.limit(limit).is_some() {
+        return Ok(());
+    }
+    let mut known = String::new();
+    for limit in &published.plan.limits {
+        if known.len() > MESSAGE_TEXT_BYTES_MAX {
+            known.push_str(", …");
+            break;
+        }
+        known.push_str(if known.is_empty() { "" } else { ", " });
+        known.push_str(limit.id.as_str());
+    }
+    Err(failures::not_found(format!("limit {limit}; the plan in force has {known}")))
+}
+
+/// The hours, newest first. `hours` begins with the oldest. If not all of them fit in a message, the newest are left out. Hours
+/// without traffic of the tenant are always left out.
+fn encode_hours(hours: &[Arc<TrafficHour>], tenant: Option<&TenantId>) -> Vec<v1::TrafficHour> {
+    let encode = |hour: &Arc<TrafficHour>| {
+        let mut hour = v1::TrafficHour::from(hour.as_ref());
+        if let Some(tenant) = tenant {
+            hour.answered.retain(|row| row.tenant == tenant.as_str());
+            hour.refused.retain(|row| row.tenant == tenant.as_str());
+        }
+        Some(hour).filter(|hour| !(hour.answered.is_empty() && hour.refused.is_empty()))
+    };
+    let (mut encoded, _) =
+        pages::first(hours.iter().filter_map(encode), usize::MAX, pages::ENTRIES_BYTES_MAX);
+    encoded.reverse();
+    encoded
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use holdfast_ledger::limits::TRAFFIC_ROWS_MAX;
+    use holdfast_ledger::traffic::{AnsweredKey, AnsweredSums};
+    use holdfast_proto::limits::MESSAGE_BYTES_MAX;
+    use prost::Message;
+
+    use super::*;
+
+    #[test]
+    fn an_answer_has_as_many_hours_as_fit_beginning_with_the_oldest() {
+        let sums = AnsweredSums { requests: 1, ..AnsweredSums::default() };
+        let hour = |number: u64| {
+            let row = |at: usize| {
+                let key = AnsweredKey { tenant: Some(format!("{at:0256}").parse().unwrap()), model: None };
+                (key, sums)
+            };
+            let answered = (0..TRAFFIC_ROWS_MAX).map(row).collect();
+            Arc::new(TrafficHour { start_ms: number, answered, ..TrafficHour::default() })
+        };
+        let hours: Vec<_> = (0..10).map(hour).collect();
+        let starts = |hours: Vec<v1::TrafficHour>| hours.iter().map(|hour| hour.start_ms).collect::<Vec<_>>();
+        let first = encode_hours(&hours, None);
+        let answer = v1::ListTrafficResponse { revision: u64::MAX, at_ms: u64::MAX, hours: first.clone() };
+        assert!(answer.encoded_len() <= MESSAGE_BYTES_MAX);
+        assert_eq!(starts(first), [6, 5, 4, 3, 2, 1, 0]);
+        assert_eq!(starts(encode_hours(&hours[7..], None)), [9, 8, 7]);
+        let tenant = format!("{:0256}", 5).parse().unwrap();
+        assert_eq!(encode_hours(&hours, Some(&tenant)).len(), 10);
+        assert!(encode_hours(&hours, Some(&"nobody".parse().unwrap())).is_empty());
+    }
+}

@@ -1,0 +1,68 @@
+//! The part of the `Plans` service for webhooks.
+
+use std::collections::BTreeMap;
+
+use holdfast_ledger::command::SetWebhook;
+use holdfast_ledger::ids::TenantId;
+use holdfast_ledger::webhook::WebhookRow;
+use holdfast_ledger::{Book, Command};
+use holdfast_proto::convert::answers::encode_webhook_set;
+use holdfast_proto::convert::events::tenant_of;
+use holdfast_proto::convert::webhooks::encode_webhook;
+use holdfast_proto::{Failure, v1};
+use tonic::Request;
+
+use super::plans::PlansService;
+use crate::api::{deadline, fields, pages};
+
+impl PlansService {
+    pub(super) async fn propose_webhook(
+        &self,
+        request: Request<v1::SetWebhookRequest>,
+    ) -> Result<v1::SetWebhookResponse, Failure> {
+        let at = deadline::of_call(request.metadata(), self.cx.bounds.deadline)?;
+        let set = SetWebhook::try_from(request.get_ref())?;
+        let (answer, revision) = self.cx.propose_one(Command::SetWebhook(set), at).await?;
+        encode_webhook_set(&answer, revision)
+    }
+
+    pub(super) async fn read_webhooks(
+        &self,
+        request: Request<v1::ListWebhooksRequest>,
+    ) -> Result<v1::ListWebhooksResponse, Failure> {
+        let at = deadline::of_call(request.metadata(), self.cx.bounds.deadline)?;
+        let v1::ListWebhooksRequest { tenant, stale, page } = request.into_inner();
+        let tenant = tenant.map(|tenant| fields::name::<TenantId>("tenant", &tenant)).transpose()?;
+        let after = pages::after::<TenantId>(page.as_ref())?;
+        self.cx.point(stale, at).await?;
+        let wanted = |row: &WebhookRow| tenant.as_ref().is_none_or(|tenant| *tenant == row.tenant);
+        // Reads one row more than a page holds, to find out whether there are more.
+        let rows_max = page.as_ref().map_or(usize::MAX, |page| self.cx.entries_max(page.entries_max) + 1);
+        let (revision, mut webhooks) = self.cx.replica().read(|book| {
+            let rows = book.webhooks_after(after.as_ref()).filter(|row| wanted(row)).take(rows_max);
+            let mut webhooks = rows.map(|row| (row.tenant.clone(), encode_webhook(row))).collect();
+            count_waiting(book, &mut webhooks);
+            (book.revision(), webhooks)
+        });
+        for (tenant, entry) in &mut webhooks {
+            if let Some((failures, problem)) = self.cx.deliveries.problem(tenant) {
+                (entry.failures, entry.problem) = (failures, Some(problem));
+            }
+        }
+        let (webhooks, next) =
+            self.cx.listed(page.as_ref(), webhooks.into_values(), |entry| entry.tenant.clone())?;
+        Ok(v1::ListWebhooksResponse { revision, webhooks, next })
+    }
+}
+
+/// Counts the events that wait for each webhook, in one pass over the events for all webhooks.
+fn count_waiting(book: &Book, webhooks: &mut BTreeMap<TenantId, v1::WebhookEntry>) {
+    let from = webhooks.values().map(|entry| entry.cursor.saturating_add(1)).min().unwrap_or(u64::MAX);
+    for event in book.events_from(from) {
+        let entry = tenant_of(&event.kind).and_then(|tenant| webhooks.get_mut(tenant));
+        if let Some(entry) = entry.filter(|entry| event.sequence > entry.cursor) {
+            entry.waiting += 1;
+            entry.waiting_since_ms.get_or_insert(event.at_ms);
+        }
+    }
+}

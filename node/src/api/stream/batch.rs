@@ -1,0 +1,354 @@
+//! The batched streams: messages with many commands, and messages with many answers.
+//!
+//! Each stream is one state machine. The connection drives it when it reads answers: there is no task per command
+//! or per message, and the node reads no more commands from a client that does not read its answers. Each message
+//! becomes one proposal, or a few if it is large or the deadlines of its commands differ much. The answers to all
+//! proposals in one log entry go back together.
+
+use std::collections::VecDeque;
+use std::marker::PhantomData;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use futures_util::stream::{FuturesUnordered, Stream, StreamExt, unfold};
+use holdfast_ceiling::Permit;
+use holdfast_ledger::cache::prefetch_shared;
+use holdfast_ledger::{Answer, Command};
+use holdfast_proto::fast::{self, DecodedCommand, Detail, Reply};
+use holdfast_proto::limits::BATCH_COMMANDS_MAX;
+use holdfast_proto::{Failure, FieldError};
+use tokio::sync::watch;
+use tokio::time::Instant;
+use tonic::codegen::BoxStream;
+use tonic::{Request, Response, Status, Streaming};
+
+use super::groups::{AnswerSlot, CommandGroup, group_for};
+use super::starts;
+use super::wire::{Wire, messages};
+use crate::api::access::{Admitted, Caller, Hidden};
+use crate::api::connections::{CommandPermit, Connection};
+use crate::api::{Context, deadline, failures};
+use crate::propose::{Decision, ProposeError, Refused};
+use crate::replica::AppliedCommands;
+
+/// Counts commands for their connection, and for their tenant.
+type Permits = (CommandPermit, Permit);
+
+/// A group whose commands are counted against the limits on commands under way.
+struct AdmittedGroup {
+    group: CommandGroup,
+    permit: Permits,
+}
+
+struct GroupOutcome {
+    slots: Vec<AnswerSlot>,
+    /// Dropped when the answers are sent.
+    _permit: Permits,
+    began: Instant,
+    /// Commands refused without a log entry.
+    refused: Vec<(AnswerSlot, Refused)>,
+    /// The result of the commands in `slots`. `None` if there are none.
+    answered: Option<Result<AppliedCommands, ProposeError>>,
+}
+
+struct Batch<W: Wire> {
+    cx: Arc<Context>,
+    connection: Connection,
+    admitted: Admitted,
+    /// `None` after the client ended its side, or after the node stopped reading.
+    incoming: Option<Streaming<Bytes>>,
+    stop: watch::Receiver<bool>,
+    under_way: FuturesUnordered<BoxFuture<'static, GroupOutcome>>,
+    /// Messages that the client has not taken yet.
+    ready: VecDeque<Bytes>,
+    unanswered: usize,
+    deadline: Option<Instant>,
+    /// The status that ends the stream after the last answer.
+    end: Option<Status>,
+    wire: PhantomData<fn() -> W>,
+}
+
+enum StreamStep {
+    Message(Result<Option<Bytes>, Status>),
+    Answered(GroupOutcome),
+    Stopping,
+    Ended,
+}
+
+/// Opens a stream for a caller.
+pub(crate) fn open<W: Wire>(
+    cx: &Arc<Context>,
+    request: Request<Streaming<Bytes>>,
+) -> Result<Response<BoxStream<Bytes>>, Status> {
+    // A stream without a deadline of its caller may stay open forever.
+    let given = request.metadata().contains_key("grpc-timeout");
+    let at = deadline::of_call(request.metadata(), cx.bounds.deadline)
+        .map_err(|error| Failure::from(error).to_status())?;
+    let unknown = || failures::node_failed("the call's connection or caller is not known").to_status();
+    let connection = request.extensions().get::<Connection>().cloned().ok_or_else(unknown)?;
+    let admitted = request.extensions().get::<Admitted>().cloned().ok_or_else(unknown)?;
+    let (cx, deadline) = (Arc::clone(cx), given.then_some(at));
+    Ok(Response::new(Box::pin(answers::<W>(cx, connection, admitted, request.into_inner(), deadline))))
+}
+
+/// The stream of answers. Ends after `incoming` has ended and every command has its answer.
+fn answers<W: Wire>(
+    cx: Arc<Context>,
+    connection: Connection,
+    admitted: Admitted,
+    incoming: Streaming<Bytes>,
+    deadline: Option<Instant>,
+) -> impl Stream<Item = Result<Bytes, Status>> + Send + 'static {
+    let open = OpenStream::new(&cx);
+    let batch = Batch::<W> {
+        stop: cx.stop.clone(),
+        cx,
+        connection,
+        admitted,
+        incoming: Some(incoming),
+        under_way: FuturesUnordered::new(),
+        ready: VecDeque::new(),
+        unanswered: 0,
+        deadline,
+        end: None,
+        wire: PhantomData,
+    };
+    unfold((batch, open), |(mut batch, open)| async move {
+        let response = batch.next().await?;
+        Some((response, (batch, open)))
+    })
+}
+
+impl<W: Wire> Batch<W> {
+    async fn next(&mut self) -> Option<Result<Bytes, Status>> {
+        loop {
+            if let Some(message) = self.ready.pop_front() {
+                return Some(Ok(message));
+            }
+            match self.step().await {
+                StreamStep::Message(Ok(Some(request))) => match self.take_in(&request) {
+                    Ok(refused) if refused.is_empty() => {}
+                    Ok(refused) => self.ready.extend(messages::<W>(refused)),
+                    Err(unreadable) => {
+                        self.incoming = None;
+                        self.end = Some(Failure::from(unreadable).to_status());
+                    }
+                },
+                StreamStep::Message(Ok(None)) => self.incoming = None,
+                StreamStep::Message(Err(status)) => {
+                    self.incoming = None;
+                    let known = failures::of_unreadable(&status, self.cx.bounds.message_bytes_max);
+                    self.end = known.map(|failure| failure.to_status());
+                }
+                StreamStep::Stopping => {
+                    self.incoming = None;
+                    self.end = Some(failures::shutting_down().to_status());
+                }
+                StreamStep::Answered(outcome) => self.respond(outcome),
+                StreamStep::Ended => return self.end.take().map(Err),
+            }
+        }
+    }
+
+    async fn step(&mut self) -> StreamStep {
+        let room = self.unanswered < self.cx.bounds.stream_commands_max;
+        let Some(incoming) = &mut self.incoming else {
+            return self.under_way.next().await.map_or(StreamStep::Ended, StreamStep::Answered);
+        };
+        tokio::select! {
+            biased;
+            Some(outcome) = self.under_way.next() => StreamStep::Answered(outcome),
+            message = incoming.message(), if room => StreamStep::Message(message),
+            _ = self.stop.wait_for(|stop| *stop) => StreamStep::Stopping,
+        }
+    }
+
+    /// Decodes a message and proposes its commands. Returns the answers to commands that are refused at once.
+    ///
+    /// # Errors
+    /// The message cannot be read. None of its commands is proposed.
+    fn take_in(&mut self, request: &Bytes) -> Result<Vec<Reply>, FieldError> {
+        let now = Instant::now();
+        let mut refused = Vec::new();
+        let mut groups: Vec<CommandGroup> = Vec::new();
+        let asked = W::read(request)?;
+        let (count, cost_max) = (asked.len(), self.cx.replica().entry_cost_max());
+        let lapsed = self.caller().and_then(|caller| self.cx.lapsed(caller));
+        if self.admitted.lacks_role {
+            // A stream may stay open for months. So it is counted as long as it is used, not only when it opens.
+            self.cx.metrics.access_unproven.inc();
+        }
+        for (place, asked) in asked.enumerate() {
+            let DecodedCommand { mut head, mut command } = asked?;
+            head.by = self.admitted.sender(head.by);
+            let checked = match &mut command {
+                _ if count > BATCH_COMMANDS_MAX => Err(too_many_commands(count).into()),
+                Ok(command) => self.check(command, lapsed.as_ref()),
+                Err(error) => Err(error.clone().into()),
+            };
+            match checked {
+                Ok(hidden) => {
+                    let bounds = &self.cx.bounds;
+                    let at = deadline::of_command(now, head.deadline_ms, bounds.deadline, self.deadline);
+                    let is_only_open = groups.iter().all(CommandGroup::is_full);
+                    let group = group_for(&mut groups, now, at, cost_max);
+                    if is_only_open {
+                        // This group usually gets the next commands too. With few sizes, the allocator uses the same memory again.
+                        let room = (count - place).next_power_of_two();
+                        group.commands.reserve_exact(room);
+                        group.slots.reserve_exact(room);
+                    }
+                    group.add(head, command?, hidden);
+                }
+                Err(failure) => {
+                    self.cx.metrics.count_failure(failure.reason);
+                    refused.push(failed(head.correlation, failure));
+                }
+            }
+        }
+        for group in groups.into_iter().flat_map(|group| group.split(&self.cx)) {
+            match self.take(group.slots.len()) {
+                Ok(permit) => {
+                    self.unanswered += group.slots.len();
+                    let admitted = AdmittedGroup { group, permit };
+                    self.under_way.push(propose(Arc::clone(&self.cx), admitted, now).boxed());
+                }
+                Err(failure) => self.refuse(group.slots, &failure, &mut refused),
+            }
+        }
+        Ok(refused)
+    }
+
+    fn take(&self, commands: usize) -> Result<Permits, Failure> {
+        let of_connection = self.connection.take(commands).map_err(Failure::overloaded)?;
+        Ok((of_connection, self.cx.shares.take_commands(self.caller().and_then(Caller::tenant), commands)?))
+    }
+
+    /// `None`: access is open.
+    fn caller(&self) -> Option<&Caller> {
+        self.admitted.caller.as_deref()
+    }
+
+    /// Checks what the caller may do. `lapsed`: why its credential is no longer valid.
+    fn check(&self, command: &mut Command, lapsed: Option<&Failure>) -> Result<Option<Hidden>, Failure> {
+        match (self.caller(), lapsed) {
+            (_, Some(failure)) => Err(failure.clone()),
+            (Some(caller), None) => caller.check(command, &self.cx),
+            (None, None) => Ok(None),
+        }
+    }
+
+    /// Writes the answers of `first`, and of all other groups that are ready.
+    fn respond(&mut self, first: GroupOutcome) {
+        let mut answers = Vec::with_capacity(first.slots.len().next_power_of_two());
+        self.answer(first, &mut answers);
+        while answers.len() < BATCH_COMMANDS_MAX
+            && let Some(Some(outcome)) = self.under_way.next().now_or_never()
+        {
+            self.answer(outcome, &mut answers);
+        }
+        self.ready.extend(messages::<W>(answers));
+    }
+
+    fn answer(&mut self, outcome: GroupOutcome, answers: &mut Vec<Reply>) {
+        let GroupOutcome { slots, began, refused, answered, _permit } = outcome;
+        self.unanswered -= slots.len() + refused.len();
+        let metrics = &self.cx.metrics;
+        for (slot, refused) in refused {
+            let answer = Answer::Refused(refused.refusal.clone());
+            metrics.count_answer(slot.kind, &answer);
+            let quota = slot.quota_lines(&self.cx, &answer);
+            answers.push(Reply { quota, ..failed(slot.correlation, self.cx.refused(&refused)) });
+        }
+        match answered {
+            None => {}
+            Some(Ok(AppliedCommands { first_revision, answers: decided, .. })) => {
+                metrics.answer_seconds.observe(began.elapsed().as_secs_f64());
+                let digest = slots.iter().any(|slot| slot.want_digest).then(|| self.cx.digest());
+                prefetch(&decided);
+                let mut decided = decided.into_iter().zip(first_revision..);
+                for slot in slots {
+                    let Some((mut answer, mut revision)) = decided.next() else { break };
+                    metrics.count_answer(slot.kind, &answer);
+                    if slot.is_started
+                        && let Some(started) = decided.next()
+                    {
+                        (answer, revision) = starts::merge((answer, revision), started, metrics);
+                    }
+                    if let Some(hidden) = slot.hidden {
+                        answer = hidden.restore(answer);
+                    }
+                    let quota = slot.quota_lines(&self.cx, &answer);
+                    let digest = digest.filter(|_| slot.want_digest);
+                    let outcome = Ok(fast::Decision { answer, revision, digest });
+                    answers.push(Reply {
+                        correlation: slot.correlation,
+                        detail: slot.detail,
+                        outcome,
+                        quota,
+                    });
+                }
+            }
+            Some(Err(error)) => self.refuse(slots, &failures::of_propose(error), answers),
+        }
+    }
+
+    fn refuse(&self, slots: Vec<AnswerSlot>, failure: &Failure, answers: &mut Vec<Reply>) {
+        for slot in slots {
+            self.cx.metrics.count_failed(slot.kind, failure.reason);
+            answers.push(failed(slot.correlation, failure.clone()));
+        }
+    }
+}
+
+/// Begins to load the receipts, which another thread has made, into the processor's cache.
+fn prefetch(answers: &[Answer]) {
+    for answer in answers {
+        if let Answer::Reservation(receipt) = answer {
+            prefetch_shared(receipt);
+        }
+    }
+}
+
+/// The answer to a command that the book did not decide.
+fn failed(correlation: u64, failure: Failure) -> Reply {
+    Reply { correlation, detail: Detail::Whole, outcome: Err(failure), quota: Vec::new() }
+}
+
+async fn propose(cx: Arc<Context>, admitted: AdmittedGroup, began: Instant) -> GroupOutcome {
+    let AdmittedGroup { group: CommandGroup { deadline: at, suspect, commands, mut slots, .. }, permit } =
+        admitted;
+    if !suspect {
+        let answered = Some(starts::propose(&cx, commands, &mut slots, at).await);
+        return GroupOutcome { slots, began, refused: Vec::new(), answered, _permit: permit };
+    }
+    let Decision { refused: found, proposed } = cx.node.decide(&commands, deadline::on_raft(at)).await;
+    let mut slots: Vec<Option<AnswerSlot>> = slots.into_iter().map(Some).collect();
+    let mut take = |place: usize| slots.get_mut(place).and_then(Option::take);
+    let refused = found.into_iter().filter_map(|(place, refused)| Some((take(place)?, refused))).collect();
+    let slots = slots.into_iter().flatten().collect();
+    GroupOutcome { slots, began, refused, answered: proposed, _permit: permit }
+}
+
+fn too_many_commands(count: usize) -> FieldError {
+    FieldError::new("commands", format!("are {count}; one message may have at most {BATCH_COMMANDS_MAX}"))
+}
+
+/// Counts the stream as open until it is dropped.
+struct OpenStream(prometheus_client::metrics::gauge::Gauge);
+
+impl OpenStream {
+    fn new(cx: &Context) -> Self {
+        let gauge = cx.metrics.streams.clone();
+        gauge.inc();
+        OpenStream(gauge)
+    }
+}
+
+impl Drop for OpenStream {
+    fn drop(&mut self) {
+        self.0.dec();
+    }
+}

@@ -1,0 +1,164 @@
+//! Commands of one message that are proposed together: their deadlines are near each other, and they fit into one log entry.
+
+use std::time::Duration;
+
+use holdfast_ledger::ids::OperationId;
+use holdfast_ledger::{Answer, Command};
+use holdfast_proto::fast::{Detail, Head};
+use holdfast_proto::v1;
+use tokio::time::Instant;
+
+use super::quota_lines::QuotaWanted;
+use crate::api::Context;
+use crate::api::access::Hidden;
+use crate::limits::DEADLINE_GROUP_FRACTION;
+use crate::metrics::Kind;
+
+/// Where the answer to one command goes.
+pub(super) struct AnswerSlot {
+    pub(super) correlation: u64,
+    pub(crate) kind: Kind,
+    pub(super) detail: Detail,
+    pub(super) want_digest: bool,
+    quota: Option<QuotaWanted>,
+    /// For a reserve: the operation to start it with, until [`starts`](super::starts) has decided about it.
+    pub(crate) start: Option<OperationId>,
+    /// Whether the start is the next command in the log entry.
+    pub(super) is_started: bool,
+    /// Set if the command has another id than the caller has named.
+    pub(crate) hidden: Option<Hidden>,
+}
+
+pub(super) struct CommandGroup {
+    pub(crate) deadline: Instant,
+    /// The applied book may refuse these commands without a log entry, so the node reads it first.
+    pub(super) suspect: bool,
+    pub(crate) commands: Vec<Command>,
+    pub(super) slots: Vec<AnswerSlot>,
+    /// The [`Command::cost`] that further commands may have together.
+    room: usize,
+}
+
+impl AnswerSlot {
+    /// The quota lines that the caller asked for, after the book's answer.
+    pub(crate) fn quota_lines(&self, cx: &Context, answer: &Answer) -> Vec<v1::QuotaLine> {
+        self.quota.as_ref().map_or(Vec::new(), |wanted| wanted.lines(cx, answer))
+    }
+}
+
+impl CommandGroup {
+    fn new(deadline: Instant, suspect: bool, room: usize) -> Self {
+        CommandGroup { deadline, suspect, commands: Vec::new(), slots: Vec::new(), room }
+    }
+
+    /// Whether later commands must go into another group.
+    pub(super) fn is_full(&self) -> bool {
+        self.room == 0
+    }
+
+    pub(crate) fn add(&mut self, head: Head, command: Command, hidden: Option<Hidden>) {
+        let Head { correlation, deadline_ms: _, want, start, by } = head;
+        self.slots.push(AnswerSlot {
+            correlation,
+            kind: Kind::of(&command),
+            detail: Detail::of(want, &command),
+            want_digest: want.digest,
+            quota: want.quota.then(|| QuotaWanted::after(&command)),
+            start,
+            is_started: false,
+            hidden,
+        });
+        self.room = self.room.saturating_sub(command.cost());
+        self.commands.push(command.sent_by(by.as_ref()));
+    }
+
+    /// Separates the commands that the applied book may refuse, so that the others need not wait for that check.
+    pub(crate) fn split(self, cx: &Context) -> impl Iterator<Item = CommandGroup> + use<> {
+        let places = cx.node.suspects(&self.commands);
+        let (deadline, none) = (self.deadline, places.is_empty());
+        let (mut others, mut suspects) =
+            (CommandGroup::new(deadline, false, 0), CommandGroup::new(deadline, true, 0));
+        if none {
+            others = self;
+        } else {
+            for (place, (command, slot)) in self.commands.into_iter().zip(self.slots).enumerate() {
+                let group = if places.binary_search(&place).is_ok() { &mut suspects } else { &mut others };
+                group.commands.push(command);
+                group.slots.push(slot);
+            }
+        }
+        [others, suspects].into_iter().filter(|group| !group.commands.is_empty())
+    }
+}
+
+/// The group for a command with the deadline `at`. The deadline of a group is that of its earliest command. A group is full
+/// when its commands cost `cost_max`.
+pub(super) fn group_for(
+    groups: &mut Vec<CommandGroup>,
+    now: Instant,
+    at: Instant,
+    cost_max: usize,
+) -> &mut CommandGroup {
+    let left = |at: Instant| at.saturating_duration_since(now);
+    let near = |group: &CommandGroup| {
+        let (shorter, longer) = (left(group.deadline.min(at)), left(group.deadline.max(at)));
+        longer - shorter <= shorter / DEADLINE_GROUP_FRACTION + Duration::from_millis(1)
+    };
+    let found = groups.iter().position(|group| !group.is_full() && (group.deadline == at || near(group)));
+    let index = found.unwrap_or_else(|| {
+        groups.push(CommandGroup::new(at, false, cost_max));
+        groups.len() - 1
+    });
+    let group = &mut groups[index];
+    group.deadline = group.deadline.min(at);
+    group
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_ledger::ReservationId;
+    use holdfast_ledger::command::{Release, Start};
+
+    use super::*;
+
+    const COST_MAX: usize = 100;
+
+    #[test]
+    fn near_deadlines_go_together_under_the_earliest() {
+        let now = Instant::now();
+        let ms = |ms| now + Duration::from_millis(ms);
+        let mut groups = Vec::new();
+        for at in [100, 101, 99, 5_000, 5_100, 20] {
+            group_for(&mut groups, now, ms(at), COST_MAX);
+        }
+        let deadlines: Vec<_> = groups.iter().map(|group| group.deadline).collect();
+        assert_eq!(deadlines, [ms(99), ms(5_000), ms(20)]);
+    }
+
+    #[test]
+    fn a_large_message_fills_one_group_after_the_other() {
+        let (now, mut groups) = (Instant::now(), Vec::new());
+        let id = ReservationId(1);
+        let start = Command::Start(Start { id, operation: "op".parse().expect("an id") });
+        let pairs = std::iter::repeat_n([start, Command::Release(Release { id })], COST_MAX + 1);
+        for command in pairs.flatten() {
+            group_for(&mut groups, now, now, COST_MAX).add(Head::default(), command, None);
+        }
+        let sizes: Vec<_> = groups.iter().map(|group| group.commands.len()).collect();
+        assert_eq!(sizes, [2 * COST_MAX, 2]);
+    }
+
+    #[test]
+    fn a_group_never_drifts_past_its_commands_deadlines() {
+        let now = Instant::now();
+        let mut groups = Vec::new();
+        // A long chain of slightly later deadlines must not pull the last one into the first group.
+        for left in 100..400_u64 {
+            let at = now + Duration::from_millis(left);
+            let group = group_for(&mut groups, now, at, COST_MAX);
+            assert!(group.deadline <= at);
+            assert!(at - group.deadline <= Duration::from_millis(left / 8 + 2));
+        }
+        assert!(groups.len() > 5, "{}", groups.len());
+    }
+}

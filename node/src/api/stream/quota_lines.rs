@@ -1,0 +1,38 @@
+//! Quota lines in answers of the batched stream. Gateways use them to report the remaining quota with every response.
+
+use holdfast_ledger::command::Request;
+use holdfast_ledger::{Answer, Command};
+use holdfast_proto::v1;
+
+use crate::api::{Context, pages};
+use crate::limits::ANSWER_QUOTA_BYTES_MAX;
+
+/// A request for quota lines.
+pub(super) struct QuotaWanted {
+    /// The request of a reserve. For other commands the reservation's receipt says which lines are meant.
+    request: Option<Box<Request>>,
+}
+
+impl QuotaWanted {
+    /// A request for the lines after `command`.
+    pub(crate) fn after(command: &Command) -> QuotaWanted {
+        let request = match command {
+            Command::Reserve(reserve) => Some(Box::new(reserve.request.clone())),
+            _ => None,
+        };
+        QuotaWanted { request }
+    }
+
+    /// The lines after the command was decided. Empty if the tenant is not known.
+    pub(crate) fn lines(&self, cx: &Context, answer: &Answer) -> Vec<v1::QuotaLine> {
+        let now_ms = cx.now_ms();
+        let lines = match (self.request.as_deref(), answer) {
+            (Some(request), _) => cx.replica().read(|book| book.quota_of_request(request, now_ms)),
+            (None, Answer::Reservation(receipt)) => {
+                cx.replica().read(|book| book.quota_of_hold(&receipt.hold, now_ms))
+            }
+            (None, _) => return Vec::new(),
+        };
+        pages::first(lines.iter().map(v1::QuotaLine::from), usize::MAX, ANSWER_QUOTA_BYTES_MAX).0
+    }
+}

@@ -1,0 +1,79 @@
+//! Reserves that also start their reservation. The start follows its reserve in the same log entry, and the caller gets one answer.
+//!
+//! A start names only an id. If its reserve is refused because the id belongs to another request, the start would change the
+//! reservation of that request. So the leader proposes both together only if the id is new.
+
+use holdfast_ledger::command::Start;
+use holdfast_ledger::{Answer, Command, ReservationId};
+use tokio::time::Instant;
+
+use super::groups::AnswerSlot;
+use crate::api::{Context, deadline};
+use crate::metrics::{Kind, Metrics};
+use crate::propose::ProposeError;
+use crate::raft::limits::ENTRY_COMMANDS_MAX;
+use crate::replica::AppliedCommands;
+
+/// Proposes the commands of a group, with the starts that its reserves ask for. If an id may be in use, or if there is no room for
+/// the starts, proposes the commands alone. Then the callers see the state RESERVED and start their reservations themselves.
+pub(crate) async fn propose(
+    cx: &Context,
+    commands: Vec<Command>,
+    slots: &mut [AnswerSlot],
+    at: Instant,
+) -> Result<AppliedCommands, ProposeError> {
+    if slots.iter().all(|slot| slot.start.is_none()) {
+        return cx.node.propose(&commands, deadline::on_raft(at)).await;
+    }
+    let (commands, new_ids) = add(commands, slots);
+    match cx.node.propose_new(&commands, new_ids, deadline::on_raft(at)).await {
+        Err(ProposeError::NotNew | ProposeError::Overloaded) => {}
+        outcome => return outcome,
+    }
+    let commands = remove(commands, slots);
+    cx.node.propose(&commands, deadline::on_raft(at)).await
+}
+
+/// Adds the starts, as many as fit into one log entry. Also returns the ids of their reserves.
+fn add(commands: Vec<Command>, slots: &mut [AnswerSlot]) -> (Vec<Command>, Vec<ReservationId>) {
+    let mut room = ENTRY_COMMANDS_MAX.saturating_sub(commands.len());
+    let (mut all, mut new_ids) = (Vec::with_capacity(commands.len() * 2), Vec::new());
+    for (command, slot) in commands.into_iter().zip(slots) {
+        let id = command.reservation();
+        all.push(command);
+        if room > 0
+            && let (Some(id), Some(operation)) = (id, slot.start.take())
+        {
+            all.push(Command::Start(Start { id, operation }));
+            new_ids.push(id);
+            slot.is_started = true;
+            room -= 1;
+        }
+    }
+    (all, new_ids)
+}
+
+/// Removes the starts that [`add`] has added.
+fn remove(all: Vec<Command>, slots: &mut [AnswerSlot]) -> Vec<Command> {
+    let mut all = all.into_iter();
+    let mut commands = Vec::with_capacity(slots.len());
+    for slot in slots {
+        commands.extend(all.next());
+        if std::mem::take(&mut slot.is_started) {
+            drop(all.next());
+        }
+    }
+    commands
+}
+
+/// The answer for a reserve and its start, with the revision.
+pub(super) fn merge(reserved: (Answer, u64), started: (Answer, u64), metrics: &Metrics) -> (Answer, u64) {
+    if !matches!(reserved.0, Answer::Reservation(_)) {
+        return reserved;
+    }
+    metrics.count_answer(Kind::START, &started.0);
+    match started.0 {
+        Answer::Reservation(_) => started,
+        _ => reserved,
+    }
+}

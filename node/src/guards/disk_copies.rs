@@ -1,0 +1,369 @@
+//! Tells two processes apart that run with copies of one disk, for example after somebody has copied a virtual machine.
+//!
+//! Each process picks a random number at its start, called its *run*. All its messages to other members contain the run. An
+//! answer proves that a process is alive. Suppose that this node sees one run of a member and then sends a request. If another
+//! run of that member answers, the run that did not answer is refused:
+//!
+//! - If the one that answers was seen first, the other one is a *copy*. It may never take part, all members hear of it, and it stops
+//!   when it hears of it itself.
+//! - Otherwise the earlier one has usually ended, and its last messages were late. Only its calls are refused.
+//!
+//! A process that runs alone is never refused. If the refused process still runs, both processes were running when the request
+//! was sent.
+//!
+//! *Not promised*: two copies can both vote and acknowledge until a member has seen both. A copy that includes the memory of a
+//! running process has the same run, so nobody notices it.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use holdfast_proto::v1;
+use openraft_rt::{AsyncRuntime, Instant};
+use parking_lot::{Mutex, MutexGuard};
+use rand::RngExt;
+
+use crate::raft::handle::NodeHandle;
+use crate::raft::limits::{COPY_REPORTED, RUN_RECENT, RUNS_REMEMBERED};
+use crate::raft::types::NodeId;
+
+/// The runs of the members that this node has seen.
+pub(crate) struct Runs<R: AsyncRuntime> {
+    me: NodeId,
+    /// The run of this process.
+    own: u64,
+    members: Mutex<BTreeMap<NodeId, SeenRuns<R::Instant>>>,
+}
+
+/// The runs of one member.
+struct SeenRuns<I>(Vec<Run<I>>);
+
+struct Run<I> {
+    id: u64,
+    first_seen: I,
+    last_seen: I,
+    /// When this node asked the last question that the run has answered.
+    asked: Option<I>,
+    is_copy: bool,
+    /// Set when this run was detected as a copy: the time until which this node reports it.
+    reported_until: Option<I>,
+}
+
+impl<R: AsyncRuntime> Runs<R> {
+    /// Draws the run of this process, which is node `me`.
+    pub(crate) fn new(me: NodeId) -> Self {
+        Runs { me, own: R::thread_rng().random::<u64>().max(1), members: Mutex::default() }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, SeenRuns<R::Instant>>> {
+        self.members.lock()
+    }
+
+    /// The run of this process.
+    pub(crate) fn own(&self) -> u64 {
+        self.own
+    }
+
+    /// Notes a call of a member. `run` is 0 if the member has an earlier release, which sends no run.
+    ///
+    /// # Errors
+    /// Another process runs with the member's disk, or the caller has ended. The text says what to do.
+    pub(crate) fn called(&self, member: NodeId, run: u64) -> Result<(), String> {
+        self.note(member, run, |seen, now| {
+            // This process lives, and no node calls itself.
+            seen.see(run, now).is_copy |= member == self.me;
+            seen.may_call(run)
+        })
+    }
+
+    /// Notes an answer of a member. `asked` is the time of the question; `None`: it is not known.
+    ///
+    /// # Errors
+    /// The member answers from a copy of its disk.
+    pub(crate) fn answered(&self, member: NodeId, run: u64, asked: Option<R::Instant>) -> Result<(), String> {
+        self.note(member, run, |seen, now| seen.answer(run, asked, now))
+    }
+
+    fn note(
+        &self,
+        member: NodeId,
+        run: u64,
+        may_take_part: impl FnOnce(&mut SeenRuns<R::Instant>, R::Instant) -> bool,
+    ) -> Result<(), String> {
+        if run == 0 || run == self.own {
+            return Ok(());
+        }
+        let now = R::Instant::now();
+        let mut members = self.lock();
+        let seen = members.entry(member).or_insert_with(|| SeenRuns(Vec::new()));
+        if may_take_part(seen, now) {
+            return Ok(());
+        }
+        if seen.report(run, now, now + COPY_REPORTED) {
+            tracing::warn!(member, "{}", problem(member));
+        }
+        Err(refusal(member))
+    }
+
+    /// Notes the copies that another member reports. Returns the members with a copy that this node did not know.
+    ///
+    /// # Errors
+    /// This process runs with a copy, and must stop.
+    pub(crate) fn told(&self, copies: &[v1::DiskCopy]) -> Result<Vec<NodeId>, String> {
+        let mut new = Vec::new();
+        for copy in copies {
+            let member = copy.node_id;
+            if copy.run == self.own {
+                return Err(refusal(member));
+            }
+            let now = R::Instant::now();
+            let mut members = self.lock();
+            let seen = members.entry(member).or_insert_with(|| SeenRuns(Vec::new()));
+            let known = seen.see(copy.run, now);
+            if !known.is_copy {
+                known.is_copy = true;
+                new.push(member);
+            }
+            let left = Duration::from_millis(copy.left_ms).min(COPY_REPORTED);
+            if seen.report(copy.run, now, now + left) {
+                tracing::warn!(member, "{}", problem(member));
+            }
+        }
+        Ok(new)
+    }
+
+    /// The copies that this node reports, for the other members.
+    pub(crate) fn copies(&self) -> Vec<v1::DiskCopy> {
+        let now = R::Instant::now();
+        let members = self.lock();
+        let mut copies = Vec::new();
+        for (member, seen) in members.iter() {
+            copies.extend(seen.reported(now).map(|(run, left)| v1::DiskCopy {
+                node_id: *member,
+                run,
+                left_ms: left.as_millis() as u64,
+            }));
+        }
+        copies
+    }
+
+    /// The text of [`NodeHandle::copied_disks`].
+    fn problems(&self) -> Vec<String> {
+        let now = R::Instant::now();
+        let members = self.lock();
+        let copied = members.iter().filter(|(_, seen)| seen.reported(now).next().is_some());
+        copied.map(|(member, _)| problem(*member)).collect()
+    }
+
+    /// Members of which several processes were seen lately. This node has to ask which one answers.
+    pub(crate) fn in_doubt(&self) -> Vec<NodeId> {
+        let now = R::Instant::now();
+        let members = self.lock();
+        members.iter().filter(|(_, seen)| seen.is_in_doubt(now)).map(|(member, _)| *member).collect()
+    }
+}
+
+impl<I: Instant> SeenRuns<I> {
+    /// Records that a run was seen.
+    fn see(&mut self, id: u64, now: I) -> &mut Run<I> {
+        let runs = &mut self.0;
+        let known = runs.iter().position(|run| run.id == id);
+        let at = known.unwrap_or_else(|| {
+            if runs.len() >= RUNS_REMEMBERED {
+                let oldest = runs.iter().enumerate().min_by_key(|(_, run)| run.last_seen);
+                let oldest = oldest.map_or(0, |(at, _)| at);
+                runs.remove(oldest);
+            }
+            let new = Run {
+                id,
+                first_seen: now,
+                last_seen: now,
+                asked: None,
+                is_copy: false,
+                reported_until: None,
+            };
+            runs.push(new);
+            runs.len() - 1
+        });
+        runs[at].last_seen = now;
+        &mut runs[at]
+    }
+
+    /// Whether a run that was seen may call.
+    fn may_call(&self, id: u64) -> bool {
+        self.0.iter().any(|run| run.id == id && !run.is_copy && !self.is_replaced(run))
+    }
+
+    /// Whether another run answered a request that was sent after `run` had been seen.
+    fn is_replaced(&self, run: &Run<I>) -> bool {
+        let mut others = self.0.iter().filter(|other| other.id != run.id && !other.is_copy);
+        others.any(|other| other.asked > Some(run.first_seen))
+    }
+
+    /// Notes an answer. Returns whether it counts.
+    fn answer(&mut self, id: u64, asked: Option<I>, now: I) -> bool {
+        let run = self.see(id, now);
+        if run.is_copy {
+            return false;
+        }
+        run.asked = run.asked.max(asked);
+        let first_seen = run.first_seen;
+        for later in self.0.iter_mut().filter(|other| other.first_seen > first_seen) {
+            later.is_copy |= Some(later.first_seen) < asked;
+        }
+        true
+    }
+
+    /// Reports a run until `until`, if it is a copy. Returns whether the member had no reported copy before.
+    fn report(&mut self, id: u64, now: I, until: I) -> bool {
+        let is_first = self.reported(now).next().is_none();
+        let Some(copy) = self.0.iter_mut().find(|run| run.id == id && run.is_copy) else { return false };
+        copy.reported_until = copy.reported_until.max(Some(until));
+        is_first
+    }
+
+    /// The reported copies, and how much longer each is reported.
+    fn reported(&self, now: I) -> impl Iterator<Item = (u64, Duration)> {
+        self.0.iter().filter_map(move |run| {
+            let until = run.reported_until.filter(|until| *until > now)?;
+            Some((run.id, until.saturating_duration_since(now)))
+        })
+    }
+
+    fn is_in_doubt(&self, now: I) -> bool {
+        let recent = self.0.iter().filter(|run| run.last_seen + RUN_RECENT > now);
+        recent.filter(|run| !run.is_copy && !self.is_replaced(run)).count() > 1
+    }
+}
+
+impl<R: AsyncRuntime> NodeHandle<R> {
+    /// What an operator has to do about processes that run with a copy of a member's disk. One sentence for each such member.
+    pub fn copied_disks(&self) -> Vec<String> {
+        self.inner.shared.runs.problems()
+    }
+}
+
+/// The message that other processes report about a copy.
+fn problem(member: NodeId) -> String {
+    format!(
+        "a second process runs with a copy of the disk of node {member}, and the members refuse it. Stop that process \
+         (docs/operate/runbook.md)"
+    )
+}
+
+/// The error message for a refused process.
+fn refusal(member: NodeId) -> String {
+    format!(
+        "another process runs with the disk of node {member}, and the cluster goes on with that one. Somebody has \
+         probably copied a virtual machine or a data directory. Let only one of the two run. To use this machine, too, \
+         delete its data directory and join the cluster under a new id"
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use openraft_rt_sim::{SimInstant, SimRuntime};
+
+    use super::*;
+
+    /// Returns an instant later than all earlier ones.
+    async fn later() -> SimInstant {
+        SimRuntime::sleep(Duration::from_millis(1)).await;
+        SimInstant::now()
+    }
+
+    /// Node 3, with the run `run`, answers a request that is sent now.
+    async fn answers(runs: &Runs<SimRuntime>, run: u64) -> Result<(), String> {
+        let asked = later().await;
+        later().await;
+        runs.answered(3, run, Some(asked))
+    }
+
+    #[test]
+    fn after_a_restart_only_late_messages_are_refused() {
+        SimRuntime::with_seed(1).block_on(async {
+            let runs = Runs::<SimRuntime>::new(1);
+            let asked = later().await;
+            for run in [10, 20] {
+                later().await;
+                assert_eq!(runs.called(3, run), Ok(()));
+            }
+            assert_eq!(runs.in_doubt(), [3]);
+            // The answer of the ended process arrives after a long delay.
+            assert_eq!(runs.answered(3, 10, Some(asked)), Ok(()));
+            assert_eq!(answers(&runs, 20).await, Ok(()));
+            assert!(runs.called(3, 10).is_err());
+            assert_eq!(runs.called(3, 20), Ok(()));
+            assert_eq!((runs.in_doubt().len(), runs.problems().len()), (0, 0));
+        });
+    }
+
+    /// This node has started a moment ago, so it sees the new process first, and then late messages of the one before.
+    #[test]
+    fn a_process_that_runs_alone_takes_part_whatever_was_seen_first() {
+        SimRuntime::with_seed(1).block_on(async {
+            let runs = Runs::<SimRuntime>::new(1);
+            for run in [20, 10] {
+                later().await;
+                assert_eq!(runs.called(3, run), Ok(()));
+            }
+            assert_eq!(answers(&runs, 20).await, Ok(()));
+            assert!(runs.called(3, 10).is_err());
+            assert_eq!((runs.called(3, 20), answers(&runs, 20).await), (Ok(()), Ok(())));
+        });
+    }
+
+    #[test]
+    fn a_copy_is_refused_reported_and_told_to_stop() {
+        SimRuntime::with_seed(1).block_on(async {
+            let runs = Runs::<SimRuntime>::new(1);
+            for run in [10, 20] {
+                later().await;
+                assert_eq!(runs.called(3, run), Ok(()));
+            }
+            assert_eq!(answers(&runs, 10).await, Ok(()));
+            assert!(runs.problems().is_empty(), "it may have ended");
+            assert!(runs.called(3, 20).is_err() && answers(&runs, 20).await.is_err());
+            assert_eq!(runs.called(3, 10), Ok(()));
+            assert!(runs.problems()[0].contains("node 3"));
+
+            let (other, copy) = (Runs::<SimRuntime>::new(2), Runs { own: 20, ..Runs::<SimRuntime>::new(3) });
+            assert_eq!((other.told(&runs.copies()), other.told(&runs.copies())), (Ok(vec![3]), Ok(vec![])));
+            assert!(other.called(3, 20).is_err() && copy.told(&runs.copies()).is_err());
+
+            SimRuntime::sleep(COPY_REPORTED).await;
+            assert!(runs.problems().is_empty() && other.copies().is_empty());
+        });
+    }
+
+    #[test]
+    fn a_node_refuses_a_copy_of_its_own_disk() {
+        SimRuntime::with_seed(1).block_on(async {
+            let runs = Runs::<SimRuntime>::new(3);
+            assert_eq!(runs.called(3, runs.own()), Ok(()));
+            assert!(runs.called(3, 20).is_err());
+            assert_eq!(runs.problems().len(), 1);
+        });
+    }
+
+    #[test]
+    fn members_of_an_earlier_release_are_not_told_apart() {
+        SimRuntime::with_seed(1).block_on(async {
+            let runs = Runs::<SimRuntime>::new(1);
+            assert_eq!((runs.called(3, 10), answers(&runs, 10).await), (Ok(()), Ok(())));
+            assert_eq!((runs.called(3, 0), answers(&runs, 0).await), (Ok(()), Ok(())));
+        });
+    }
+
+    #[test]
+    fn the_runs_seen_last_are_remembered() {
+        SimRuntime::with_seed(1).block_on(async {
+            let runs = Runs::<SimRuntime>::new(1);
+            for run in 1..=100 {
+                assert_eq!(answers(&runs, 1_000).await, Ok(()));
+                assert_eq!(runs.called(3, run), Ok(()));
+            }
+            assert_eq!(runs.lock()[&3].0.len(), RUNS_REMEMBERED);
+            assert!(runs.called(3, 99).is_err());
+        });
+    }
+}

@@ -1,0 +1,366 @@
+//! Operators' changes of the membership: adding, promoting, removing and replacing members.
+//!
+//! Each call checks the requested change, stores it, and answers. The leader then completes the change ([`reconciler`]). A
+//! repeated call does nothing twice and reports the progress.
+
+pub(crate) mod bootstrap;
+pub(crate) mod newcomer;
+pub(crate) mod reconciler;
+
+use holdfast_ledger::limits::RETIRED_MEMBERS_MAX;
+use holdfast_ledger::member::RetiredMember;
+use holdfast_ledger::rules::{MEMBER_CHANGES, Need};
+use holdfast_ledger::{Answer, Command, Refusal};
+use openraft_rt::{AsyncRuntime, Instant};
+
+use crate::peers::transport::Transport;
+use crate::propose::{LeaderAt, ProposeError, Refused};
+use crate::raft::handle::NodeHandle;
+use crate::raft::limits::{CHANGE_DEADLINE, CHANGE_POLL, CLOCK_SAMPLE_HEARTBEATS, RULES_WAIT};
+use crate::raft::members::Change;
+use crate::raft::reads::ReadError;
+use crate::raft::types::{Member, NodeId};
+use newcomer::NewMember;
+use reconciler::{Seat, Seats};
+
+/// Why a change of the membership failed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum MembershipError {
+    /// This node does not lead.
+    #[error("this node does not lead")]
+    NotLeader(Option<LeaderAt>),
+    /// No node answers at the new member's address.
+    #[error("{0}")]
+    Unreachable(String),
+    /// Another node answers there, or its id or disk cannot be used.
+    #[error("{0}")]
+    WrongIdentity(String),
+    /// The cluster has no such member.
+    #[error("{0}")]
+    NotFound(String),
+    /// The state of the members does not allow the change.
+    #[error("{0}")]
+    Refused(String),
+    /// The ledger did not take part in the change.
+    #[error(transparent)]
+    Propose(#[from] ProposeError),
+}
+
+/// The progress of a membership change.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MemberChange {
+    /// The member that was added, promoted or removed, and whether it votes. `None`: it was removed before.
+    pub member: Option<(Member, bool)>,
+    /// Whether the call has changed something.
+    pub changed: bool,
+    /// Whether the change is complete.
+    pub done: bool,
+    /// Log entries that the new member lacks, if that is known.
+    pub lag: Option<u64>,
+}
+
+/// The name, in messages, of the feature that needs a later rules version.
+const REMOVAL: &str = "the removal of a member";
+const REPLACEMENT: &str = "the replacement of a member";
+const LEARNER: &str = "a member that stays a learner";
+
+impl<R: AsyncRuntime> NodeHandle<R> {
+    /// Adds a member, which gets its vote when it has caught up. First asks it for its disk id.
+    pub async fn add_member(
+        &self,
+        transport: &dyn Transport,
+        node_id: NodeId,
+        peer_address: &str,
+    ) -> Result<(), MembershipError> {
+        let new = NewMember { node_id, peer_address, stays_learner: false };
+        self.admit_member(transport, new, R::Instant::now() + CHANGE_DEADLINE).await.map(drop)
+    }
+
+    /// Gives a member a vote after it has caught up.
+    pub async fn promote_member(&self, node_id: NodeId) -> Result<(), MembershipError> {
+        let give_up = R::Instant::now() + CHANGE_DEADLINE;
+        loop {
+            match self.grant_vote(node_id, give_up).await {
+                Err(MembershipError::Refused(_)) if R::Instant::now() < give_up => {
+                    R::sleep(CHANGE_POLL).await
+                }
+                other => return other.map(drop),
+            }
+        }
+    }
+
+    /// Adds a member, or reports the progress if it was already added.
+    ///
+    /// # Errors
+    /// Another node answers at its address, or its id or disk was used before. Nothing has changed then.
+    pub async fn admit_member(
+        &self,
+        transport: &dyn Transport,
+        new: NewMember<'_>,
+        deadline: R::Instant,
+    ) -> Result<MemberChange, MembershipError> {
+        self.lead(deadline).await?;
+        if self.seats().get(new.node_id).is_some() {
+            self.check_known(transport, new, deadline).await?;
+            return Ok(self.progress(new.node_id, false));
+        }
+        if new.stays_learner {
+            self.check_rules(LEARNER, deadline).await?;
+        }
+        let member = self.ask_new(transport, new, deadline).await?;
+        self.add(new.node_id, Member { stays_learner: new.stays_learner, ..member }, deadline).await
+    }
+
+    /// Gives a learner a vote.
+    ///
+    /// # Errors
+    /// The learner lacks log entries, or does not answer.
+    pub async fn grant_vote(
+        &self,
+        node_id: NodeId,
+        deadline: R::Instant,
+    ) -> Result<MemberChange, MembershipError> {
+        self.lead(deadline).await?;
+        if self.seats().get(node_id).is_none() {
+            return Err(self.no_member(node_id));
+        }
+        self.check(deadline, |seats| check_promotion(seats.get(node_id))).await?;
+        let promote = |seats: &Seats| -> Option<Change> {
+            let is_learner = seats.get(node_id).is_some_and(|seat| !seat.is_voter);
+            is_learner.then(|| Change::AddVoter(node_id))
+        };
+        let changed = self.change_members(deadline, promote).await?;
+        Ok(self.progress(node_id, changed))
+    }
+
+    /// Removes a member permanently. `force` removes it even if the rules version in force cannot record the removal. The
+    /// member's id must then never be used again.
+    ///
+    /// # Errors
+    /// The other voters would not form a quorum without the member. If this node is the member, it hands leadership over and
+    /// names the new leader, which removes it.
+    pub async fn remove_member(
+        &self,
+        node_id: NodeId,
+        force: bool,
+        deadline: R::Instant,
+    ) -> Result<MemberChange, MembershipError> {
+        let began = R::Instant::now();
+        let answer_by = began + deadline.saturating_duration_since(began) * 3 / 4;
+        self.lead(deadline).await?;
+        let seats = self.seats();
+        let Some(seat) = seats.get(node_id) else {
+            return match self.removed(node_id) {
+                Some(_) => Ok(MemberChange { member: None, changed: false, done: true, lag: None }),
+                None => Err(self.no_member(node_id)),
+            };
+        };
+        let is_remembered = match self.check_rules(REMOVAL, deadline).await {
+            Err(MembershipError::Propose(ProposeError::Refused(_))) if force => false,
+            checked => checked.map(|()| true)?,
+        };
+        if !seat.is_retired {
+            self.check(deadline, |seats| seats.check_removal(node_id)).await?;
+        }
+        if node_id == seats.me {
+            return Err(self.step_aside(answer_by).await);
+        }
+        if !is_remembered {
+            self.change_members(deadline, |seats| seats.get(node_id).map(Seat::removal)).await?;
+        } else if !seat.is_retired {
+            self.retire(seat, deadline).await?;
+        }
+        while self.seats().get(node_id).is_some() && R::Instant::now() < answer_by {
+            R::sleep(CHANGE_POLL).await;
+        }
+        let done = self.seats().get(node_id).is_none();
+        let member = Some((seat.member.clone(), seat.is_voter));
+        Ok(MemberChange { member, changed: !seat.is_retired, done, lag: None })
+    }
+
+    /// Adds a member. When it votes, the leader removes the member `old`.
+    ///
+    /// # Errors
+    /// As [`NodeHandle::admit_member`].
+    pub async fn replace_member(
+        &self,
+        transport: &dyn Transport,
+        old: NodeId,
+        new: NewMember<'_>,
+        deadline: R::Instant,
+    ) -> Result<MemberChange, MembershipError> {
+        self.lead(deadline).await?;
+        let seats = self.seats();
+        let known = seats.get(new.node_id);
+        let is_replacement = known.is_some_and(|seat| seat.member.replaces == Some(old));
+        if is_replacement {
+            return Ok(self.progress(new.node_id, false));
+        }
+        if seats.get(old).is_none() {
+            return Err(self.no_member(old));
+        }
+        self.check_rules(REPLACEMENT, deadline).await?;
+        if self.replica().read(|book| book.retired_members().count()) >= RETIRED_MEMBERS_MAX {
+            let why = format!("the cluster already remembers {RETIRED_MEMBERS_MAX} removed members");
+            return Err(MembershipError::Refused(why));
+        }
+        if known.is_none() {
+            let member = self.ask_new(transport, new, deadline).await?;
+            return self.add(new.node_id, Member { replaces: Some(old), ..member }, deadline).await;
+        }
+        self.check_known(transport, new, deadline).await?;
+        let mark = |seats: &Seats| -> Option<Change> {
+            let known = seats.get(new.node_id)?.member.clone();
+            let marked = Member { replaces: Some(old), stays_learner: false, ..known };
+            Some(Change::SetMember(new.node_id, marked))
+        };
+        let changed = self.change_members(deadline, mark).await?;
+        Ok(self.progress(new.node_id, changed))
+    }
+
+    /// Waits until a quorum has confirmed that this node leads, and its book has every removed member.
+    async fn lead(&self, deadline: R::Instant) -> Result<(), MembershipError> {
+        self.read_barrier(deadline).await.map_err(|error| match error {
+            ReadError::NotLeader(leader) => MembershipError::NotLeader(leader),
+            error => ProposeError::from(error).into(),
+        })
+    }
+
+    fn removed(&self, node_id: NodeId) -> Option<RetiredMember> {
+        self.replica().read(|book| book.retired_members().find(|removed| removed.node_id == node_id).copied())
+    }
+
+    fn no_member(&self, node_id: NodeId) -> MembershipError {
+        MembershipError::NotFound(match self.removed(node_id) {
+            Some(_) => format!("node {node_id} was removed from the cluster"),
+            None => format!("the cluster has no member {node_id}"),
+        })
+    }
+
+    /// The progress of adding a new member.
+    fn progress(&self, node_id: NodeId, changed: bool) -> MemberChange {
+        let seats = self.seats();
+        let seat = seats.get(node_id);
+        let is_complete = |seat: &Seat| {
+            let replaced = seat.member.replaces.and_then(|old| seats.get(old));
+            (seat.is_voter || seat.member.stays_learner) && replaced.is_none()
+        };
+        MemberChange {
+            member: seat.map(|seat| (seat.member.clone(), seat.is_voter)),
+            changed,
+            done: seat.is_some_and(is_complete),
+            lag: seat.filter(|seat| seat.answers).and_then(|seat| seat.lag),
+        }
+    }
+
+    /// Refuses what members of an earlier release could not read.
+    async fn check_rules(&self, what: &'static str, deadline: R::Instant) -> Result<(), MembershipError> {
+        if self.replica().revision() == 0 {
+            // The first command activates the newest version that all members support.
+            let give_up = deadline.min(R::Instant::now() + RULES_WAIT);
+            let common = self.inner.leadership.common_rules_by(give_up).await;
+            if common.is_some_and(|common| common >= MEMBER_CHANGES) {
+                self.propose(&[Command::Tick], deadline).await?;
+            }
+        }
+        let (revision, in_force) = (self.replica().revision(), self.replica().rules_version());
+        if in_force >= MEMBER_CHANGES {
+            return Ok(());
+        }
+        let need = Need { rules_version: MEMBER_CHANGES, what: what.into() };
+        let refusal = Refusal::NeedsRules { need, in_force };
+        Err(ProposeError::Refused(Box::new(Refused { refusal, revision, at_ms: self.now_ms() })).into())
+    }
+
+    /// Checks the members. A new leader has not heard from all of them yet, so it repeats a check that fails.
+    async fn check(
+        &self,
+        deadline: R::Instant,
+        check: impl Fn(&Seats) -> Result<(), String>,
+    ) -> Result<(), MembershipError> {
+        let timeout = self.inner.shared.timeouts.heartbeat * CLOCK_SAMPLE_HEARTBEATS;
+        let give_up = deadline.min(R::Instant::now() + timeout);
+        loop {
+            match check(&self.seats()) {
+                Err(why) if R::Instant::now() >= give_up => return Err(MembershipError::Refused(why)),
+                Err(_) => R::sleep(CHANGE_POLL).await,
+                Ok(()) => return Ok(()),
+            }
+        }
+    }
+
+    async fn add(
+        &self,
+        node_id: NodeId,
+        member: Member,
+        deadline: R::Instant,
+    ) -> Result<MemberChange, MembershipError> {
+        let add = |seats: &Seats| -> Option<Change> {
+            let is_new = seats.get(node_id).is_none();
+            is_new.then(|| Change::AddLearner(node_id, member.clone()))
+        };
+        let changed = self.change_members(deadline, add).await?;
+        Ok(self.progress(node_id, changed))
+    }
+
+    /// Remembers a member as removed.
+    pub(super) async fn retire(&self, seat: &Seat, deadline: R::Instant) -> Result<(), MembershipError> {
+        let answered = self.propose(&[seat.retirement()], deadline).await?;
+        match answered.answers.into_iter().next() {
+            Some(Answer::Refused(refusal)) => {
+                let refused =
+                    Refused { refusal, revision: answered.first_revision, at_ms: answered.clock_ms };
+                Err(ProposeError::Refused(Box::new(refused)).into())
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Hands leadership over and waits until another member leads. Returns the error that names it.
+    async fn step_aside(&self, give_up: R::Instant) -> MembershipError {
+        self.transfer_leader(None).await;
+        while !self.another_leads() && R::Instant::now() < give_up {
+            R::sleep(CHANGE_POLL).await;
+        }
+        MembershipError::NotLeader(self.leader().filter(|leader| leader.node_id != self.identity().node_id))
+    }
+
+    /// Makes a change as soon as no other one is under way. False: `change` had nothing to change.
+    async fn change_members(
+        &self,
+        deadline: R::Instant,
+        change: impl Fn(&Seats) -> Option<Change>,
+    ) -> Result<bool, MembershipError> {
+        loop {
+            if let Some(_alone) = self.begin_change() {
+                let seats = self.seats();
+                // The leader first completes a change that an earlier leader began.
+                if !seats.is_joint {
+                    let Some(change) = change(&seats) else { return Ok(false) };
+                    if self.change_from(seats.version, change, deadline).await? {
+                        return Ok(true);
+                    }
+                }
+            }
+            if R::Instant::now() >= deadline {
+                return Err(ProposeError::Late.into());
+            }
+            R::sleep(CHANGE_POLL).await;
+        }
+    }
+}
+
+fn check_promotion(seat: Option<&Seat>) -> Result<(), String> {
+    let Some(seat) = seat.filter(|seat| !seat.is_voter && !seat.has_caught_up()) else { return Ok(()) };
+    let id = seat.id;
+    Err(match seat.lag {
+        Some(lag) if seat.answers => {
+            format!(
+                "node {id} lacks {lag} log entries. It can vote when it has caught up, so try again later"
+            )
+        }
+        _ => format!(
+            "node {id} does not answer, so it cannot vote. Start it, and try again when it has caught up"
+        ),
+    })
+}

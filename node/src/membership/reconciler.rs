@@ -1,0 +1,321 @@
+//! The leader's work on the membership, one change at a time.
+//!
+//! A change that an operator requests is stored, either in the new member's membership entry or as a removed member in the book.
+//! The leader looks for unfinished changes. So a request survives any number of leader changes.
+
+use std::collections::BTreeSet;
+use std::sync::Weak;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use crate::raft::members::{Change, MembershipVersion};
+use holdfast_ledger::Command;
+use holdfast_ledger::member::RetireMember;
+use openraft_rt::{AsyncRuntime, Instant};
+
+use super::MembershipError;
+use crate::raft::handle::{Inner, NodeHandle};
+use crate::raft::limits::{CAUGHT_UP_ENTRIES, CHANGE_DEADLINE, LEADER_SILENCE_ELECTIONS, RECONCILE_POLL};
+use crate::raft::types::{Member, NodeId};
+
+/// A member as the leader sees it.
+#[derive(Clone, Debug)]
+pub(crate) struct Seat {
+    pub(crate) id: NodeId,
+    pub(crate) member: Member,
+    pub(crate) is_voter: bool,
+    /// Whether it has answered lately.
+    pub(crate) answers: bool,
+    /// Whether its disk was put back to an older copy, so that its vote does not count yet.
+    pub(super) is_old_copy: bool,
+    /// Log entries that it lacks. `None`: it has confirmed none to this leader.
+    pub(crate) lag: Option<u64>,
+    /// Whether it is being removed.
+    pub(super) is_retired: bool,
+    /// Its entry with its new addresses, if it has moved.
+    pub(crate) moved: Option<Member>,
+}
+
+impl Seat {
+    pub(super) fn has_caught_up(&self) -> bool {
+        self.answers && self.lag.is_some_and(|lag| lag <= CAUGHT_UP_ENTRIES)
+    }
+
+    /// The command that remembers the member's id and disk as removed.
+    pub(super) fn retirement(&self) -> Command {
+        Command::RetireMember(RetireMember { node_id: self.id, disk_id: self.member.disk_id.0 })
+    }
+
+    /// The change that removes the member.
+    pub(crate) fn removal(&self) -> Change {
+        match self.is_voter {
+            true => Change::RemoveVoter(self.id),
+            false => Change::RemoveLearner(self.id),
+        }
+    }
+}
+
+/// All members as the leader sees them.
+#[derive(Clone, Debug)]
+pub(super) struct Seats {
+    pub(crate) me: NodeId,
+    /// The log entry of the membership.
+    pub(crate) version: MembershipVersion,
+    /// Whether a change of the voters is half done.
+    pub(super) is_joint: bool,
+    pub(crate) all: Vec<Seat>,
+}
+
+/// What the leader does next.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Duty {
+    /// Complete a change of the voters that an earlier leader began.
+    Finish,
+    /// Write a member's new addresses into the membership.
+    Readdress(NodeId, Member),
+    /// Give a learner a vote.
+    Promote(NodeId),
+    /// Record a member as removed, because its replacement is now a voter.
+    Retire(NodeId),
+    /// Remove a member.
+    Remove(NodeId),
+    /// Hand leadership over, so that the next leader removes this one.
+    HandOver,
+}
+
+impl Seats {
+    pub(crate) fn get(&self, id: NodeId) -> Option<&Seat> {
+        self.all.iter().find(|seat| seat.id == id)
+    }
+
+    /// Whether the other voters would be a quorum without a member.
+    ///
+    /// # Errors
+    /// The other voters would not form a quorum. The text says what to do.
+    pub(super) fn check_removal(&self, id: NodeId) -> Result<(), String> {
+        if !self.get(id).is_some_and(|seat| seat.is_voter) {
+            return Ok(());
+        }
+        let rest: Vec<&Seat> = self.all.iter().filter(|seat| seat.is_voter && seat.id != id).collect();
+        let ids = |is_meant: fn(&Seat) -> bool| -> Vec<String> {
+            rest.iter().filter(|seat| is_meant(seat)).map(|seat| seat.id.to_string()).collect()
+        };
+        let silent = ids(|seat| !seat.answers);
+        let behind = ids(|seat| seat.answers && seat.is_old_copy);
+        let able = rest.len() - silent.len() - behind.len();
+        if rest.is_empty() {
+            return Err(format!("node {id} is the only member that votes. Add another member first"));
+        }
+        if able > rest.len() / 2 {
+            return Ok(());
+        }
+        let advice = match silent.is_empty() {
+            true => format!("Wait until node {} has caught up", behind.join(" and node ")),
+            false => format!("Start node {} again, or remove it first", silent.join(" and node ")),
+        };
+        Err(format!(
+            "without node {id}, only {able} of {} voting members could vote, and the cluster could stand still. {advice}",
+            rest.len()
+        ))
+    }
+
+    pub(super) fn next_duty(&self) -> Option<Duty> {
+        if self.is_joint {
+            return Some(Duty::Finish);
+        }
+        let may_go = |id: NodeId| self.check_removal(id).is_ok();
+        let is_present = |id: &NodeId| self.get(*id).is_some_and(|seat| !seat.is_retired);
+        let moved = self.all.iter().find_map(|seat| Some(Duty::Readdress(seat.id, seat.moved.clone()?)));
+        let gone = self.all.iter().find(|seat| seat.is_retired && seat.id != self.me && may_go(seat.id));
+        let ready = self.all.iter().find(|seat| {
+            !seat.is_voter && !seat.is_retired && !seat.member.stays_learner && seat.has_caught_up()
+        });
+        let mut new = self.all.iter().filter(|seat| seat.is_voter && !seat.is_retired);
+        let replaced = new.find_map(|seat| seat.member.replaces.filter(is_present).filter(|id| may_go(*id)));
+        let leaves = self.get(self.me).is_some_and(|seat| seat.is_retired) && may_go(self.me);
+        moved
+            .or_else(|| gone.map(|seat| Duty::Remove(seat.id)))
+            .or_else(|| ready.map(|seat| Duty::Promote(seat.id)))
+            .or_else(|| replaced.map(Duty::Retire))
+            .or_else(|| leaves.then_some(Duty::HandOver))
+    }
+}
+
+/// Held while this node changes the membership.
+pub(super) struct Changing<'a>(&'a AtomicBool);
+
+impl Drop for Changing<'_> {
+    fn drop(&mut self) {
+        self.0.store(false, Ordering::Release);
+    }
+}
+
+impl<R: AsyncRuntime> NodeHandle<R> {
+    /// `None` while another task of this node changes the membership.
+    pub(super) fn begin_change(&self) -> Option<Changing<'_>> {
+        let changing = &self.inner.is_changing_members;
+        (!changing.swap(true, Ordering::AcqRel)).then(|| Changing(changing))
+    }
+
+    pub(super) fn seats(&self) -> Seats {
+        let (shared, view) = (&self.inner.shared, self.membership_view());
+        let retired: BTreeSet<u128> =
+            shared.replica.read(|book| book.retired_members().map(|removed| removed.disk_id).collect());
+        let samples = shared.clock.samples();
+        let silence = shared.timeouts.leader_silence / LEADER_SILENCE_ELECTIONS;
+        let seat = |(id, member): (&NodeId, &Member)| {
+            let is_me = *id == shared.me();
+            Seat {
+                id: *id,
+                member: member.clone(),
+                is_voter: view.voters.contains(id),
+                answers: is_me || samples.get(id).is_some_and(|sample| sample.age <= silence),
+                is_old_copy: !is_me && shared.rollback.member_lacks(*id).is_some(),
+                lag: if is_me { Some(0) } else { view.lags.get(id).copied() },
+                is_retired: retired.contains(&member.disk_id.0),
+                moved: shared.moved(*id, member),
+            }
+        };
+        Seats {
+            me: shared.me(),
+            version: view.version,
+            is_joint: view.is_joint,
+            all: view.members.iter().map(seat).collect(),
+        }
+    }
+
+    /// Performs one pending duty if this node leads.
+    pub(super) async fn reconcile(&self) {
+        if !self.seems_to_lead() {
+            return;
+        }
+        let Some(_alone) = self.begin_change() else { return };
+        let seats = self.seats();
+        let Some(duty) = seats.next_duty() else { return };
+        match self.fulfil(&seats, &duty).await {
+            Ok(true) => tracing::info!(node = seats.me, ?duty, "changed the members"),
+            Ok(false) => {}
+            Err(error) => tracing::debug!(node = seats.me, ?duty, "the members did not change: {error}"),
+        }
+    }
+
+    /// Returns false if the membership has changed meanwhile.
+    async fn fulfil(&self, seats: &Seats, duty: &Duty) -> Result<bool, MembershipError> {
+        let deadline = R::Instant::now() + CHANGE_DEADLINE;
+        let change: Change = match duty {
+            Duty::Finish => Change::Finish,
+            Duty::Readdress(id, member) => Change::SetMember(*id, member.clone()),
+            Duty::Promote(id) => Change::AddVoter(*id),
+            Duty::Remove(id) => match seats.get(*id) {
+                Some(seat) => seat.removal(),
+                None => return Ok(false),
+            },
+            Duty::Retire(id) => {
+                let Some(seat) = seats.get(*id) else { return Ok(false) };
+                return self.retire(seat, deadline).await.map(|()| true);
+            }
+            Duty::HandOver => return Ok(self.transfer_leader(None).await.is_some()),
+        };
+        self.change_from(seats.version, change, deadline).await
+    }
+}
+
+/// Completes pending membership changes while the node runs.
+pub(crate) async fn reconcile_members<R: AsyncRuntime>(node: Weak<Inner<R>>) {
+    loop {
+        R::sleep(RECONCILE_POLL).await;
+        let Some(inner) = node.upgrade() else { return };
+        NodeHandle { inner }.reconcile().await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+
+    fn voter(id: NodeId) -> Seat {
+        Seat {
+            id,
+            member: Member::default(),
+            is_voter: true,
+            answers: true,
+            is_old_copy: false,
+            lag: Some(0),
+            is_retired: false,
+            moved: None,
+        }
+    }
+
+    fn learner(id: NodeId) -> Seat {
+        Seat { is_voter: false, ..voter(id) }
+    }
+
+    fn dead(seat: Seat) -> Seat {
+        Seat { answers: false, ..seat }
+    }
+
+    fn retired(seat: Seat) -> Seat {
+        Seat { is_retired: true, ..seat }
+    }
+
+    /// Node 1 leads.
+    fn seats<const N: usize>(all: [Seat; N]) -> Seats {
+        Seats { me: 1, version: MembershipVersion::default(), is_joint: false, all: all.into() }
+    }
+
+    #[test]
+    fn a_learner_gets_its_vote_when_it_has_caught_up() {
+        let next = |seat| seats([voter(1), seat]).next_duty();
+        assert_eq!(next(learner(4)), Some(Duty::Promote(4)));
+        assert_eq!(next(Seat { lag: None, ..learner(4) }), None);
+        assert_eq!(next(Seat { lag: Some(CAUGHT_UP_ENTRIES + 1), ..learner(4) }), None);
+        assert_eq!(next(dead(learner(4))), None);
+        let member = Member { stays_learner: true, ..Member::default() };
+        assert_eq!(next(Seat { member, ..learner(4) }), None);
+        assert_eq!(next(retired(learner(4))), Some(Duty::Remove(4)));
+    }
+
+    #[test]
+    fn a_member_is_replaced_step_by_step() {
+        let member = Member { replaces: Some(3), ..Member::default() };
+        let new = |seat| Seat { member: member.clone(), ..seat };
+        let next = |new, old| seats([voter(1), voter(2), old, new]).next_duty();
+        assert_eq!(next(new(learner(4)), dead(voter(3))), Some(Duty::Promote(4)));
+        assert_eq!(next(new(voter(4)), dead(voter(3))), Some(Duty::Retire(3)));
+        assert_eq!(next(new(voter(4)), dead(retired(voter(3)))), Some(Duty::Remove(3)));
+        assert_eq!(seats([voter(1), voter(2), new(voter(4))]).next_duty(), None);
+    }
+
+    #[test]
+    fn a_leader_that_leaves_removes_the_others_first_and_hands_over() {
+        let both = seats([retired(voter(1)), retired(voter(2)), voter(3)]);
+        assert_eq!(both.next_duty(), Some(Duty::Remove(2)));
+        assert_eq!(seats([retired(voter(1)), voter(3)]).next_duty(), Some(Duty::HandOver));
+        assert_eq!(seats([retired(voter(1))]).next_duty(), None);
+    }
+
+    #[test]
+    fn a_half_done_change_comes_first() {
+        let joint = Seats { is_joint: true, ..seats([voter(1), learner(4)]) };
+        assert_eq!(joint.next_duty(), Some(Duty::Finish));
+    }
+
+    #[test]
+    fn a_removal_that_would_lose_the_quorum_is_refused_with_what_to_do() {
+        let three = seats([voter(1), voter(2), dead(voter(3))]);
+        let why = three.check_removal(2).unwrap_err();
+        assert!(
+            why.contains("only 1 of 2") && why.contains("Start node 3 again, or remove it first"),
+            "{why}"
+        );
+        assert_eq!(three.check_removal(3), Ok(()));
+        let old_copy = Seat { is_old_copy: true, ..voter(3) };
+        let why = seats([voter(1), voter(2), old_copy]).check_removal(2).unwrap_err();
+        assert!(why.contains("only 1 of 2") && why.contains("Wait until node 3 has caught up"), "{why}");
+        assert!(seats([voter(1)]).check_removal(1).unwrap_err().contains("the only member that votes"));
+        // The retired member stays until the others are a quorum without it.
+        assert_eq!(seats([voter(1), retired(voter(2)), dead(voter(3))]).next_duty(), None);
+        assert_eq!(seats([voter(1), learner(2)]).check_removal(2), Ok(()));
+    }
+}

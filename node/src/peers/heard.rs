@@ -1,0 +1,143 @@
+//! Whether this node has heard from its leader and the other members recently. For status displays and hints, never for
+//! decisions.
+//!
+//! Raft names the last leader until another one is elected. Without a quorum that never happens.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::time::Duration;
+
+use openraft_rt::{AsyncRuntime, Instant};
+use parking_lot::Mutex;
+
+use crate::raft::shared::Shared;
+use crate::raft::types::NodeId;
+
+/// Why no leader is known.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum NoLeader {
+    /// Raft names no leader.
+    #[error("no leader is known")]
+    Unknown,
+    /// Raft names a node that is silent.
+    #[error("node {node_id} led, but this node has not heard from it {}", since(*silent_ms, "since its start"))]
+    Silent {
+        /// The node.
+        node_id: NodeId,
+        /// Length of the silence, ms. `None`: since this node started.
+        silent_ms: Option<u64>,
+    },
+    /// Raft names this node, but no quorum answers it.
+    #[error("this node leads, but no quorum has answered it {}", since(*silent_ms, "since its election"))]
+    NoQuorum {
+        /// Length of the silence, ms. `None`: since this node leads.
+        silent_ms: Option<u64>,
+    },
+}
+
+fn since(silent_ms: Option<u64>, always: &str) -> String {
+    silent_ms.map_or_else(|| always.to_owned(), |ms| format!("for {ms} ms"))
+}
+
+/// When this node last heard from a leader, and from each member.
+pub(crate) struct Contacts<R: AsyncRuntime> {
+    leader: Mutex<Option<(NodeId, R::Instant)>>,
+    members: Mutex<BTreeMap<NodeId, R::Instant>>,
+}
+
+impl<R: AsyncRuntime> Default for Contacts<R> {
+    fn default() -> Self {
+        Contacts { leader: Mutex::new(None), members: Mutex::default() }
+    }
+}
+
+impl<R: AsyncRuntime> Contacts<R> {
+    /// Notes that Raft accepted a message from `leader`.
+    pub(crate) fn note_leader(&self, leader: NodeId) {
+        *self.leader.lock() = Some((leader, R::Instant::now()));
+    }
+
+    /// Notes a call or an answer of a member.
+    pub(crate) fn note(&self, member: NodeId) {
+        self.members.lock().insert(member, R::Instant::now());
+    }
+
+    /// The time since the last message of `leader`. `None` if the last one came from another leader.
+    pub(crate) fn leader_age(&self, leader: NodeId) -> Option<Duration> {
+        let (_, at) = self.leader.lock().filter(|(from, _)| *from == leader)?;
+        Some(R::Instant::now().saturating_duration_since(at))
+    }
+
+    fn has_heard_of(&self, member: NodeId, within: Duration) -> bool {
+        let at = self.members.lock().get(&member).copied();
+        at.is_some_and(|at| R::Instant::now().saturating_duration_since(at) <= within)
+    }
+}
+
+/// The voters, and which of them are silent.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Attendance {
+    /// Number of voters.
+    pub voters: usize,
+    /// Voters that this node has not heard from recently, with their client addresses.
+    pub silent: Vec<(NodeId, String)>,
+}
+
+impl Attendance {
+    /// Whether more than half of the voters answer.
+    pub fn has_quorum(&self) -> bool {
+        self.answering() > self.voters / 2
+    }
+
+    fn answering(&self) -> usize {
+        self.voters.saturating_sub(self.silent.len())
+    }
+}
+
+/// Why there is no leader.
+impl fmt::Display for Attendance {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (answering, voters) = (self.answering(), self.voters);
+        if voters == 0 {
+            return f.write_str("this node belongs to no cluster yet");
+        }
+        if self.has_quorum() {
+            return write!(f, "no leader at the moment; {answering} of {voters} members answered lately");
+        }
+        let verb = if answering == 1 { "answers" } else { "answer" };
+        write!(f, "no quorum: {answering} of {voters} members {verb}")?;
+        for (at, (node_id, address)) in self.silent.iter().enumerate() {
+            let before = if at == 0 { "; no answer from" } else { "," };
+            write!(f, "{before} node {node_id} at {address}")?;
+        }
+        Ok(())
+    }
+}
+
+/// Which voters this node has heard from recently. Without a leader, each round of an election calls all of them.
+pub(crate) fn attendance<R: AsyncRuntime>(shared: &Shared<R>) -> Attendance {
+    let voters = shared.voters();
+    let within = shared.timeouts.leader_silence * 2;
+    let is_silent = |id: &NodeId| *id != shared.me() && !shared.heard.has_heard_of(*id, within);
+    let silent = voters.iter().copied().filter(is_silent);
+    let with_address = |id| (id, shared.member(id).map(|member| member.client_address).unwrap_or_default());
+    Attendance { voters: voters.len(), silent: silent.map(with_address).collect() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_silent_members_are_named() {
+        let silent = |ids: &[NodeId]| ids.iter().map(|id| (*id, format!("n{id}:1"))).collect();
+        let said = |voters, ids: &[NodeId]| Attendance { voters, silent: silent(ids) }.to_string();
+        assert_eq!(
+            said(3, &[2, 3]),
+            "no quorum: 1 of 3 members answers; no answer from node 2 at n2:1, node 3 at n3:1"
+        );
+        assert!(said(5, &[2, 3, 4]).starts_with("no quorum: 2 of 5 members answer;"));
+        assert_eq!(said(3, &[2]), "no leader at the moment; 2 of 3 members answered lately");
+        assert_eq!(said(0, &[]), "this node belongs to no cluster yet");
+    }
+}

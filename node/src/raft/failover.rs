@@ -1,0 +1,99 @@
+//! Starts an election early if the leader's process has ended.
+//!
+//! Raft sees only silence. Its followers wait for the leader's lease and then for an election timeout, since a silent leader may
+//! only be slow. But the machine of a process that has ended refuses connections, and a restarted process says that it does not
+//! lead. So a follower that misses heartbeats calls the leader. With such an answer it gives up the lease and asks for votes.
+//!
+//! A wrong conclusion is safe, because no read depends on the lease. It does not disturb the leader either: the follower begins
+//! with a pre-vote, and members that still hear the leader refuse it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use openraft::raft::TransferLeaderRequest;
+use openraft_rt::AsyncRuntime;
+use openraft_rt::watch::WatchReceiver;
+
+use super::leadership::Leadership;
+use super::limits::FAILOVER_HEARTBEATS;
+use super::shared::Shared;
+use super::types::{NodeId, RaftVote};
+use crate::peers::identify::identify;
+use crate::peers::transport::{PeerError, Transport};
+
+/// The task that looks for a leader that has gone.
+pub(super) struct Failover<R: AsyncRuntime> {
+    pub(crate) shared: Arc<Shared<R>>,
+    pub(crate) leadership: Leadership<R>,
+    pub(crate) transport: Arc<dyn Transport>,
+}
+
+/// The leader that this node follows.
+struct Followed {
+    leader: NodeId,
+    vote: RaftVote,
+    silence: Duration,
+}
+
+impl<R: AsyncRuntime> Failover<R> {
+    pub(crate) async fn run(self) {
+        let timeouts = self.shared.timeouts;
+        let suspicious = timeouts.heartbeat * FAILOVER_HEARTBEATS;
+        loop {
+            match self.followed() {
+                Some(followed) if followed.silence < suspicious => {
+                    R::sleep(suspicious - followed.silence).await
+                }
+                // After a longer silence, Raft holds elections by itself.
+                Some(followed)
+                    if followed.silence < timeouts.leader_silence && self.has_gone(followed.leader).await =>
+                {
+                    self.replace(&followed).await;
+                }
+                _ => R::sleep(timeouts.heartbeat).await,
+            }
+        }
+    }
+
+    fn followed(&self) -> Option<Followed> {
+        let metrics = self.leadership.raft().server_metrics();
+        let (leader, vote) = {
+            let seen = metrics.borrow_watched();
+            (seen.current_leader?, seen.vote)
+        };
+        Some(Followed { leader, vote, silence: self.shared.heard.leader_age(leader)? })
+    }
+
+    async fn has_gone(&self, leader: NodeId) -> bool {
+        let Some(address) = self.shared.peer_address(leader) else { return false };
+        match identify(&self.shared, self.transport.as_ref(), leader, &address).await {
+            Ok(answer) => answer.leader != leader,
+            Err(error) => matches!(error, PeerError::Unreachable(_)),
+        }
+    }
+
+    /// Whether this node follows the same leader, and has not heard from it meanwhile.
+    fn is_still_silent(&self, before: &Followed) -> bool {
+        self.followed().is_some_and(|now| now.vote == before.vote && now.silence >= before.silence)
+    }
+
+    /// Makes one attempt, which takes the time of a heartbeat. Raft's calls fail only if it has stopped; `watch_core` reports that.
+    async fn replace(&self, gone: &Followed) {
+        if !self.is_still_silent(gone) {
+            return;
+        }
+        let raft = self.leadership.raft();
+        // A hand-over to another node ends the lease here and does nothing else.
+        let _ = raft.handle_transfer_leader(TransferLeaderRequest::new(gone.vote, gone.leader, None)).await;
+        // The voters take turns, so that they do not split their votes. The first voter waits until the others have also noticed
+        // that the leader is gone.
+        let heartbeat = self.shared.timeouts.heartbeat;
+        let turn = heartbeat * (self.leadership.place() + 1) / (self.shared.voters().len() as u32 + 1);
+        R::sleep(turn).await;
+        if self.is_still_silent(gone) && self.shared.rollback.may_vote() {
+            tracing::debug!(leader = gone.leader, "the leader has gone, so this node asks for votes");
+            let _ = raft.trigger().elect(true).await;
+        }
+        R::sleep(heartbeat - turn).await;
+    }
+}

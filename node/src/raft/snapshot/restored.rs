@@ -1,0 +1,49 @@
+//! The data of a node that begins a new cluster with a restored book.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use holdfast_ledger::BookSnapshot;
+
+use super::{encode_meta, encoded};
+use crate::raft::start::StartError;
+use crate::raft::types::{GROUP, Member, RaftMembership, RaftSnapshotMeta, RaftStoredMembership, log_id};
+use crate::storage::log::{Log, LogConfig, LogPosition, LogVote};
+use crate::storage::snapshot::SnapshotStore;
+use crate::storage::{Disk, Identity};
+
+/// Writes the data of a cluster's only member to an empty directory. The data looks as if the member had just installed a
+/// snapshot of this book: the snapshot, and a log that begins after it.
+///
+/// The identity comes last. Until it is there, no node starts from the directory.
+///
+/// # Errors
+/// The disk failed or is full. The directory may have a part of the data then.
+pub fn write_restored(
+    disk: &Arc<dyn Disk>,
+    identity: &Identity,
+    addresses: Member,
+    book: &BookSnapshot,
+) -> Result<(), StartError> {
+    let header = book.header();
+    // The log of a new cluster begins with its membership, so the first command is in a later entry.
+    let (term, index) = (header.term.max(1), header.index.max(1));
+    let id = identity.node_id;
+    let membership = RaftMembership::new(vec![BTreeSet::from([id])], BTreeMap::from([(id, addresses)]));
+    let membership = membership.map_err(|error| StartError::State(error.to_string()))?;
+    let last = log_id(term, index);
+    let meta = RaftSnapshotMeta {
+        last_log_id: Some(last),
+        last_membership: RaftStoredMembership::new(Some(last), membership),
+    };
+    SnapshotStore::open(Arc::clone(disk))?.write(encode_meta(&meta, header.revision), encoded(book))?;
+
+    let config = LogConfig { group: GROUP, ..LogConfig::default() };
+    let (log, mut worker) = Log::open(Arc::clone(disk), config)?;
+    // The next term must be later than that of the snapshot, and it follows from the vote.
+    log.save_vote(LogVote { term, node: id, committed: false }, None)?;
+    log.purge(LogPosition { term, leader_node: 0, index }, None)?;
+    log.close();
+    worker.close()?;
+    Ok(identity.write(disk.as_ref())?)
+}

@@ -1,0 +1,144 @@
+//! The node's data for the HTTP port.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use holdfast_ledger::answer::State;
+use holdfast_proto::ErrorReason;
+use holdfast_tls::Certificates;
+use hyper::Request;
+use hyper::body::Incoming;
+use openraft_rt::watch::WatchReceiver;
+use tokio::sync::watch;
+
+use crate::api::{Claim, Context};
+use crate::http::{Refused, StatusSource};
+use crate::metrics::Sample;
+use crate::raft::DiskUsage;
+use crate::storage::history::HistoryReader;
+
+/// Reads the values that the HTTP port shows.
+pub(super) struct NodeStatusSource {
+    pub(super) cx: Arc<Context>,
+    /// Becomes false when the node is asked to stop.
+    pub(super) wanted: watch::Receiver<bool>,
+}
+
+impl StatusSource for NodeStatusSource {
+    fn admit(&self, request: &Request<Incoming>, source: IpAddr) -> Result<(), Refused> {
+        let claim = Claim::new(request.headers(), request.extensions().get(), Some(source), true);
+        let admitted = self.cx.admit_http(request.uri().path(), &claim);
+        admitted.map_err(|failure| Refused {
+            is_unknown: failure.reason == ErrorReason::Unauthenticated,
+            why: failure.message,
+        })
+    }
+
+    fn live(&self) -> Result<(), String> {
+        match self.cx.node.watch_fatal().borrow_watched().clone() {
+            None => Ok(()),
+            Some(why) => Err(why),
+        }
+    }
+
+    fn ready(&self) -> Result<(), String> {
+        self.live()?;
+        if !*self.wanted.borrow() {
+            return Err("the node is stopping".into());
+        }
+        if let Some(why) = self.cx.node.old_copy() {
+            return Err(why);
+        }
+        self.cx.node.known_leader().map(drop).map_err(|_| self.cx.node.attendance().to_string())
+    }
+
+    fn warning(&self) -> Option<String> {
+        let mut warnings = self.cx.node.copied_disks();
+        if let Some(usage) = self.cx.node.disk_usage().filter(DiskUsage::is_low) {
+            let free_mb = usage.space.free_bytes / 1_000_000;
+            warnings.push(format!(
+                "the disk is nearly full: {free_mb} MB are free; make room for the data directory"
+            ));
+        }
+        (!warnings.is_empty()).then(|| warnings.join("\n"))
+    }
+
+    fn metrics(&self) -> String {
+        let status = self.cx.node.status();
+        let usage = self.cx.node.disk_usage();
+        let (counts, of_ledger) = self.cx.node.replica().read(|book| (book.counts(), book.ceilings()));
+        let of_ledger = of_ledger.into_iter().map(|ceiling| self.cx.metrics.figure_of(ceiling));
+        let unknown_age_ms_max =
+            counts.oldest_unknown_ms.map_or(0, |since| status.ledger_ms.saturating_sub(since));
+        let deliveries = &self.cx.deliveries;
+        let webhook_wait_ms_max = match deliveries.waiting_since_ms.load(Ordering::Relaxed) {
+            0 => 0,
+            since_ms => status.ledger_ms.saturating_sub(since_ms),
+        };
+        let certificates = self.cx.certificates.as_ref();
+        let sample = Sample {
+            has_leader: status.leader.is_some(),
+            is_leader: status.leader == Some(self.cx.node_id),
+            term: status.term,
+            last_index: status.last_index.unwrap_or(0),
+            committed_index: status.committed_index.unwrap_or(0),
+            applied_index: status.applied_index.unwrap_or(0),
+            snapshot_index: status.snapshot_index.unwrap_or(0),
+            revision: status.revision,
+            generation: status.generation,
+            ceilings: of_ledger.chain(self.cx.shares.all.figures()).collect(),
+            queue_depth: status.queued_commands as u64,
+            open: vec![
+                (State::Reserved, counts.reserved),
+                (State::Started, counts.started),
+                (State::UsageUnknown, counts.usage_unknown),
+            ],
+            remembered: counts.remembered + counts.tombstones,
+            accounts: counts.accounts,
+            in_debt: counts.indebted,
+            frozen: counts.frozen,
+            disputes: counts.disputes,
+            unknown_age_ms_max,
+            clock_off_ms: status.off_median_ms,
+            clocks_unconfirmed_ms: status.clocks_unconfirmed_ms.unwrap_or(0),
+            lacks_entries: status.lacks_until.is_some(),
+            copied_disks: self.cx.node.copied_disks().len() as u64,
+            log_bytes: status.log.bytes,
+            log_segments: status.log.segments,
+            log_unsynced_bytes: status.log.unsynced_bytes,
+            log_syncs: status.log.syncs,
+            disk_free_bytes: usage.map(|usage| usage.space.free_bytes),
+            disk_is_low: usage.is_some_and(|usage| usage.is_low()),
+            requires_tls: super::open(certificates).is_none(),
+            certificates_left_s: certificates.map(Certificates::left_s).unwrap_or_default(),
+            certificates_revoked: certificates.map_or(0, Certificates::revoked),
+            misses_revocations: certificates.is_some_and(Certificates::misses_revocations),
+            handshakes_refused: certificates.map_or(0, Certificates::refused),
+            history_left_out: self.cx.history.as_ref().map_or(0, HistoryReader::left_out),
+            history_dropped: self.cx.history.as_ref().map_or(0, HistoryReader::dropped),
+            webhooks_delivered: deliveries.delivered.load(Ordering::Relaxed),
+            webhooks_failed: deliveries.failed.load(Ordering::Relaxed),
+            webhooks_missed: deliveries.missed.load(Ordering::Relaxed),
+            webhook_wait_ms_max,
+            counters: status.counters,
+        };
+        self.cx.metrics.encode(sample)
+    }
+
+    fn about(&self) -> Vec<(&'static str, String)> {
+        let status = self.cx.node.status();
+        let shown = |index: Option<u64>| index.map_or("none".to_owned(), |index| index.to_string());
+        vec![
+            ("cluster", self.cx.cluster_id.clone()),
+            ("node", self.cx.node_id.to_string()),
+            ("version", env!("CARGO_PKG_VERSION").to_owned()),
+            ("role", format!("{:?}", status.role).to_lowercase()),
+            ("leader", shown(status.leader)),
+            ("term", status.term.to_string()),
+            ("applied index", shown(status.applied_index)),
+            ("revision", status.revision.to_string()),
+            ("plan generation", status.generation.to_string()),
+        ]
+    }
+}

@@ -1,0 +1,177 @@
+//! A disk that fails as a test orders it, for tests that start real processes.
+//!
+//! The environment variable [`VARIABLE`] names a file. While the file has one of these words, the disk behaves like this:
+//!
+//! | word | |
+//! | --- | --- |
+//! | `lose` | writes stay in the process until they are synced, so that killing the process is a power loss |
+//! | `full` | the disk has no room |
+//! | `fail` | writes and syncs fail |
+//!
+//! Only the contents of files are lost, not their names. Release builds ignore the variable.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use parking_lot::{Mutex, MutexGuard};
+
+use crate::storage::disk::{Disk, DiskFile, DiskSpace};
+
+/// The environment variable with the path of the file with the orders.
+pub const VARIABLE: &str = "HOLDFAST_TEST_DISK";
+
+/// The disk itself, or a [`TestDisk`] if the environment asks for one.
+pub(crate) fn for_process(disk: Arc<dyn Disk>) -> Arc<dyn Disk> {
+    let orders = if cfg!(debug_assertions) { std::env::var_os(VARIABLE) } else { None };
+    let Some(orders) = orders.map(PathBuf::from) else { return disk };
+    tracing::warn!("this process takes orders for its disk from {}", orders.display());
+    Arc::new(TestDisk::new(disk, orders))
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Order {
+    Obey,
+    Lose,
+    Full,
+    Fail,
+}
+
+/// A disk that follows the orders in a file. All calls that it does not refuse go to another disk.
+pub struct TestDisk {
+    disk: Arc<dyn Disk>,
+    orders: Arc<PathBuf>,
+}
+
+impl TestDisk {
+    /// Uses `disk`, and the orders in the file `orders`. Without the file there are none.
+    pub fn new(disk: Arc<dyn Disk>, orders: PathBuf) -> Self {
+        TestDisk { disk, orders: Arc::new(orders) }
+    }
+
+    fn file(&self, file: Arc<dyn DiskFile>) -> Arc<dyn DiskFile> {
+        Arc::new(TestFile { file, orders: Arc::clone(&self.orders), held: Mutex::new(Vec::new()) })
+    }
+}
+
+fn order(orders: &Path) -> Order {
+    match std::fs::read_to_string(orders).as_deref().map(str::trim) {
+        Ok("lose") => Order::Lose,
+        Ok("full") => Order::Full,
+        Ok("fail") => Order::Fail,
+        _ => Order::Obey,
+    }
+}
+
+/// Reads the current order. Returns an error if the order makes the call fail.
+fn obeyed(orders: &Path) -> io::Result<Order> {
+    match order(orders) {
+        Order::Full => {
+            Err(io::Error::new(io::ErrorKind::StorageFull, "no space left on device, as a test ordered"))
+        }
+        Order::Fail => Err(io::Error::other("input/output error, as a test ordered")),
+        order => Ok(order),
+    }
+}
+
+impl Disk for TestDisk {
+    fn create_dir(&self, dir: &str) -> io::Result<()> {
+        self.disk.create_dir(dir)
+    }
+
+    fn create(&self, path: &str) -> io::Result<Arc<dyn DiskFile>> {
+        obeyed(&self.orders)?;
+        self.disk.create(path).map(|file| self.file(file))
+    }
+
+    fn open(&self, path: &str) -> io::Result<Arc<dyn DiskFile>> {
+        self.disk.open(path).map(|file| self.file(file))
+    }
+
+    fn list(&self, dir: &str) -> io::Result<Vec<String>> {
+        self.disk.list(dir)
+    }
+
+    fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+        self.disk.rename(from, to)
+    }
+
+    fn remove(&self, path: &str) -> io::Result<()> {
+        self.disk.remove(path)
+    }
+
+    fn sync_dir(&self, dir: &str) -> io::Result<()> {
+        self.disk.sync_dir(dir)
+    }
+
+    fn space(&self) -> io::Result<Option<DiskSpace>> {
+        self.disk.space()
+    }
+}
+
+struct TestFile {
+    file: Arc<dyn DiskFile>,
+    orders: Arc<PathBuf>,
+    /// Writes that are not on the disk yet, oldest first: offset and bytes.
+    held: Mutex<Vec<(u64, Vec<u8>)>>,
+}
+
+impl TestFile {
+    fn held(&self) -> MutexGuard<'_, Vec<(u64, Vec<u8>)>> {
+        self.held.lock()
+    }
+
+    fn write_held(&self, held: &mut Vec<(u64, Vec<u8>)>) -> io::Result<()> {
+        held.drain(..).try_for_each(|(offset, bytes)| self.file.write_at(offset, &bytes))
+    }
+}
+
+impl DiskFile for TestFile {
+    fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        let order = obeyed(&self.orders)?;
+        let mut held = self.held();
+        if order == Order::Lose {
+            held.push((offset, bytes.to_vec()));
+            return Ok(());
+        }
+        self.write_held(&mut held)?;
+        self.file.write_at(offset, bytes)
+    }
+
+    fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
+        let held = self.held();
+        let mut read = self.file.read_at(offset, buffer)?;
+        let end = offset + buffer.len() as u64;
+        for (at, bytes) in held.iter() {
+            let (from, to) = (offset.max(*at), end.min(at + bytes.len() as u64));
+            if from >= to {
+                continue;
+            }
+            let place = (from - offset) as usize..(to - offset) as usize;
+            if place.start > read {
+                buffer[read..place.start].fill(0);
+            }
+            read = read.max(place.end);
+            buffer[place].copy_from_slice(&bytes[(from - at) as usize..(to - at) as usize]);
+        }
+        Ok(read)
+    }
+
+    fn size(&self) -> io::Result<u64> {
+        let held = self.held();
+        let ends = held.iter().map(|(offset, bytes)| offset + bytes.len() as u64);
+        Ok(ends.fold(self.file.size()?, u64::max))
+    }
+
+    fn truncate(&self, size: u64) -> io::Result<()> {
+        obeyed(&self.orders)?;
+        self.write_held(&mut self.held())?;
+        self.file.truncate(size)
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        obeyed(&self.orders)?;
+        self.write_held(&mut self.held())?;
+        self.file.sync()
+    }
+}

@@ -1,0 +1,367 @@
+//! A simulated network between the nodes of one process, for the simulator and for tests.
+//!
+//! The [`Links`] decide about every message. A message lost on a stream breaks the stream, like a broken connection. A
+//! lost call gets no answer until its deadline. A node that was unplugged can neither call nor answer, even if its tasks
+//! still run.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use futures_util::{StreamExt, stream};
+use holdfast_proto::v1;
+use openraft_rt::{AsyncRuntime, BoxStream, Instant};
+use parking_lot::Mutex;
+
+use super::machine::Hosted;
+use crate::failpoints::host::Host;
+use crate::peers::transport::{
+    AppendRequests, AppendResponses, Lane, Peer, PeerError, Reply, SnapshotParts, Transport,
+};
+use crate::raft::types::NodeId;
+
+/// What happens to one message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Delivery {
+    /// It is lost.
+    Lost,
+    /// It arrives after this long.
+    After(Duration),
+    /// It arrives twice. Only for calls: a stream delivers each message once.
+    Twice(Duration, Duration),
+}
+
+/// Decides what happens to every message.
+pub trait Links: Send + Sync + 'static {
+    /// Decides about a message from one node to another.
+    fn deliver(&self, from: NodeId, to: NodeId, lane: Lane) -> Delivery;
+}
+
+/// Links that deliver everything at once.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct PerfectLinks;
+
+impl Links for PerfectLinks {
+    fn deliver(&self, _from: NodeId, _to: NodeId, _lane: Lane) -> Delivery {
+        Delivery::After(Duration::ZERO)
+    }
+}
+
+#[derive(Default)]
+struct Node {
+    life: u64,
+    up: bool,
+    /// The node's machine, which answers its calls and makes its messages. The cluster owns it.
+    host: Option<Weak<dyn Host>>,
+    server: Option<Arc<dyn Peer>>,
+}
+
+/// A node that can answer.
+struct Server {
+    life: u64,
+    host: Option<Arc<dyn Host>>,
+    peer: Arc<dyn Peer>,
+}
+
+/// The network between the nodes of one process.
+pub struct MemoryNetwork<R> {
+    nodes: Arc<Mutex<BTreeMap<NodeId, Node>>>,
+    links: Arc<dyn Links>,
+    runtime: std::marker::PhantomData<fn() -> R>,
+}
+
+impl<R> Clone for MemoryNetwork<R> {
+    fn clone(&self) -> Self {
+        MemoryNetwork {
+            nodes: self.nodes.clone(),
+            links: self.links.clone(),
+            runtime: std::marker::PhantomData,
+        }
+    }
+}
+
+impl<R: AsyncRuntime> MemoryNetwork<R> {
+    /// A network without nodes.
+    pub fn new(links: Arc<dyn Links>) -> Self {
+        MemoryNetwork { nodes: Arc::default(), links, runtime: std::marker::PhantomData }
+    }
+
+    /// Connects a node that starts on the machine `host`. Returns the transport for its calls.
+    pub(super) fn plug_in(&self, node: NodeId, host: &Arc<dyn Host>) -> Arc<dyn Transport> {
+        let mut nodes = self.nodes.lock();
+        let entry = nodes.entry(node).or_default();
+        entry.life += 1;
+        entry.up = true;
+        entry.host = Some(Arc::downgrade(host));
+        entry.server = None;
+        Arc::new(Plug { network: self.clone(), node, life: entry.life })
+    }
+
+    /// The transport of a connected node, for calls by tests.
+    pub fn way_out_of(&self, node: NodeId) -> Option<Arc<dyn Transport>> {
+        let life = self.life(node)?;
+        Some(Arc::new(Plug { network: self.clone(), node, life }))
+    }
+
+    /// Lets `server` answer the calls to the node.
+    pub fn serve(&self, node: NodeId, server: Arc<dyn Peer>) {
+        let mut nodes = self.nodes.lock();
+        nodes.entry(node).or_default().server = Some(server);
+    }
+
+    /// Disconnects the node: it sends and answers nothing more.
+    pub fn unplug(&self, node: NodeId) {
+        unplug(&self.nodes, node);
+    }
+
+    /// A function that disconnects the node. It does not keep the network alive.
+    pub(super) fn switch_of(&self, node: NodeId) -> impl Fn() + Send + Sync + use<R> {
+        let nodes = Arc::downgrade(&self.nodes);
+        move || {
+            if let Some(nodes) = nodes.upgrade() {
+                unplug(&nodes, node);
+            }
+        }
+    }
+
+    fn life(&self, node: NodeId) -> Option<u64> {
+        let nodes = self.nodes.lock();
+        nodes.get(&node).filter(|n| n.up).map(|n| n.life)
+    }
+
+    fn host(&self, node: NodeId) -> Option<Arc<dyn Host>> {
+        let nodes = self.nodes.lock();
+        nodes.get(&node)?.host.as_ref()?.upgrade()
+    }
+
+    fn server(&self, node: NodeId) -> Option<Server> {
+        let nodes = self.nodes.lock();
+        let node = nodes.get(&node).filter(|n| n.up)?;
+        let host = node.host.as_ref().and_then(Weak::upgrade);
+        Some(Server { life: node.life, host, peer: node.server.clone()? })
+    }
+}
+
+fn unplug(nodes: &Mutex<BTreeMap<NodeId, Node>>, node: NodeId) {
+    let mut nodes = nodes.lock();
+    let entry = nodes.entry(node).or_default();
+    entry.up = false;
+    entry.server = None;
+}
+
+/// A node's peer address in this network.
+pub fn address_of(node: NodeId) -> String {
+    format!("peer-{node}:1")
+}
+
+fn node_at(address: &str) -> NodeId {
+    let digits = address.strip_prefix("peer-").and_then(|rest| rest.strip_suffix(":1"));
+    digits.and_then(|digits| digits.parse().ok()).unwrap_or(0)
+}
+
+struct Plug<R> {
+    network: MemoryNetwork<R>,
+    node: NodeId,
+    life: u64,
+}
+
+impl<R: AsyncRuntime> Transport for Plug<R> {
+    fn peer(&self, node: NodeId, address: &str, lane: Lane) -> Arc<dyn Peer> {
+        // An address from [`address_of`] selects the target node, because a copy of a node may answer at another address.
+        let to = match node_at(address) {
+            0 => node,
+            at => at,
+        };
+        Arc::new(Way { network: self.network.clone(), from: self.node, life: self.life, to, lane })
+    }
+}
+
+/// The link from one run of a node to another node.
+struct Way<R> {
+    network: MemoryNetwork<R>,
+    from: NodeId,
+    life: u64,
+    to: NodeId,
+    lane: Lane,
+}
+
+impl<R> Clone for Way<R> {
+    fn clone(&self) -> Self {
+        let Way { network, from, life, to, lane } = self;
+        Way { network: network.clone(), from: *from, life: *life, to: *to, lane: *lane }
+    }
+}
+
+fn gone(what: &str) -> PeerError {
+    PeerError::Unreachable(what.into())
+}
+
+impl<R: AsyncRuntime> Way<R> {
+    fn is_alive(&self) -> bool {
+        self.network.life(self.from) == Some(self.life)
+    }
+
+    fn there(&self) -> Delivery {
+        self.network.links.deliver(self.from, self.to, self.lane)
+    }
+
+    fn back(&self) -> Delivery {
+        self.network.links.deliver(self.to, self.from, self.lane)
+    }
+
+    fn server(&self) -> Result<Server, PeerError> {
+        if !self.is_alive() {
+            return Err(gone("the caller is down"));
+        }
+        self.network.server(self.to).ok_or_else(|| gone("the node is down"))
+    }
+
+    /// One call. The handler runs in its own task, so it goes on after the caller has given up.
+    fn call<T: Send + 'static>(
+        &self,
+        within: Duration,
+        handle: impl Fn(&dyn Peer) -> Reply<T> + Send + Sync + 'static,
+    ) -> Reply<T> {
+        let way = self.clone();
+        let handle = Arc::new(handle);
+        let answer = move |Server { host, peer, .. }: Server| {
+            let handle = handle.clone();
+            Hosted::on(host, async move { handle(peer.as_ref()).await })
+        };
+        Box::pin(async move {
+            let began = R::Instant::now();
+            let unanswered = |way: Way<R>| async move {
+                drop(way);
+                R::sleep_until(began + within).await;
+                Err(PeerError::TimedOut(within))
+            };
+            let delay = match way.there() {
+                Delivery::Lost => return unanswered(way).await,
+                Delivery::After(delay) => delay,
+                Delivery::Twice(delay, again) => {
+                    if let Ok(server) = way.server() {
+                        let repeated = answer(server);
+                        drop(R::spawn(async move {
+                            R::sleep(again).await;
+                            drop(repeated.await);
+                        }));
+                    }
+                    delay
+                }
+            };
+            R::sleep(delay).await;
+            let server = way.server()?;
+            let life = server.life;
+            let handled = R::spawn(answer(server));
+            let Ok(Ok(answer)) = R::timeout_at(began + within, handled).await else {
+                return unanswered(way).await;
+            };
+            match way.back() {
+                Delivery::Lost => return unanswered(way).await,
+                Delivery::After(delay) | Delivery::Twice(delay, _) => R::sleep(delay).await,
+            }
+            if !way.is_alive() || way.network.life(way.to) != Some(life) {
+                return unanswered(way).await;
+            }
+            answer
+        })
+    }
+
+    /// Wraps a stream so that it runs on the caller's machine, whichever task polls it.
+    fn made_by_caller<T: Send + 'static>(&self, items: BoxStream<'static, T>) -> BoxStream<'static, T> {
+        Hosted::on(self.network.host(self.from), items).boxed()
+    }
+
+    /// Delivers a stream's messages in one direction, in order. Ends at the first lost message and sets `broken`.
+    fn carry<T: Send + 'static>(
+        &self,
+        items: BoxStream<'static, T>,
+        to_peer: bool,
+        life: u64,
+        broken: Arc<AtomicBool>,
+    ) -> BoxStream<'static, T> {
+        let carried = stream::unfold((self.clone(), items), move |(way, mut items)| {
+            let broken = broken.clone();
+            async move {
+                let item = items.next().await?;
+                let delivery = if to_peer { way.there() } else { way.back() };
+                let alive = way.is_alive() && way.network.life(way.to) == Some(life);
+                match delivery {
+                    Delivery::After(delay) | Delivery::Twice(delay, _)
+                        if alive && !broken.load(Ordering::Relaxed) =>
+                    {
+                        R::sleep(delay).await;
+                        Some((item, (way, items)))
+                    }
+                    _ => {
+                        broken.store(true, Ordering::Relaxed);
+                        None
+                    }
+                }
+            }
+        });
+        carried.boxed()
+    }
+}
+
+impl<R: AsyncRuntime> Peer for Way<R> {
+    fn heartbeat(&self, request: v1::HeartbeatRequest, within: Duration) -> Reply<v1::HeartbeatResponse> {
+        self.call(within, move |peer| peer.heartbeat(request.clone(), within))
+    }
+
+    fn stream_append(&self, requests: AppendRequests) -> Reply<AppendResponses> {
+        let way = self.clone();
+        Box::pin(async move {
+            let Server { life, host, peer } = way.server()?;
+            let broken = Arc::new(AtomicBool::new(false));
+            let requests = way.carry(way.made_by_caller(requests), true, life, broken.clone());
+            let opening = Hosted::on(host.clone(), async move { peer.stream_append(requests).await });
+            let responses = Hosted::on(host, opening.await?).boxed();
+            let responses = way.carry(responses, false, life, broken.clone());
+            // A broken connection ends with an error.
+            let end = stream::once(async move { broken.load(Ordering::Relaxed) });
+            let end =
+                end.filter_map(|broken| async move { broken.then(|| Err(gone("the connection broke"))) });
+            Ok(responses.chain(end).boxed())
+        })
+    }
+
+    fn vote(&self, request: v1::VoteRequest, pre: bool, within: Duration) -> Reply<v1::VoteResponse> {
+        self.call(within, move |peer| peer.vote(request.clone(), pre, within))
+    }
+
+    fn transfer_leadership(
+        &self,
+        request: v1::TransferLeadershipRequest,
+        within: Duration,
+    ) -> Reply<v1::TransferLeadershipResponse> {
+        self.call(within, move |peer| peer.transfer_leadership(request.clone(), within))
+    }
+
+    fn install_snapshot(&self, parts: SnapshotParts) -> Reply<v1::InstallSnapshotResponse> {
+        let way = self.clone();
+        Box::pin(async move {
+            let Server { life, host, peer } = way.server()?;
+            let broken = Arc::new(AtomicBool::new(false));
+            let parts = way.carry(way.made_by_caller(parts), true, life, broken.clone());
+            let end = {
+                let broken = broken.clone();
+                stream::once(async move { broken.load(Ordering::Relaxed) })
+                    .filter_map(|broken| async move { broken.then(|| Err(gone("the connection broke"))) })
+            };
+            let parts = parts.chain(end).boxed();
+            let answer = Hosted::on(host, async move { peer.install_snapshot(parts).await }).await;
+            let alive = way.is_alive() && way.network.life(way.to) == Some(life);
+            match way.back() {
+                Delivery::After(delay) | Delivery::Twice(delay, _) if alive => R::sleep(delay).await,
+                _ => return Err(gone("the connection broke")),
+            }
+            answer
+        })
+    }
+
+    fn identify(&self, request: v1::IdentifyRequest, within: Duration) -> Reply<v1::IdentifyResponse> {
+        self.call(within, move |peer| peer.identify(request.clone(), within))
+    }
+}

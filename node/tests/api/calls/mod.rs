@@ -1,0 +1,13 @@
+//! Correct calls of the services.
+
+mod adjusting;
+mod backup;
+mod credentials;
+mod events;
+mod every_service;
+mod history;
+mod lists;
+mod members;
+mod reservations;
+mod usage;
+mod webhooks;

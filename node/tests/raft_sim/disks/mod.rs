@@ -1,0 +1,7 @@
+//! Disks that fail, fill up, are copied or are rolled back.
+
+mod copied_disks;
+mod failures;
+mod full_disk;
+mod old_copies;
+mod read_errors;

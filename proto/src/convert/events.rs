@@ -1,0 +1,272 @@
+//! Events as messages for the event stream, webhooks and the history index.
+
+use holdfast_ledger::adjust::{Adjust, Adjustment, AdjustmentReceipt};
+use holdfast_ledger::event::{Event, EventKind};
+use holdfast_ledger::ids::{ActorName, TenantId};
+use holdfast_ledger::record::{FreezeScope, Lane, LineageKey};
+use holdfast_ledger::shard::{ShardEvent, ShardStep};
+use holdfast_ledger::unit::Amounts;
+
+use crate::json::instant;
+use crate::v1;
+use crate::words::Word;
+
+/// Encodes an event with the fields of its kind and a text for people.
+pub fn encode_event(event: &Event) -> v1::Event {
+    let Event { sequence, at_ms, revision, kind } = event;
+    let mut wire = described(kind);
+    if wire.shadow {
+        // So that the text alone does not look like an alarm.
+        wire.text += ", in the shadow lane";
+    }
+    v1::Event { sequence: *sequence, at_ms: *at_ms, revision: *revision, ..wire }
+}
+
+/// The tenant of an event, if it has one.
+pub fn tenant_of(kind: &EventKind) -> Option<&TenantId> {
+    kind.tenant()
+}
+
+/// All fields except the sequence number, revision and time.
+fn described(kind: &EventKind) -> v1::Event {
+    match kind {
+        EventKind::Crossed { lineage, epoch_start_ms, percent, tier } => v1::Event {
+            kind: "CROSSED".into(),
+            epoch_start_ms: *epoch_start_ms,
+            percent: Some((*percent).into()),
+            tier: tier.number(),
+            text: format!("{percent} % used: {} begins", tier.as_str()),
+            ..about(lineage)
+        },
+        EventKind::Indebted { lineage, reservation } => v1::Event {
+            kind: "INDEBTED".into(),
+            reservation: reservation.map(|id| id.to_string()),
+            text: match reservation {
+                Some(id) => format!("in debt since the settlement of {id}"),
+                None => "in debt since an operator's charge".to_owned(),
+            },
+            ..about(lineage)
+        },
+        EventKind::Repaid { lineage } => {
+            v1::Event { kind: "REPAID".into(), text: "the debt is repaid".into(), ..about(lineage) }
+        }
+        EventKind::Forgiven { lineage, amount } => v1::Event {
+            kind: "FORGIVEN".into(),
+            amount: Some(amount.to_string()),
+            text: format!("a debt of {amount} ended with its accounting epoch"),
+            ..about(lineage)
+        },
+        EventKind::BoostEnded { lineage, boost } => v1::Event {
+            kind: "BOOST_ENDED".into(),
+            adjustment: Some(boost.to_string()),
+            text: "the boost ended by its time".into(),
+            ..about(lineage)
+        },
+        EventKind::Breached { reservation, scope, lane, unit, limit, frozen } => {
+            let past = limit.as_ref().map_or_else(
+                || "the execution hard cap".to_owned(),
+                |limit| format!("the largest debt of {limit}"),
+            );
+            let outcome = match lane {
+                Lane::Enforced => format!("; frozen: {}", frozen.as_str()),
+                Lane::Shadow => String::new(),
+            };
+            v1::Event {
+                kind: "BREACHED".into(),
+                shadow: *lane == Lane::Shadow,
+                limit: limit.as_ref().map(ToString::to_string),
+                unit: unit.number(),
+                reservation: Some(reservation.to_string()),
+                text: format!("{reservation} on {:?} went past {past} in {unit}{outcome}", scope.route),
+                ..on(scope)
+            }
+        }
+        EventKind::Unfrozen { scope, actor, reason } => {
+            v1::Event { kind: "UNFROZEN".into(), ..operators_word(scope, actor, reason) }
+        }
+        EventKind::Frozen { scope, actor, reason } => {
+            v1::Event { kind: "FROZEN".into(), ..operators_word(scope, actor, reason) }
+        }
+        EventKind::UnknownResolved { reservation, tenant, user, route, actor, reason } => v1::Event {
+            kind: "UNKNOWN_RESOLVED".into(),
+            tenant: Some(tenant.to_string()),
+            user: user.as_ref().map(ToString::to_string),
+            route: Some(route.to_string()),
+            reservation: Some(reservation.to_string()),
+            actor: Some(actor.to_string()),
+            reason: Some(reason.clone()),
+            text: format!("{reservation} on {route:?}, by {actor}: {reason}"),
+            ..Default::default()
+        },
+        EventKind::Adjusted(receipt) => adjusted(receipt),
+        EventKind::PlanPublished { generation, forced, actor } => v1::Event {
+            kind: "PLAN_PUBLISHED".into(),
+            generation: Some(*generation),
+            forced: *forced,
+            actor: Some(actor.to_string()),
+            text: format!("generation {generation}, by {actor}{}", if *forced { ", forced" } else { "" }),
+            ..Default::default()
+        },
+        EventKind::RolledBack { generation, restored, first, actor } => v1::Event {
+            kind: "ROLLED_BACK".into(),
+            generation: Some(*generation),
+            restored: Some(*restored),
+            first_rolled_back: Some(*first),
+            actor: Some(actor.to_string()),
+            text: format!(
+                "generations {first} to {}, back to {restored}, by {actor}",
+                generation.saturating_sub(1)
+            ),
+            ..Default::default()
+        },
+        EventKind::WebhookSet { tenant, removed, actor } => v1::Event {
+            kind: if *removed { "WEBHOOK_REMOVED" } else { "WEBHOOK_SET" }.into(),
+            tenant: Some(tenant.to_string()),
+            actor: Some(actor.to_string()),
+            text: format!("by {actor}"),
+            ..Default::default()
+        },
+        EventKind::CredentialSet { id, tenant, removed, actor } => v1::Event {
+            kind: if *removed { "CREDENTIAL_REMOVED" } else { "CREDENTIAL_SET" }.into(),
+            tenant: tenant.as_ref().map(|tenant| tenant.to_string()),
+            actor: Some(actor.to_string()),
+            credential: Some(id.to_string()),
+            text: format!("{id} by {actor}"),
+            ..Default::default()
+        },
+        EventKind::RulesRaised { rules_version, actor } => v1::Event {
+            kind: "RULES_RAISED".into(),
+            rules_version: Some(*rules_version),
+            actor: Some(actor.to_string()),
+            text: format!("rules version {rules_version}, by {actor}"),
+            ..Default::default()
+        },
+        EventKind::GatewayRegistered { name, boot_epoch } => v1::Event {
+            kind: "GATEWAY_REGISTERED".into(),
+            gateway: Some(name.to_string()),
+            text: format!("{name} has started, boot epoch {boot_epoch}"),
+            ..Default::default()
+        },
+        EventKind::Shard(event) => shard(event),
+        EventKind::Dispute(event) => crate::convert::disputes::described(event),
+        EventKind::ShardRunTwice(twice) => v1::Event {
+            kind: "SHARD_RUN_TWICE".into(),
+            tenant: Some(twice.tenant.to_string()),
+            gateway: Some(twice.gateway.to_string()),
+            shard: Some(twice.shard.to_string()),
+            reservation: Some(twice.reservation.to_string()),
+            text: format!(
+                "the request with key {} ran from a shard of {} and was admitted by the ledger too",
+                twice.key, twice.gateway
+            ),
+            ..Default::default()
+        },
+        EventKind::ShardKeySet { id, removed, actor } => v1::Event {
+            kind: if *removed { "SHARD_KEY_REMOVED" } else { "SHARD_KEY_ADDED" }.into(),
+            actor: Some(actor.to_string()),
+            text: format!("key {id}, by {actor}"),
+            ..Default::default()
+        },
+        EventKind::TenantSet { generation, tenant, actor } => v1::Event {
+            kind: "TENANT_SET".into(),
+            tenant: Some(tenant.to_string()),
+            generation: Some(*generation),
+            actor: Some(actor.to_string()),
+            text: format!("generation {generation}, by {actor}"),
+            ..Default::default()
+        },
+    }
+}
+
+fn shard(event: &ShardEvent) -> v1::Event {
+    let ShardEvent { step, id, holder, tenant, route, spent, unknown, actor, reason } = event;
+    let (kind, did) = match step {
+        ShardStep::Issued => ("SHARD_ISSUED", format!("{holder} has a budget of {}", told(spent))),
+        ShardStep::Closed => ("SHARD_CLOSED", format!("{holder} used {}", told(spent))),
+        ShardStep::Lost => {
+            ("SHARD_LOST", format!("{holder} did not say what it used: {} count as used", told(unknown)))
+        }
+        ShardStep::Corrected => ("SHARD_CORRECTED", format!("{holder} used {}", told(spent))),
+    };
+    let unsure = match step {
+        ShardStep::Closed | ShardStep::Corrected if !unknown.is_empty() => {
+            format!("; {} are unknown and count as used", told(unknown))
+        }
+        _ => String::new(),
+    };
+    let by = match actor {
+        Some(actor) if reason.is_empty() => format!(", by {actor}"),
+        Some(actor) => format!(", by {actor}: {reason}"),
+        None => String::new(),
+    };
+    v1::Event {
+        kind: kind.into(),
+        tenant: Some(tenant.to_string()),
+        route: Some(route.to_string()),
+        gateway: Some(holder.to_string()),
+        shard: Some(id.to_string()),
+        actor: actor.as_ref().map(ToString::to_string),
+        reason: actor.as_ref().map(|_| reason.clone()),
+        text: format!("{did}{unsure}{by}"),
+        ..Default::default()
+    }
+}
+
+/// Amounts as text.
+pub(crate) fn told(amounts: &Amounts) -> String {
+    let amounts: Vec<_> = amounts.iter().map(|(unit, amount)| format!("{amount} {unit}")).collect();
+    if amounts.is_empty() { "nothing".to_owned() } else { amounts.join(", ") }
+}
+
+/// An event of an operator's freeze or unfreeze.
+fn operators_word(scope: &FreezeScope, actor: &ActorName, reason: &str) -> v1::Event {
+    v1::Event {
+        actor: Some(actor.to_string()),
+        reason: Some(reason.to_owned()),
+        text: format!("{:?}, by {actor}: {reason}", scope.route),
+        ..on(scope)
+    }
+}
+
+/// An event with the scope of a freeze.
+fn on(scope: &FreezeScope) -> v1::Event {
+    let v1::FreezeScope { tenant, user, route, model, region } = scope.into();
+    v1::Event { tenant: Some(tenant), user, route: Some(route), model, region, ..Default::default() }
+}
+
+/// An event with the subject of a lineage.
+fn about(lineage: &LineageKey) -> v1::Event {
+    let v1::LimitSubject { limit, tenant, user, route, model, region } = lineage.into();
+    let shadow = lineage.lane == Lane::Shadow;
+    v1::Event { limit: Some(limit), tenant, user, route, model, region, shadow, ..Default::default() }
+}
+
+fn adjusted(receipt: &AdjustmentReceipt) -> v1::Event {
+    let Adjust { id, lineage, what, actor, reason, .. } = &receipt.command;
+    let unit = receipt.unit;
+    let (kind, amount, did) = match what {
+        Adjustment::Grant(amount) => ("ADJUSTED", Some(amount), format!("{amount} {unit} granted")),
+        Adjustment::Take(amount) => ("ADJUSTED", Some(amount), format!("{amount} {unit} taken away")),
+        Adjustment::Charge(amount) => ("ADJUSTED", Some(amount), format!("{amount} {unit} charged")),
+        Adjustment::Correct(amount) => {
+            ("ADJUSTED", Some(amount), format!("usage corrected by {amount} {unit}"))
+        }
+        Adjustment::SetUsed(used) => ("ADJUSTED", Some(used), format!("usage set to {used} {unit}")),
+        Adjustment::Boost { amount, until_ms } => {
+            ("BOOSTED", Some(amount), format!("{amount} {unit} more until {}", instant(*until_ms)))
+        }
+        Adjustment::EndBoost { boost } => ("BOOST_ENDED", None, format!("the boost {boost} ended")),
+    };
+    v1::Event {
+        kind: kind.into(),
+        unit: unit.number(),
+        epoch_start_ms: receipt.epoch_start_ms,
+        amount: amount.map(ToString::to_string),
+        adjustment: Some(id.to_string()),
+        generation: Some(receipt.generation),
+        actor: Some(actor.to_string()),
+        reason: Some(reason.clone()),
+        text: format!("{did}, by {actor}: {reason}"),
+        ..about(lineage)
+    }
+}
