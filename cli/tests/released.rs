@@ -9,17 +9,34 @@ use std::process::Command;
 use holdfast_proto::v1;
 use holdfast_proto::v1::quotas_client::QuotasClient;
 use serde_json::Value;
+use tempfile::TempDir;
 use tonic::Streaming;
 
 use crate::common;
-use crate::common::Dev;
-use crate::common::node::eventually;
+use crate::common::node::{Site, eventually};
+use crate::common::{Answer, Dev};
+use crate::held_port::HeldPort;
 
-/// The releases whose data is kept.
-const RELEASES: [&str; 1] = ["6a13c85"];
+/// The release that had no backups, no shards and no file `witness`, and whose gateways did not send their names.
+const FIRST: &str = "0.1";
+
+/// The versions of all releases, oldest first.
+fn releases() -> impl Iterator<Item = &'static str> {
+    let rows = include_str!("released/commits.txt").lines().filter(|line| !line.starts_with('#'));
+    rows.filter_map(|row| row.split_whitespace().next())
+}
 
 fn recorded(release: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released").join(release)
+}
+
+/// A new folder with the data of a release.
+fn unpacked(release: &str) -> TempDir {
+    let folder = tempfile::tempdir().unwrap();
+    let archive = recorded(release).join("data.tar.gz");
+    let status = Command::new("tar").arg("-xzf").arg(archive).arg("-C").arg(folder.path()).status().unwrap();
+    assert!(status.success(), "{release}");
+    folder
 }
 
 /// Output that the release gave for its data.
@@ -54,48 +71,86 @@ async fn follow_as_the_first_release_does(address: &str) -> Streaming<v1::WatchE
     quotas.watch_events(request).await.unwrap().into_inner()
 }
 
+/// Checks what the data of a release and its backup both have. `ask` runs a command against the cluster.
+fn has_the_recorded_ledger(release: &str, folder: &Path, ask: impl Fn(&[&str]) -> Answer) {
+    let said = |name: &str| expected(folder, name);
+    assert_eq!(ask(&["tenant", "list"]).document()["tenants"], said("tenants")["tenants"], "{release}");
+    assert_eq!(ask(&["key", "list"]).document()["keys"], said("keys")["keys"], "{release}");
+    for tenant in ["acme", "beta"] {
+        let quota = ask(&["quota", tenant]).document();
+        let earlier = said(&format!("quota-{tenant}"));
+        assert!(still_says(for_life(&quota), for_life(&earlier)), "{release}: {quota}\n{earlier}");
+    }
+    if release != FIRST {
+        let (shards, earlier) = (ask(&["shard", "list", "--all"]).document(), said("shards"));
+        assert!(still_says(&shards, &earlier), "{release}: {shards}\n{earlier}");
+    }
+
+    let started = said("started")["id"].as_str().unwrap().to_owned();
+    let settle = ["settle", &started, "--operation", "op-2", "--actual", "tokens=100"];
+    assert_eq!(ask(&settle).document()["state"], "SETTLED", "{release}");
+    let audit = ask(&["audit"]);
+    assert_eq!(audit.document()["ok"], true, "{release}: {}", audit.stderr);
+
+    // The rules version stays until an operator raises it.
+    let rules_version = if release == FIRST { 1.into() } else { said("upgrade")["rules_version"].clone() };
+    assert_eq!(ask(&["upgrade", "status"]).document()["rules_version"], rules_version, "{release}");
+}
+
+/// Raises the rules version of the first release, whose rules and gateways both stand in the way of something.
+fn finish_the_upgrade_from_the_first_release(dev: &Dev, folder: &Path) {
+    // Case 208: these rules would publish the plan, and then refuse each of its requests.
+    let many = folder.join("many.yaml");
+    let limits = (0..31)
+        .map(|at| format!("  more-{at}: {{ scope: tenant, unit: requests, bucket: {{ amount: 9 }} }}\n"));
+    let plan = std::fs::read_to_string(recorded("plan.yaml")).unwrap();
+    std::fs::write(&many, plan + &limits.collect::<String>()).unwrap();
+    let refused = dev.ask(&["plan", "apply", many.to_str().unwrap()]);
+    assert_eq!(refused.code, 3, "{}", refused.stderr);
+    assert!(refused.stderr.contains("line 5: routes[0]: 33 limits"), "{}", refused.stderr);
+
+    // A gateway of that release does not send its name. The cluster recognizes it by the events that it follows.
+    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().unwrap();
+    let old_gateway = runtime.block_on(follow_as_the_first_release_does(&dev.node(0, "client")));
+    let refused = dev.ask(&["upgrade", "finish"]);
+    assert_eq!(refused.code, 3, "{}", refused.stderr);
+    assert!(refused.stderr.contains("at 127.0.0.1 follows events"), "{}", refused.stderr);
+    assert_eq!(dev.ask(&["upgrade", "finish", "--force"]).document()["raised"], true);
+    drop(old_gateway);
+    assert_eq!(dev.ask(&["plan", "apply", many.to_str().unwrap()]).document()["changed"], true);
+}
+
 /// Packages replace each other by version, and members name it to each other.
 #[test]
 fn the_version_is_above_that_of_every_release() {
     let parts =
-        |version: &str| -> Vec<u32> { version.trim().split('.').map(|part| part.parse().unwrap()).collect() };
-    for release in RELEASES {
-        let released = std::fs::read_to_string(recorded(release).join("version")).unwrap();
+        |version: &str| -> Vec<u32> { version.split('.').map(|part| part.parse().unwrap()).collect() };
+    for release in releases() {
         let now = env!("CARGO_PKG_VERSION");
-        assert!(parts(now) > parts(&released), "raise `version` in Cargo.toml above {released}");
+        assert!(parts(now) > parts(release), "raise `version` in Cargo.toml above {release}");
     }
 }
 
 #[test]
 fn the_data_of_every_release_opens_whole() {
-    for release in RELEASES {
-        let folder = tempfile::tempdir().unwrap();
-        let archive = recorded(release).join("data.tar.gz");
-        let unpacked =
-            Command::new("tar").arg("-xzf").arg(archive).arg("-C").arg(folder.path()).status().unwrap();
-        assert!(unpacked.success());
-        let plan = recorded("plan.yaml");
-        let dev = Dev::start_with(&folder.path().join("data"), &["--plan", plan.to_str().unwrap()]);
-        let said = |name: &str| expected(folder.path(), name);
-
-        assert_eq!(dev.ask(&["tenant", "list"]).document()["tenants"], said("tenants")["tenants"]);
-        assert_eq!(dev.ask(&["key", "list"]).document()["keys"], said("keys")["keys"]);
-        for tenant in ["acme", "beta"] {
-            let quota = dev.ask(&["quota", tenant]).document();
-            let earlier = said(&format!("quota-{tenant}"));
-            assert!(still_says(for_life(&quota), for_life(&earlier)), "{quota}\n{earlier}");
+    for release in releases() {
+        let folder = unpacked(release);
+        let data = folder.path().join("data");
+        // A node that cannot read its file `witness` only logs this. Node 3 shows that this test would notice.
+        if release != FIRST {
+            assert!(data.join("node-1/witness").exists(), "{release}");
+            std::fs::write(data.join("node-3/witness"), "something else").unwrap();
         }
+        let dev = Dev::start_with(&data, &["--plan", recorded("plan.yaml").to_str().unwrap()]);
+        let said = |name: &str| expected(folder.path(), name);
+        has_the_recorded_ledger(release, folder.path(), |args| dev.ask(args));
 
         // Only the history index still has this reservation.
         let history = said("history");
         let forgotten = history["entries"][0]["reservation"]["id"].as_str().unwrap();
         assert_eq!(dev.ask(&["get", forgotten]).code, 1);
         let found = dev.ask(&["history", forgotten]).document();
-        assert!(still_says(&found["entries"], &history["entries"]), "{found}\n{history}");
-
-        let started = said("started")["id"].as_str().unwrap().to_owned();
-        let settle = ["settle", &started, "--operation", "op-2", "--actual", "tokens=100"];
-        assert_eq!(dev.ask(&settle).document()["state"], "SETTLED");
+        assert!(still_says(&found["entries"], &history["entries"]), "{release}: {found}\n{history}");
 
         // This request ran when the gateway was killed. The gateway's journal has it, and its reserved amount is booked as used.
         let held = for_life(&said("quota-delta"))["held"].as_u64().unwrap();
@@ -104,39 +159,57 @@ fn the_data_of_every_release_opens_whole() {
             let quota = dev.ask(&["quota", "delta"]).document();
             let limit = for_life(&quota);
             let booked = limit["held"] == 0 && limit["used"] == held;
-            if booked { Ok(()) } else { Err(limit.to_string()) }
+            if booked { Ok(()) } else { Err(format!("{release}: {limit}")) }
         });
+        assert_eq!(dev.ask(&["audit"]).document()["ok"], true, "{release}");
 
-        // The rules version stays until an operator raises it.
         let upgrade = dev.ask(&["upgrade", "status"]).document();
-        assert_eq!(
-            (&upgrade["rules_version"], &upgrade["can_finish"]),
-            (&1.into(), &true.into()),
-            "{upgrade}"
-        );
-        // Case 208: these rules would publish the plan, and then refuse each of its requests.
-        let many = folder.path().join("many.yaml");
-        let limits = (0..31)
-            .map(|at| format!("  more-{at}: {{ scope: tenant, unit: requests, bucket: {{ amount: 9 }} }}\n"));
-        std::fs::write(&many, std::fs::read_to_string(&plan).unwrap() + &limits.collect::<String>()).unwrap();
-        let refused = dev.ask(&["plan", "apply", many.to_str().unwrap()]);
-        assert_eq!(refused.code, 3, "{}", refused.stderr);
-        assert!(refused.stderr.contains("line 5: routes[0]: 33 limits"), "{}", refused.stderr);
-        let audit = dev.ask(&["audit"]);
-        assert_eq!(audit.document()["ok"], true, "{}", audit.stderr);
-        // A gateway of that release does not send its name. The cluster recognizes it by the events that it follows.
-        let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().unwrap();
-        let old_gateway = runtime.block_on(follow_as_the_first_release_does(&dev.node(0, "client")));
-        let refused = dev.ask(&["upgrade", "finish"]);
-        assert_eq!(refused.code, 3, "{}", refused.stderr);
-        assert!(refused.stderr.contains("at 127.0.0.1 follows events"), "{}", refused.stderr);
-        assert_eq!(dev.ask(&["upgrade", "finish", "--force"]).document()["raised"], true);
-        drop(old_gateway);
-        assert_eq!(dev.ask(&["upgrade", "finish"]).document()["raised"], false);
-        assert_eq!(dev.ask(&["plan", "apply", many.to_str().unwrap()]).document()["changed"], true);
-        let raised = dev.ask(&["events"]).stdout;
-        assert!(raised.contains("RULES_RAISED"), "{raised}");
+        let behind = upgrade["rules_version"] != upgrade["newest"];
+        assert_eq!(upgrade["can_finish"], behind, "{release}: {upgrade}");
+        if release == FIRST {
+            finish_the_upgrade_from_the_first_release(&dev, folder.path());
+        } else {
+            assert_eq!(dev.ask(&["upgrade", "finish"]).document()["raised"], behind, "{release}");
+        }
+        assert_eq!(dev.ask(&["upgrade", "finish"]).document()["raised"], false, "{release}");
+        let events = dev.ask(&["events"]).stdout;
+        assert!(!behind || events.contains("RULES_RAISED"), "{release}: {events}");
         assert_eq!(dev.stop(), Some(0));
+
+        for node in 1..=3 {
+            let log = std::fs::read_to_string(data.join(format!("node-{node}.log"))).unwrap();
+            assert_eq!(log.contains("is damaged"), release != FIRST && node == 3, "{release}: {log}");
+        }
+    }
+}
+
+#[test]
+fn the_backup_of_every_release_begins_a_new_cluster() {
+    for release in releases().filter(|release| *release != FIRST) {
+        let folder = unpacked(release);
+        let backup = folder.path().join("ledger.backup").display().to_string();
+        let run = |args: &[&str]| Answer::of(common::program().arg("--json").args(args).output().unwrap());
+        let found = run(&["snapshot", "status", &backup]).document();
+        let mut earlier = expected(folder.path(), "backup");
+        earlier["file"] = backup.as_str().into();
+        assert!(still_says(&found, &earlier), "{release}: {found}\n{earlier}");
+
+        let new = folder.path().join("new");
+        std::fs::create_dir(&new).unwrap();
+        let site = Site::new(&new, "");
+        let config = new.join("node.toml").display().to_string();
+        // A restored node needs fixed ports.
+        let ports = ["client", "peer", "http"].map(|name| (name, HeldPort::any()));
+        let keys = ports.each_ref().map(|(name, port)| format!("--set={name}.listen={}", port.address()));
+        let keys = keys.each_ref().map(String::as_str);
+        let restored = run(&[&["snapshot", "restore", &backup, "--config", &config], &keys[..]].concat());
+        assert_eq!(restored.document()["cluster_id"], "test");
+        let node = site.start(&keys);
+        eventually("the restored node leads", || match node.ask(&["quota", "acme"]) {
+            answer if answer.code == 0 => Ok(()),
+            answer => Err(answer.stderr),
+        });
+        has_the_recorded_ledger(release, folder.path(), |args| node.ask(args));
     }
 }
 
@@ -145,9 +218,9 @@ fn the_data_of_every_release_opens_whole() {
 fn the_programs_that_were_written_against_every_release_work() {
     let folder = tempfile::tempdir().unwrap();
     let dev = Dev::start(&folder.path().join("data"));
-    for release in RELEASES {
+    for release in releases() {
         let examples = Path::new(env!("CARGO_BIN_EXE_holdfast")).with_file_name("examples");
-        let program = examples.join(format!("released-{release}"));
+        let program = examples.join(format!("released-{}", release.replace('.', "-")));
         assert!(program.exists(), "{} is built by `cargo test` without --test", program.display());
         let output = Command::new(program).arg(dev.node(0, "client")).output().unwrap();
         let said = String::from_utf8_lossy(&output.stderr);
@@ -157,25 +230,39 @@ fn the_programs_that_were_written_against_every_release_work() {
 
 #[test]
 fn everything_that_could_be_asked_of_a_release_can_still_be_asked() {
-    for release in RELEASES {
+    for release in releases() {
         let text = std::fs::read_to_string(recorded(release).join("surface.json")).unwrap();
         let gone = surface::gone(&serde_json::from_str(&text).unwrap());
         assert!(gone.is_empty(), "{release} had: {gone:#?}");
     }
-    // What has come since the latest release.
+    // What has come since the latest release, if anything.
     let text = std::fs::read_to_string(recorded("next.json")).unwrap();
+    if text.trim() == "{}" {
+        return;
+    }
     let gone = surface::gone(&serde_json::from_str(&text).unwrap());
     assert!(gone.is_empty(), "next.json has: {gone:#?}");
 }
 
 #[test]
 fn the_configuration_of_every_release_is_understood() {
-    for release in RELEASES {
-        for command in ["serve", "gateway"] {
-            let file = recorded(release).join(command).with_extension("toml");
+    for release in releases() {
+        let files = std::fs::read_dir(recorded(release)).unwrap().map(|entry| entry.unwrap().path());
+        let files: Vec<PathBuf> =
+            files.filter(|file| file.extension().is_some_and(|end| end == "toml")).collect();
+        assert!(files.len() >= 2, "{release}: {files:?}");
+        for file in files {
+            let command = if file.ends_with("serve.toml") { "serve" } else { "gateway" };
             let output = common::program().args([command, "--check", "--config"]).arg(file).output().unwrap();
-            let answer = common::Answer::of(output);
+            let answer = Answer::of(output);
             assert_eq!(answer.code, 0, "{release}: {}{}", answer.stdout, answer.stderr);
         }
     }
+}
+
+#[test]
+#[ignore = "no test: writes the surface.json of a new release to target/tmp"]
+fn record_the_surface_of_this_build() {
+    let text = serde_json::to_string_pretty(&surface::of_this_build()).unwrap();
+    std::fs::write(Path::new(env!("CARGO_TARGET_TMPDIR")).join("surface.json"), text + "\n").unwrap();
 }

@@ -15,12 +15,18 @@ type Rows = BTreeMap<String, BTreeSet<String>>;
 /// A kind of items, and the function that lists those of this build.
 type Kind = (&'static str, fn() -> Rows);
 
+const KINDS: [Kind; 3] = [("commands", commands), ("messages", messages), ("routes", routes)];
+
+/// The surface of this build, in the form in which it is recorded.
+pub fn of_this_build() -> Value {
+    KINDS.iter().map(|(kind, now)| (*kind, serde_json::json!(now()))).collect()
+}
+
 /// Items of the recorded surface that this build no longer has.
 pub fn gone(recorded: &Value) -> Vec<String> {
     let mut gone = Vec::new();
-    let kinds: [Kind; 3] = [("commands", commands), ("messages", messages), ("routes", routes)];
-    assert!(kinds.iter().any(|(kind, _)| recorded[kind].is_object()), "{recorded}");
-    for (kind, now) in kinds {
+    assert!(KINDS.iter().any(|(kind, _)| recorded[kind].is_object()), "{recorded}");
+    for (kind, now) in KINDS {
         let Some(owners) = recorded[kind].as_object() else { continue };
         assert!(!owners.is_empty());
         let now = now();

@@ -1,4 +1,4 @@
-//! A program as a user of the client crate wrote it against release 6a13c85. It must build and work, unchanged,
+//! A program as a user of the client crate wrote it against release 0.1. It must build and work, unchanged,
 //! with every later one. The first argument is a member's address.
 
 use std::time::Duration;
