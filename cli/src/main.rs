@@ -24,7 +24,6 @@ mod stdin;
 mod stopping;
 mod task;
 mod terminal;
-mod yaml;
 
 use std::process::ExitCode;
 

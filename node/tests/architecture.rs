@@ -29,6 +29,8 @@ const EVERYWHERE: &[&str] = &[
     "support/http-client/src",
     "support/tls/src",
     "support/tls/tests",
+    "support/yaml/src",
+    "support/yaml/tests",
     "node/src",
     "node/tests",
     "node/benches",
@@ -133,7 +135,7 @@ const RULES: &[Rule] = &[
     },
     Rule {
         sentence: "the ledger knows no clock, randomness, async, disk, network, protobuf, floats or hash order",
-        places: &["ledger/src"],
+        places: &["ledger/src", "support/yaml/src"],
         allowed: &[],
         breaks: |line| {
             let names = [

@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 
 use holdfast_ledger::unit::Unit;
+use holdfast_yaml::{At, Node};
 
 use super::amount;
-use super::node::{At, Node};
 use super::notes::Notes;
+use super::setting::Setting;
 use crate::prices::write_money;
 
 /// What a limit counts, and when it resets. Each kind is one limit of the plan at each level.
@@ -163,7 +164,7 @@ pub fn note_others(node: &Node, path: &str, notes: &mut Notes) {
     for (key, text) in OTHERS {
         let is_there = |value: &&Node| match value.text() {
             Some(text) => amount::money(text) != Some((0, false)),
-            None => !value.items().is_empty() || !value.fields().is_empty(),
+            None => !value.items().is_empty() || !value.entries().is_empty(),
         };
         if let Some(value) = node.get(key).filter(is_there) {
             notes.add(&value.at, format!("{path}.{key}"), text);

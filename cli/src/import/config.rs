@@ -1,13 +1,14 @@
 //! The settings of a configuration that limit something.
 
 use holdfast_ledger::ids::TenantId;
+use holdfast_yaml::{Entry, Node, Value};
 
 use super::budget::{self, Found, Kind};
 use super::facts::{Common, Credential, Facts, Shared, Tenant};
 use super::models::{self, Group};
-use super::node::{Node, Value};
 use super::notes::Notes;
 use super::price_list::PriceList;
+use super::setting::Setting;
 
 /// The sections that can have limits.
 const SECTIONS: [&str; 3] = ["litellm_settings", "general_settings", "router_settings"];
@@ -79,12 +80,12 @@ const CUSTOMERS: &str = "is not imported: LiteLLM takes the customer from each r
 
 /// Whether a document is a configuration of LiteLLM's proxy.
 pub fn is_config(config: &Node) -> bool {
-    config.fields().iter().any(|(key, _)| key == "model_list" || SECTIONS.contains(&key.as_str()))
+    config.entries().iter().any(|Entry { key, .. }| key == "model_list" || SECTIONS.contains(&key.as_str()))
 }
 
 /// Reads everything that limits something.
 pub fn read(config: &Node, list: Option<&PriceList>, notes: &mut Notes) -> Facts {
-    let nothing = Node { at: config.at.clone(), value: Value::Map(Vec::new()) };
+    let nothing = Node::new(config.at.clone(), Value::Map(Vec::new()));
     let [settings, general, router] = SECTIONS.map(|name| config.get(name).unwrap_or(&nothing));
     let mut facts = Facts { models: models::read(config, list, notes), ..Facts::default() };
     read_settings(settings, &mut facts, notes);
@@ -97,7 +98,7 @@ pub fn read(config: &Node, list: Option<&PriceList>, notes: &mut Notes) -> Facts
     {
         facts.credentials.push(Credential::of_operator(&key.at));
     }
-    for (key, value) in config.fields() {
+    for Entry { key, node: value, .. } in config.entries() {
         if !SECTIONS.contains(&key.as_str()) && !OTHER_SECTIONS.contains(&key.as_str()) {
             notes.add(&value.at, key.as_str(), "is not a section of LiteLLM's configuration; it is left out");
         }
@@ -152,8 +153,9 @@ fn read_settings(settings: &Node, facts: &mut Facts, notes: &mut Notes) {
 /// Copies the values of `keys` into a new mapping, as `max_budget` and `budget_duration`.
 fn picked(settings: &Node, keys: [&str; 2]) -> Node {
     let fields = ["max_budget", "budget_duration"].into_iter().zip(keys);
-    let fields = fields.filter_map(|(name, key)| Some((name.to_owned(), settings.get(key)?.clone())));
-    Node { at: settings.at.clone(), value: Value::Map(fields.collect()) }
+    let fields =
+        fields.filter_map(|(name, key)| Some(Entry::new(name.to_owned(), settings.get(key)?.clone())));
+    Node::new(settings.at.clone(), Value::Map(fields.collect()))
 }
 
 fn read_general(general: &Node, facts: &mut Facts, notes: &mut Notes) {
@@ -181,7 +183,9 @@ fn read_general(general: &Node, facts: &mut Facts, notes: &mut Notes) {
 /// Reads the budgets of tags. If requests can choose their own tags, a plan cannot identify the callers of a tag.
 fn read_tags(settings: &Node, general: &Node, facts: &mut Facts, notes: &mut Notes) {
     let is_free = !general.get("reject_clientside_metadata_tags").is_some_and(Node::is_true);
-    for (tag, node) in settings.get("tag_budget_config").map(Node::fields).unwrap_or_default() {
+    for Entry { key: tag, node, .. } in
+        settings.get("tag_budget_config").map(Node::entries).unwrap_or_default()
+    {
         let path = format!("litellm_settings.tag_budget_config.{tag}");
         if is_free {
             let text = "is not imported: each request chooses its tags, and a plan does not count by them; give the callers with this tag \
@@ -198,7 +202,9 @@ fn read_tags(settings: &Node, general: &Node, facts: &mut Facts, notes: &mut Not
 }
 
 fn read_router(router: &Node, facts: &mut Facts, notes: &mut Notes) {
-    for (alias, node) in router.get("model_group_alias").map(Node::fields).unwrap_or_default() {
+    for Entry { key: alias, node, .. } in
+        router.get("model_group_alias").map(Node::entries).unwrap_or_default()
+    {
         let name = node.text().or_else(|| node.word("model")).unwrap_or_default();
         let group = facts.models.iter_mut().find(|group| group.name == name);
         match (group, models::pattern_for(alias)) {
@@ -210,7 +216,9 @@ fn read_router(router: &Node, facts: &mut Facts, notes: &mut Notes) {
             ),
         }
     }
-    for (provider, node) in router.get("provider_budget_config").map(Node::fields).unwrap_or_default() {
+    for Entry { key: provider, node, .. } in
+        router.get("provider_budget_config").map(Node::entries).unwrap_or_default()
+    {
         let path = format!("router_settings.provider_budget_config.{provider}");
         let mut budget = budget::read(node, &path, notes);
         budget.retain(|kind, found| !matches!(kind, Kind::Money(_)) || found.amount != Some(0));
@@ -252,7 +260,7 @@ fn patterns_of(provider: &str, models: &[Group], node: &Node, path: &str, notes:
 
 /// Adds a note for each limit that was not read. Lists the settings that are not limits in `ignored`.
 fn note_others(section: &str, node: &Node, ignored: &mut Vec<String>, notes: &mut Notes) {
-    for (key, value) in node.fields() {
+    for Entry { key, node: value, .. } in node.entries() {
         let path = format!("{section}.{key}");
         if READ.contains(&(section, key.as_str())) || value.is_null() {
             continue;

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use holdfast_yaml::At;
+
 use super::budget::Budget;
 use super::models::Group;
-use super::node::At;
 
 /// Everything that was read.
 #[derive(Debug, Default)]

@@ -4,9 +4,11 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::node::{At, Node, Value};
+use holdfast_yaml::{At, Entry, Limits, Node, Problem, Value, read_merged};
+
+use super::config;
 use super::notes::{Note, Notes};
-use super::{config, yaml};
+use super::setting::Setting;
 use crate::failure::{Failure, Outcome};
 use crate::show::one_line;
 
@@ -16,6 +18,9 @@ const INCLUDE: &str = "include";
 /// The maximum number of included files.
 const INCLUDES_MAX: usize = 100;
 
+/// The size of a file, with what its aliases repeat. LiteLLM's own settings need 8 levels.
+const LIMITS: Limits = Limits { depth: 64, values: 300_000 };
+
 /// Reads a configuration. As in LiteLLM, a list in an included file extends the list of the same name. Any other value replaces
 /// the value of the same name. `read` reads the text of a file.
 ///
@@ -23,7 +28,7 @@ const INCLUDES_MAX: usize = 100;
 /// A file cannot be read, is not valid YAML, or is not a configuration of LiteLLM's proxy.
 pub fn load(path: &Path, read: &dyn Fn(&Path) -> Outcome<String>, notes: &mut Notes) -> Outcome<Node> {
     let file: Arc<str> = super::name_of(path).into();
-    let root = yaml::read(&read(path)?, &file, notes).map_err(refused)?;
+    let root = parse(&read(path)?, &file, notes)?;
     let mut pending = includes(&root, path, notes);
     let at = root.at.clone();
     let Value::Map(mut fields) = root.value else {
@@ -44,25 +49,38 @@ pub fn load(path: &Path, read: &dyn Fn(&Path) -> Outcome<String>, notes: &mut No
         }
         let text = read(&place)
             .map_err(|error| Failure::new(error.kind, format!("{declared}: {INCLUDE}: {}", error.problem)))?;
-        let included = yaml::read(&text, &one_line(&name).into(), notes).map_err(refused)?;
+        let included = parse(&text, &one_line(&name).into(), notes)?;
         pending.extend(includes(&included, &place, notes));
         if let Value::Map(more) = included.value {
-            more.into_iter().for_each(|(key, node)| merge(&mut fields, key, node, notes));
+            more.into_iter().for_each(|entry| merge(&mut fields, entry, notes));
         }
     }
-    let root = Node { at, value: Value::Map(fields) };
+    let root = Node::new(at, Value::Map(fields));
     match config::is_config(&root) {
         true => Ok(root),
         false => Err(wrong(&root.at, "has no model_list and no settings of LiteLLM's proxy")),
     }
 }
 
-fn refused(note: Note) -> Failure {
-    Failure::failed(note.to_string())
+/// Reads one file as LiteLLM does. Notes keys that are there twice.
+fn parse(document: &str, file: &Arc<str>, notes: &mut Notes) -> Outcome<Node> {
+    let (root, duplicates) = read_merged(document, file, LIMITS).map_err(|error| {
+        let at = At { file: Arc::clone(file), line: error.line };
+        match error.problem {
+            Problem::SecondDocument => wrong(&at, "has a second YAML document; LiteLLM reads one"),
+            Problem::CollectionAsKey => wrong(&at, "has a list or a mapping as a key"),
+            problem => wrong(&at, &problem.to_string()),
+        }
+    })?;
+    for twice in duplicates {
+        let text = format!("appears twice; as in LiteLLM, the one on line {} counts", twice.kept_line);
+        notes.add(&twice.dropped, twice.key, text);
+    }
+    Ok(root)
 }
 
 fn wrong(at: &At, text: &str) -> Failure {
-    refused(Note { at: at.clone(), path: "document".to_owned(), text: text.to_owned() })
+    Failure::failed(Note { at: at.clone(), path: "document".to_owned(), text: text.to_owned() }.to_string())
 }
 
 /// The includes of a file. Each has its location, the name of the included file, and the path of the including file.
@@ -81,18 +99,22 @@ fn includes(root: &Node, path: &Path, notes: &mut Notes) -> Vec<(At, String, Pat
     found
 }
 
-fn merge(fields: &mut Vec<(String, Node)>, key: String, node: Node, notes: &mut Notes) {
-    if key == INCLUDE {
+fn merge(fields: &mut Vec<Entry>, entry: Entry, notes: &mut Notes) {
+    if entry.key == INCLUDE {
         return;
     }
-    let Some((_, known)) = fields.iter_mut().find(|(name, _)| *name == key) else {
-        fields.push((key, node));
+    let Some(known) = fields.iter_mut().find(|known| known.key == entry.key) else {
+        fields.push(entry);
         return;
     };
-    if let (Value::List(items), Value::List(more)) = (&mut known.value, &node.value) {
+    if let (Value::List(items), Value::List(more)) = (&mut known.node.value, &entry.node.value) {
         items.extend(more.iter().cloned());
         return;
     }
-    notes.add(&known.at, key, format!("is replaced by that of {}, as in LiteLLM", node.at));
-    *known = node;
+    notes.add(
+        &known.node.at,
+        &*entry.key,
+        format!("is replaced by that of {}, as in LiteLLM", entry.node.at),
+    );
+    *known = entry;
 }

@@ -5,11 +5,13 @@
 
 use std::collections::BTreeSet;
 
+use holdfast_yaml::Node;
+
 use super::budget::{self, Budget};
 use super::facts::{Common, Facts, NO_TEAM, Shared};
-use super::node::Node;
 use super::notes::Notes;
 use super::records::{Key, path_of_team};
+use super::setting::Setting;
 
 /// Who shares a budget.
 struct Callers<'a> {

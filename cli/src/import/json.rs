@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use holdfast_yaml::{At, Entry, Node, Value};
 use serde_json::value::RawValue;
-
-use super::node::{At, Node, Value};
 
 /// Deepest nesting that is read. What LiteLLM says about budgets needs 6 levels.
 const DEPTH_MAX: usize = 32;
@@ -29,7 +28,8 @@ fn node_of(raw: &RawValue, place: &dyn Fn(&str) -> At, depth: usize) -> Option<N
         b'{' | b'[' if depth == 0 => return None,
         b'{' => {
             let fields: BTreeMap<String, &RawValue> = serde_json::from_str(text).ok()?;
-            let fields = fields.into_iter().map(|(key, raw)| Some((key, node_of(raw, place, depth - 1)?)));
+            let fields =
+                fields.into_iter().map(|(key, raw)| Some(Entry::new(key, node_of(raw, place, depth - 1)?)));
             Value::Map(fields.collect::<Option<_>>()?)
         }
         b'[' => {
@@ -39,5 +39,5 @@ fn node_of(raw: &RawValue, place: &dyn Fn(&str) -> At, depth: usize) -> Option<N
         b'"' => Value::Scalar { text: serde_json::from_str(text).ok()?, is_quoted: true },
         _ => Value::Scalar { text: text.to_owned(), is_quoted: false },
     };
-    Some(Node { at: place(text), value })
+    Some(Node::new(place(text), value))
 }

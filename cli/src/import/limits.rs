@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use holdfast_ledger::limits::{LEGS_MAX, LIMITS_PER_PLAN_MAX, PATTERNS_PER_MATCH_MAX};
 use holdfast_ledger::plan::pattern_matches;
+use holdfast_yaml::At;
 
 use super::budget::{Budget, Found, Kind};
 use super::facts::Facts;
 use super::models::Group;
-use super::node::At;
 use super::notes::Notes;
 
 /// A limit of the plan.

@@ -21,21 +21,20 @@ mod json;
 mod keys;
 mod limits;
 mod models;
-mod node;
 mod notes;
 mod price_list;
 mod records;
+mod setting;
 #[cfg(test)]
 mod tests;
 mod write;
-mod yaml;
 
 use std::path::Path;
 
 use facts::Credential;
 pub use files::load;
+pub use holdfast_yaml::Node;
 pub use keys::command;
-pub use node::Node;
 pub use notes::Notes;
 pub use price_list::PriceList;
 pub use records::Exports;

@@ -4,11 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_ledger::ids::ModelName;
 use holdfast_ledger::plan::pattern_of;
+use holdfast_yaml::{At, Node, Value};
 
 use super::budget::{self, Budget, Counted, Found, Kind};
-use super::node::{At, Node, Value};
 use super::notes::Notes;
 use super::price_list::{PriceList, own_price};
+use super::setting::Setting;
 use crate::prices::{Class, Model};
 
 /// The deployments that callers reach under one name.
@@ -91,7 +92,7 @@ fn read_deployment(
     list: Option<&PriceList>,
     notes: &mut Notes,
 ) -> Deployment {
-    let nothing = Node { at: entry.at.clone(), value: Value::Map(Vec::new()) };
+    let nothing = Node::new(entry.at.clone(), Value::Map(Vec::new()));
     let params = entry.get("litellm_params").unwrap_or(&nothing);
     let info = entry.get("model_info").unwrap_or(&nothing);
     let params_path = format!("{path}.litellm_params");

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
+use holdfast_yaml::At;
 use serde_json::{Value, json};
 
-use super::node::At;
 use crate::show::one_line;
 
 /// A note about a setting that the import omitted or changed. A note names keys and lines. It never contains a value, because a

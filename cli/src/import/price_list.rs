@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 
 use holdfast_ledger::ids::ModelName;
 use holdfast_ledger::plan::pattern_of;
+use holdfast_yaml::{Entry, Node, Value};
 
 use super::amount;
-use super::node::{Node, Value};
 use super::notes::Notes;
+use super::setting::Setting;
 use crate::prices::{Choice, Class, Decimal, Model, Reader, Reason, read};
 
 /// A price list by the names that providers have for their models.
@@ -62,7 +63,9 @@ fn is_from(provider: &str, wanted: &str) -> bool {
 pub fn own_price(info: &Node, params: &Node, path: &str, notes: &mut Notes) -> Option<Model> {
     let is_price = |key: &str| key.contains("cost") || key.contains("pricing");
     let mut fields: BTreeMap<&str, String> = BTreeMap::new();
-    for (key, value) in info.fields().iter().chain(params.fields()).filter(|(key, _)| is_price(key)) {
+    for Entry { key, node: value, .. } in
+        info.entries().iter().chain(params.entries()).filter(|entry| is_price(&entry.key))
+    {
         if !value.is_null() {
             fields.insert(key, json_of(value));
         }
@@ -121,7 +124,7 @@ fn json_of(node: &Node) -> String {
         }
         Value::List(items) => format!("[{}]", items.iter().map(json_of).collect::<Vec<_>>().join(", ")),
         Value::Map(fields) => {
-            let field = |(key, value): &(String, Node)| format!("{}: {}", quoted(key), json_of(value));
+            let field = |entry: &Entry| format!("{}: {}", quoted(&entry.key), json_of(&entry.node));
             format!("{{{}}}", fields.iter().map(field).collect::<Vec<_>>().join(", "))
         }
     }

@@ -4,12 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_ledger::ids::{TenantId, UserId, is_id};
+use holdfast_yaml::{Node, Value};
 
 use super::budget::{self, Budget};
 use super::facts::{Credential, Facts, NO_TEAM, Tenant, User};
 use super::groups;
-use super::node::{Node, Value};
 use super::notes::Notes;
+use super::setting::Setting;
 
 /// The user id that LiteLLM records when the administrator creates something. It is not a real user.
 const ADMINISTRATOR: &str = "default_user_id";
@@ -136,7 +137,7 @@ fn read_keys<'a>(keys: &[&'a Node], facts: &Facts, notes: &mut Notes) -> Vec<Key
     let mut ids: BTreeSet<String> = facts.credentials.iter().map(|key| key.id.clone()).collect();
     let mut found = Vec::new();
     for (number, node) in keys.iter().copied().enumerate() {
-        if node.fields().is_empty() {
+        if node.entries().is_empty() {
             notes.add(
                 &node.at,
                 "keys",

@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_ledger::limits::PRICES_PER_PLAN_MAX;
+use holdfast_yaml::At;
 
 use super::CURRENCY;
 use super::budget::{Budget, Kind};
 use super::facts::{Facts, NO_TEAM, Tenant, User};
 use super::limits::{Limit, OF_TENANT, OF_USER};
 use super::models::Group;
-use super::node::At;
 use super::notes::Notes;
 use crate::prices::{Class, Line, Model, Rates, write_word};
 use crate::show::one_line;

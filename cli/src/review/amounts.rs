@@ -14,7 +14,7 @@ const MICROS_LEAST: u64 = 10_000;
 /// A chat with one empty message is estimated at more tokens than this.
 const TOKENS_LEAST: u64 = 4;
 
-impl Review<'_> {
+impl Review {
     pub(super) fn maxima_too_small(&self, at: usize) -> Vec<PlanError> {
         let route = &self.plan.routes[at];
         let mut found = Vec::new();

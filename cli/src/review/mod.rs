@@ -12,22 +12,21 @@ mod shared;
 use holdfast_ledger::limits::LEGS_MAX;
 use holdfast_ledger::plan::{Limit, Match, Plan, PlanError};
 use holdfast_ledger::rules::NEIGHBOURS;
+use holdfast_yaml::{Limits, Node, read_strict};
 
-use crate::yaml::{self, Node};
 use requests::Example;
 
 /// A valid plan with the lines of its document.
-pub struct Review<'a> {
-    document: &'a str,
-    root: Option<Node>,
+pub struct Review {
+    root: Node,
     plan: Plan,
 }
 
-impl<'a> Review<'a> {
+impl Review {
     /// `None`: the document is not a valid plan.
-    pub fn of(document: &'a str) -> Option<Review<'a>> {
+    pub fn of(document: &str) -> Option<Review> {
         let plan = Plan::parse(document).ok()?;
-        Some(Review { document, root: yaml::read(document), plan })
+        Some(Review { root: read_strict(document, Limits::NONE).ok()?, plan })
     }
 
     /// Routes that can never admit a request, because earlier ones take all that they match.
@@ -127,23 +126,22 @@ impl<'a> Review<'a> {
     }
 
     fn at_limit(&self, limit: &Limit, problem: String) -> PlanError {
-        let line = self.line(self.root.as_ref(), &["limits", limit.id.as_str()]);
+        let line = line(&self.root, &["limits", limit.id.as_str()]);
         PlanError { line, path: format!("limits.{}", limit.id), problem }
     }
 
     fn route_line(&self, at: usize, keys: &[&str]) -> usize {
-        let routes = self.root.as_ref().and_then(|root| root.entry("routes"));
-        self.line(routes.and_then(|(_, routes)| routes.items.get(at)), keys)
+        let route = self.root.entry("routes").and_then(|routes| routes.node.items().get(at));
+        route.map_or(1, |route| line(route, keys))
     }
+}
 
-    /// The line of the last of the keys that the document has.
-    fn line(&self, from: Option<&Node>, keys: &[&str]) -> usize {
-        let Some(mut node) = from else { return 1 };
-        let mut place = node;
-        for key in keys {
-            let Some((name, value)) = node.entry(key) else { break };
-            (place, node) = (name, value);
-        }
-        place.line(self.document)
+/// The line of the last of the keys that the document has.
+fn line(mut node: &Node, keys: &[&str]) -> usize {
+    let mut line = node.at.line;
+    for key in keys {
+        let Some(entry) = node.entry(key) else { break };
+        (line, node) = (entry.line, &entry.node);
     }
+    line
 }

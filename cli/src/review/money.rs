@@ -8,7 +8,7 @@ use holdfast_ledger::unit::Unit;
 use super::Review;
 use super::requests::{name_of, prefix_of};
 
-impl Review<'_> {
+impl Review {
     /// A plan without any prices has a note of its own.
     pub(super) fn unpriced(&self, at: usize) -> Vec<PlanError> {
         let Some(book) = &self.plan.prices else { return Vec::new() };

@@ -4,7 +4,7 @@ use holdfast_ledger::plan::{Level, OnUnavailable, PlanError, Rollout, Rule};
 
 use super::Review;
 
-impl Review<'_> {
+impl Review {
     pub(super) fn without_shards(&self, at: usize) -> Option<PlanError> {
         let route = &self.plan.routes[at];
         let never =

@@ -9,7 +9,7 @@ use super::requests::Example;
 /// Most routes that one warning names.
 const NAMED_MAX: usize = 5;
 
-impl Review<'_> {
+impl Review {
     /// The ledger disputes usage only past a maximum of the route, or past the amount of a narrower limit.
     pub(super) fn unprotected(&self, limit: &Limit) -> Option<PlanError> {
         let (plan, unit) = (&self.plan, limit.unit);

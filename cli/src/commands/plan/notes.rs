@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use holdfast_ledger::Plan;
 use holdfast_ledger::unit::Unit;
+use holdfast_yaml::{Limits, Node, read_strict};
 
 use crate::show::Money;
-use crate::yaml::{self, Node};
 
 /// The keys of a limit that are amounts of its unit.
 const AMOUNTS: [&str; 5] = ["limit", "amount", "burst", "carry_over", "overdraft_max"];
@@ -20,14 +20,15 @@ const NOTES_MAX: usize = 20;
 /// Returns one note if limits count money and no model has a price. Adds one note for each number that is worth much less than
 /// its author probably thinks: `limit: 150` is 0.00015 EUR.
 pub fn notes(document: &str) -> Vec<String> {
-    let (Some(root), Ok(plan)) = (yaml::read(document), Plan::parse(document)) else { return Vec::new() };
+    let Ok(plan) = Plan::parse(document) else { return Vec::new() };
+    let Ok(root) = read_strict(document, Limits::NONE) else { return Vec::new() };
     let of_money = plan.limits.iter().find(|limit| limit.unit == Unit::Micros && plan.prices.is_none());
     let unpriced = of_money.map(|limit| {
-        let key = root.entry("limits").and_then(|(_, limits)| limits.entry(limit.id.as_str()));
+        let key = root.entry("limits").and_then(|limits| limits.node.entry(limit.id.as_str()));
         format!(
             "line {}: limits.{}: counts money, but the plan has no prices, so gateways refuse requests to models; \
              `holdfast prices import` makes them",
-            key.map_or(1, |(key, _)| key.line(document)),
+            key.map_or(1, |key| key.line),
             limit.id
         )
     });
@@ -36,7 +37,7 @@ pub fn notes(document: &str) -> Vec<String> {
     let mut scalars = Vec::new();
     collect(Vec::new(), &root, &mut scalars);
     let note = |(path, value): (Vec<&str>, &Node)| {
-        let typed = value.text.replace('_', "").parse::<u64>().ok()?;
+        let typed = value.scalar()?.replace('_', "").parse::<u64>().ok()?;
         let is_money = match path[..] {
             ["prices", ..] => {
                 typed < PRICE_MIN && !path.contains(&"discount") && !path.contains(&"surcharge")
@@ -46,7 +47,7 @@ pub fn notes(document: &str) -> Vec<String> {
             _ => false,
         };
         let doubt = money.doubt(typed).filter(|_| is_money)?;
-        let line = value.line(document);
+        let line = value.at.line;
         Some(format!("line {line}: {}: {doubt}", path.join(".")))
     };
     unpriced.into_iter().chain(scalars.into_iter().filter_map(note)).take(NOTES_MAX).collect()
@@ -54,13 +55,13 @@ pub fn notes(document: &str) -> Vec<String> {
 
 /// Collects the values that are not mappings, each with its key path from the root.
 fn collect<'a>(path: Vec<&'a str>, node: &'a Node, scalars: &mut Vec<(Vec<&'a str>, &'a Node)>) {
-    if node.entries.is_empty() {
+    if node.entries().is_empty() {
         scalars.push((path, node));
         return;
     }
-    for (key, value) in &node.entries {
-        let path = path.iter().copied().chain([key.text.as_str()]).collect();
-        collect(path, value, scalars);
+    for entry in node.entries() {
+        let path = path.iter().copied().chain([entry.key.as_str()]).collect();
+        collect(path, &entry.node, scalars);
     }
 }
 

@@ -1,6 +1,6 @@
 //! Reads YAML documents into plans and tenant records. `docs/reference/plan.md` describes the format, key by key.
 //!
-//! Reading continues after a problem, and its work grows only with the length of the document. `yaml` bounds the text, `reader`
+//! Reading continues after a problem, and its work grows only with the length of the document. `reader` bounds the text and
 //! collects problems with their lines, and each topic has its own file.
 
 use crate::plan::{Plan, PlanError, TenantRecord};
@@ -17,9 +17,8 @@ mod routes;
 mod rules;
 mod scalars;
 mod suggest;
-mod yaml;
 
-use reader::{Place, Problems};
+use reader::{Place, Problems, read_tree};
 
 /// The schema word of a plan.
 pub const PLAN_SCHEMA: &str = "admissionBudget.v1";
@@ -39,7 +38,7 @@ impl Plan {
 
     /// Like [`Plan::parse`], for a caller with time zone data: a zone that does not exist is a problem, too.
     pub fn parse_with_zones(document: &str, exists: &dyn Fn(&str) -> bool) -> Result<Plan, Vec<PlanError>> {
-        let root = yaml::load_document(document).map_err(|error| vec![error])?;
+        let root = read_tree(document).map_err(|error| vec![error])?;
         let mut problems = Problems::default();
         let plan = document::read_plan(&Place::root(&root), &mut problems, exists);
         if problems.is_empty() { Ok(plan) } else { Err(problems.into_errors()) }
@@ -62,7 +61,7 @@ impl TenantRecord {
     /// Reads the document of one tenant's record for use under a plan. It returns all problems at once, in the order of the
     /// lines.
     pub fn parse(document: &str, plan: &Plan) -> Result<TenantRecord, Vec<PlanError>> {
-        let root = yaml::load_document(document).map_err(|error| vec![error])?;
+        let root = read_tree(document).map_err(|error| vec![error])?;
         let mut problems = Problems::default();
         let known = records::Declarations::of_plan(plan);
         let record = records::read_record_document(&Place::root(&root), &mut problems, &known);

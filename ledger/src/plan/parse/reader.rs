@@ -2,12 +2,26 @@
 
 use std::collections::BTreeMap;
 
+use holdfast_yaml::{Entry, Limits, Node, Value};
+
 use super::suggest::did_you_mean;
-use super::yaml::{Entry, Node, Value};
 use crate::ids::is_id;
-use crate::limits::{PLAN_ERRORS_MAX, PLAN_HINTS_MAX};
+use crate::limits::{PLAN_BYTES_MAX, PLAN_DEPTH_MAX, PLAN_ERRORS_MAX, PLAN_HINTS_MAX, PLAN_NODES_MAX};
 use crate::plan::PlanError;
 use crate::rules::{Need, Needs};
+
+/// Reads the single document of a text. Its size, depth and number of nodes are bounded. It stops at the first error.
+pub(super) fn read_tree(text: &str) -> Result<Node, PlanError> {
+    let refusal = |line, problem| PlanError { line, path: "document".to_owned(), problem };
+    if text.len() > PLAN_BYTES_MAX {
+        return Err(refusal(
+            1,
+            format!("is {} bytes long; at most {PLAN_BYTES_MAX} are allowed", text.len()),
+        ));
+    }
+    holdfast_yaml::read_strict(text, Limits { depth: PLAN_DEPTH_MAX, values: PLAN_NODES_MAX })
+        .map_err(|error| refusal(error.line, error.problem.to_string()))
+}
 
 /// The problems found so far, and the newest feature that the document uses.
 #[derive(Default)]
@@ -70,7 +84,21 @@ impl<'a> Place<'a> {
     }
 
     pub fn line(&self) -> usize {
-        self.node.line
+        self.node.at.line
+    }
+
+    fn is_empty(&self) -> bool {
+        matches!(self.node.unquoted(), Some("" | "~" | "null"))
+    }
+
+    /// The kind of value, for messages of the form "must be …, is …".
+    pub fn describe(&self) -> &'static str {
+        match &self.node.value {
+            Value::Scalar { .. } if self.is_empty() => "empty",
+            Value::Scalar { .. } => "a single value",
+            Value::List(_) => "a list",
+            Value::Map(_) => "a mapping",
+        }
     }
 
     /// The path for a message. The root is called `document`.
@@ -90,11 +118,9 @@ impl<'a> Place<'a> {
     /// A scalar's text and whether it is quoted; a problem for anything else.
     pub fn scalar(&self, problems: &mut Problems, wanted: &str) -> Option<(&'a str, bool)> {
         match &self.node.value {
-            Value::Scalar { text, quoted } if *quoted || self.node.describe() != "empty" => {
-                Some((text, *quoted))
-            }
+            Value::Scalar { text, is_quoted } if !self.is_empty() => Some((text, *is_quoted)),
             _ => {
-                self.complain(problems, format!("must be {wanted}, is {}", self.node.describe()));
+                self.complain(problems, format!("must be {wanted}, is {}", self.describe()));
                 None
             }
         }
@@ -122,7 +148,7 @@ impl<'a> Place<'a> {
     /// A mapping with free keys. Each key may appear once.
     pub fn entries(&self, problems: &mut Problems, wanted: &str) -> Vec<(&'a Entry, Place<'a>)> {
         let Value::Map(entries) = &self.node.value else {
-            self.complain(problems, format!("must be {wanted}, is {}", self.node.describe()));
+            self.complain(problems, format!("must be {wanted}, is {}", self.describe()));
             return Vec::new();
         };
         let mut first_lines = BTreeMap::new();

@@ -38,7 +38,7 @@ const KEYS: [&str; 17] = [
 /// Reads the list of routes. The first route that matches a request admits it.
 pub(super) fn read_routes(place: &Place<'_>, problems: &mut Problems, currency: Option<&str>) -> Vec<Route> {
     if !place.is_list() {
-        place.complain(problems, format!("must be a list of routes, is {}", place.node.describe()));
+        place.complain(problems, format!("must be a list of routes, is {}", place.describe()));
         return Vec::new();
     }
     let items = place.items();

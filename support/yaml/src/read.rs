@@ -1,0 +1,202 @@
+//! Builds the tree from the parser's events. It stops at the first problem, and checks the limits as it goes.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use saphyr_parser::{Event, Marker, Parser, ScalarStyle};
+
+use crate::error::{Error, Problem};
+use crate::merge::{Duplicate, merged};
+use crate::tree::{At, Entry, Mark, Node, Span, Value};
+
+/// How large a tree may become.
+#[derive(Clone, Copy, Debug)]
+pub struct Limits {
+    /// The deepest nesting of lists and mappings.
+    pub depth: usize,
+    /// The maximum number of keys and values.
+    pub values: usize,
+}
+
+impl Limits {
+    /// For a document that has been read within limits before.
+    pub const NONE: Limits = Limits { depth: usize::MAX, values: usize::MAX };
+}
+
+/// Reads the single document of a text. Anchors, aliases and tags are refused, so that the work grows only with the length of the
+/// text. A mapping keeps all its entries, also those with equal keys.
+///
+/// # Errors
+/// The first problem of the text.
+pub fn read_strict(text: &str, limits: Limits) -> Result<Node, Error> {
+    Reader::new(Mode::Strict, "".into(), limits).read(text)
+}
+
+/// Reads the single document of a file as most programs do: with anchors, aliases and merge keys, and the last of two equal keys
+/// counts. Tags are ignored. A value in a mapping has the line of its key.
+///
+/// The copies that anchors and aliases make count as values. A collection counts twice, at its start and at its end.
+///
+/// # Errors
+/// The first problem of the text.
+pub fn read_merged(text: &str, file: &Arc<str>, limits: Limits) -> Result<(Node, Vec<Duplicate>), Error> {
+    let mut reader = Reader::new(Mode::Merged, Arc::clone(file), limits);
+    Ok((reader.read(text)?, reader.duplicates))
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Mode {
+    Strict,
+    Merged,
+}
+
+/// The parser's number for "no anchor".
+const NO_ANCHOR: usize = 0;
+
+/// A list or mapping that is being read.
+struct Frame {
+    node: Node,
+    anchor: usize,
+    /// The key whose value comes next.
+    key: Option<(String, Span)>,
+}
+
+struct Reader {
+    mode: Mode,
+    file: Arc<str>,
+    limits: Limits,
+    values: usize,
+    frames: Vec<Frame>,
+    root: Option<Node>,
+    anchors: BTreeMap<usize, Node>,
+    duplicates: Vec<Duplicate>,
+}
+
+impl Reader {
+    fn new(mode: Mode, file: Arc<str>, limits: Limits) -> Reader {
+        let (frames, anchors, duplicates) = Default::default();
+        Reader { mode, file, limits, values: 0, frames, root: None, anchors, duplicates }
+    }
+
+    fn read(&mut self, text: &str) -> Result<Node, Error> {
+        let mark = |marker: Marker| Mark { line: marker.line().max(1), column: marker.col() };
+        for event in Parser::new_from_str(text) {
+            let (event, written) =
+                event.map_err(|error| Problem::Syntax(error.info().to_owned()).at(error.marker().line()))?;
+            let span = Span { start: mark(written.start), end: mark(written.end) };
+            let line = span.start.line;
+            if self.mode == Mode::Strict {
+                refuse_references(&event).map_err(|problem| problem.at(line))?;
+            }
+            match event {
+                Event::StreamEnd => break,
+                Event::DocumentStart(_) if self.root.is_some() => {
+                    return Err(Problem::SecondDocument.at(line));
+                }
+                Event::Nothing | Event::StreamStart | Event::DocumentStart(_) | Event::DocumentEnd => {}
+                Event::Alias(anchor) => self.repeat(anchor, line)?,
+                Event::Scalar(text, style, anchor, _) => {
+                    let value =
+                        Value::Scalar { text: text.into_owned(), is_quoted: style != ScalarStyle::Plain };
+                    self.add(self.node(span, value), anchor, line)?;
+                }
+                Event::SequenceStart(anchor, _) => self.open(span, Value::List(Vec::new()), anchor)?,
+                Event::MappingStart(anchor, _) => self.open(span, Value::Map(Vec::new()), anchor)?,
+                Event::SequenceEnd | Event::MappingEnd => self.close(span.start, !written.is_empty())?,
+            }
+        }
+        self.root.take().ok_or(Problem::Empty.at(1))
+    }
+
+    fn node(&self, span: Span, value: Value) -> Node {
+        Node { at: At { file: Arc::clone(&self.file), line: span.start.line }, span, value }
+    }
+
+    fn count_value(&mut self, line: usize) -> Result<(), Error> {
+        self.values = self.values.saturating_add(1);
+        if self.values > self.limits.values {
+            return Err(Problem::TooManyValues(self.limits.values).at(line));
+        }
+        Ok(())
+    }
+
+    fn open(&mut self, span: Span, empty: Value, anchor: usize) -> Result<(), Error> {
+        let line = span.start.line;
+        if self.mode == Mode::Merged {
+            self.count_value(line)?;
+        }
+        if self.frames.len() >= self.limits.depth {
+            return Err(Problem::TooDeep(self.limits.depth).at(line));
+        }
+        let wants_key = |frame: &Frame| matches!(frame.node.value, Value::Map(_)) && frame.key.is_none();
+        if self.mode == Mode::Strict && self.frames.last().is_some_and(wants_key) {
+            return Err(Problem::CollectionAsKey.at(line));
+        }
+        self.frames.push(Frame { node: self.node(span, empty), anchor, key: None });
+        Ok(())
+    }
+
+    fn close(&mut self, at: Mark, has_bracket: bool) -> Result<(), Error> {
+        let Frame { mut node, anchor, .. } = self.frames.pop().ok_or(Problem::EndWithoutStart.at(at.line))?;
+        let last = node.items().last().or(node.entries().last().map(|entry| &entry.node));
+        node.span.end = match has_bracket {
+            true => Mark { column: at.column.saturating_add(1), ..at },
+            false => last.map_or(node.span.start, |last| last.span.end),
+        };
+        if let (Mode::Merged, Value::Map(entries)) = (self.mode, &mut node.value) {
+            *entries = merged(std::mem::take(entries), &mut self.duplicates);
+        }
+        self.add(node, anchor, at.line)
+    }
+
+    /// Adds a copy of an anchor's value. That value can have aliases itself, so the copy is measured before it is made.
+    fn repeat(&mut self, anchor: usize, line: usize) -> Result<(), Error> {
+        let known = self.anchors.get(&anchor).ok_or(Problem::AliasInItsAnchor.at(line))?;
+        let (size, depth) = known.extent();
+        self.values = self.values.saturating_add(size);
+        if self.values > self.limits.values || self.frames.len().saturating_add(depth) > self.limits.depth {
+            return Err(Problem::AliasTooLarge.at(line));
+        }
+        self.add(known.clone(), NO_ANCHOR, line)
+    }
+
+    /// Adds a value that has ended on `line` to the collection around it.
+    fn add(&mut self, mut node: Node, anchor: usize, line: usize) -> Result<(), Error> {
+        self.count_value(line)?;
+        if anchor != NO_ANCHOR {
+            self.values = self.values.saturating_add(node.extent().0);
+            self.anchors.insert(anchor, node.clone());
+        }
+        match self.frames.last_mut().map(|frame| (&mut frame.node.value, &mut frame.key)) {
+            Some((Value::List(items), _)) => items.push(node),
+            Some((Value::Map(entries), pending)) => match (pending.take(), &mut node.value) {
+                (Some((key, span)), _) => {
+                    // The parser places an empty value at the next token.
+                    if self.mode == Mode::Merged || node.unquoted() == Some("") {
+                        node.at.line = span.start.line;
+                    }
+                    entries.push(Entry { key, line: span.start.line, span, node });
+                }
+                (None, Value::Scalar { text, .. }) => *pending = Some((std::mem::take(text), node.span)),
+                (None, _) => return Err(Problem::CollectionAsKey.at(node.at.line)),
+            },
+            _ => self.root = Some(node),
+        }
+        Ok(())
+    }
+}
+
+/// Refuses anchors, aliases and tags.
+fn refuse_references(event: &Event<'_>) -> Result<(), Problem> {
+    match event {
+        Event::Alias(_) => Err(Problem::Alias),
+        Event::Scalar(_, _, anchor, tag)
+        | Event::SequenceStart(anchor, tag)
+        | Event::MappingStart(anchor, tag) => match (*anchor, tag) {
+            (NO_ANCHOR, None) => Ok(()),
+            (NO_ANCHOR, Some(_)) => Err(Problem::Tag),
+            _ => Err(Problem::Anchor),
+        },
+        _ => Ok(()),
+    }
+}
