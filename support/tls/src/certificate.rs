@@ -2,6 +2,9 @@
 
 use rustls::pki_types::CertificateDer;
 use webpki::EndEntityCert;
+use x509_cert::der::Decode;
+use x509_cert::der::asn1::AnyRef;
+use x509_cert::time::Time;
 
 use crate::peer::Peer;
 
@@ -27,96 +30,64 @@ pub(crate) fn issuer_and_subject(certificate: &CertificateDer<'_>) -> Option<(Ve
     Some((parsed.issuer().to_vec(), parsed.subject().to_vec()))
 }
 
-const SEQUENCE: u8 = 0x30;
-const UTC_TIME: u8 = 0x17;
-const GENERALIZED_TIME: u8 = 0x18;
-
 /// When a certificate expires, in seconds since the Unix epoch. `None` if that cannot be read.
+///
+/// Only this field is decoded. The library's `Certificate` refuses some that rustls accepts, such as one with an extension whose
+/// identifier is a UUID.
 pub(crate) fn end(certificate: &[u8]) -> Option<u64> {
-    let (body, _) = sequence(certificate)?;
-    let (mut rest, _) = sequence(body)?;
-    // Before the validity come the version, the serial number, the algorithm and the issuer.
-    for _ in 0..4 {
-        (_, _, rest) = element(rest)?;
-    }
-    let (validity, _) = sequence(rest)?;
-    let (_, _, rest) = element(validity)?;
-    let (tag, time, _) = element(rest)?;
-    seconds(tag, std::str::from_utf8(time).ok()?)
+    let body = *fields(AnyRef::from_der(certificate).ok()?)?.first()?;
+    let [_version, _serial, _algorithm, _issuer, validity, ..] = fields(body)?[..] else { return None };
+    let [_start, end] = fields(validity)?[..] else { return None };
+    seconds(end)
 }
 
-/// Splits a leading sequence from the rest: its contents, and what follows.
-pub(crate) fn sequence(input: &[u8]) -> Option<(&[u8], &[u8])> {
-    let (tag, contents, rest) = element(input)?;
-    (tag == SEQUENCE).then_some((contents, rest))
+/// The fields of a sequence, as they are encoded.
+pub(crate) fn fields(sequence: AnyRef<'_>) -> Option<Vec<AnyRef<'_>>> {
+    sequence.decode_as().ok()
 }
 
-/// Splits the first element of DER from the rest: its tag, its contents, and what follows.
-pub(crate) fn element(input: &[u8]) -> Option<(u8, &[u8], &[u8])> {
-    let (&[tag, first], rest) = input.split_first_chunk::<2>()?;
-    let (length, rest) = match first {
-        0..=0x7f => (usize::from(first), rest),
-        0x81..=0x84 => {
-            let (bytes, rest) = rest.split_at_checked(usize::from(first - 0x80))?;
-            (bytes.iter().fold(0, |length, byte| (length << 8) | usize::from(*byte)), rest)
-        }
-        _ => return None,
-    };
-    let (contents, rest) = rest.split_at_checked(length)?;
-    Some((tag, contents, rest))
-}
-
-/// Reads a time of a certificate or a list: `YYMMDDhhmmssZ` from 1950 to 2049, or `YYYYMMDDhhmmssZ`. Returns seconds since the Unix
-/// epoch.
-pub(crate) fn seconds(tag: u8, text: &str) -> Option<u64> {
-    let digits = text.strip_suffix('Z')?;
-    if !digits.bytes().all(|byte| byte.is_ascii_digit()) {
-        return None;
-    }
-    let digits = match (tag, digits.len()) {
-        (UTC_TIME, 12) if digits < "50" => format!("20{digits}"),
-        (UTC_TIME, 12) => format!("19{digits}"),
-        (GENERALIZED_TIME, 14) => digits.to_owned(),
-        _ => return None,
-    };
-    let number = |from: usize, to: usize| digits[from..to].parse::<u64>().ok();
-    let (year, month, day) = (number(0, 4)?, number(4, 6)?, number(6, 8)?);
-    let (hour, minute, second) = (number(8, 10)?, number(10, 12)?, number(12, 14)?);
-    if !(1..=12).contains(&month) || !(1..=31).contains(&day) {
-        return None;
-    }
-    // Counts from 1 March of the year 0, so that a leap day is the last day of its year.
-    let year = if month <= 2 { year.checked_sub(1)? } else { year };
-    let day_of_year = (153 * ((month + 9) % 12) + 2) / 5 + day - 1;
-    let days = 365 * year + year / 4 - year / 100 + year / 400 + day_of_year;
-    // 1 January 1970 is day 719 468.
-    let days = days.checked_sub(719_468)?;
-    Some(((days * 24 + hour) * 60 + minute) * 60 + second)
+/// A time of a certificate or a list, in seconds since the Unix epoch.
+pub(crate) fn seconds(time: AnyRef<'_>) -> Option<u64> {
+    Some(time.decode_as::<Time>().ok()?.to_unix_duration().as_secs())
 }
 
 #[cfg(test)]
 mod tests {
     use rand::{RngExt, SeedableRng};
     use rand_chacha::ChaCha8Rng;
+    use x509_cert::der::Tag;
 
     use super::*;
+
+    const SEQUENCE: u8 = 0x30;
 
     #[test]
     fn times_of_certificates_are_read() {
         for (tag, text, expected) in [
-            (UTC_TIME, "700101000000Z", Some(0)),
-            (UTC_TIME, "000229120000Z", Some(951_825_600)),
-            (UTC_TIME, "261231235959Z", Some(1_798_761_599)),
-            (GENERALIZED_TIME, "20500101000000Z", Some(2_524_608_000)),
-            (GENERALIZED_TIME, "99991231235959Z", Some(253_402_300_799)),
-            (UTC_TIME, "600101000000Z", None),
-            (UTC_TIME, "261331235959Z", None),
-            (UTC_TIME, "2612312359Z", None),
-            (GENERALIZED_TIME, "261231235959Z", None),
-            (UTC_TIME, "26123123595éZ", None),
+            (Tag::UtcTime, "700101000000Z", Some(0)),
+            (Tag::UtcTime, "000229120000Z", Some(951_825_600)),
+            (Tag::UtcTime, "261231235959Z", Some(1_798_761_599)),
+            (Tag::GeneralizedTime, "20500101000000Z", Some(2_524_608_000)),
+            (Tag::GeneralizedTime, "99991231235959Z", Some(253_402_300_799)),
+            (Tag::UtcTime, "600101000000Z", None),
+            (Tag::UtcTime, "261331235959Z", None),
+            (Tag::UtcTime, "2612312359Z", None),
+            (Tag::GeneralizedTime, "261231235959Z", None),
+            (Tag::UtcTime, "26123123595éZ", None),
         ] {
-            assert_eq!(seconds(tag, text), expected, "{text}");
+            assert_eq!(AnyRef::new(tag, text.as_bytes()).ok().and_then(seconds), expected, "{text}");
         }
+    }
+
+    #[test]
+    #[cfg(feature = "authority")]
+    fn an_unusual_extension_does_not_hide_the_end() -> Result<(), rcgen::Error> {
+        let mut params = rcgen::CertificateParams::default();
+        params.not_after = rcgen::date_time_ymd(2050, 1, 1);
+        params.custom_extensions =
+            vec![rcgen::CustomExtension::from_oid_content(&[2, 25, u64::MAX], vec![5, 0])];
+        assert_eq!(end(params.self_signed(&rcgen::KeyPair::generate()?)?.der()), Some(2_524_608_000));
+        Ok(())
     }
 
     /// A certificate is untrusted input, so no content may crash the program.

@@ -9,8 +9,10 @@ use rustls::crypto::WebPkiSupportedAlgorithms;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, TrustAnchor};
 use webpki::{BorrowedCertRevocationList, EndEntityCert};
+use x509_cert::der::asn1::{AnyRef, BitStringRef};
+use x509_cert::der::{Decode, Encode, SliceReader};
 
-use crate::certificate::{element, seconds, sequence};
+use crate::certificate::{fields, seconds};
 
 /// The certificates on the lists of one file.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -73,10 +75,11 @@ impl Revoked {
     }
 }
 
-/// The parts of a revocation list that the library parses but does not expose.
+/// The parts of a revocation list that webpki parses but does not expose. Names and algorithms stay as they are encoded, since
+/// rustls compares them so.
 struct Parts<'a> {
     /// The signed bytes.
-    signed: &'a [u8],
+    signed: Vec<u8>,
     issuer: &'a [u8],
     end: u64,
     algorithm: &'a [u8],
@@ -85,36 +88,31 @@ struct Parts<'a> {
 
 impl<'a> Parts<'a> {
     fn of(list: &'a [u8]) -> Option<Self> {
-        let (contents, _) = sequence(list)?;
-        let (body, rest) = sequence(contents)?;
-        let signed = contents.get(..contents.len() - rest.len())?;
-        let (algorithm, rest) = sequence(rest)?;
-        let signature = bits(rest)?;
-        // The fields are in this order: version, algorithm, issuer, start time, expiry time.
-        let (_, _, rest) = element(body)?;
-        let (_, rest) = sequence(rest)?;
-        let (issuer, rest) = sequence(rest)?;
-        let (_, _, rest) = element(rest)?;
-        let (tag, time, _) = element(rest)?;
-        let end = seconds(tag, std::str::from_utf8(time).ok()?)?;
-        Some(Parts { signed, issuer, end, algorithm, signature })
+        let [body, algorithm, signature] = fields(AnyRef::from_der(list).ok()?)?[..] else { return None };
+        let [_version, _algorithm, issuer, _start, end, ..] = fields(body)?[..] else { return None };
+        Some(Parts {
+            signed: body.to_der().ok()?,
+            issuer: issuer.value(),
+            end: seconds(end)?,
+            algorithm: algorithm.value(),
+            signature: signature.decode_as::<BitStringRef<'a>>().ok()?.as_bytes()?,
+        })
     }
 
     fn is_signed_by(&self, authority: &TrustAnchor<'_>, algorithms: &WebPkiSupportedAlgorithms) -> bool {
-        let Some((key_algorithm, rest)) = sequence(&authority.subject_public_key_info) else { return false };
-        let Some(key) = bits(rest) else { return false };
+        let Some((key_algorithm, key)) = public_key(authority) else { return false };
         algorithms.all.iter().any(|algorithm| {
             *algorithm.signature_alg_id() == *self.algorithm
                 && *algorithm.public_key_alg_id() == *key_algorithm
-                && algorithm.verify_signature(key, self.signed, self.signature).is_ok()
+                && algorithm.verify_signature(key, &self.signed, self.signature).is_ok()
         })
     }
 }
 
-/// The contents of a leading bit string whose bits are all used, as those of keys and signatures.
-fn bits(input: &[u8]) -> Option<&[u8]> {
-    let (_, contents, _) = element(input)?;
-    contents.strip_prefix(&[0_u8])
+/// The algorithm of an authority's key, and the key. rustls keeps the two without the sequence around them.
+fn public_key<'a>(authority: &'a TrustAnchor<'_>) -> Option<(&'a [u8], &'a [u8])> {
+    let mut reader = SliceReader::new(&authority.subject_public_key_info).ok()?;
+    Some((AnyRef::decode(&mut reader).ok()?.value(), BitStringRef::decode(&mut reader).ok()?.as_bytes()?))
 }
 
 /// The revoked certificates that a program currently refuses.
