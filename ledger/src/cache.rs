@@ -1,5 +1,7 @@
 //! Hints for the processor's cache. They change no result.
 
+use crate::exact::Exact;
+
 const LINE_BYTES: usize = 64;
 
 /// Begins to load all of a value into the processor's cache, and does not wait for it.
@@ -7,7 +9,7 @@ const LINE_BYTES: usize = 64;
 pub fn prefetch<T: ?Sized>(value: &T) {
     let (first, bytes) = (std::ptr::from_ref(value).cast::<u8>(), size_of_val(value));
     let line = |offset: usize| branches::prefetch_read_data::<u8, 0>(first.wrapping_add(offset));
-    (0..bytes.div_ceil(LINE_BYTES)).for_each(|number| line(number * LINE_BYTES));
+    (0..bytes.div_ceil(LINE_BYTES)).for_each(|number| line(number.times(LINE_BYTES)));
     // A value need not begin where a line begins.
     line(bytes.saturating_sub(1));
 }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use crate::exact::Exact;
 use crate::ids::{ActorName, ReservationId, RouteName, TenantId, UserId};
 use crate::plan::Level;
 use crate::record::LineageKey;
@@ -43,7 +44,9 @@ impl Excess {
 
     /// The usage that a limit of this level books as spent.
     pub(crate) fn taken_from(&self, usage: &Amounts, level: Level) -> Amounts {
-        usage.iter().fold(Amounts::NONE, |left, (unit, used)| left.with(unit, used - self.on(level, unit)))
+        usage
+            .iter()
+            .fold(Amounts::NONE, |left, (unit, used)| left.with(unit, used.minus(self.on(level, unit))))
     }
 }
 

@@ -7,6 +7,9 @@
 //!   that apply the same commands have equal books; [`Book::digest`] compares them.
 //! - [`Book::apply`] cannot fail: a refusal is an [`Answer`]. An impossible
 //!   state panics, and the node that hosts the book stops.
+//! - No number wraps, in any build profile: see `exact.rs`.
+
+#![cfg_attr(not(test), deny(clippy::arithmetic_side_effects))]
 
 pub mod adjust;
 pub mod answer;
@@ -31,6 +34,7 @@ pub mod unit;
 pub mod webhook;
 
 mod apply;
+mod exact;
 
 pub use adjust::{Adjust, Adjustment, AdjustmentReceipt};
 pub use answer::{Answer, Receipt, Refusal, Rejection};

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use crate::adjust::Boost;
 use crate::answer::{Receipt, Tier};
+use crate::exact::Exact;
 use crate::ids::{ActorName, LimitId, ModelName, RegionName, RouteName, TenantId, UserId};
 use crate::plan::{Level, Plan, TenantRecord};
 use crate::record::{Columns, Lane, LineageKey};
@@ -73,7 +74,7 @@ pub struct DrainDebt {
 impl Drain {
     /// Whether nothing is open any more: no reservation and no debt.
     pub fn is_done(&self) -> bool {
-        self.reserved + self.started + self.usage_unknown == 0 && self.debts.is_empty()
+        self.reserved.plus(self.started).plus(self.usage_unknown) == 0 && self.debts.is_empty()
     }
 }
 

@@ -13,6 +13,7 @@ use crate::command::Request;
 use crate::credential::CredentialRow;
 use crate::dispute::Dispute;
 use crate::event::{Event, Statement};
+use crate::exact::Exact;
 use crate::ids::{
     ActorName, LimitId, ModelName, OperationId, Quoted, RegionName, ReservationId, RouteName, TenantId,
     UserId,
@@ -158,8 +159,8 @@ impl LineageKey {
     /// How many of route, model and region it is keyed by, besides its level.
     pub(crate) fn narrowings(&self) -> usize {
         usize::from(self.route.is_some())
-            + usize::from(self.model.is_some())
-            + usize::from(self.region.is_some())
+            .plus(usize::from(self.model.is_some()))
+            .plus(usize::from(self.region.is_some()))
     }
 
     /// The level that the key's values give.

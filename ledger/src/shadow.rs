@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::answer::{Rejection, Tier};
+use crate::exact::Exact;
 use crate::ids::{LimitId, RouteName, TenantId};
 
 /// The shadow lane's decision about a reservation. This lane never refuses the reservation.
@@ -81,6 +82,6 @@ impl ShadowCounts {
             ShadowDecision::Rejected(rejection) => self.rejected.entry(rejection.limit.clone()).or_default(),
             ShadowDecision::Undecided(_) => &mut self.undecided,
         };
-        *count += 1;
+        count.increase(1);
     }
 }

@@ -1,5 +1,6 @@
 //! Units and amounts.
 
+use crate::exact::Exact;
 use std::fmt;
 use std::str::FromStr;
 
@@ -107,7 +108,7 @@ impl Amounts {
                 3 => Unit::Micros,
                 _ => return None,
             };
-            left &= left - 1;
+            left &= left.minus(1);
             Some((unit, self.amounts[unit as usize]))
         })
     }

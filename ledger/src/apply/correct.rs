@@ -6,6 +6,7 @@ use crate::apply::settle::{check_reserved, settled_with};
 use crate::book::{Book, BookReservation};
 use crate::command::Correct;
 use crate::dispute::Excess;
+use crate::exact::Exact;
 use crate::record::Leg;
 use crate::unit::{Amounts, Unit};
 
@@ -65,8 +66,9 @@ impl Book {
         let less = |unit: Unit| before.get(unit).unwrap_or(0).saturating_sub(actual.get(unit).unwrap_or(0));
         let (id, old, more) = (row.id, row.excess(), self.find_excess(row, actual, before));
         let taken_back = Excess::of(|level, unit| old.on(level, unit).min(less(unit)));
-        let new =
-            Excess::of(|level, unit| old.on(level, unit) - taken_back.on(level, unit) + more.on(level, unit));
+        let new = Excess::of(|level, unit| {
+            old.on(level, unit).minus(taken_back.on(level, unit)).plus(more.on(level, unit))
+        });
         let debt = self.book_by_level(legs, |book, leg, level| {
             book.correct_legs(id, leg, &old.taken_from(before, level), &new.taken_from(actual, level))
         });

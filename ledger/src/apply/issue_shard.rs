@@ -9,6 +9,7 @@ use crate::apply::reserve::{Unopened, no_plan, no_route};
 use crate::book::{Book, Path, tier_with};
 use crate::command::Request;
 use crate::event::EventKind;
+use crate::exact::Exact;
 use crate::ids::{GatewayName, LimitId, RouteName};
 use crate::limits::{DURATION_MS_MAX, GATEWAY_KEPT_MS, SHARDS_MAX};
 use crate::plan::{Emergency, Level, OnUnavailable};
@@ -94,7 +95,7 @@ impl Book {
     /// Extends the registration of a gateway that takes shards. Writes it only if half of the time has passed.
     fn keep_registered(&mut self, name: &GatewayName) {
         let now_ms = self.header.clock_ms;
-        let known = self.gateways.get(name).filter(|row| row.forget_at_ms < now_ms + GATEWAY_KEPT_MS / 2);
+        let known = self.gateways.get(name).filter(|row| row.forget_at_ms < now_ms.plus(GATEWAY_KEPT_MS / 2));
         if let Some(row) = known.cloned() {
             self.put_gateway(GatewayRow { forget_at_ms: now_ms.saturating_add(GATEWAY_KEPT_MS), ..row });
         }
@@ -219,7 +220,7 @@ impl Book {
     fn left_of_caps(&self, terms: &ShardTerms, gateway: &GatewayName, unit: Unit) -> Option<i128> {
         let emergency = terms.emergency.as_ref()?;
         let (all, one) = self.derived.shards.out(&terms.route, gateway, unit);
-        let left = |cap: Option<u64>, out: u128| cap.map(|cap| i128::from(cap) - out as i128);
+        let left = |cap: Option<u64>, out: u128| cap.map(|cap| i128::from(cap).minus(out as i128));
         let lefts =
             [left(emergency.total_max.get(unit), all), left(emergency.per_gateway_max.get(unit), one)];
         lefts.into_iter().flatten().min()
@@ -254,7 +255,7 @@ impl Book {
                 }
             }
             let least = if issue.holder.is_lent() { issue.minimum.get(unit).unwrap_or(1) } else { wanted };
-            if has + gives < u128::from(least) {
+            if has.plus(gives) < u128::from(least) {
                 let (lineage, reason) = least_by;
                 return Err(self.no_shard(lineage, terms, unit, reason));
             }
@@ -335,11 +336,13 @@ impl Book {
         let epoch_start_ms = lineages().filter_map(|lineage| lineage.current.epoch_start_ms).max();
         self.change_shard(slot, |row| {
             for (unit, amount) in more.iter() {
-                row.amounts.set(unit, Some(row.amounts.get(unit).unwrap_or(0) + amount));
+                row.amounts.set(unit, Some(row.amounts.get(unit).unwrap_or(0).plus(amount)));
             }
             match row.legs.is_empty() {
                 true => row.legs = legs.iter().copied().collect(),
-                false => row.legs.iter_mut().zip(legs).for_each(|(leg, more)| leg.amount += more.amount),
+                false => {
+                    row.legs.iter_mut().zip(legs).for_each(|(leg, more)| leg.amount.increase(more.amount))
+                }
             }
             row.generation = generation;
             row.epoch_start_ms = epoch_start_ms.unwrap_or(0);

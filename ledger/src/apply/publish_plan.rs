@@ -6,6 +6,7 @@ use crate::answer::{Answer, Refusal};
 use crate::book::{Book, hash_plan};
 use crate::command::PublishPlan;
 use crate::event::EventKind;
+use crate::exact::Exact;
 use crate::ids::ActorName;
 use crate::plan::Plan;
 use crate::query::{PublishedPlan, RolledBack};
@@ -50,7 +51,7 @@ impl Book {
     /// Puts a plan in force as the next generation.
     pub(super) fn open_generation(&mut self, successor: Successor) -> Answer {
         let Successor { document, plan, actor, forced, roll_back } = successor;
-        let generation = self.header.generation + 1;
+        let generation = self.header.generation.plus(1);
         self.header.generation = generation;
         self.trim_shadows(&plan);
         let published_at_ms = self.header.clock_ms;

@@ -11,6 +11,7 @@ use crate::book::{
     Ask, Book, BookReservation, Ceiling, Counted, Found, Legs, Path, PathLeg, Uncovered, can_share,
 };
 use crate::command::{Request, Reserve};
+use crate::exact::Exact;
 use crate::ids::TenantId;
 use crate::limits::LEGS_MAX;
 use crate::plan::Route;
@@ -199,7 +200,7 @@ impl Book {
         self.derived.keys.add(row, slot);
         self.derived.tally.enter(row.state);
         self.schedule_reservation(slot, row);
-        self.derived.made.reservations += 1;
+        self.derived.made.reservations.increase(1);
         slot
     }
 
@@ -364,7 +365,7 @@ impl Book {
             let (row, tag) = self.lineages.get_mut_with_tag(slot);
             row.hold(amount);
             legs.push(Leg { lineage: slot, account: row.current.number, amount });
-            self.derived.tally.held_by_legs[leg.unit as usize] += u128::from(amount);
+            self.derived.tally.held_by_legs[leg.unit as usize].increase(u128::from(amount));
             self.derived.sums.hold(tag, amount);
         }
         legs
@@ -377,7 +378,7 @@ impl Book {
             self.enter_lineage(slot);
             self.count_account(slot, Counted::In);
             self.note_opened(slot);
-            self.derived.made.lineages += 1;
+            self.derived.made.lineages.increase(1);
             path.legs[place].found = self.lineages.number(slot).map(|number| (slot, number));
             path.last = None;
         }

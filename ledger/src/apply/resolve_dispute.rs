@@ -3,6 +3,7 @@
 use crate::answer::{Answer, Refusal};
 use crate::book::{Book, Found};
 use crate::dispute::{Dispute, DisputeStep, DisputedLeg, ResolveDispute, Verdict};
+use crate::exact::Exact;
 
 impl Book {
     pub(super) fn apply_resolve_dispute(&mut self, resolve: &ResolveDispute) -> Result<Answer, Refusal> {
@@ -21,7 +22,10 @@ impl Book {
             dispute.legs.iter().for_each(|leg| self.confirm_leg(leg));
             self.confirm_on_receipt(&dispute);
         } else {
-            dispute.legs.iter().for_each(|leg| self.disputed_account(leg).columns.voided += leg.amount);
+            dispute
+                .legs
+                .iter()
+                .for_each(|leg| self.disputed_account(leg).columns.voided.increase(leg.amount));
         }
         // The accounts are checked before their last leg goes, which may archive them.
         self.finish_touched();
@@ -40,7 +44,7 @@ impl Book {
             let account = &mut self.closed.get_mut(closed).account;
             self.lineages.get_mut(leg.lineage).charge_closed(account, leg.amount, &mut self.derived.sink);
         }
-        self.disputed_account(leg).columns.confirmed += leg.amount;
+        self.disputed_account(leg).columns.confirmed.increase(leg.amount);
         self.lineages.get_mut(leg.lineage).note_debt(debt_before, self.header.generation);
         self.put_away(leg.lineage);
     }

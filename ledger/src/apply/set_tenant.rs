@@ -8,6 +8,7 @@ use crate::apply::reserve::no_plan;
 use crate::book::{Book, hash_tenant};
 use crate::command::SetTenant;
 use crate::event::EventKind;
+use crate::exact::Exact;
 use crate::limits::TENANTS_MAX;
 use crate::plan::{Plan, TenantRecord};
 use crate::query::TenantVersion;
@@ -29,7 +30,7 @@ impl Book {
         if !known && self.generations.tenants.len() >= TENANTS_MAX {
             return Err(Refusal::Overloaded { ceiling: "tenant_records" });
         }
-        let generation = generation + 1;
+        let generation = generation.plus(1);
         self.header.generation = generation;
         let version = TenantVersion {
             tenant: set.tenant.clone(),

@@ -1,6 +1,7 @@
 //! Keeping the history of generations bounded, before rules version 6. Later versions do it bit by bit (`book/catch_up/`).
 
 use crate::book::{Book, SharedMap, hash_plan, hash_tenant};
+use crate::exact::Exact;
 use crate::limits::{PLANS_KEPT_MAX, PLANS_KEPT_MIN, TENANT_VERSIONS_KEPT_MAX};
 use crate::rules::BOUNDED_WORK;
 
@@ -11,7 +12,7 @@ impl Book {
         if self.header.rules_version >= BOUNDED_WORK {
             return;
         }
-        let superseded = self.generations.versions - self.generations.tenants.len();
+        let superseded = self.generations.versions.minus(self.generations.tenants.len());
         if superseded <= TENANT_VERSIONS_KEPT_MAX && !self.has_too_many_plans() {
             return;
         }
@@ -50,7 +51,7 @@ impl Book {
         let mut standing = SharedMap::default();
         for (tenant, versions) in self.generations.tenants.iter() {
             for (place, version) in versions.iter().enumerate() {
-                match place + 1 == versions.len() && version.record.is_some() {
+                match place.plus(1) == versions.len() && version.record.is_some() {
                     true => drop(standing.insert(tenant.clone(), vec![version.clone()])),
                     false => dropped = dropped.wrapping_add(hash_tenant(version)),
                 }

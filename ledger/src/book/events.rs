@@ -15,6 +15,7 @@ use crate::book::store::hashing::write_scope;
 use crate::book::{Book, Counted, Kept};
 use crate::dispute::DisputeEvent;
 use crate::event::{Effect, Event, EventKind};
+use crate::exact::Exact;
 use crate::ids::{RouteName, TenantId, UserId};
 use crate::limits::{EVENTS_KEPT_MAX, EVENTS_KEPT_MS};
 use crate::plan::Level;
@@ -24,7 +25,7 @@ use crate::unit::Unit;
 
 impl Book {
     pub(crate) fn push_event(&mut self, kind: EventKind) {
-        self.header.event_sequence += 1;
+        self.header.event_sequence.increase(1);
         let event = Arc::new(Event {
             sequence: self.header.event_sequence,
             at_ms: self.header.clock_ms,
@@ -75,7 +76,7 @@ impl Book {
 
     /// The number of the first event that is kept; if none is kept, that of the next event.
     pub fn first_event(&self) -> u64 {
-        self.events.front().map_or(self.header.event_sequence + 1, |event| event.sequence)
+        self.events.front().map_or(self.header.event_sequence.plus(1), |event| event.sequence)
     }
 
     /// The number of the last event, also if it is no longer stored. 0 if there was no event yet.

@@ -69,6 +69,7 @@ use crate::command::{Command, EntryHeader};
 use crate::credential::CredentialRow;
 use crate::dispute::Dispute;
 use crate::event::{Effect, Event};
+use crate::exact::Exact;
 use crate::ids::{AdjustmentId, CredentialId, GatewayName, ReservationId, TenantId};
 use crate::limits::ID_WINDOW_MS;
 use crate::member::RetiredMember;
@@ -214,7 +215,7 @@ impl Book {
     /// # Panics
     /// If the account equation fails on an account that the command touched. The book is then wrong, and its host must stop.
     pub fn apply(&mut self, command: &Command) -> Answer {
-        self.header.revision += 1;
+        self.header.revision.increase(1);
         let applied = self.apply_command(command);
         let answer = self.answer(applied);
         self.finish_command();
@@ -222,7 +223,7 @@ impl Book {
     }
 
     fn finish_command(&mut self) {
-        self.derived.position += 1;
+        self.derived.position.increase(1);
         self.finish_touched();
     }
 
@@ -253,7 +254,7 @@ impl Book {
         self.begin_entry(header);
         self.derived.is_quiet = true;
         self.each_command(commands, |book, command| {
-            book.header.revision += 1;
+            book.header.revision.increase(1);
             book.apply_command(command);
             book.finish_command();
         });
@@ -266,11 +267,11 @@ impl Book {
         let mut ahead = LineagesAhead::default();
         for (at, command) in commands.iter().enumerate() {
             if at % PREFETCH_COMMANDS == 0 {
-                self.prefetch(&commands[at..commands.len().min(at + PREFETCH_COMMANDS)], &mut ahead);
+                self.prefetch(&commands[at..commands.len().min(at.plus(PREFETCH_COMMANDS))], &mut ahead);
             }
             ahead.load(&self.lineages, at % PREFETCH_COMMANDS);
             self.derived.start_follows = matches!(
-                (command.plain(), commands.get(at + 1)),
+                (command.plain(), commands.get(at.plus(1))),
                 (Command::Reserve(reserve), Some(Command::Start(start))) if start.id == reserve.id
             );
             apply(self, command);

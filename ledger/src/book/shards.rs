@@ -9,6 +9,7 @@ use crate::book::store::bytes::{RowBytes, pair};
 use crate::book::store::table::Row;
 use crate::book::{Book, Uncovered};
 use crate::event::EventKind;
+use crate::exact::Exact;
 use crate::ids::{GatewayName, ModelName, RegionName, RouteName, ShardId};
 use crate::limits::CORRECTION_WINDOW_MS;
 use crate::shard::{
@@ -61,8 +62,8 @@ impl ShardIndex {
         let out = self.out.entry(row.route.clone()).or_default();
         let one = out.by_gateway.entry(row.holder.name().clone()).or_default();
         for (unit, amount) in row.amounts.iter() {
-            out.all[unit as usize] += u128::from(amount);
-            one[unit as usize] += u128::from(amount);
+            out.all[unit as usize].increase(u128::from(amount));
+            one[unit as usize].increase(u128::from(amount));
         }
     }
 
@@ -73,8 +74,8 @@ impl ShardIndex {
         let Some(out) = self.out.get_mut(&row.route).filter(|_| row.is_out()) else { return };
         let Some(one) = out.by_gateway.get_mut(row.holder.name()) else { return };
         for (unit, amount) in row.amounts.iter() {
-            out.all[unit as usize] -= u128::from(amount);
-            one[unit as usize] -= u128::from(amount);
+            out.all[unit as usize].decrease(u128::from(amount));
+            one[unit as usize].decrease(u128::from(amount));
         }
         if one.iter().all(|sum| *sum == 0) {
             out.by_gateway.remove(row.holder.name());
@@ -269,10 +270,10 @@ impl Book {
         for leg in &row.legs {
             let amount = u128::from(leg.amount);
             if self.lineages.get(leg.lineage).current.number == leg.account {
-                self.lineages.get_mut(leg.lineage).current.shards_past += amount;
+                self.lineages.get_mut(leg.lineage).current.shards_past.increase(amount);
             } else {
                 let closed = self.closed_slot_of(leg);
-                self.closed.get_mut(closed).account.shards_past += amount;
+                self.closed.get_mut(closed).account.shards_past.increase(amount);
             }
             self.forget_leg(leg);
         }

@@ -7,6 +7,7 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use crate::book::Book;
 use crate::book::store::bytes::RowBytes;
+use crate::exact::Exact;
 use crate::ids::{GatewayName, LimitId, ModelName, TenantId};
 use crate::limits::{TRAFFIC_DETAILED_ROWS_MAX, TRAFFIC_KEPT_MS, TRAFFIC_REPORTERS_MAX, TRAFFIC_ROWS_MAX};
 use crate::traffic::{
@@ -25,7 +26,7 @@ pub(crate) struct Traffic {
 impl Traffic {
     /// The number of records in a snapshot.
     pub(crate) fn records(&self) -> usize {
-        self.hours.len() + self.reporters.len()
+        self.hours.len().plus(self.reporters.len())
     }
 
     /// Its part of the digest.
@@ -63,7 +64,7 @@ impl Book {
 
     /// Adds the counts of a report to the running hour.
     pub(crate) fn add_traffic(&mut self, report: &ReportTraffic) {
-        let start_ms = self.header.clock_ms / TRAFFIC_HOUR_MS * TRAFFIC_HOUR_MS;
+        let start_ms = (self.header.clock_ms / TRAFFIC_HOUR_MS).times(TRAFFIC_HOUR_MS);
         let share = self.tenant_share(TRAFFIC_DETAILED_ROWS_MAX, TRAFFIC_DETAILED_ROWS_MAX);
         let new = || Arc::new(TrafficHour { start_ms, ..TrafficHour::default() });
         let hour = Arc::make_mut(self.traffic.hours.entry(start_ms).or_insert_with(new));
@@ -138,8 +139,9 @@ fn add<K: Ord, V: Copy + Default>(
     // The row for the whole tenant is the first of the tenant's rows.
     let own = || rows.range(&of_tenant..).take_while(|(key, _)| tenant_of(key) == tenant_of(&whole));
     let has_share = || {
-        share
-            .is_some_and(|share| rows.len() > TRAFFIC_DETAILED_ROWS_MAX / 2 && own().nth(share - 1).is_some())
+        share.is_some_and(|share| {
+            rows.len() > TRAFFIC_DETAILED_ROWS_MAX / 2 && own().nth(share.minus(1)).is_some()
+        })
     };
     let key = if rows.contains_key(&whole) || (rows.len() < TRAFFIC_DETAILED_ROWS_MAX && !has_share()) {
         whole

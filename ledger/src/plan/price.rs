@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::matching::{pattern_matches, pattern_of};
+use crate::exact::Exact;
 use crate::unit::saturate;
 
 /// The number of tokens that a price is for.
@@ -128,9 +129,9 @@ impl Price {
             (tokens.audio_output, price.audio_output),
         ];
         // The sum of several products of two u64 may overflow u128. Then the cost is above `u64::MAX` at any percentage.
-        let sum = pairs
-            .into_iter()
-            .try_fold(0_u128, |sum, (count, price)| sum.checked_add(u128::from(count) * u128::from(price)));
+        let sum = pairs.into_iter().try_fold(0_u128, |sum, (count, price)| {
+            sum.checked_add(u128::from(count).times(u128::from(price)))
+        });
         let sum = sum.and_then(|sum| sum.checked_mul(percent.into()));
         sum.map_or(u64::MAX, |sum| saturate(sum.div_ceil(100 * u128::from(TOKENS_PER_PRICE))))
     }

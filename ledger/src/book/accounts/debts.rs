@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use crate::book::Book;
+use crate::exact::Exact;
 use crate::limits::WAKES_PER_ENTRY_MAX;
 use crate::query::DrainDebt;
 use crate::record::Lineage;
@@ -29,14 +30,14 @@ pub(crate) struct Debts {
 
 fn add<K: Ord>(sums: &mut BTreeMap<K, DrainDebt>, key: K, debt: u128) {
     let sum = sums.entry(key).or_default();
-    sum.lineages += 1;
-    sum.debt += debt;
+    sum.lineages.increase(1);
+    sum.debt.increase(debt);
 }
 
 fn subtract<K: Ord>(sums: &mut BTreeMap<K, DrainDebt>, key: K, debt: u128) {
     let Some(sum) = sums.get_mut(&key) else { return };
-    sum.lineages -= 1;
-    sum.debt -= debt;
+    sum.lineages.decrease(1);
+    sum.debt.decrease(debt);
     if sum.lineages == 0 {
         sums.remove(&key);
     }

@@ -8,6 +8,7 @@ use crate::book::Book;
 use crate::book::plans::calendars::Uncovered;
 use crate::book::plans::generations::Generations;
 use crate::book::reservations::sums::shape;
+use crate::exact::Exact;
 use crate::ids::{LimitId, TenantId};
 use crate::plan::TenantRecord;
 use crate::record::{Lineage, LineageKey};
@@ -74,7 +75,7 @@ impl Book {
     fn pattern_for(&mut self, key: &LineageKey) -> Option<&mut Option<Box<Lineage>>> {
         let Book { header, generations, derived, .. } = self;
         let versions = generations.versions_of(key.tenant.as_ref()).len();
-        if generations.plans.len() + versions <= REPLAYS_FEW {
+        if generations.plans.len().plus(versions) <= REPLAYS_FEW {
             return None;
         }
         let (openings, in_force) = (&mut derived.openings, (header.generation, header.rules_version));

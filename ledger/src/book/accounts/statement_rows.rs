@@ -8,6 +8,7 @@ use crate::book::accounts::names::LineageNames;
 use crate::book::store::index_hash::hash_names;
 use crate::book::store::shared_map::SharedMap;
 use crate::event::Statement;
+use crate::exact::Exact;
 use crate::ids::TenantId;
 
 /// The generation of a sum. No account has it.
@@ -68,7 +69,7 @@ impl Statements {
     /// Adds a statement as the newest.
     pub(crate) fn push(&mut self, statement: Arc<Statement>) {
         let number = self.next;
-        self.next += 1;
+        self.next.increase(1);
         self.tenants.insert((hash_tenant(statement.lineage.tenant.as_ref()), number));
         if statement.lineage.user.is_some() {
             self.users.push_back(number);

@@ -11,6 +11,7 @@ use crate::book::accounts::lineage::{Sink, write_columns, write_key};
 use crate::book::accounts::statement_rows::{SUM_GENERATION, sum_of};
 use crate::book::store::bytes::RowBytes;
 use crate::event::Statement;
+use crate::exact::Exact;
 use crate::ids::{LimitId, TenantId, UserId};
 use crate::limits::{
     CLOSED_LOOKED_AT_MAX, STATEMENTS_KEPT_MAX, STATEMENTS_KEPT_MS, STATEMENTS_OF_ALL_KEPT_MAX,
@@ -216,7 +217,7 @@ fn add(
     });
     known.generation = known.generation.max(generation);
     known.columns.add(columns);
-    let settled = known.columns.used() - known.columns.reserved as i128;
+    let settled = known.columns.used().minus(known.columns.reserved as i128);
     known.used = saturate(u128::try_from(settled).unwrap_or(0));
     known.held = saturate(known.columns.reserved);
 }

@@ -8,6 +8,7 @@ use crate::book::plans::calendars::Uncovered;
 use crate::book::store::derived::Found;
 use crate::book::{Book, BookReservation, Counted, Legs};
 use crate::event::Effect;
+use crate::exact::{Exact, ExactSum};
 use crate::ids::{IdempotencyKey, ReservationId, TenantId};
 use crate::record::{ClosedAccount, Leg, Lineage};
 use crate::unit::{Amounts, Unit};
@@ -81,7 +82,7 @@ impl Book {
             return 0;
         }
         let closed = self.derived.closed_slots(slot, lineage.epoch_first);
-        closed.map(|closed| self.closed.get(closed).account.columns.reserved).sum()
+        closed.map(|closed| self.closed.get(closed).account.columns.reserved).exact_sum()
     }
 
     pub(crate) fn find(&self, id: ReservationId) -> Option<Found> {
@@ -120,7 +121,7 @@ impl Book {
         let (unit, debt_before) = (row.unit, row.debt);
         // Slots are held while the operation runs and never spent.
         let spent = if unit == Unit::Slots { 0 } else { actual.get(unit).unwrap_or(0) };
-        self.derived.tally.held_by_legs[unit as usize] -= u128::from(leg.amount);
+        self.derived.tally.held_by_legs[unit as usize].decrease(u128::from(leg.amount));
         let debt = if row.current.number == leg.account {
             row.settle_current(leg.amount, spent, id, &mut self.derived.sink);
             row.debt

@@ -24,6 +24,7 @@ use crate::book::{Book, BookSnapshot, LINEAGES_PER_LEAF};
 use crate::credential::CredentialRow;
 use crate::dispute::Dispute;
 use crate::event::{Event, Statement};
+use crate::exact::{Exact, ExactSum};
 use crate::ids::{AdjustmentId, CredentialId, GatewayName, ReservationId, TenantId};
 use crate::limits::VIOLATIONS_SHOWN_MAX;
 use crate::member::RetiredMember;
@@ -247,7 +248,7 @@ impl Everything<'_> {
             ok: findings.shown.is_empty(),
             revision: self.header.revision,
             digest,
-            accounts: (self.lineages.len() + self.closed.len()) as u64,
+            accounts: self.lineages.len().plus(self.closed.len()) as u64,
             open_reservations: self.tally.open(),
             sums,
             violations: findings.shown,
@@ -261,25 +262,29 @@ impl Everything<'_> {
         for (_, row) in self.reservations.iter() {
             tally.enter(row.state);
             for leg in row.legs() {
-                by_account.entry((leg.lineage, leg.account)).or_default().legs += 1;
+                by_account.entry((leg.lineage, leg.account)).or_default().legs.increase(1);
             }
             for leg in row.held_legs().iter().filter(|_| row.state.is_open()) {
-                by_account.entry((leg.lineage, leg.account)).or_default().open += u128::from(leg.amount);
+                by_account
+                    .entry((leg.lineage, leg.account))
+                    .or_default()
+                    .open
+                    .increase(u128::from(leg.amount));
             }
         }
         for leg in self.disputes.values().flat_map(|row| &row.legs) {
             let sums = by_account.entry((leg.lineage, leg.account)).or_default();
-            sums.legs += 1;
-            sums.disputed += leg.amount;
+            sums.legs.increase(1);
+            sums.disputed.increase(leg.amount);
         }
         for (_, row) in self.shards.iter() {
             for leg in &row.legs {
                 let sums = by_account.entry((leg.lineage, leg.account)).or_default();
-                sums.legs += 1;
-                sums.in_shards += u128::from(leg.amount);
+                sums.legs.increase(1);
+                sums.in_shards.increase(u128::from(leg.amount));
                 let unit = self.lineages.find(leg.lineage).map(|lineage| lineage.unit);
                 if row.state.is_open() && unit.is_some_and(|unit| row.lends(unit)) {
-                    sums.in_open_shards += u128::from(leg.amount);
+                    sums.in_open_shards.increase(u128::from(leg.amount));
                 }
             }
         }
@@ -308,7 +313,7 @@ impl Everything<'_> {
             let mut earlier = closed.remove(&slot).unwrap_or_default();
             earlier.sort_by_key(|account| account.number);
             if row.key.lane == Lane::Shadow {
-                in_shadow += earlier.len() + 1;
+                in_shadow.increase(earlier.len().plus(1));
             }
             findings.add(check_lineage(row));
             audit_lineage(row, &earlier, findings);
@@ -325,11 +330,15 @@ impl Everything<'_> {
                     ViolatedRule::C13,
                     place,
                     "disputed",
-                    (disputed, said.disputed + confirmed + voided),
+                    (disputed, said.disputed.plus(confirmed).plus(voided)),
                 );
-                let to_shards = said.in_shards + account.shards_past;
+                let to_shards = said.in_shards.plus(account.shards_past);
                 findings.expect(ViolatedRule::C5, place, "to_shards", (account.columns.to_shards, to_shards));
-                in_open_shards += if row.is_of_epoch(account.number) { said.in_open_shards } else { 0 };
+                in_open_shards.increase(if row.is_of_epoch(account.number) {
+                    said.in_open_shards
+                } else {
+                    0
+                });
                 sums[row.unit as usize].add(&account.columns);
             }
             let place = || row.key.to_string();
@@ -388,20 +397,20 @@ impl Everything<'_> {
 fn audit_lineage(row: &Lineage, earlier: &[&Account], findings: &mut Findings) {
     let place = || row.key.to_string();
     let debt_of = |accounts: &mut dyn Iterator<Item = &Account>| -> i128 {
-        accounts.map(|account| account.columns.debt()).sum()
+        accounts.map(|account| account.columns.debt()).exact_sum()
     };
-    let all = row.archived_debt + debt_of(&mut earlier.iter().copied()) + row.current.columns.debt();
+    let all = row.archived_debt.plus(debt_of(&mut earlier.iter().copied())).plus(row.current.columns.debt());
     findings.expect(ViolatedRule::Index, place, "its debt", (row.debt as i128, all));
     let of_epoch = || earlier.iter().copied().filter(|account| row.is_of_epoch(account.number));
-    let used: i128 = of_epoch().map(|account| account.columns.used()).sum();
+    let used: i128 = of_epoch().map(|account| account.columns.used()).exact_sum();
     findings.expect(
         ViolatedRule::C7,
         place,
         "the usage of earlier accounts",
-        (row.past_used, used + row.archived_used),
+        (row.past_used, used.plus(row.archived_used)),
     );
     // The debt of archived accounts is known only as a sum over all epochs, so this needs all accounts of the epoch.
-    if of_epoch().count() as u64 == u64::from(row.current.number - row.epoch_first) {
+    if of_epoch().count() as u64 == u64::from(row.current.number.minus(row.epoch_first)) {
         let debt = debt_of(&mut of_epoch());
         findings.expect(
             ViolatedRule::C7,
@@ -410,7 +419,7 @@ fn audit_lineage(row: &Lineage, earlier: &[&Account], findings: &mut Findings) {
             (row.past_debt, debt),
         );
     }
-    let legs: u32 = earlier.iter().map(|account| account.legs).sum::<u32>() + row.current.legs;
+    let legs: u32 = earlier.iter().map(|account| account.legs).exact_sum().plus(row.current.legs);
     findings.expect(ViolatedRule::Index, place, "its number of legs", (row.legs, legs));
     let line: Vec<&Account> = earlier.iter().copied().chain([&row.current]).collect();
     for violation in check_carried(row, &line) {

@@ -1,6 +1,7 @@
 //! The full check of C9: the amount that an account carried forward equals the amount that later accounts of its lineage
 //! received.
 
+use crate::exact::{Exact, ExactSum};
 use crate::query::{ViolatedRule, Violation};
 use crate::record::{Account, Lineage};
 
@@ -11,7 +12,7 @@ pub(crate) fn check_carried(row: &Lineage, line: &[&Account]) -> Vec<Violation> 
         let place = format!("{} account {}", row.key, account.number);
         found.push(Violation { rule: ViolatedRule::C9, place, detail });
     };
-    for pair in line.windows(2).filter(|pair| pair[0].number + 1 == pair[1].number) {
+    for pair in line.windows(2).filter(|pair| pair[0].number.plus(1) == pair[1].number) {
         // Within an epoch, `carried_forward` also counts what moved in later.
         let same_epoch = pair[0].epoch_start_ms == pair[1].epoch_start_ms;
         let (carried, opening) = (pair[0].columns.carried_forward, pair[1].columns.opening);
@@ -25,12 +26,12 @@ pub(crate) fn check_carried(row: &Lineage, line: &[&Account]) -> Vec<Violation> 
     }
     let of_epoch: Vec<&Account> =
         line.iter().copied().filter(|account| row.is_of_epoch(account.number)).collect();
-    let complete = of_epoch.len() as u64 == u64::from(row.current.number - row.epoch_first) + 1;
+    let complete = of_epoch.len() as u64 == u64::from(row.current.number.minus(row.epoch_first)) + 1;
     if complete && !of_epoch.is_empty() {
-        let forward: u128 = of_epoch.iter().map(|account| account.columns.carried_forward).sum();
-        let opened: u128 = of_epoch[1..].iter().map(|account| account.columns.opening).sum();
-        let moved: u128 = of_epoch.iter().map(|account| account.columns.moved_in).sum();
-        if forward != opened + moved {
+        let forward: u128 = of_epoch.iter().map(|account| account.columns.carried_forward).exact_sum();
+        let opened: u128 = of_epoch[1..].iter().map(|account| account.columns.opening).exact_sum();
+        let moved: u128 = of_epoch.iter().map(|account| account.columns.moved_in).exact_sum();
+        if forward != opened.plus(moved) {
             let detail = format!(
                 "{forward} were carried forward in its epoch, {opened} opened accounts and {moved} moved in"
             );

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use crate::book::Book;
 use crate::book::accounts::lineage::operated::Bucket;
+use crate::exact::Exact;
 use crate::query::{ViolatedRule, Violation};
 use crate::record::{Columns, Lineage};
 
@@ -153,7 +154,7 @@ impl Book {
     fn finish_lineage(&mut self, known: &TouchedLineage) {
         let tally = &mut self.derived.tally;
         let Some(row) = self.lineages.find(known.slot) else {
-            tally.indebted -= u64::from(known.indebted);
+            tally.indebted.decrease(u64::from(known.indebted));
             return self.schedule_wake(known.slot);
         };
         let new_account = Before::NEW_ACCOUNT;
@@ -163,10 +164,10 @@ impl Book {
         if let Some(violation) = check_terms(row) {
             panic!("{violation}");
         }
-        tally.indebted += u64::from(row.debt > 0);
-        tally.indebted -= u64::from(known.indebted);
+        tally.indebted.increase(u64::from(row.debt > 0));
+        tally.indebted.decrease(u64::from(known.indebted));
         let held = &mut tally.held_on_accounts[row.unit as usize];
-        *held = *held + row.current.columns.reserved - before.reserved();
+        *held = (*held).plus(row.current.columns.reserved).minus(before.reserved());
         let may_wake = known.wakes || row.may_wake();
         let is_dated = (row.debt > 0) == (row.debt_generation > 0);
         if row.ladder.is_some() {
@@ -186,7 +187,7 @@ impl Book {
         let place = || format!("{} closed account {}", lineage.key, row.account.number);
         assert_columns(before, &row.account.columns, &place);
         let held = &mut self.derived.tally.held_on_accounts[lineage.unit as usize];
-        *held = *held + row.account.columns.reserved - before.reserved();
+        *held = (*held).plus(row.account.columns.reserved).minus(before.reserved());
     }
 }
 
@@ -217,7 +218,7 @@ fn are_plainly_right(before: &Before, after: &Columns) -> bool {
         & (granted >= granted_before)
         & (spent >= spent_before)
         & (forfeited >= forfeited_before)
-        & (refilled + granted == available + reserved + spent + forfeited)
+        & (refilled.plus(granted) == available.plus(reserved).plus(spent).plus(forfeited))
 }
 
 impl Book {

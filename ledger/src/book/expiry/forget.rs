@@ -7,6 +7,7 @@ use crate::book::accounts::lineage::{Sink, statement};
 use crate::book::reservations::judge::accrued_at;
 use crate::book::store::prefetch::next_group;
 use crate::book::{Book, BookReservation, Counted, Found, Kept, Uncovered};
+use crate::exact::Exact;
 use crate::limits::{DROP_AGAIN_MS, ID_AHEAD_MS};
 use crate::plan::Rule;
 use crate::record::{Leg, LimitKind, Lineage, Tombstone};
@@ -46,10 +47,10 @@ impl Book {
 
     pub(crate) fn forget_leg(&mut self, leg: &Leg) {
         let row = self.lineages.get_mut(leg.lineage);
-        row.legs -= 1;
+        row.legs.decrease(1);
         let last = row.legs == 0;
         if row.current.number == leg.account {
-            row.current.legs -= 1;
+            row.current.legs.decrease(1);
         } else {
             self.forget_closed_leg(leg);
         }
@@ -84,7 +85,7 @@ impl Book {
             panic!("a remembered leg has no account {} in lineage {}", leg.account, leg.lineage);
         };
         let account = &mut self.closed.get_mut(slot).account;
-        account.legs -= 1;
+        account.legs.decrease(1);
         if account.legs > 0 {
             return;
         }
@@ -128,7 +129,7 @@ impl Book {
             self.derived.remove_id(id, Found::Tombstone(slot));
             let Tombstone { tenant, .. } = self.tombstones.remove(slot);
             self.derived.shares.count(tenant.as_ref(), Kept::Reservation, Counted::Out);
-            self.derived.work.forgotten += 1;
+            self.derived.work.forgotten.increase(1);
         }
     }
 
@@ -150,7 +151,7 @@ impl Book {
             }
             if is_bounded {
                 // This lineage is compared with a new one, which may have to replay all generations.
-                passed += self.generations.count_after(&self.lineages.get(slot).key, 0);
+                passed.increase(self.generations.count_after(&self.lineages.get(slot).key, 0));
             }
             if self.touch(slot).is_ok() && self.is_as_new(slot).unwrap_or(false) {
                 self.state_current(slot);
@@ -168,7 +169,7 @@ impl Book {
             self.lineages.get_mut(slot).drop_at_ms = Some(at_ms);
             self.derived.lineage_timers.schedule(at_ms, slot, slot, |slot| slot);
         }
-        let checked = taken - due.len();
+        let checked = taken.minus(due.len());
         for slot in due {
             if let Some(at_ms) = self.lineages.get(slot).drop_at_ms {
                 self.derived.lineage_timers.schedule(at_ms, slot, slot, |slot| slot);

@@ -8,6 +8,7 @@ use crate::book::store::derived::TimerWork;
 use crate::book::store::prefetch::next_group;
 use crate::book::{Book, BookReservation, Ceiling, Uncovered};
 use crate::event::Effect;
+use crate::exact::Exact;
 use crate::limits::{
     CORRECTION_WINDOW_MS, ENTRY_COST_MAX, EntryWork, ID_AHEAD_MS, PLANS_KEPT_MAX, SHORT_ENTRY_COST_MAX,
     SMALL_BOOK_LINEAGES_MAX,
@@ -53,11 +54,11 @@ impl Book {
         };
         if self.derived.work.left_reservations {
             // A reservation may expire, and is forgotten later.
-            self.serve_reservations(now_ms, (2 * made.reservations).saturating_sub(served));
+            self.serve_reservations(now_ms, made.reservations.times(2).saturating_sub(served));
         }
         if self.derived.work.left_lineages {
             let lineages = made.lineages.saturating_sub(checked);
-            self.drop_due_lineages(now_ms, lineages, lineages * 2 * PLANS_KEPT_MAX);
+            self.drop_due_lineages(now_ms, lineages, lineages.times(2).times(PLANS_KEPT_MAX));
             self.finish_touched();
         }
     }
@@ -87,7 +88,8 @@ impl Book {
             let row = self.reservations.get(slot);
             if row.ended.is_some() {
                 // Forgetting moves no amounts, so there is nothing to check.
-                self.derived.work.forgotten += u32::from(self.forget(slot, row));
+                let is_forgotten = self.forget(slot, row);
+                self.derived.work.forgotten.increase(u32::from(is_forgotten));
                 continue;
             }
             if self.serve(slot, row).is_err() {
@@ -105,11 +107,11 @@ impl Book {
         match row.state {
             State::Reserved => {
                 self.expire(slot, &mut row)?;
-                self.derived.work.expired += 1;
+                self.derived.work.expired.increase(1);
             }
             State::Started => {
                 self.make_unknown(slot, row);
-                self.derived.work.unknown += 1;
+                self.derived.work.unknown.increase(1);
             }
             _ => {}
         }
@@ -179,7 +181,7 @@ impl Book {
         self.reservations.put(slot, row);
         self.schedule_reservation(slot, row);
         if let Some(left_out) = &mut self.derived.endings_left_out {
-            *left_out += 1;
+            left_out.increase(1);
             return self.with_receipt(row);
         }
         let receipt = Arc::new(row.receipt(at_ms));

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use crate::book::store::counted::count;
+use crate::exact::Exact;
 use crate::limits::COMMANDS_PER_ENTRY_MAX;
 
 /// The maximum number of slots in a chunk: the timers of one entry often have the same due time. Each entry sorts the chunk that it
@@ -31,7 +32,7 @@ impl Guesses {
     fn set(&mut self, slot: u32, position: usize) {
         let at = slot as usize % GUESSES;
         if self.0.len() <= at {
-            self.0.resize(at + 1, 0);
+            self.0.resize(at.plus(1), 0);
         }
         self.0[at] = position as u16;
     }
@@ -77,8 +78,8 @@ fn position(slots: &[u32], slot: u32) -> Option<usize> {
     const GROUP: usize = 16;
     let (groups, _) = slots.as_chunks::<GROUP>();
     let has_it = |group: &[u32; GROUP]| group.iter().fold(false, |has, known| has | (*known == slot));
-    let from = GROUP * groups.iter().position(has_it).unwrap_or(groups.len());
-    Some(from + slots[from..].iter().position(|known| *known == slot)?)
+    let from = GROUP.times(groups.iter().position(has_it).unwrap_or(groups.len()));
+    Some(from.plus(slots[from..].iter().position(|known| *known == slot)?))
 }
 
 impl<P> Default for Timers<P> {
@@ -154,7 +155,7 @@ impl<P: Copy + Ord> Timers<P> {
         {
             let slots = &mut earliest.get_mut().first;
             slots.sort_by_cached_key(|slot| place_of(*slot));
-            let part = slots.len().min(most - taken.len());
+            let part = slots.len().min(most.minus(taken.len()));
             taken.extend(slots.drain(..part).inspect(|_| count("timer")));
             if slots.is_empty() && !earliest.get_mut().remove(None) {
                 earliest.remove();

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::book::Book;
 use crate::book::reservations::judge::accrued_at;
+use crate::exact::Exact;
 use crate::limits::WAKES_PER_ENTRY_MAX;
 use crate::record::{LimitKind, Lineage};
 
@@ -43,12 +44,12 @@ impl Wakes {
         }
         if let Some(before) = before {
             self.by_time.remove(&(before.at_ms, slot));
-            self.outdated -= usize::from(before.generation != self.generation);
+            self.outdated.decrease(usize::from(before.generation != self.generation));
         }
         if let Some(after) = after {
             self.by_time.insert((after.at_ms, slot));
             if after.generation != self.generation {
-                self.outdated += 1;
+                self.outdated.increase(1);
                 self.outdated_from = self.outdated_from.min(slot);
             }
         }
@@ -81,7 +82,7 @@ impl Wakes {
         }
         let timed = self.by_time.range(..=(now_ms, u32::MAX)).map(|(_, slot)| *slot);
         let timed = timed.filter(|slot| self.times.get(slot).is_some_and(|wake| !is_outdated(wake)));
-        due.extend(timed.take(most - due.len()));
+        due.extend(timed.take(most.minus(due.len())));
         due
     }
 }

@@ -10,6 +10,7 @@ use crate::book::store::bytes::{RowBytes, pair};
 use crate::book::{Book, BookReservation, Counted, Kept, Lineages, raise};
 use crate::dispute::{Dispute, DisputeEvent, DisputeStep, DisputedAmount, DisputedLeg, Excess};
 use crate::event::EventKind;
+use crate::exact::Exact;
 use crate::ids::{ActorName, ReservationId, RouteName, TenantId, UserId};
 use crate::limits::DISPUTES_PER_TENANT_MAX;
 use crate::record::{Account, Leg, LineageKey, Subject};
@@ -41,8 +42,8 @@ impl DisputeIndex {
         for leg in &row.legs {
             let key = &lineages.get(leg.lineage).key;
             let open = match counted {
-                Counted::In => self.open_on(key) + leg.amount,
-                Counted::Out => self.open_on(key) - leg.amount,
+                Counted::In => self.open_on(key).plus(leg.amount),
+                Counted::Out => self.open_on(key).minus(leg.amount),
             };
             match open {
                 0 => self.open.remove(key),
@@ -156,16 +157,16 @@ impl Book {
             is_sum,
             legs: Vec::new(),
         });
-        dispute.bookings += 1;
+        dispute.bookings.increase(1);
         dispute.user.take_if(|known| Some(&*known) != user.as_ref());
         dispute.route.take_if(|known| known != route);
         for leg in legs {
-            self.disputed_account(&leg).columns.disputed += leg.amount;
+            self.disputed_account(&leg).columns.disputed.increase(leg.amount);
             match dispute.legs.iter_mut().find(|known| known.place() == leg.place()) {
-                Some(known) => known.amount += leg.amount,
+                Some(known) => known.amount.increase(leg.amount),
                 None => {
-                    self.disputed_account(&leg).legs += 1;
-                    self.lineages.get_mut(leg.lineage).legs += 1;
+                    self.disputed_account(&leg).legs.increase(1);
+                    self.lineages.get_mut(leg.lineage).legs.increase(1);
                     dispute.legs.push(leg);
                 }
             }
@@ -184,8 +185,8 @@ impl Book {
         let before = dispute.clone();
         for known in &mut dispute.legs {
             let Some(leg) = legs.iter().find(|leg| leg.place() == known.place()) else { continue };
-            known.amount -= leg.amount;
-            self.disputed_account(leg).columns.voided += leg.amount;
+            known.amount.decrease(leg.amount);
+            self.disputed_account(leg).columns.voided.increase(leg.amount);
         }
         // The reservation has a leg on these accounts too, so none of them is archived.
         dispute.legs.extract_if(.., |leg| leg.amount == 0).for_each(|leg| self.forget_leg(&leg.place()));

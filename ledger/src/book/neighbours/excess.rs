@@ -5,6 +5,7 @@
 use crate::answer::LegReceipt;
 use crate::book::{Book, BookReservation};
 use crate::dispute::Excess;
+use crate::exact::Exact;
 use crate::plan::{Level, Route};
 use crate::record::{FreezeScope, Lane, Leg, Lineage};
 use crate::rules::NEIGHBOURS;
@@ -22,7 +23,7 @@ pub(crate) struct Breach {
 /// How much more a lineage can book until its debt is over `debt_max`. `None`: it never has debt.
 fn room_until(lineage: &Lineage, debt_max: u128) -> Option<u128> {
     (!lineage.is_unlimited())
-        .then(|| (lineage.current.columns.available + debt_max).saturating_sub(lineage.debt))
+        .then(|| lineage.current.columns.available.plus(debt_max).saturating_sub(lineage.debt))
 }
 
 /// As [`room_until`], for the maximum debt of the plan. `None` also if there is none.
@@ -109,7 +110,7 @@ impl Book {
             let rooms = rooms
                 .chain(execution_max.map(|cap| cap.saturating_sub(booked)))
                 .chain(is_frozen.then_some(0));
-            rooms.min().map_or(0, |room| (used - booked).saturating_sub(room))
+            rooms.min().map_or(0, |room| used.minus(booked).saturating_sub(room))
         })
     }
 

@@ -8,6 +8,7 @@ use hashbrown::HashTable;
 use crate::answer::Refusal;
 use crate::book::store::index_hash::hash_names;
 use crate::book::{Book, BookReservation, Counted};
+use crate::exact::Exact;
 use crate::ids::TenantId;
 use crate::limits::{
     ADJUSTMENTS_KEPT_MAX, CREDENTIALS_MAX, EVENTS_KEPT_MAX, EVENTS_KEPT_MS_MIN, GATEWAYS_MAX,
@@ -117,8 +118,8 @@ impl Shares {
 #[inline]
 fn step(numbers: &mut Numbers, kept: Kept, counted: Counted) {
     match counted {
-        Counted::In => numbers[kept as usize] += 1,
-        Counted::Out => numbers[kept as usize] -= 1,
+        Counted::In => numbers[kept as usize].increase(1),
+        Counted::Out => numbers[kept as usize].decrease(1),
     }
 }
 
@@ -165,7 +166,7 @@ impl Book {
     /// The most that one tenant may have of a ceiling of `most`, of which `used` is used. `None`: no share binds.
     #[inline]
     pub(crate) fn tenant_share(&self, used: usize, most: usize) -> Option<usize> {
-        let share = || most as u64 * u64::from(self.ceilings_in_force().tenant_share_percent) / 100;
+        let share = || (most as u64).times(u64::from(self.ceilings_in_force().tenant_share_percent)) / 100;
         (used > most / 2 && self.header.rules_version >= NEIGHBOURS).then(|| share().max(1) as usize)
     }
 

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use crate::book::Book;
 use crate::book::store::hashing::hash_calendar;
 use crate::command::EpochBounds;
+use crate::exact::Exact;
 use crate::plan::{Calendar, Period};
 
 impl Book {
@@ -83,8 +84,8 @@ impl Calendars {
         };
         let Some(last) = known.last().copied() else { return false };
         match bounds.iter().position(|bound| *bound == last) {
-            Some(place) if place + 1 < bounds.len() => {
-                Arc::make_mut(known).extend_from_slice(&bounds[place + 1..]);
+            Some(place) if place.plus(1) < bounds.len() => {
+                Arc::make_mut(known).extend_from_slice(&bounds[place.plus(1)..]);
                 true
             }
             _ => false,
@@ -97,7 +98,7 @@ impl Calendars {
             Period::Lifetime => Ok((0, None)),
             Period::Seconds(seconds) => {
                 let length = seconds_ms(seconds);
-                let start = at_ms / length * length;
+                let start = at_ms.divided_by(length).times(length);
                 Ok((start, Some(start.saturating_add(length))))
             }
             _ => {
@@ -105,7 +106,7 @@ impl Calendars {
                 match bounds.partition_point(|bound| *bound <= at_ms) {
                     0 => Err(Uncovered),
                     next => match bounds.get(next) {
-                        Some(end) => Ok((bounds[next - 1], Some(*end))),
+                        Some(end) => Ok((bounds[next.minus(1)], Some(*end))),
                         None => Err(Uncovered),
                     },
                 }
@@ -139,15 +140,15 @@ impl Calendars {
             Period::Lifetime => Ok((0, from_ms)),
             Period::Seconds(seconds) => {
                 let length = seconds_ms(seconds);
-                let count = (until_ms / length).saturating_sub(from_ms / length);
-                Ok((count, if count == 0 { from_ms } else { until_ms / length * length }))
+                let count = until_ms.divided_by(length).saturating_sub(from_ms.divided_by(length));
+                Ok((count, if count == 0 { from_ms } else { until_ms.divided_by(length).times(length) }))
             }
             _ => {
                 let bounds = self.rows.get(calendar).ok_or(Uncovered)?;
                 let first = bounds.partition_point(|bound| *bound <= from_ms);
                 let last = bounds.partition_point(|bound| *bound <= until_ms);
                 let count = last.saturating_sub(first);
-                Ok((count as u64, if count == 0 { from_ms } else { bounds[last - 1] }))
+                Ok((count as u64, if count == 0 { from_ms } else { bounds[last.minus(1)] }))
             }
         }
     }
@@ -161,7 +162,7 @@ impl Calendars {
             // The running epoch may be the last of another calendar, and end anywhere between two bounds of this one.
             Period::Seconds(seconds) => {
                 let length_ms = seconds_ms(seconds);
-                (end_ms / length_ms).checked_add(n)?.checked_mul(length_ms)
+                end_ms.divided_by(length_ms).checked_add(n)?.checked_mul(length_ms)
             }
             _ => {
                 let bounds = self.rows.get(calendar)?;

@@ -2,6 +2,7 @@
 
 use crate::answer::State;
 use crate::book::{Book, BookReservation};
+use crate::exact::Exact;
 use crate::query::Drain;
 use crate::record::{Lane, Lineage};
 use crate::unit::Unit;
@@ -15,12 +16,14 @@ impl Drain {
     fn pass(&mut self, row: &BookReservation) {
         match row.state {
             State::Reserved => {
-                self.reserved -= 1;
-                row.reserved.iter().for_each(|(unit, amount)| self.held[unit as usize] -= u128::from(amount));
+                self.reserved.decrease(1);
+                row.reserved
+                    .iter()
+                    .for_each(|(unit, amount)| self.held[unit as usize].decrease(u128::from(amount)));
             }
             State::Started => {
-                self.started -= 1;
-                self.usage_unknown += 1;
+                self.started.decrease(1);
+                self.usage_unknown.increase(1);
             }
             _ => {}
         }
@@ -36,10 +39,10 @@ impl Book {
         let mut drains: Vec<Drain> = self.plans().filter_map(drain_of).collect();
         for drain in &mut drains {
             for sums in self.derived.sums.generations(drain.rolled_back.first..drain.generation) {
-                drain.reserved += sums.reserved;
-                drain.started += sums.started;
-                drain.usage_unknown += sums.unknown;
-                drain.held.iter_mut().zip(sums.held).for_each(|(held, more)| *held += more);
+                drain.reserved.increase(sums.reserved);
+                drain.started.increase(sums.started);
+                drain.usage_unknown.increase(sums.unknown);
+                drain.held.iter_mut().zip(sums.held).for_each(|(held, more)| held.increase(more));
             }
         }
         if drains.is_empty() {
@@ -63,8 +66,8 @@ impl Book {
                 let debt = self.debt_at(row, now_ms);
                 if debt > 0 {
                     let known = drain.debts.entry(row.key.limit.clone()).or_default();
-                    known.lineages += 1;
-                    known.debt += debt;
+                    known.lineages.increase(1);
+                    known.debt.increase(debt);
                 }
             }
         }
@@ -76,8 +79,8 @@ impl Book {
             let limit = self.derived.sums.limit(tag).map(|known| &known.like);
             if let Some(key) = limit.filter(|key| key.lane == Lane::Enforced) {
                 let known = drain.debts.entry(key.limit.clone()).or_default();
-                known.lineages += sum.lineages;
-                known.debt += sum.debt;
+                known.lineages.increase(sum.lineages);
+                known.debt.increase(sum.debt);
             }
         }
     }

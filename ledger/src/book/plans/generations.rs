@@ -6,6 +6,7 @@ use std::sync::Arc;
 use crate::book::accounts::lineage::Terms;
 use crate::book::plans::history::Unchanged;
 use crate::book::store::shared_map::SharedMap;
+use crate::exact::Exact;
 use crate::ids::{RouteName, TenantId};
 use crate::limits::PLANS_KEPT_MIN;
 use crate::plan::{Level, Limit, Plan, Route, Shape, TenantRecord};
@@ -92,7 +93,7 @@ impl Generations {
     }
 
     pub(crate) fn push_tenant(&mut self, version: TenantVersion) {
-        self.versions += 1;
+        self.versions.increase(1);
         if version.record.is_none() || self.tenants.contains_key(&version.tenant) {
             self.superseded.insert(version.generation, version.tenant.clone());
         }
@@ -110,11 +111,11 @@ impl Generations {
         let Some(versions) = self.tenants.get_mut(&tenant) else { return Vec::new() };
         let passed = versions.partition_point(|version| version.generation <= seen);
         // The last passed version is still in force and stays. But a removal is not needed once the versions before it are gone.
-        let needless = passed - usize::from(versions[passed - 1].record.is_some());
+        let needless = passed.minus(usize::from(versions[passed.minus(1)].record.is_some()));
         let mut work = 0;
         let light = versions[..needless].iter().take_while(|version| {
             let fits = work < most;
-            work += weight(version);
+            work.increase(weight(version));
             fits
         });
         let count = light.count();
@@ -128,7 +129,7 @@ impl Generations {
             Some(_) => {}
             None => drop(self.tenants.remove(&tenant)),
         }
-        self.versions -= dropped.len();
+        self.versions.decrease(dropped.len());
         dropped
     }
 
@@ -161,7 +162,7 @@ pub(crate) fn terms_under(
 
 /// The work to hash or to drop a version of a tenant's record.
 pub(crate) fn weight(version: &TenantVersion) -> usize {
-    1 + version.record.as_ref().map_or(0, |record| record.overrides.len() + record.users.len())
+    version.record.as_ref().map_or(0, |record| record.overrides.len().plus(record.users.len())).plus(1)
 }
 
 /// The kind of a limit. It is the same for all subjects, also for those that are unlimited.

@@ -7,6 +7,7 @@ use crate::book::accounts::lineage::change::{Change, News};
 use crate::book::plans::generations::{Generations, PlanVersion, terms_under};
 use crate::book::store::counted::count;
 use crate::cache::prefetch;
+use crate::exact::Exact;
 use crate::ids::{LimitId, TenantId, UserId};
 use crate::plan::{Limit, Override, Plan, TenantRecord};
 use crate::query::TenantVersion;
@@ -121,15 +122,15 @@ impl Generations {
             };
             let (generation, at_ms, same) = match next {
                 (Some(next), _) if by_plan => {
-                    plan += 1;
-                    let has_record = version > 0 && versions[version - 1].record.is_some();
+                    plan.increase(1);
+                    let has_record = version > 0 && versions[version.minus(1)].record.is_some();
                     let same = is_certain && next.keeps_terms(key, known, has_record, &mut place);
                     (known, is_under_kept, is_certain) = (next.published.generation, true, true);
                     (next.published.generation, next.published.published_at_ms, same)
                 }
                 (_, Some(next)) => {
                     prefetch_records(&versions[version..]);
-                    version += 1;
+                    version.increase(1);
                     is_certain = is_under_kept;
                     // The record before the first kept version is unknown.
                     let before = version.checked_sub(2).map(|before| &versions[before]);
@@ -161,7 +162,7 @@ impl Generations {
         let versions = self.versions_of(key.tenant.as_ref());
         let seen_versions = versions.partition_point(|version| version.generation <= seen);
         let seen_plans = self.plans.partition_point(|plan| plan.published.generation <= seen);
-        versions.len() - seen_versions + self.plans.len() - seen_plans
+        versions.len().minus(seen_versions).plus(self.plans.len()).minus(seen_plans)
     }
 
     /// Whether plans may be missing before the one at this place.

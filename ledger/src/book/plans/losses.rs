@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use crate::book::Book;
 use crate::book::plans::generations::{PlanVersion, fits, kind_of};
+use crate::exact::Exact;
 use crate::ids::LimitId;
 use crate::loss::{LimitLoss, LossyChange};
 use crate::plan::{Limit, Plan};
@@ -96,9 +97,9 @@ impl Book {
     fn add_lineages(&self, plan: &Plan, losses: &mut Losses, by_sums: bool) {
         for (tag, known) in self.derived.sums.limits() {
             if let Some(loss) = loss_of(&known.like, plan, losses) {
-                loss.reservations += known.reservations;
-                loss.held += known.held;
-                loss.debt += if by_sums { self.derived.debts.of_limit(tag).debt } else { 0 };
+                loss.reservations.increase(known.reservations);
+                loss.held.increase(known.held);
+                loss.debt.increase(if by_sums { self.derived.debts.of_limit(tag).debt } else { 0 });
             }
         }
         if by_sums {
@@ -106,7 +107,7 @@ impl Book {
         }
         for row in self.indebted_lineages() {
             if let Some(loss) = loss_of(&row.key, plan, losses) {
-                loss.debt += self.debt_at(row, self.header.clock_ms);
+                loss.debt.increase(self.debt_at(row, self.header.clock_ms));
             }
         }
     }

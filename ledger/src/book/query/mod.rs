@@ -10,6 +10,7 @@ use crate::book::accounts::lineage::Sink;
 use crate::book::judge;
 use crate::book::{Ask, Book, Found, Path, Uncovered};
 use crate::command::Reserve;
+use crate::exact::{Exact, ExactSum};
 use crate::ids::ReservationId;
 use crate::query::Counts;
 use crate::record::{Lane, Lineage, LineageKey};
@@ -102,8 +103,8 @@ impl Book {
         let mut sink = Sink::default();
         copy.replay(now_ms, self.header.generation, &self.generations, &self.calendars, &mut sink)?;
         let closed_now = sink.closed.iter().filter(|(account, _)| copy.is_of_epoch(account.number));
-        let held: u128 = closed_now.map(|(account, _)| account.columns.reserved).sum();
-        let held_before = held + self.held_before(slot, &copy);
+        let held: u128 = closed_now.map(|(account, _)| account.columns.reserved).exact_sum();
+        let held_before = held.plus(self.held_before(slot, &copy));
         Ok((copy, held_before))
     }
 
@@ -116,7 +117,7 @@ impl Book {
             usage_unknown: tally.unknown,
             remembered: tally.ended,
             tombstones: self.tombstones.len() as u64,
-            accounts: (self.lineages.len() + self.closed.len()) as u64,
+            accounts: self.lineages.len().plus(self.closed.len()) as u64,
             lineages: self.lineages.len() as u64,
             indebted: tally.indebted,
             frozen: self.freezes.len() as u64,

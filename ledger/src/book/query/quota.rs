@@ -6,6 +6,7 @@ use crate::answer::{Hold, Tier};
 use crate::book::Book;
 use crate::book::reservations::judge::{accrued_at, ratio, tier_with};
 use crate::command::Request;
+use crate::exact::Exact;
 use crate::ids::{LimitId, ModelName, RegionName, RouteName, TenantId, UserId};
 use crate::plan::{Level, Limit, Rule};
 use crate::query::QuotaLine;
@@ -78,7 +79,7 @@ impl Book {
             let mut split = self.derived.split_lineages(&self.lineages, &base, first);
             let mut keys: Vec<_> = split.by_ref().take(most).map(|(_, key)| key).collect();
             next = split.next().map(|(slot, _)| (limit.id.clone(), slot));
-            most -= keys.len();
+            most.decrease(keys.len());
             keys.retain(|key| key.lane == lane);
             keys.sort();
             lines.extend(keys.into_iter().filter_map(|key| self.line_of(limit, key, now_ms)));
@@ -237,7 +238,7 @@ impl Book {
 impl Lineage {
     /// Used and held in the running epoch, and what the limit gives; `None`: unlimited.
     pub(crate) fn figures(&self, held_before: u128) -> (u128, u128, Option<u128>) {
-        let held = self.held() + held_before;
+        let held = self.held().plus(held_before);
         if let Some(bucket) = self.bucket() {
             let burst = u128::from(bucket.burst);
             let missing = burst.saturating_sub(self.current.columns.available).saturating_sub(held);
@@ -255,7 +256,7 @@ fn is_split(limit: &Limit) -> bool {
 }
 
 fn ppm((used, allowance): (u128, u128)) -> u64 {
-    saturate(used.saturating_mul(u128::from(FULL_PPM)) / allowance)
+    saturate(used.saturating_mul(u128::from(FULL_PPM)).divided_by(allowance))
 }
 
 /// When the epoch ends or the bucket is full again.

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::book::{Book, fits};
+use crate::exact::Exact;
 use crate::ids::{LimitId, TenantId};
 use crate::query::QuotaLine;
 use crate::record::{Lane, LineageKey};
@@ -69,12 +70,12 @@ impl Book {
             if work >= most {
                 return Some(slot);
             }
-            work += 1;
+            work.increase(1);
             let Some(row) = self.lineages.find(slot) else { continue };
             if !top.is_wanted(&row.key) || !fits(limit, &row.key) {
                 continue;
             }
-            work += self.generations.count_after(&row.key, row.seen_generation) as u32;
+            work.increase(self.generations.count_after(&row.key, row.seen_generation) as u32);
             // Without the needed epoch bounds the subject is left out, as in a quota.
             let Ok((lineage, held_before)) = self.project_slot(slot, now_ms) else { continue };
             let (used, held, _) = lineage.figures(held_before);
@@ -82,7 +83,7 @@ impl Book {
                 continue;
             }
             top.epoch_end_ms = top.epoch_end_ms.into_iter().chain(lineage.epoch_end_ms).min();
-            top.subjects += 1;
+            top.subjects.increase(1);
             top.used = top.used.saturating_add(used);
             top.held = top.held.saturating_add(held);
             let rank = (Reverse(used.saturating_add(held)), Arc::clone(&lineage.key));

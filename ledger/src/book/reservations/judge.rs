@@ -4,6 +4,7 @@ use crate::answer::{Reason, Rejection, Tier};
 use crate::book::accounts::lineage::Sink;
 use crate::book::accounts::lineage::roll::carried_after;
 use crate::book::plans::calendars::Calendars;
+use crate::exact::Exact;
 use crate::ids::LimitId;
 use crate::limits::{BOOSTS_PER_LINEAGE_MAX, LIMITS_PER_PLAN_MAX, SLOT_RETRY_MS};
 use crate::plan::{Ladder, Level, Rule};
@@ -80,7 +81,7 @@ pub(crate) fn judge<'a>(
 fn gives_less_later(lineage: &Lineage) -> bool {
     let later = match lineage.rule {
         Some(Rule::Period { carry_over, .. }) if lineage.epoch_end_ms.is_some() => {
-            lineage.limit().map(|limit| limit + u128::from(carry_over))
+            lineage.limit().map(|limit| limit.plus(u128::from(carry_over)))
         }
         _ => None,
     };
@@ -155,10 +156,10 @@ fn judge_one(ask: &Ask<'_>, now_ms: u64, calendars: &Calendars) -> Result<Tier, 
     if !in_debt && amount <= available {
         return Ok(ask.amount.map_or(Tier::Normal, |amount| tier_with(lineage, amount)));
     }
-    let held = lineage.current.columns.reserved + ask.held_before + lineage.in_open_shards();
+    let held = lineage.current.columns.reserved.plus(ask.held_before).plus(lineage.in_open_shards());
     let reason = match in_debt {
         true => Reason::Debt,
-        false if amount <= available + held => Reason::Held,
+        false if amount <= available.plus(held) => Reason::Held,
         false => Reason::Spent,
     };
     let (reset_at_ms, retry_at_ms) = times(lineage, amount, now_ms, calendars);
@@ -176,7 +177,7 @@ fn most_ever(lineage: &Lineage) -> u128 {
         _ => 0,
     };
     // Operators' grants count while their epoch runs.
-    (limit + carry_over).max(lineage.allowance().unwrap_or(0))
+    limit.plus(carry_over).max(lineage.allowance().unwrap_or(0))
 }
 
 /// When the limit resets, and the first instant at which the amount fits if nothing else happens.
@@ -195,7 +196,7 @@ fn times(lineage: &Lineage, amount: u128, now_ms: u64, calendars: &Calendars) ->
 /// When a bucket, replayed to now, will have repaid its debt and hold an amount. `None`: never.
 pub(crate) fn accrued_at(lineage: &Lineage, wanted: u128, now_ms: u64) -> Option<u64> {
     let bucket = lineage.bucket().filter(|bucket| wanted <= u128::from(bucket.burst))?;
-    let missing = (lineage.debt + wanted).saturating_sub(lineage.current.columns.available);
+    let missing = lineage.debt.plus(wanted).saturating_sub(lineage.current.columns.available);
     if missing == 0 {
         return Some(now_ms);
     }
@@ -227,7 +228,7 @@ fn fits_at(lineage: &Lineage, amount: u128, calendars: &Calendars) -> Option<u64
     let debt = if *carry_debt { lineage.debt } else { 0 };
     let available = lineage.current.columns.available;
     let rolls = rolls_until(debt, available, limit, carry_over, amount);
-    let at_ms = rolls.and_then(|rolls| calendars.later_end_ms(calendar, end_ms, rolls - 1));
+    let at_ms = rolls.and_then(|rolls| calendars.later_end_ms(calendar, end_ms, rolls.minus(1)));
     let Some(boost_end_ms) = lineage.next_boost_end_ms().filter(|end| at_ms.is_none_or(|at| *end <= at))
     else {
         return at_ms;
@@ -248,13 +249,13 @@ fn rolls_until(debt: u128, available: u128, limit: u128, carry_over: u128, amoun
     }
     // In epoch `cleared` the last debt is repaid, and the next one has its whole grant.
     let cleared = debt.div_ceil(limit);
-    if cleared > 0 && cleared * limit - debt >= amount {
+    if cleared > 0 && cleared.times(limit).minus(debt) >= amount {
         return Some(cleared);
     }
-    let first = cleared + 1;
+    let first = cleared.plus(1);
     let carried = carried_after(debt, available, limit, carry_over, first);
-    let short = amount.saturating_sub(limit + carried);
-    (amount <= limit + carry_over).then(|| first + short.div_ceil(limit))
+    let short = amount.saturating_sub(limit.plus(carried));
+    (amount <= limit.plus(carry_over)).then(|| first.plus(short.div_ceil(limit)))
 }
 
 /// The ratio that the ladder compares, as a fraction. `None`: unlimited, withdrawn, or a limit of 0. What open shards hold does
@@ -264,12 +265,12 @@ pub(crate) fn ratio(lineage: &Lineage, extra: u64) -> Option<(u128, u128)> {
     let fraction = match lineage.bucket() {
         Some(bucket) => {
             let burst = u128::from(bucket.burst);
-            (burst.saturating_sub(lineage.current.columns.available) + lineage.debt + extra, burst)
+            (burst.saturating_sub(lineage.current.columns.available).plus(lineage.debt).plus(extra), burst)
         }
         None => {
-            let used = lineage.used() - lineage.in_open_shards() as i128;
+            let used = lineage.used().minus(lineage.in_open_shards() as i128);
             let used = u128::try_from(used).unwrap_or(0);
-            (used + extra + lineage.earlier_repaid, lineage.allowance()?)
+            (used.plus(extra).plus(lineage.earlier_repaid), lineage.allowance()?)
         }
     };
     (fraction.1 > 0).then_some(fraction)
@@ -279,8 +280,10 @@ pub(crate) fn ratio(lineage: &Lineage, extra: u64) -> Option<(u128, u128)> {
 pub(crate) fn tier_of(ladder: &Ladder, (used, allowance): (u128, u128)) -> Tier {
     // The usual case is fast: products of 64-bit numbers fit into 128 bits, so they need no overflow check.
     let reaches = |percent: u8| match (u64::try_from(used), u64::try_from(allowance)) {
-        (Ok(used), Ok(allowance)) => u128::from(used) * 100 >= u128::from(allowance) * u128::from(percent),
-        _ => used * 100 >= allowance * u128::from(percent),
+        (Ok(used), Ok(allowance)) => {
+            u128::from(used) * 100 >= u128::from(allowance).times(u128::from(percent))
+        }
+        _ => used.times(100) >= allowance.times(u128::from(percent)),
     };
     // A plan's ladder never degrades before it alerts.
     if !reaches(ladder.alert_percent) {

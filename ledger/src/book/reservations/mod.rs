@@ -16,6 +16,7 @@ use crate::book::store::bytes::RowBytes;
 use crate::book::store::cells::{AllCells, Cells, FrozenCells};
 use crate::book::store::counted::count;
 use crate::book::store::table::{hash, hash_fixed, hash_row};
+use crate::exact::Exact;
 use crate::ids::ReservationId;
 use crate::record::ReservationRow;
 
@@ -46,7 +47,7 @@ impl Packer {
     fn enter(&mut self, slot: u32, row: &BookReservation) -> Packed {
         let (fixed, at) = (hash_fixed(slot, row, &mut self.row_bytes), slot as usize % FIXED_KEPT);
         if self.fixed.len() <= at {
-            self.fixed.resize(at + 1, None);
+            self.fixed.resize(at.plus(1), None);
         }
         self.fixed[at] = Some((slot, fixed));
         let hash = hash_row(fixed, row, &mut self.row_bytes);

@@ -1,5 +1,6 @@
 //! Operation ids in few bytes. Most of them end with an id of 128 bits, often with that of the reservation itself.
 
+use crate::exact::Exact;
 use crate::ids::{OperationId, ReservationId};
 
 /// The suffix of an operation id.
@@ -54,7 +55,7 @@ fn show_ulid(id: u128, buffer: &mut [u8; ULID_BYTES]) -> &str {
 }
 
 fn show_uuid(id: u128) -> String {
-    let part = |from: u32, digits: u32| (id >> (4 * from)) & ((1 << (4 * digits)) - 1);
+    let part = |from: u32, digits: u32| (id >> from.times(4)) & (1 << digits.times(4)).minus(1);
     format!(
         "{:08x}-{:04x}-{:04x}-{:04x}-{:012x}",
         part(24, 8),
@@ -70,8 +71,8 @@ fn read_uuid(text: &str) -> Option<u128> {
     text.bytes().enumerate().try_fold(0, |id, (place, byte)| match (place, byte) {
         (8 | 13 | 18 | 23, b'-') => Some(id),
         (8 | 13 | 18 | 23, _) => None,
-        (_, b'0'..=b'9') => Some(id << 4 | u128::from(byte - b'0')),
-        (_, b'a'..=b'f') => Some(id << 4 | u128::from(byte - b'a' + 10)),
+        (_, b'0'..=b'9') => Some(id << 4 | u128::from(byte.minus(b'0'))),
+        (_, b'a'..=b'f') => Some(id << 4 | u128::from(byte.minus(b'a').plus(10))),
         _ => None,
     })
 }

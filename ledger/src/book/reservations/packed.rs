@@ -6,6 +6,7 @@ use std::sync::Arc;
 use crate::answer::{Estimate, Extras, Hold, State, Tier};
 use crate::book::reservations::operation_text::{Ending, join, split};
 use crate::book::reservations::row::BookReservation;
+use crate::exact::Exact;
 use crate::ids::{IdempotencyKey, ReservationId};
 use crate::limits::NAME_BYTES_MAX;
 use crate::record::{ReservationEnd, ReservationRow};
@@ -110,7 +111,7 @@ impl Writer<'_> {
     #[inline(always)]
     fn raw(&mut self, bytes: &[u8]) {
         self.buffer[self.length..][..bytes.len()].copy_from_slice(bytes);
-        self.length += bytes.len();
+        self.length.increase(bytes.len());
     }
 
     #[inline(always)]
@@ -162,14 +163,14 @@ impl<'a> Reader<'a> {
 
     #[inline(always)]
     fn number(&mut self) -> u64 {
-        let (mut number, mut shift) = (0, 0);
+        let (mut number, mut shift) = (0, 0_u32);
         loop {
             let [byte] = self.raw();
             number |= u64::from(byte & 0x7f) << shift;
             if byte < 0x80 {
                 return number;
             }
-            shift += 7;
+            shift.increase(7);
         }
     }
 

@@ -11,6 +11,7 @@ use crate::book::plans::generations::PlanVersion;
 use crate::book::store::index_hash::hash_names;
 use crate::cache::prefetch;
 use crate::command::Request;
+use crate::exact::Exact;
 use crate::ids::{ModelName, RegionName, RouteName, UserId};
 use crate::limits::{PATHS_AGE_MS_MAX, PATHS_MAX, PATHS_SWEPT_MAX};
 use crate::plan::{Level, Limit};
@@ -126,14 +127,14 @@ impl Paths {
     /// Drops paths that nobody asks for any more: it looks at all places once in [`PATHS_AGE_MS_MAX`].
     pub(crate) fn age(&mut self, now_ms: u64) {
         self.now_ms = now_ms;
-        let passed_ms = (now_ms - self.swept_ms).min(PATHS_AGE_MS_MAX);
-        let due = (self.places.len() as u64 * passed_ms / PATHS_AGE_MS_MAX) as usize;
+        let passed_ms = now_ms.minus(self.swept_ms).min(PATHS_AGE_MS_MAX);
+        let due = ((self.places.len() as u64).times(passed_ms) / PATHS_AGE_MS_MAX) as usize;
         if due == 0 && !self.places.is_empty() {
             return;
         }
         self.swept_ms = now_ms;
         for _ in 0..due.min(PATHS_SWEPT_MAX) {
-            self.swept = (self.swept + 1) % self.places.len();
+            self.swept = self.swept.plus(1).modulo(self.places.len());
             let place = &mut self.places[self.swept];
             if place.used_ms.saturating_add(PATHS_AGE_MS_MAX) <= now_ms {
                 place.path = None;
@@ -186,8 +187,8 @@ impl Paths {
     /// The places that a path with this hash can be in.
     fn ways(&self, hash: u64) -> std::ops::Range<usize> {
         let sets = self.places.len() / WAYS;
-        let first = if sets == 0 { 0 } else { (hash as usize & (sets - 1)) * WAYS };
-        first..first + WAYS.min(self.places.len())
+        let first = if sets == 0 { 0 } else { (hash as usize & sets.minus(1)).times(WAYS) };
+        first..first.plus(WAYS.min(self.places.len()))
     }
 
     /// Finds a slot for a new path. If all its possible slots are taken, the cache doubles, up to `PATHS_MAX`.
@@ -206,7 +207,7 @@ impl Paths {
     }
 
     fn double(&mut self) {
-        let places = (2 * self.places.len()).max(WAYS);
+        let places = self.places.len().times(2).max(WAYS);
         let before = std::mem::take(&mut self.places);
         self.places.resize_with(places, CacheSlot::default);
         for place in before.into_iter().filter(|place| place.path.is_some()) {

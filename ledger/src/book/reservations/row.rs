@@ -10,6 +10,7 @@ use crate::book::Book;
 use crate::book::store::bytes::{RowBytes, pair};
 use crate::book::store::table::Row;
 use crate::dispute::Excess;
+use crate::exact::Exact;
 use crate::ids::{ActorName, IdempotencyKey, OperationId, ReservationId, UserId};
 use crate::record::{Account, Lane, Leg, ReservationEnd, ReservationRow, Subject, Tombstone};
 use crate::shadow::ShadowDecision;
@@ -349,7 +350,7 @@ fn write_extras(extras: &Extras, out: &mut RowBytes) {
     }
     out.put_optional_text(extras.resolved_by.as_ref().map(ActorName::as_str));
     let Some(Estimate { correction }) = &extras.estimate else { return };
-    out.put_u8(1 + u8::from(correction.is_some()));
+    out.put_u8(u8::from(correction.is_some()).plus(1));
     if let Some(Correction { at_ms, revision, actual, debt }) = correction {
         out.put_u64(*at_ms);
         out.put_u64(*revision);

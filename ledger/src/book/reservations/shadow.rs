@@ -7,6 +7,7 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use crate::book::store::bytes::RowBytes;
 use crate::book::{Book, Kept};
+use crate::exact::{Exact, ExactSum};
 use crate::ids::{LimitId, RouteName, TenantId};
 use crate::limits::{LIMITS_PER_PLAN_MAX, SHADOW_ROWS_MAX};
 use crate::plan::{Plan, Rollout};
@@ -38,8 +39,8 @@ impl Book {
             return;
         }
         match counted {
-            Counted::In => self.derived.tally.shadow_accounts += 1,
-            Counted::Out => self.derived.tally.shadow_accounts -= 1,
+            Counted::In => self.derived.tally.shadow_accounts.increase(1),
+            Counted::Out => self.derived.tally.shadow_accounts.decrease(1),
         }
     }
 
@@ -90,7 +91,7 @@ impl Book {
 
 /// The number of (tenant, limit) rows over all routes.
 fn count_rows(shadows: &Shadows) -> usize {
-    shadows.values().map(|counts| counts.tenants.len()).sum()
+    shadows.values().map(|counts| counts.tenants.len()).exact_sum()
 }
 
 /// Counts a refusal in the row of its tenant and limit, and returns by how much the sum of the hashes changes. `has_room`: whether
@@ -100,7 +101,7 @@ fn count_row(counts: &mut ShadowCounts, row: (TenantId, LimitId), has_room: bool
     if before.is_none() && !has_room {
         return 0;
     }
-    let after = before.unwrap_or_default() + 1;
+    let after = before.unwrap_or_default().plus(1);
     let change = hash_row(&counts.route, &row, after)
         .wrapping_sub(before.map_or(0, |before| hash_row(&counts.route, &row, before)));
     counts.tenants.insert(row, after);

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use crate::answer::State;
 use crate::book::{Book, BookReservation};
+use crate::exact::Exact;
 use crate::ids::LimitId;
 use crate::query::{ViolatedRule, Violation};
 use crate::record::{Lane, LineageKey};
@@ -25,18 +26,22 @@ pub(crate) struct OfGeneration {
 impl OfGeneration {
     /// Adds a reservation in its stored state.
     fn add(&mut self, row: &BookReservation) {
-        self.need_terms += u64::from(row.needs_terms());
+        self.need_terms.increase(u64::from(row.needs_terms()));
         if let Some(count) = self.of(row.state) {
-            *count += 1;
-            row.held().iter().for_each(|(unit, amount)| self.held[unit as usize] += u128::from(amount));
+            count.increase(1);
+            row.held()
+                .iter()
+                .for_each(|(unit, amount)| self.held[unit as usize].increase(u128::from(amount)));
         }
     }
 
     fn subtract(&mut self, row: &BookReservation) {
-        self.need_terms -= u64::from(row.needs_terms());
+        self.need_terms.decrease(u64::from(row.needs_terms()));
         if let Some(count) = self.of(row.state) {
-            *count -= 1;
-            row.held().iter().for_each(|(unit, amount)| self.held[unit as usize] -= u128::from(amount));
+            count.decrease(1);
+            row.held()
+                .iter()
+                .for_each(|(unit, amount)| self.held[unit as usize].decrease(u128::from(amount)));
         }
     }
 
@@ -110,7 +115,7 @@ impl Sums {
         let known = self.places.get(&key.limit).and_then(|places| places.iter().find(|(of, _)| *of == shape));
         if let Some((_, tag)) = known.copied() {
             if let Some(sums) = &mut self.limits[tag as usize] {
-                sums.lineages += 1;
+                sums.lineages.increase(1);
             }
             return tag;
         }
@@ -127,7 +132,7 @@ impl Sums {
     fn remove_lineage(&mut self, key: &LineageKey, tag: u32) {
         let place = &mut self.limits[tag as usize];
         let Some(sums) = place else { return };
-        sums.lineages -= 1;
+        sums.lineages.decrease(1);
         if sums.lineages > 0 {
             return;
         }
@@ -142,15 +147,15 @@ impl Sums {
 
     pub(crate) fn hold(&mut self, tag: u32, amount: u64) {
         if let Some(sums) = &mut self.limits[tag as usize] {
-            sums.reservations += 1;
-            sums.held += u128::from(amount);
+            sums.reservations.increase(1);
+            sums.held.increase(u128::from(amount));
         }
     }
 
     pub(crate) fn give_back(&mut self, tag: u32, amount: u64) {
         if let Some(sums) = &mut self.limits[tag as usize] {
-            sums.reservations -= 1;
-            sums.held -= u128::from(amount);
+            sums.reservations.decrease(1);
+            sums.held.decrease(u128::from(amount));
         }
     }
 
@@ -238,7 +243,7 @@ impl Book {
     pub(crate) fn is_plan_in_use(&self, place: usize) -> bool {
         let generation =
             |place: usize| self.generations.plans.get(place).map(|plan| plan.published.generation);
-        let until = generation(place + 1).unwrap_or(u64::MAX);
+        let until = generation(place.plus(1)).unwrap_or(u64::MAX);
         let Some(from) = generation(place) else { return false };
         self.derived.sums.generations(from..until).next().is_some()
     }

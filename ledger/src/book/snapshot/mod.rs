@@ -19,6 +19,7 @@ use crate::book::{Book, LINEAGES_PER_LEAF};
 use crate::credential::CredentialRow;
 use crate::dispute::Dispute;
 use crate::event::{Event, Statement};
+use crate::exact::{Exact, ExactSum};
 use crate::ids::{AdjustmentId, CredentialId, GatewayName, ReservationId, TenantId};
 use crate::member::RetiredMember;
 use crate::plan::Calendar;
@@ -96,14 +97,15 @@ impl BookSnapshot {
 
     /// The number of records without the header.
     fn count(&self) -> u64 {
-        let small = self.plans.len() + self.calendars.len() + self.freezes.len() + self.disputes.len();
-        let small = small + self.shadows.len() + self.adjustments.len() + self.webhooks.len();
-        let small = small + self.credentials.len() + self.events.len() + self.statements.len();
-        let small = small + self.gateways.len() + self.shard_keys.len() + self.shards.len();
-        let small = small + self.traffic.records() + self.retired.len();
-        let versions: usize = self.tenants.values().map(Vec::len).sum();
-        let rows = self.lineages.len() + self.closed.len() + self.tombstones.len();
-        (small + versions + rows + self.reservations.all().len()) as u64
+        let small =
+            self.plans.len().plus(self.calendars.len()).plus(self.freezes.len()).plus(self.disputes.len());
+        let small = small.plus(self.shadows.len()).plus(self.adjustments.len()).plus(self.webhooks.len());
+        let small = small.plus(self.credentials.len()).plus(self.events.len()).plus(self.statements.len());
+        let small = small.plus(self.gateways.len()).plus(self.shard_keys.len()).plus(self.shards.len());
+        let small = small.plus(self.traffic.records()).plus(self.retired.len());
+        let versions: usize = self.tenants.values().map(Vec::len).exact_sum();
+        let rows = self.lineages.len().plus(self.closed.len()).plus(self.tombstones.len());
+        small.plus(versions).plus(rows).plus(self.reservations.all().len()) as u64
     }
 
     /// All records, the header first.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use crate::book::Book;
 use crate::book::events::hash_event;
 use crate::credential::SecretHash;
+use crate::exact::Exact;
 use crate::limits::{ID_AHEAD_MS, NUMBERS_PER_MS_MAX};
 use crate::shard::{GatewayRow, ShardHolder, ShardState};
 use crate::webhook::WebhookRow;
@@ -40,7 +41,7 @@ impl Book {
         self.header.id_floor_ms = self.header.id_floor_ms.max(floor_ms);
         // A book without a command gets its rules version with the first one, so its revision has to stay 0.
         if self.header.revision > 0 {
-            let passed_ms = (now_ms - self.header.clock_ms).max(LEFT_OUT_MS_MIN);
+            let passed_ms = now_ms.minus(self.header.clock_ms).max(LEFT_OUT_MS_MIN);
             self.leave_out_numbers(passed_ms.saturating_mul(NUMBERS_PER_MS_MAX));
         }
         self.fence_gateways();

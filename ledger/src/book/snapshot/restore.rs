@@ -7,6 +7,7 @@ use smallvec::SmallVec;
 
 use crate::adjust::AdjustmentRow;
 use crate::answer::Hold;
+use crate::exact::Exact;
 
 use crate::book::accounts::statements::hash_statement;
 use crate::book::reservations::shadow::hash_shadow;
@@ -45,7 +46,7 @@ impl Book {
         let mut restoring = Restoring::default();
         let mut found: u64 = 0;
         for record in records {
-            found += 1;
+            found.increase(1);
             restoring.add(record)?;
         }
         restoring.finish(header, found)
@@ -132,8 +133,8 @@ impl Restoring {
             return Err(RestoreError::Duplicate(format!("lineage {}", row.key)));
         }
         let tally = &mut book.derived.tally;
-        tally.held_on_accounts[row.unit as usize] += row.current.columns.reserved;
-        tally.indebted += u64::from(row.debt > 0);
+        tally.held_on_accounts[row.unit as usize].increase(row.current.columns.reserved);
+        tally.indebted.increase(u64::from(row.debt > 0));
         if let Some(drop_at_ms) = row.drop_at_ms {
             book.derived.lineage_timers.schedule(drop_at_ms, slot, slot, |slot| slot);
         }
@@ -154,7 +155,7 @@ impl Restoring {
         if known.is_some() || lineage.current.number == row.account.number {
             return Err(RestoreError::Duplicate(what));
         }
-        book.derived.tally.held_on_accounts[lineage.unit as usize] += row.account.columns.reserved;
+        book.derived.tally.held_on_accounts[lineage.unit as usize].increase(row.account.columns.reserved);
         if !book.closed.insert_at(slot, row) {
             return Err(RestoreError::Duplicate(format!("closed account slot {slot}")));
         }
@@ -174,8 +175,8 @@ impl Restoring {
         let row = BookReservation::of(row, hold);
         let book = &mut self.book;
         for leg in row.held_legs().iter().filter(|_| row.ended.is_none()) {
-            book.derived.tally.held_by_legs[book.lineages.get(leg.lineage).unit as usize] +=
-                u128::from(leg.amount);
+            book.derived.tally.held_by_legs[book.lineages.get(leg.lineage).unit as usize]
+                .increase(u128::from(leg.amount));
             book.derived.sums.hold(book.lineages.tag(leg.lineage), leg.amount);
         }
         book.derived.tally.enter(row.state);

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use crate::book::BookSnapshot;
 use crate::book::reservations::AllReservations;
 use crate::event::{Effect, Event};
+use crate::exact::Exact;
 use crate::limits::{ID_AHEAD_MS, ID_WINDOW_MS_MIN, PLANS_KEPT_MIN};
 
 /// Ended reservations that are remembered and events that are kept, oldest first. Statements are not included, because they do
@@ -53,7 +54,7 @@ impl BookSnapshot {
             if found.len() > records_max
                 && let Some(((revision, ..), _)) = found.pop_first()
             {
-                complete_from_revision = complete_from_revision.max(revision + 1);
+                complete_from_revision = complete_from_revision.max(revision.plus(1));
             }
         }
         Retained { complete_from_revision, reservations, found: found.into_values() }
@@ -63,8 +64,8 @@ impl BookSnapshot {
     fn events_from_revision(&self) -> u64 {
         let header = self.header();
         match self.events.front() {
-            Some(oldest) if oldest.sequence > 1 => oldest.revision + 1,
-            None if header.event_sequence > 0 => header.revision + 1,
+            Some(oldest) if oldest.sequence > 1 => oldest.revision.plus(1),
+            None if header.event_sequence > 0 => header.revision.plus(1),
             _ => 1,
         }
     }
@@ -75,13 +76,13 @@ impl BookSnapshot {
         // Finds the first revision after that instant. Uses all rows that have a time and a revision, since both values only
         // grow.
         let rows = self.reservations.all().iter().flat_map(|(_, kept)| {
-            let ended = kept.ended.as_ref().map(|ended| (ended.at_ms, ended.revision + 1));
+            let ended = kept.ended.as_ref().map(|ended| (ended.at_ms, ended.revision.plus(1)));
             [Some((kept.reserved_at_ms, kept.reserved_revision)), ended]
         });
         // Events and ends that timer work made have the revision of the command before, which may be much older.
-        let events = self.events.iter().map(|event| (event.at_ms, event.revision + 1));
+        let events = self.events.iter().map(|event| (event.at_ms, event.revision.plus(1)));
         let since = rows.flatten().chain(events).filter(|(at_ms, _)| *at_ms > forgotten_ms);
-        since.map(|(_, revision)| revision).min().unwrap_or(self.header().revision + 1)
+        since.map(|(_, revision)| revision).min().unwrap_or(self.header().revision.plus(1))
     }
 
     /// Every reservation that ended after this instant is still remembered, ms. `None`: none was ever forgotten. A reservation is

@@ -1,6 +1,8 @@
 //! The bytes that rows are hashed from. They are never stored: the digest compares running books, and a restored book is hashed
 //! again. So this layout may change with the rules version.
 
+use crate::exact::Exact;
+
 /// A buffer that rows write themselves into, fixed-size fields first and every text with its length.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RowBytes {
@@ -28,7 +30,7 @@ impl RowBytes {
     /// Bytes without their length.
     #[inline]
     pub(crate) fn put_raw(&mut self, value: &[u8]) {
-        let (from, to) = (self.length, self.length + value.len());
+        let (from, to) = (self.length, self.length.plus(value.len()));
         if to > self.buffer.len() {
             self.buffer = grown(std::mem::take(&mut self.buffer), to);
         }

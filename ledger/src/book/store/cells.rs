@@ -6,6 +6,7 @@ use std::sync::Arc;
 use crate::book::store::slots::FreeSlots;
 use crate::book::store::sparse::Sparse;
 use crate::cache::prefetch;
+use crate::exact::Exact;
 
 /// [`Cells::slots`] is a multiple of this, so that it rarely changes while somebody reads the slots in parts.
 const SLOTS_STEP: usize = 128;
@@ -102,7 +103,7 @@ impl<T: Clone, const N: usize> Layer<T, N> {
     fn iter(&self) -> impl Iterator<Item = (u32, &T)> {
         (0..self.end()).filter_map(|at| Some((at, self.leaf(at)?))).flat_map(|(at, leaf)| {
             let values = leaf.iter().enumerate();
-            values.filter_map(move |(place, value)| Some(((at * N + place) as u32, value.as_ref()?)))
+            values.filter_map(move |(place, value)| Some((at.times(N).plus(place) as u32, value.as_ref()?)))
         })
     }
 }
@@ -113,7 +114,7 @@ fn vacant<T, const N: usize>() -> [Option<T>; N] {
 
 /// The leaf of a slot, and the place in it.
 fn split<const N: usize>(slot: u32) -> (usize, usize) {
-    (slot as usize / N, slot as usize % N)
+    ((slot as usize).divided_by(N), (slot as usize).modulo(N))
 }
 
 /// Values by slot, in leaves of `N`.
@@ -139,7 +140,7 @@ impl<T: Clone, const N: usize> Cells<T, N> {
 
     /// All taken slots are below this one.
     pub(crate) fn slots(&self) -> u32 {
-        (self.top.end() * N).next_multiple_of(SLOTS_STEP) as u32
+        self.top.end().times(N).next_multiple_of(SLOTS_STEP) as u32
     }
 
     #[inline]
@@ -197,7 +198,7 @@ impl<T: Clone, const N: usize> Cells<T, N> {
     fn put(&mut self, slot: u32, value: T) {
         let (at, place) = split::<N>(slot);
         self.top.leaf_mut(at)[place] = Some(value);
-        self.len += 1;
+        self.len.increase(1);
     }
 
     /// Takes a value out. Panics if the slot is free.
@@ -211,7 +212,7 @@ impl<T: Clone, const N: usize> Cells<T, N> {
                 Some(_) => self.hiding.push(at as u32),
             }
         }
-        self.len -= 1;
+        self.len.decrease(1);
         self.free.give_back(slot as usize);
         value
     }
@@ -229,10 +230,10 @@ impl<T: Clone, const N: usize> Cells<T, N> {
         while let Some(below) = self.top.below.as_mut().and_then(Arc::get_mut) {
             while let Some((at, leaf)) = below.leaves.pop() {
                 match self.top.leaves.get(at) {
-                    Some(_) => work += REJOIN_DROP,
+                    Some(_) => work.increase(REJOIN_DROP),
                     None => self.top.leaves.put(at, leaf),
                 }
-                work += 1;
+                work.increase(1);
                 if work >= work_max {
                     return;
                 }
@@ -244,7 +245,7 @@ impl<T: Clone, const N: usize> Cells<T, N> {
             && work < work_max
             && let Some(at) = self.hiding.pop()
         {
-            work += REJOIN_DROP;
+            work.increase(REJOIN_DROP);
             let leaf = self.top.leaves.get(at as usize);
             if leaf.is_some_and(|leaf| leaf.iter().all(Option::is_none)) {
                 self.top.leaves.take(at as usize);

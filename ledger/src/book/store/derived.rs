@@ -26,6 +26,7 @@ use crate::book::store::table::Table;
 use crate::book::{BookReservation, Lineages};
 use crate::credential::SecretHash;
 use crate::event::Effect;
+use crate::exact::Exact;
 use crate::ids::{AdjustmentId, CredentialId, ReservationId, TenantId, UserId};
 use crate::record::{ClosedAccount, LineageKey, Tombstone};
 
@@ -55,15 +56,15 @@ pub(crate) struct Tally {
 
 impl Tally {
     pub(crate) fn open(&self) -> u64 {
-        self.reserved + self.started + self.unknown
+        self.reserved.plus(self.started).plus(self.unknown)
     }
 
     pub(crate) fn enter(&mut self, state: State) {
-        *self.of(state) += 1;
+        self.of(state).increase(1);
     }
 
     pub(crate) fn leave(&mut self, state: State) {
-        *self.of(state) -= 1;
+        self.of(state).decrease(1);
     }
 
     fn of(&mut self, state: State) -> &mut u64 {

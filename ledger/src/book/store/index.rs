@@ -5,6 +5,7 @@ use hashbrown::HashTable;
 
 use crate::book::store::counted::count;
 use crate::book::store::index_hash::hash_pair;
+use crate::exact::Exact;
 
 /// A power of two. Each part holds some 16 000 entries of the largest book, and doubles in a quarter of a millisecond.
 const PARTS: usize = 4096;
@@ -57,8 +58,8 @@ impl Part {
         count("place of an index");
         let found = self.0.find_entry(IndexEntry { tag, place }.hash(), |known| known.place == place);
         let is_removed = found.map(|found| found.remove()).is_ok();
-        if self.0.len() * 4 < self.0.capacity() {
-            self.0.shrink_to(self.0.len() * 2, IndexEntry::hash);
+        if self.0.len().times(4) < self.0.capacity() {
+            self.0.shrink_to(self.0.len().times(2), IndexEntry::hash);
         }
         is_removed
     }

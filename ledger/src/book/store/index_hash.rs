@@ -2,6 +2,7 @@
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use crate::exact::Exact;
 use crate::ids::ReservationId;
 
 /// Odd constants from the digits of pi.
@@ -10,13 +11,13 @@ const HIGH: u64 = 0x1319_8a2e_0370_7345;
 
 /// The hash of a reservation id: one folded multiplication, since half of the id is random already.
 pub(crate) fn hash_id(id: ReservationId) -> u64 {
-    let product = u128::from(id.0 as u64 ^ LOW) * u128::from((id.0 >> 64) as u64 ^ HIGH);
+    let product = u128::from(id.0 as u64 ^ LOW).times(u128::from((id.0 >> 64) as u64 ^ HIGH));
     product as u64 ^ (product >> 64) as u64
 }
 
 /// The hash of a row's place.
 pub(crate) fn hash_pair(a: u32, b: u32) -> u64 {
-    let product = u128::from((u64::from(a) << 32 | u64::from(b)) ^ LOW) * u128::from(HIGH);
+    let product = u128::from((u64::from(a) << 32 | u64::from(b)) ^ LOW).times(u128::from(HIGH));
     product as u64 ^ (product >> 64) as u64
 }
 

@@ -15,6 +15,7 @@ use crate::book::reservations::paths::{Path, PathLeg, hash_request};
 use crate::book::{Book, Lineages};
 use crate::cache::{prefetch, prefetch_shared};
 use crate::command::{Command, Request};
+use crate::exact::Exact;
 use crate::plan::{Level, Limit};
 use crate::record::Lane;
 
@@ -43,10 +44,10 @@ impl LineagesAhead {
     #[inline]
     pub(crate) fn load(&mut self, lineages: &Lineages, place: usize) {
         while let Some((of, slot)) = self.slots.get(self.loaded)
-            && usize::from(*of) <= place + COMMANDS_AHEAD
+            && usize::from(*of) <= place.plus(COMMANDS_AHEAD)
         {
             lineages.prefetch(*slot);
-            self.loaded += 1;
+            self.loaded.increase(1);
         }
     }
 }

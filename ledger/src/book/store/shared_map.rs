@@ -1,6 +1,7 @@
 //! A sorted map that snapshots share. It consists of small parts, so that a write after a snapshot copies one of them and not the
 //! whole map.
 
+use crate::exact::Exact;
 use std::borrow::Borrow;
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -82,7 +83,7 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
             let later = part.split_off(&middle);
             self.parts.insert(middle, Arc::new(later));
         }
-        self.len += usize::from(before.is_none());
+        self.len.increase(usize::from(before.is_none()));
         before
     }
 
@@ -96,7 +97,7 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
             let first = first.clone();
             self.parts.remove(&first);
         }
-        self.len -= 1;
+        self.len.decrease(1);
         removed
     }
 

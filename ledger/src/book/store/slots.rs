@@ -1,6 +1,8 @@
 //! The free slots of a table. The smallest free slot is always taken first. So the slots follow from the set of rows, and a
 //! restored book assigns the same slots as the original.
 
+use crate::exact::Exact;
+
 /// Bits per word.
 const BITS: usize = 64;
 
@@ -22,12 +24,12 @@ impl FreeSlots {
         let top = self.levels[LEVELS - 1].first().copied().unwrap_or(0);
         if top == 0 {
             let slot = self.high;
-            self.grow(slot + 1);
+            self.grow(slot.plus(1));
             return slot;
         }
         let mut slot = 0;
         for level in self.levels.iter().rev() {
-            slot = slot * BITS + level[slot].trailing_zeros() as usize;
+            slot = slot.times(BITS).plus(level[slot].trailing_zeros() as usize);
         }
         self.clear(slot);
         slot
@@ -37,7 +39,7 @@ impl FreeSlots {
     pub(crate) fn take_at(&mut self, slot: usize) {
         if slot >= self.high {
             let first = self.high;
-            self.grow(slot + 1);
+            self.grow(slot.plus(1));
             for free in first..slot {
                 self.give_back(free);
             }

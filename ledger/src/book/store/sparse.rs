@@ -1,6 +1,8 @@
 //! A list with gaps, in pages. It never copies all its elements to grow or to shrink, and a gap of a whole page takes almost no
 //! memory.
 
+use crate::exact::Exact;
+
 /// Elements of a full page.
 const PAGE: usize = 256;
 
@@ -19,7 +21,7 @@ impl<T> Default for Sparse<T> {
 impl<T> Sparse<T> {
     /// The position after the last value.
     pub(crate) fn end(&self) -> usize {
-        self.pages.split_last().map_or(0, |(last, before)| before.len() * PAGE + last.len())
+        self.pages.split_last().map_or(0, |(last, before)| before.len().times(PAGE).plus(last.len()))
     }
 
     #[inline]
@@ -34,12 +36,12 @@ impl<T> Sparse<T> {
 
     pub(crate) fn put(&mut self, at: usize, value: T) {
         if self.pages.len() <= at / PAGE {
-            self.pages.resize_with(at / PAGE + 1, Vec::new);
+            self.pages.resize_with((at / PAGE).plus(1), Vec::new);
         }
         let page = &mut self.pages[at / PAGE];
         if page.len() <= at % PAGE {
-            page.reserve_exact((at % PAGE + 1).next_power_of_two() - page.len());
-            page.resize_with(at % PAGE + 1, || None);
+            page.reserve_exact((at % PAGE).plus(1).next_power_of_two().minus(page.len()));
+            page.resize_with((at % PAGE).plus(1), || None);
         }
         page[at % PAGE] = Some(value);
     }

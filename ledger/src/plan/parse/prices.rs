@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::matching::check_pattern;
 use super::reader::{Fields, Place, Problems, shorten};
 use super::scalars::{parse_digits, read_amount, read_percent_up_to, read_word};
+use crate::exact::Exact;
 use crate::limits::{PRICES_PER_PLAN_MAX, SERVICE_TIER_BYTES_MAX, SURCHARGE_PERCENT_MAX};
 use crate::plan::{Price, PriceBook, UnknownPrice};
 use crate::rules::PRICE_CLASSES;
@@ -129,7 +130,7 @@ fn in_proportion(part: u64, before: u64, after: u64) -> u64 {
     }
     match before {
         0 => part,
-        _ => saturate((u128::from(part) * u128::from(after)).div_ceil(before.into())),
+        _ => saturate(u128::from(part).times(u128::from(after)).div_ceil(before.into())),
     }
 }
 
@@ -162,7 +163,7 @@ fn read_service_tiers(fields: &Fields<'_>, problems: &mut Problems) -> BTreeMap<
         let Some(place) = fields.get_since(problems, key, PRICE_CLASSES) else { continue };
         for (entry, place) in place.entries(problems, "a mapping from service tiers to percentages") {
             let change = read_percent_up_to(&place, problems, 1, most).unwrap_or(0);
-            let percent = if key == "discount" { 100 - change } else { 100 + change };
+            let percent = if key == "discount" { 100.minus(change) } else { change.plus(100) };
             let name = entry.key.as_str();
             if !is_service_tier(name) {
                 let rule = format!("a service tier is 1 to {SERVICE_TIER_BYTES_MAX} letters, digits, _ or -");

@@ -8,6 +8,7 @@ use super::scalars::{
     Quantity, parse_duration_ms, read_amount, read_bool, read_duration_ms, read_quantity, read_whole,
     read_word,
 };
+use crate::exact::Exact;
 use crate::limits::DURATION_MS_MAX;
 use crate::plan::{Calendar, Period, Rule, Shape};
 use crate::unit::Unit;
@@ -241,7 +242,7 @@ fn read_start(
     let (text, _) = place.scalar(problems, what)?;
     let number = if !words.is_empty() && text.starts_with(|c: char| c.is_ascii_alphabetic()) {
         let word = read_word(place, problems, words)?;
-        words.iter().position(|known| *known == word).map(|at| at as u64 + 1)
+        words.iter().position(|known| *known == word).map(|at| (at as u64).plus(1))
     } else {
         read_whole(place, problems, 1, most)
     };

@@ -1,5 +1,7 @@
 //! "Did you mean": suggests the nearest valid word.
 
+use crate::exact::Exact;
+
 /// Longest word that is compared, so that a very long key takes no time.
 const WORD_CHARS_MAX: usize = 64;
 
@@ -27,12 +29,12 @@ fn edit_distance(from: &str, to: &str) -> usize {
     let mut last: Vec<usize> = (0..=to.len()).collect();
     let mut from_before = '\0';
     for (i, from_char) in from.chars().enumerate() {
-        let mut next = vec![i + 1];
+        let mut next = vec![i.plus(1)];
         for (j, to_char) in to.iter().enumerate() {
-            let replaced = last[j] + usize::from(from_char != *to_char);
-            let mut best = replaced.min(last[j + 1] + 1).min(next[j] + 1);
-            if i > 0 && j > 0 && from_char == to[j - 1] && from_before == *to_char {
-                best = best.min(before[j - 1] + 1);
+            let replaced = last[j].plus(usize::from(from_char != *to_char));
+            let mut best = replaced.min(last[j.plus(1)].plus(1)).min(next[j].plus(1));
+            if i > 0 && j > 0 && from_char == to[j.minus(1)] && from_before == *to_char {
+                best = best.min(before[j.minus(1)].plus(1));
             }
             next.push(best);
         }

@@ -6,6 +6,7 @@ use crate::answer::Refusal;
 use crate::apply::invalid;
 use crate::book::accounts::lineage::Sink;
 use crate::book::accounts::lineage::credit::Source;
+use crate::exact::Exact;
 use crate::ids::AdjustmentId;
 use crate::limits::{BOOST_MS_MAX, BOOSTS_PER_LINEAGE_MAX};
 use crate::record::{LimitKind, Lineage};
@@ -29,7 +30,7 @@ impl Lineage {
             Adjustment::Charge(amount) => self.charge(u128::from(amount), sink),
             Adjustment::Correct(amount) => self.correct(u128::from(amount), held_before, sink)?,
             Adjustment::SetUsed(used) => {
-                let more = i128::from(used) - self.settled_usage(held_before);
+                let more = i128::from(used).minus(self.settled_usage(held_before));
                 match more >= 0 {
                     true => self.charge(more.unsigned_abs(), sink),
                     false => self.correct(more.unsigned_abs(), held_before, sink)?,
@@ -45,7 +46,7 @@ impl Lineage {
 
     /// What the running epoch used, without what is held or in open shards. A correction may subtract at most this.
     pub(crate) fn settled_usage(&self, held_before: u128) -> i128 {
-        self.used() - (self.held() + held_before + self.in_open_shards()) as i128
+        self.used().minus(self.held().plus(held_before).plus(self.in_open_shards()) as i128)
     }
 
     /// The figures that a receipt shows.
@@ -92,7 +93,7 @@ impl Lineage {
     /// Raises the allowance and credits the amount: debt first, then what fits.
     fn grant_more(&mut self, amount: u128, sink: &mut Sink) {
         if self.bucket().is_none() {
-            self.operate(|operated| operated.net += amount as i128);
+            self.operate(|operated| operated.net.increase(amount as i128));
         }
         self.credit(amount, Source::Grant, sink);
     }
@@ -102,8 +103,8 @@ impl Lineage {
         let Some(allowance) = self.allowance() else {
             let columns = &mut self.current.columns;
             let taken = amount.min(columns.available);
-            columns.available -= taken;
-            columns.forfeited += taken;
+            columns.available.decrease(taken);
+            columns.forfeited.increase(taken);
             return Ok(());
         };
         if amount > allowance {
@@ -112,7 +113,7 @@ impl Lineage {
                 format!("is more than the limit gives in this epoch, which is {allowance}"),
             ));
         }
-        self.operate(|operated| operated.net -= amount as i128);
+        self.operate(|operated| operated.net.decrease(amount as i128));
         self.shed();
         Ok(())
     }
@@ -126,7 +127,7 @@ impl Lineage {
                 format!("is more than what was used in this epoch, which is {used}"),
             ));
         }
-        self.current.columns.corrected += amount;
+        self.current.columns.corrected.increase(amount);
         self.credit(amount, Source::Refund, sink);
         Ok(())
     }
@@ -135,7 +136,7 @@ impl Lineage {
         if boost.until_ms <= now_ms {
             return Err(invalid("boost.until_ms", "must be later than book time".to_owned()));
         }
-        if boost.until_ms - now_ms > BOOST_MS_MAX {
+        if boost.until_ms.minus(now_ms) > BOOST_MS_MAX {
             return Err(invalid("boost.until_ms", format!("is more than {BOOST_MS_MAX} ms ahead")));
         }
         if self.operated.as_ref().is_some_and(|known| known.boosts.len() >= BOOSTS_PER_LINEAGE_MAX) {

@@ -3,6 +3,7 @@
 use crate::book::accounts::lineage::credit::Source;
 use crate::book::accounts::lineage::{Sink, take};
 use crate::event::EventKind;
+use crate::exact::Exact;
 use crate::ids::ReservationId;
 use crate::record::{Account, Lineage};
 
@@ -11,21 +12,21 @@ impl Lineage {
     pub(crate) fn hold(&mut self, amount: u64) {
         let amount = u128::from(amount);
         self.draw(amount);
-        self.current.columns.reserved += amount;
+        self.current.columns.reserved.increase(amount);
         self.add_leg();
     }
 
     /// Counts a new leg on the current account. A lineage with legs is never dropped.
     pub(crate) fn add_leg(&mut self) {
-        self.current.legs += 1;
-        self.legs += 1;
+        self.current.legs.increase(1);
+        self.legs.increase(1);
         self.drop_at_ms = None;
     }
 
     /// Takes an amount from `available`. The caller has checked that it fits. An unlimited lineage grants the amount instead.
     pub(crate) fn draw(&mut self, amount: u128) {
         if self.is_unlimited() {
-            self.current.columns.granted += amount;
+            self.current.columns.granted.increase(amount);
         } else {
             take(&mut self.current.columns.available, amount, "available");
         }
@@ -42,25 +43,25 @@ impl Lineage {
     ) {
         let (held, spent) = (u128::from(held), u128::from(spent));
         take(&mut self.current.columns.reserved, held, "reserved");
-        self.current.columns.spent += spent;
+        self.current.columns.spent.increase(spent);
         if spent <= held {
-            self.credit(held - spent, Source::Refund, sink);
+            self.credit(held.minus(spent), Source::Refund, sink);
             return;
         }
-        self.overrun(spent - held, Some(reservation), sink);
+        self.overrun(spent.minus(held), Some(reservation), sink);
     }
 
     /// Books usage without a hold, as an operator's charge does.
     pub(crate) fn charge(&mut self, amount: u128, sink: &mut Sink) {
-        self.current.columns.spent += amount;
+        self.current.columns.spent.increase(amount);
         self.overrun(amount, None, sink);
     }
 
     /// As [`Lineage::charge`], on a closed account of the lineage.
     pub(crate) fn charge_closed(&mut self, closed: &mut Account, amount: u128, sink: &mut Sink) {
-        closed.columns.spent += amount;
+        closed.columns.spent.increase(amount);
         if self.is_of_epoch(closed.number) {
-            self.past_used += amount as i128;
+            self.past_used.increase(amount as i128);
         }
         self.overrun_closed(closed, amount, None, sink);
     }
@@ -68,13 +69,13 @@ impl Lineage {
     /// Covers usage that was not held: from `available` first, the rest becomes debt.
     fn overrun(&mut self, over: u128, reservation: Option<ReservationId>, sink: &mut Sink) {
         if self.is_unlimited() {
-            self.current.columns.granted += over;
+            self.current.columns.granted.increase(over);
             return;
         }
         let taken = over.min(self.current.columns.available);
         take(&mut self.current.columns.available, taken, "available");
-        self.current.columns.overdraft_issued += over - taken;
-        self.raise_debt(over - taken, reservation, sink);
+        self.current.columns.overdraft_issued.increase(over.minus(taken));
+        self.raise_debt(over.minus(taken), reservation, sink);
     }
 
     /// Ends a leg on a closed account of the lineage.
@@ -88,16 +89,16 @@ impl Lineage {
     ) {
         let (held, spent) = (u128::from(held), u128::from(spent));
         take(&mut closed.columns.reserved, held, "reserved");
-        closed.columns.spent += spent;
+        closed.columns.spent.increase(spent);
         let same_epoch = self.is_of_epoch(closed.number);
         if same_epoch {
-            self.past_used += spent as i128 - held as i128;
+            self.past_used.increase((spent as i128).minus(held as i128));
         }
         if spent <= held {
-            self.credit_closed(closed, held - spent, sink);
+            self.credit_closed(closed, held.minus(spent), sink);
             return;
         }
-        self.overrun_closed(closed, spent - held, Some(reservation), sink);
+        self.overrun_closed(closed, spent.minus(held), Some(reservation), sink);
     }
 
     /// Covers an overrun on a closed account: from `available` of the current account first, the rest becomes debt.
@@ -108,11 +109,11 @@ impl Lineage {
         reservation: Option<ReservationId>,
         sink: &mut Sink,
     ) {
-        closed.columns.overdraft_issued += over;
+        closed.columns.overdraft_issued.increase(over);
         if self.is_of_epoch(closed.number) {
-            self.past_debt += over as i128;
+            self.past_debt.increase(over as i128);
         }
-        self.debt += over;
+        self.debt.increase(over);
         let indebted_before = self.debt > over;
         self.repay_from_current(over);
         if self.debt > 0 && !indebted_before {
@@ -132,10 +133,10 @@ impl Lineage {
         match before.checked_sub(actual) {
             Some(too_much) => {
                 let too_much = u128::from(too_much);
-                self.current.columns.corrected += too_much;
+                self.current.columns.corrected.increase(too_much);
                 self.credit(too_much, Source::Refund, sink);
             }
-            None => self.settle_current(0, actual - before, reservation, sink),
+            None => self.settle_current(0, actual.minus(before), reservation, sink),
         }
     }
 
@@ -151,29 +152,29 @@ impl Lineage {
         match before.checked_sub(actual) {
             Some(too_much) => {
                 let too_much = u128::from(too_much);
-                closed.columns.corrected += too_much;
+                closed.columns.corrected.increase(too_much);
                 if self.is_of_epoch(closed.number) {
-                    self.past_used -= too_much as i128;
+                    self.past_used.decrease(too_much as i128);
                 }
                 self.credit_closed(closed, too_much, sink);
             }
-            None => self.settle_closed(closed, 0, actual - before, reservation, sink),
+            None => self.settle_closed(closed, 0, actual.minus(before), reservation, sink),
         }
     }
 
     /// Repays a closed account's overrun from the current account, as far as possible.
     fn repay_from_current(&mut self, over: u128) {
         if self.is_unlimited() {
-            self.earlier_repaid += over.min(self.earlier_debt());
-            self.current.columns.granted += over;
-            self.current.columns.overdraft_repaid += over;
+            self.earlier_repaid.increase(over.min(self.earlier_debt()));
+            self.current.columns.granted.increase(over);
+            self.current.columns.overdraft_repaid.increase(over);
             take(&mut self.debt, over, "debt");
             return;
         }
         let repaid = over.min(self.current.columns.available);
-        self.earlier_repaid += repaid.min(self.earlier_debt());
+        self.earlier_repaid.increase(repaid.min(self.earlier_debt()));
         take(&mut self.current.columns.available, repaid, "available");
-        self.current.columns.overdraft_repaid += repaid;
+        self.current.columns.overdraft_repaid.increase(repaid);
         // No event: this same command made the debt.
         take(&mut self.debt, repaid, "debt");
     }
@@ -191,6 +192,6 @@ impl Lineage {
         if amount > 0 && self.debt == 0 {
             sink.events.push(EventKind::Indebted { lineage: self.key.clone(), reservation });
         }
-        self.debt += amount;
+        self.debt.increase(amount);
     }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use crate::book::accounts::lineage::credit::Source;
 use crate::book::accounts::lineage::{Sink, Terms};
 use crate::book::plans::calendars::{Calendars, Uncovered};
+use crate::exact::Exact;
 use crate::plan::{Period, Rule};
 use crate::record::{Account, Columns, LimitKind, Lineage, LineageKey};
 use crate::unit::{Unit, saturate};
@@ -181,14 +182,14 @@ impl Lineage {
         match self.rule {
             Some(Rule::Bucket { .. }) if !was_unlimited => {}
             Some(Rule::Bucket { .. }) | Some(Rule::Unlimited { .. }) => self.grant(sink),
-            _ => self.credit(takes - carried, Source::RuleRaise, sink),
+            _ => self.credit(takes.minus(carried), Source::RuleRaise, sink),
         }
     }
 }
 
 /// Converts a fraction from parts of `of` to parts of `to`, rounded down.
 fn rescale(parts: u64, of: u64, to: u64) -> u64 {
-    saturate(u128::from(parts) * u128::from(to) / u128::from(of.max(1)))
+    saturate(u128::from(parts).times(u128::from(to)).divided_by(u128::from(of.max(1))))
 }
 
 fn calendar_of(rule: &Rule) -> Option<&Arc<crate::plan::Calendar>> {

@@ -2,6 +2,7 @@
 
 use crate::book::accounts::lineage::{Sink, take};
 use crate::event::EventKind;
+use crate::exact::Exact;
 use crate::record::{Account, Lineage};
 
 /// Where a credit comes from. The source decides what happens to the part that does not fit.
@@ -26,18 +27,18 @@ impl Lineage {
         let filled = left.min(self.room());
         let bucket = self.bucket();
         let columns = &mut self.current.columns;
-        columns.available += filled;
+        columns.available.increase(filled);
         if bucket.is_some_and(|bucket| columns.available >= u128::from(bucket.burst)) {
             // A full bucket keeps no fraction, whatever filled it: burst plus fraction would break C8.
             self.refill_remainder = 0;
         }
-        let credited = amount - left + filled;
+        let credited = amount.minus(left).plus(filled);
         match source {
-            Source::Refill => columns.refilled += credited,
-            Source::Grant => columns.granted += credited,
-            Source::RuleRaise => columns.rule_raise += credited,
-            Source::MovedIn => columns.moved_in += credited,
-            Source::Refund => columns.forfeited += left - filled,
+            Source::Refill => columns.refilled.increase(credited),
+            Source::Grant => columns.granted.increase(credited),
+            Source::RuleRaise => columns.rule_raise.increase(credited),
+            Source::MovedIn => columns.moved_in.increase(credited),
+            Source::Refund => columns.forfeited.increase(left.minus(filled)),
         }
     }
 
@@ -47,10 +48,10 @@ impl Lineage {
             return amount;
         }
         let repaid = amount.min(self.debt);
-        self.earlier_repaid += repaid.min(self.earlier_debt());
-        self.current.columns.overdraft_repaid += repaid;
+        self.earlier_repaid.increase(repaid.min(self.earlier_debt()));
+        self.current.columns.overdraft_repaid.increase(repaid);
         self.lower_debt(repaid, sink);
-        amount - repaid
+        amount.minus(repaid)
     }
 
     pub(crate) fn lower_debt(&mut self, amount: u128, sink: &mut Sink) {
@@ -66,16 +67,16 @@ impl Lineage {
         let same_epoch = self.is_of_epoch(closed.number);
         let repaid = amount.min(self.debt);
         if repaid > 0 {
-            closed.columns.overdraft_repaid += repaid;
+            closed.columns.overdraft_repaid.increase(repaid);
             if same_epoch {
-                self.past_debt -= repaid as i128;
+                self.past_debt.decrease(repaid as i128);
             }
             self.lower_debt(repaid, sink);
         }
-        let left = amount - repaid;
+        let left = amount.minus(repaid);
         let moved = if same_epoch { left.min(self.room()) } else { 0 };
-        closed.columns.carried_forward += moved;
-        closed.columns.forfeited += left - moved;
+        closed.columns.carried_forward.increase(moved);
+        closed.columns.forfeited.increase(left.minus(moved));
         if moved > 0 {
             self.credit(moved, Source::MovedIn, sink);
         }

@@ -7,6 +7,7 @@ use smallvec::SmallVec;
 use crate::book::store::bytes::{RowBytes, pair};
 use crate::book::store::table::Row;
 use crate::event::{EventKind, Statement};
+use crate::exact::Exact;
 use crate::ids::{ModelName, RegionName, RouteName, TenantId, UserId};
 use crate::plan::{Ladder, Rule};
 use crate::record::{Account, ClosedAccount, Columns, Lane, LimitKind, Lineage, LineageKey};
@@ -52,27 +53,27 @@ impl Columns {
     /// The left side of the account equation (C1).
     pub(crate) fn sources(&self) -> u128 {
         self.opening
-            + self.refilled
-            + self.granted
-            + self.corrected
-            + self.shards_back
-            + self.moved_in
-            + self.rule_raise
-            + self.forgiven
-            + self.overdraft_issued
-            + self.disputed
+            .plus(self.refilled)
+            .plus(self.granted)
+            .plus(self.corrected)
+            .plus(self.shards_back)
+            .plus(self.moved_in)
+            .plus(self.rule_raise)
+            .plus(self.forgiven)
+            .plus(self.overdraft_issued)
+            .plus(self.disputed)
     }
 
     /// The right side of the account equation (C1).
     pub(crate) fn uses(&self) -> u128 {
         self.available
-            + self.reserved
-            + self.spent
-            + self.to_shards
-            + self.carried_forward
-            + self.forfeited
-            + self.overdraft_repaid
-            + self.disputed
+            .plus(self.reserved)
+            .plus(self.spent)
+            .plus(self.to_shards)
+            .plus(self.carried_forward)
+            .plus(self.forfeited)
+            .plus(self.overdraft_repaid)
+            .plus(self.disputed)
     }
 
     /// The columns that nearly every account uses.
@@ -103,12 +104,13 @@ impl Columns {
 
     /// The account's part of `used` in C7. Negative if it holds the correction of an earlier account's usage.
     pub(crate) fn used(&self) -> i128 {
-        (self.spent + self.reserved + self.to_shards) as i128 - (self.corrected + self.shards_back) as i128
+        (self.spent.plus(self.reserved).plus(self.to_shards) as i128)
+            .minus(self.corrected.plus(self.shards_back) as i128)
     }
 
     /// Overdraft issued minus overdraft repaid.
     pub(crate) fn debt(&self) -> i128 {
-        self.overdraft_issued as i128 - self.overdraft_repaid as i128
+        (self.overdraft_issued as i128).minus(self.overdraft_repaid as i128)
     }
 
     /// Whether anything happened on the account besides opening and closing.
@@ -119,25 +121,25 @@ impl Columns {
 
     /// Adds every column of another account.
     pub(crate) fn add(&mut self, columns: &Columns) {
-        self.opening += columns.opening;
-        self.refilled += columns.refilled;
-        self.granted += columns.granted;
-        self.corrected += columns.corrected;
-        self.shards_back += columns.shards_back;
-        self.moved_in += columns.moved_in;
-        self.rule_raise += columns.rule_raise;
-        self.forgiven += columns.forgiven;
-        self.overdraft_issued += columns.overdraft_issued;
-        self.available += columns.available;
-        self.reserved += columns.reserved;
-        self.spent += columns.spent;
-        self.to_shards += columns.to_shards;
-        self.carried_forward += columns.carried_forward;
-        self.forfeited += columns.forfeited;
-        self.overdraft_repaid += columns.overdraft_repaid;
-        self.disputed += columns.disputed;
-        self.confirmed += columns.confirmed;
-        self.voided += columns.voided;
+        self.opening.increase(columns.opening);
+        self.refilled.increase(columns.refilled);
+        self.granted.increase(columns.granted);
+        self.corrected.increase(columns.corrected);
+        self.shards_back.increase(columns.shards_back);
+        self.moved_in.increase(columns.moved_in);
+        self.rule_raise.increase(columns.rule_raise);
+        self.forgiven.increase(columns.forgiven);
+        self.overdraft_issued.increase(columns.overdraft_issued);
+        self.available.increase(columns.available);
+        self.reserved.increase(columns.reserved);
+        self.spent.increase(columns.spent);
+        self.to_shards.increase(columns.to_shards);
+        self.carried_forward.increase(columns.carried_forward);
+        self.forfeited.increase(columns.forfeited);
+        self.overdraft_repaid.increase(columns.overdraft_repaid);
+        self.disputed.increase(columns.disputed);
+        self.confirmed.increase(columns.confirmed);
+        self.voided.increase(columns.voided);
     }
 
     /// Every column with its name, in one fixed order.
@@ -170,12 +172,12 @@ impl Lineage {
     /// The running epoch's usage over all its accounts: `used` in C7. Negative if an operator and a receipt both corrected the
     /// same usage.
     pub(crate) fn used(&self) -> i128 {
-        self.past_used + self.current.columns.used()
+        self.past_used.plus(self.current.columns.used())
     }
 
     /// The running epoch's overdraft issued minus repaid: `debt` in C7.
     pub(crate) fn epoch_debt(&self) -> i128 {
-        self.past_debt + self.current.columns.debt()
+        self.past_debt.plus(self.current.columns.debt())
     }
 
     /// What open reservations hold on the current account. Closed accounts of the epoch are not included.
@@ -187,7 +189,7 @@ impl Lineage {
     /// lowered afterwards.
     #[inline]
     fn allowance_signed(&self) -> Option<i128> {
-        Some((self.limit()? + self.carried_in) as i128 + self.net_grants())
+        Some((self.limit()?.plus(self.carried_in) as i128).plus(self.net_grants()))
     }
 
     /// The allowance of C7, at least 0.
@@ -198,7 +200,7 @@ impl Lineage {
     /// What `available` of the current account must be by C7.
     #[inline]
     pub(crate) fn target(&self) -> Option<u128> {
-        let target = self.allowance_signed()? - self.used() + self.epoch_debt();
+        let target = self.allowance_signed()?.minus(self.used()).plus(self.epoch_debt());
         Some(u128::try_from(target).unwrap_or(0))
     }
 
@@ -221,8 +223,8 @@ impl Lineage {
 
     /// Debt of earlier epochs that is not repaid yet.
     pub(crate) fn earlier_debt(&self) -> u128 {
-        let booked_earlier = self.debt as i128 - self.epoch_debt();
-        u128::try_from(booked_earlier - self.earlier_repaid as i128).unwrap_or(0)
+        let booked_earlier = (self.debt as i128).minus(self.epoch_debt());
+        u128::try_from(booked_earlier.minus(self.earlier_repaid as i128)).unwrap_or(0)
     }
 
     pub(crate) fn is_unlimited(&self) -> bool {

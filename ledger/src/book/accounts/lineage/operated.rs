@@ -9,6 +9,7 @@ use crate::adjust::Operated;
 use crate::book::accounts::lineage::Sink;
 use crate::book::store::bytes::RowBytes;
 use crate::event::EventKind;
+use crate::exact::{Exact, ExactSum};
 use crate::plan::Rule;
 use crate::record::Lineage;
 use crate::unit::saturate;
@@ -31,14 +32,14 @@ impl Lineage {
     pub(crate) fn boost(&self) -> u128 {
         self.operated
             .as_ref()
-            .map_or(0, |operated| operated.boosts.iter().map(|boost| u128::from(boost.amount)).sum())
+            .map_or(0, |operated| operated.boosts.iter().map(|boost| u128::from(boost.amount)).exact_sum())
     }
 
     /// The total of an epoch, or the concurrency cap, boosts included; `None`: a bucket, unlimited, or withdrawn.
     pub(crate) fn limit(&self) -> Option<u128> {
         match &self.rule {
             Some(Rule::Period { limit, .. }) | Some(Rule::Concurrency { limit }) => {
-                Some(u128::from(*limit) + self.boost())
+                Some(u128::from(*limit).plus(self.boost()))
             }
             Some(Rule::Bucket { .. } | Rule::Unlimited { .. }) | None => None,
         }
@@ -87,8 +88,8 @@ impl Lineage {
         let most = burst.unwrap_or_else(|| self.target().unwrap_or(0));
         let columns = &mut self.current.columns;
         let excess = columns.available.saturating_sub(most);
-        columns.forfeited += excess;
-        columns.available -= excess;
+        columns.forfeited.increase(excess);
+        columns.available.decrease(excess);
         if burst.is_some_and(|burst| columns.available >= burst) {
             // A full bucket keeps no fraction, as in `credit`.
             self.refill_remainder = 0;

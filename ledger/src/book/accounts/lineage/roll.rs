@@ -7,6 +7,7 @@ use crate::book::accounts::lineage::operated::Bucket;
 use crate::book::accounts::lineage::{Sink, statement};
 use crate::book::plans::calendars::{Calendars, Uncovered};
 use crate::event::EventKind;
+use crate::exact::Exact;
 use crate::plan::{Calendar, Rule};
 use crate::record::{Account, Columns, Lineage};
 
@@ -65,7 +66,7 @@ impl Lineage {
         let next_end = if more == 0 { final_end } else { calendars.end_after(&calendar, end_ms)? };
         self.roll(end_ms, next_end, sink);
         if more > 1 {
-            self.skip(u128::from(more - 1), sink);
+            self.skip(u128::from(more.minus(1)), sink);
         }
         if more > 0 {
             self.roll(last_ms, final_end, sink);
@@ -88,8 +89,8 @@ impl Lineage {
         let limited = limit.is_some();
         if !carry_debt && self.debt > 0 {
             let amount = self.debt;
-            self.current.columns.forgiven += amount;
-            self.current.columns.overdraft_repaid += amount;
+            self.current.columns.forgiven.increase(amount);
+            self.current.columns.overdraft_repaid.increase(amount);
             self.debt = 0;
             sink.events.push(EventKind::Forgiven { lineage: self.key.clone(), amount });
         }
@@ -114,15 +115,15 @@ impl Lineage {
     /// Empties `available`: `carried` goes to the successor, the rest is forfeited.
     pub(crate) fn retire_available(&mut self, carried: u128) {
         let columns = &mut self.current.columns;
-        columns.carried_forward += carried;
-        columns.forfeited += columns.available - carried;
+        columns.carried_forward.increase(carried);
+        columns.forfeited.increase(columns.available.minus(carried));
         columns.available = 0;
     }
 
     /// Closes the current account. The caller must open its successor at once.
     pub(crate) fn close_current(&mut self, at_ms: u64, sink: &mut Sink) {
         let next = Account {
-            number: self.current.number + 1,
+            number: self.current.number.plus(1),
             generation: self.current.generation,
             epoch_start_ms: self.current.epoch_start_ms,
             columns: Columns::default(),
@@ -130,8 +131,8 @@ impl Lineage {
             shards_past: 0,
         };
         let closed = std::mem::replace(&mut self.current, next);
-        self.past_used += closed.columns.used();
-        self.past_debt += closed.columns.debt();
+        self.past_used.increase(closed.columns.used());
+        self.past_debt.increase(closed.columns.debt());
         if closed.legs > 0 {
             sink.closed.push((closed, self.epoch_end_ms));
         } else {
@@ -142,9 +143,9 @@ impl Lineage {
     /// Adds an account that is about to be dropped to the archived sums, and writes its statement. `of_epoch`: it belongs to
     /// the running epoch.
     pub(crate) fn archive(&mut self, account: &Account, of_epoch: bool, at_ms: u64, sink: &mut Sink) {
-        self.archived_debt += account.columns.debt();
+        self.archived_debt.increase(account.columns.debt());
         if of_epoch {
-            self.archived_used += account.columns.used();
+            self.archived_used.increase(account.columns.used());
         }
         sink.statements.extend(statement(self, account, at_ms));
     }
@@ -175,15 +176,15 @@ impl Lineage {
         let (limit, carry_over, _) = self.period();
         let Some(limit) = limit else { return };
         let (debt, available) = (self.debt, self.current.columns.available);
-        let repaid_before = debt.min(limit * (rolls - 1));
-        let repaid_last = (debt - repaid_before).min(limit);
+        let repaid_before = debt.min(limit.times(rolls.minus(1)));
+        let repaid_last = debt.minus(repaid_before).min(limit);
         let carried = carried_after(debt, available, limit, u128::from(carry_over), rolls);
         let start_ms = self.current.epoch_start_ms;
 
         self.retire_available(0);
         self.close_current(start_ms.unwrap_or(0), sink);
-        self.archived_debt -= repaid_before as i128;
-        self.debt -= repaid_before;
+        self.archived_debt.decrease(repaid_before as i128);
+        self.debt.decrease(repaid_before);
         self.begin_epoch(carried, start_ms, self.epoch_end_ms);
         self.credit(limit, Source::Grant, sink);
         debug_assert_eq!(self.earlier_repaid, repaid_last);
@@ -198,10 +199,10 @@ pub(crate) fn accrue(elapsed_ms: u64, amount: u64, per_ms: u64, remainder: u64) 
     let per_ms = per_ms.max(1);
     let small = elapsed_ms.checked_mul(amount).and_then(|product| product.checked_add(remainder));
     match small {
-        Some(accrued) => (u128::from(accrued / per_ms), accrued % per_ms),
+        Some(accrued) => (u128::from(accrued.divided_by(per_ms)), accrued.modulo(per_ms)),
         None => {
-            let accrued = u128::from(elapsed_ms) * u128::from(amount) + u128::from(remainder);
-            (accrued / u128::from(per_ms), (accrued % u128::from(per_ms)) as u64)
+            let accrued = u128::from(elapsed_ms).times(u128::from(amount)).plus(u128::from(remainder));
+            (accrued.divided_by(u128::from(per_ms)), accrued.modulo(u128::from(per_ms)) as u64)
         }
     }
 }
@@ -219,6 +220,6 @@ pub(crate) fn carried_after(debt: u128, available: u128, limit: u128, carry_over
     if rolls <= cleared {
         return 0;
     }
-    let left = if debt == 0 { available } else { cleared * limit - debt };
-    left.min(carry_over).saturating_add((rolls - cleared - 1).saturating_mul(limit)).min(carry_over)
+    let left = if debt == 0 { available } else { cleared.times(limit).minus(debt) };
+    left.min(carry_over).saturating_add(rolls.minus(cleared).minus(1).saturating_mul(limit)).min(carry_over)
 }

@@ -4,6 +4,7 @@ use crate::answer::{Reason, Tier};
 use crate::book::accounts::lineage::credit::Source;
 use crate::book::accounts::lineage::{Sink, take};
 use crate::book::reservations::judge::tier_with;
+use crate::exact::Exact;
 use crate::record::{Account, LimitKind, Lineage};
 
 /// How one leg of a shard ends: `allocated` + `over` = `back` + what stays used.
@@ -41,7 +42,7 @@ impl Lineage {
         match self.kind {
             LimitKind::Bucket => (available.div_ceil(2), Reason::Spent),
             LimitKind::Concurrency | LimitKind::Total => {
-                let share = (available + self.in_shards) * u128::from(share_percent) / 100;
+                let share = available.plus(self.in_shards).times(u128::from(share_percent)) / 100;
                 (share.saturating_sub(self.in_shards).min(available), Reason::Held)
             }
         }
@@ -49,17 +50,17 @@ impl Lineage {
 
     /// Whether shards hold more than twice their share of what is left. Then no shard is extended.
     pub(crate) fn is_over_shared(&self, share_percent: u8) -> bool {
-        let left = self.current.columns.available + self.in_shards;
+        let left = self.current.columns.available.plus(self.in_shards);
         let counts = self.kind != LimitKind::Bucket && !self.is_unlimited();
-        counts && self.in_shards * 100 > 2 * u128::from(share_percent) * left
+        counts && self.in_shards.times(100) > u128::from(share_percent).times(2).times(left)
     }
 
     /// Moves an amount to a shard. The caller has checked that it fits. `is_lent`: it may come back.
     pub(crate) fn retire_to_shard(&mut self, amount: u128, is_lent: bool) {
         self.draw(amount);
-        self.current.columns.to_shards += amount;
+        self.current.columns.to_shards.increase(amount);
         if is_lent {
-            self.in_shards += amount;
+            self.in_shards.increase(amount);
         }
     }
 
@@ -67,7 +68,7 @@ impl Lineage {
     pub(crate) fn end_shard_current(&mut self, end: ShardLegEnd, sink: &mut Sink) {
         let ShardLegEnd { allocated, back, over } = end;
         take(&mut self.in_shards, allocated, "in_shards");
-        self.current.columns.shards_back += back;
+        self.current.columns.shards_back.increase(back);
         self.credit(back, Source::Refund, sink);
         if over > 0 {
             self.charge(over, sink);
@@ -79,9 +80,9 @@ impl Lineage {
         let ShardLegEnd { allocated, back, over } = end;
         if self.is_of_epoch(closed.number) {
             take(&mut self.in_shards, allocated, "in_shards");
-            self.past_used -= back as i128;
+            self.past_used.decrease(back as i128);
         }
-        closed.columns.shards_back += back;
+        closed.columns.shards_back.increase(back);
         self.credit_closed(closed, back, sink);
         if over > 0 {
             self.charge_closed(closed, over, sink);

@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use crate::book::Book;
+use crate::exact::Exact;
 use crate::limits::{CARRY_PLANS_KEPT_MAX, PLANS_KEPT_MAX};
 use crate::plan::{Limit, Plan, Shape};
 use crate::rules::NEIGHBOURS;
@@ -53,8 +54,8 @@ impl Book {
         };
         let mut places = (1..self.generations.plans.len()).rev();
         places
-            .find(|place| !is_same(self.plan_in(place - 1), self.plan_in(*place)))
-            .map(|place| [place - 1, place])
+            .find(|place| !is_same(self.plan_in(place.minus(1)), self.plan_in(*place)))
+            .map(|place| [place.minus(1), place])
     }
 
     /// The plans under which the last epochs of a total ended, back to one that carried nothing over. What an idle subject
@@ -66,7 +67,7 @@ impl Book {
         let Some(first) = (0..plans.len()).find(|place| carries(*place)) else { return Vec::new() };
         let has_roll = |place: &usize| {
             let (from_ms, until_ms) =
-                (plans[*place].published.published_at_ms, plans[place + 1].published.published_at_ms);
+                (plans[*place].published.published_at_ms, plans[place.plus(1)].published.published_at_ms);
             let calendar = shape_in(*place).and_then(Shape::calendar).or(limit.shape.calendar());
             let end_ms = calendar.and_then(|calendar| {
                 let known_ms = self.calendars.first_known_ms(calendar, from_ms).ok()?;
@@ -75,7 +76,7 @@ impl Book {
             end_ms.is_some_and(|end_ms| end_ms <= until_ms)
         };
         let mut found = Vec::new();
-        for place in (first..plans.len() - 1).rev().filter(has_roll).take(CARRY_PLANS_KEPT_MAX) {
+        for place in (first..plans.len().minus(1)).rev().filter(has_roll).take(CARRY_PLANS_KEPT_MAX) {
             found.push(place);
             if !carries(place) {
                 break;

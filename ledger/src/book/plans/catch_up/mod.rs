@@ -8,6 +8,7 @@ mod kept_plans;
 use crate::answer::Refusal;
 use crate::book::plans::generations::weight;
 use crate::book::{Book, hash_plan, hash_tenant};
+use crate::exact::Exact;
 use crate::limits::{
     CATCH_UPS_PER_ENTRY_MAX, PLANS_DROPPED_PER_ENTRY_MAX, PLANS_KEPT_MAX, PLANS_WAITING_MAX,
     TENANT_VERSIONS_DROPPED_PER_ENTRY_MAX, TENANT_VERSIONS_KEPT_MAX, TENANT_VERSIONS_WAITING_MAX,
@@ -44,7 +45,7 @@ impl Book {
     /// Drops the old plans that a lineage no longer needs once it has seen generation `seen`.
     fn forget_plans(&mut self, seen: u64) {
         let plans = &self.generations.plans;
-        let is_passed = |place: &usize| plans[place + 1].published.generation <= seen;
+        let is_passed = |place: &usize| plans[place.plus(1)].published.generation <= seen;
         let passed: Vec<usize> =
             self.old_plans().filter(is_passed).take(PLANS_DROPPED_PER_ENTRY_MAX).collect();
         for place in passed.iter().rev() {
@@ -69,13 +70,13 @@ impl Book {
         while self.generations.superseded.len() > TENANT_VERSIONS_KEPT_MAX
             && work < TENANT_VERSIONS_DROPPED_PER_ENTRY_MAX
         {
-            let most = TENANT_VERSIONS_DROPPED_PER_ENTRY_MAX - work;
+            let most = TENANT_VERSIONS_DROPPED_PER_ENTRY_MAX.minus(work);
             let dropped = self.generations.drop_superseded(seen, most);
             if dropped.is_empty() {
                 return;
             }
             for version in dropped {
-                work += weight(&version);
+                work.increase(weight(&version));
                 self.small_sum = self.small_sum.wrapping_sub(hash_tenant(&version));
             }
         }
@@ -91,7 +92,7 @@ impl Book {
         {
             let row = self.lineages.get(slot);
             let seen = row.seen_generation;
-            passed += self.generations.count_after(&row.key, seen);
+            passed.increase(self.generations.count_after(&row.key, seen));
             match self.touch(slot) {
                 Ok(()) => self.finish_touched(),
                 // Epoch bounds are missing. The lineage waits until the leader sends them.
