@@ -7,7 +7,7 @@
 //! column the CPU time of the longest entry. The last column has the mean time of a user's three commands while the users come.
 //! Ten million lineages are 5 000 000 users, and need 16 GiB.
 //!
-//! `cargo run --release -p holdfast-ledger --example entry_times -- 5000000`
+//! `cargo run --profile dist -p holdfast-ledger --example entry_times -- 5000000`
 
 #[path = "../../cli/src/allocator.rs"]
 mod allocator;
@@ -40,9 +40,7 @@ const USERS_LATER: u64 = 10 * USERS_AT_ONCE;
 const PERIOD_MS: u64 = 3_600_000;
 /// Ticks between the end of the period and the next users.
 const TICKS_AHEAD: usize = 10;
-/// While an entry is [`LONG`], all are measured again, up to this many rounds. The shortest time of each counts: other work on the
-/// machine also uses the processor's caches.
-const ROUNDS: usize = 3;
+/// Entries that take longer are counted.
 const LONG: Duration = Duration::from_millis(10);
 
 const PARTS: [&str; 7] =
@@ -175,38 +173,25 @@ fn pass(run: &mut Run, times: &mut Vec<Duration>) -> Result<(), Box<dyn Error>> 
     Ok(())
 }
 
-/// The shortest times over all rounds, and the number of lineages.
+/// The number of lineages, and the times.
 fn measure(users: u64) -> Result<(u64, Times), Box<dyn Error>> {
-    let (mut lineages, mut shortest) = (0, Times::default());
-    for round in 1..=ROUNDS {
-        eprintln!("{users} users, round {round} of at most {ROUNDS} …");
-        let mut times = Times::default();
-        let [coming, snapshot, again, operating, new, beside_timers, passing] = &mut times;
-        let mut run = Run::under_rules(RULES_VERSION_MAX)?;
-        come(&mut run, 0..users, coming)?;
-        lineages = run.book.counts().lineages;
-        let resident = support::resident_bytes()? >> 20;
-        eprintln!("  they have come: {lineages} lineages, {resident} MiB resident");
-        come_again(&mut run, users, snapshot, again)?;
-        operate(&mut run, operating)?;
-        come(&mut run, users..users + USERS_LATER, new)?;
-        end_period(&mut run, passing)?;
-        come(&mut run, users + USERS_LATER..users + 2 * USERS_LATER, beside_timers)?;
-        pass(&mut run, passing)?;
-        let (left, resident) = (run.book.counts().lineages, support::resident_bytes()? >> 20);
-        eprintln!("  they are forgotten: {left} lineages, {resident} MiB resident");
-        for (known, times) in shortest.iter_mut().zip(times) {
-            match known.is_empty() {
-                true => *known = times,
-                false => known.iter_mut().zip(times).for_each(|(known, time)| *known = time.min(*known)),
-            }
-        }
-        eprintln!("  so far: {}", row(users, lineages, &shortest));
-        if count_long(&shortest) == 0 {
-            break;
-        }
-    }
-    Ok((lineages, shortest))
+    eprintln!("{users} users …");
+    let mut times = Times::default();
+    let [coming, snapshot, again, operating, new, beside_timers, passing] = &mut times;
+    let mut run = Run::under_rules(RULES_VERSION_MAX)?;
+    come(&mut run, 0..users, coming)?;
+    let lineages = run.book.counts().lineages;
+    let resident = support::resident_bytes()? >> 20;
+    eprintln!("  they have come: {lineages} lineages, {resident} MiB resident");
+    come_again(&mut run, users, snapshot, again)?;
+    operate(&mut run, operating)?;
+    come(&mut run, users..users + USERS_LATER, new)?;
+    end_period(&mut run, passing)?;
+    come(&mut run, users + USERS_LATER..users + 2 * USERS_LATER, beside_timers)?;
+    pass(&mut run, passing)?;
+    let (left, resident) = (run.book.counts().lineages, support::resident_bytes()? >> 20);
+    eprintln!("  they are forgotten: {left} lineages, {resident} MiB resident");
+    Ok((lineages, times))
 }
 
 fn count_long(times: &Times) -> usize {

@@ -28,13 +28,13 @@ def build(target):
     home = os.environ.get("CARGO_HOME", os.path.expanduser("~/.cargo"))
     flags = [f"--remap-path-prefix={home}=/cargo", f"--remap-path-prefix={pathlib.Path.cwd()}=/holdfast"]
     # Cargo prefers this variable to RUSTFLAGS, and paths in it may have spaces.
-    own = {"CARGO_PROFILE_RELEASE_DEBUG": "line-tables-only", "CARGO_ENCODED_RUSTFLAGS": "\x1f".join(flags)}
+    own = {"CARGO_PROFILE_DIST_DEBUG": "line-tables-only", "CARGO_ENCODED_RUSTFLAGS": "\x1f".join(flags)}
     # With CARGO_BUILD_TARGET, the program would be in another folder.
     environment = {name: value for name, value in os.environ.items() if name != "CARGO_BUILD_TARGET"} | own
-    command = ["cargo", "rustc", "--locked", "--release", "--package", "holdfast-cli", "--bin", "holdfast"]
+    command = ["cargo", "rustc", "--locked", "--profile", "dist", "--package", "holdfast-cli", "--bin", "holdfast"]
     arguments = [word for link in links for word in ("-C", f"link-arg={link}")]
     subprocess.run([*command, "--target-dir", target, "--", *arguments], check=True, env=environment)
-    return target / "release/holdfast"
+    return target / "dist/holdfast"
 
 
 def strip(program, into, debug):
