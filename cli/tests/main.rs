@@ -5,8 +5,6 @@ mod cluster;
 mod common;
 mod gateway;
 mod gateway_killed;
-#[path = "../../node/tests/api/held_port.rs"]
-mod held_port;
 mod history;
 mod import;
 mod keys;

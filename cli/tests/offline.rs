@@ -3,6 +3,8 @@
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
+use holdfast_ports::HeldPort;
+
 fn holdfast(args: &[&str]) -> Output {
     holdfast_with(&[], args)
 }
@@ -181,10 +183,8 @@ fn the_options_of_history_go_with_a_tenant_and_with_an_id() {
 
 #[test]
 fn nobody_there_is_unavailable_and_says_what_to_do() {
-    // A port that is bound but does not listen.
-    let silent = tokio::net::TcpSocket::new_v4().unwrap();
-    silent.bind("127.0.0.1:0".parse().unwrap()).unwrap();
-    let endpoint = silent.local_addr().unwrap().to_string();
+    let silent = HeldPort::refusing().unwrap();
+    let endpoint = silent.address();
     let ask = |args: &[&str]| {
         // Long, since the machine may be busy.
         let output = holdfast(&[args, &["--endpoints", &endpoint, "--deadline", "3s"]].concat());

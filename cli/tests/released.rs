@@ -6,6 +6,7 @@ mod surface;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use holdfast_ports::HeldPort;
 use holdfast_proto::v1;
 use holdfast_proto::v1::quotas_client::QuotasClient;
 use serde_json::Value;
@@ -15,7 +16,6 @@ use tonic::Streaming;
 use crate::common;
 use crate::common::node::{Site, eventually};
 use crate::common::{Answer, Dev};
-use crate::held_port::HeldPort;
 
 /// The release that had no backups, no shards and no file `witness`, and whose gateways did not send their names.
 const FIRST: &str = "0.1";
@@ -199,7 +199,7 @@ fn the_backup_of_every_release_begins_a_new_cluster() {
         let site = Site::new(&new, "");
         let config = new.join("node.toml").display().to_string();
         // A restored node needs fixed ports.
-        let ports = ["client", "peer", "http"].map(|name| (name, HeldPort::any()));
+        let ports = ["client", "peer", "http"].map(|name| (name, HeldPort::any().unwrap()));
         let keys = ports.each_ref().map(|(name, port)| format!("--set={name}.listen={}", port.address()));
         let keys = keys.each_ref().map(String::as_str);
         let restored = run(&[&["snapshot", "restore", &backup, "--config", &config], &keys[..]].concat());

@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use holdfast_client::{CallError, Client, ErrorReason, Failure, LeaderHint, v1};
+use holdfast_ports::HeldPort;
 use holdfast_proto::ledger::ids::LimitId;
 use holdfast_proto::ledger::plan::Override;
 
-use crate::support::{Fake, TIMEOUT, client, nobody};
+use crate::support::{Fake, TIMEOUT, client};
 
 fn publishing(client: &Client) -> tokio::task::JoinHandle<Result<v1::PublishResponse, CallError>> {
     let client = client.clone();
@@ -51,8 +52,12 @@ async fn one_member_is_enough_to_learn_them_all() {
     let first = Fake::spawn().await;
     let mut second = Fake::spawn().await;
     first.lists(&[&first.address, &second.address]);
-    let client =
-        Client::builder([nobody().as_str(), &first.address]).deadline(TIMEOUT).connect().await.unwrap();
+    let nobody = HeldPort::refusing().unwrap();
+    let client = Client::builder([nobody.address().as_str(), &first.address])
+        .deadline(TIMEOUT)
+        .connect()
+        .await
+        .unwrap();
     assert!(client.known_members().contains(&second.address));
     // `Client::at` chooses a member.
     let pinned = client.at(&second.address);

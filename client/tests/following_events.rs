@@ -2,6 +2,7 @@
 
 use holdfast_client::v1::quotas_server::{Quotas, QuotasServer};
 use holdfast_client::{CallError, ErrorReason, Failure, v1};
+use holdfast_ports::HeldPort;
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::{ReceiverStream, TcpListenerStream};
@@ -125,10 +126,8 @@ async fn new_events_have_a_place_to_go_on_from() {
 
 #[tokio::test]
 async fn another_member_goes_on_when_one_is_gone() {
-    // The port is bound, but no program listens on it.
-    let silent = tokio::net::TcpSocket::new_v4().unwrap();
-    silent.bind("127.0.0.1:0".parse().unwrap()).unwrap();
-    let gone = silent.local_addr().unwrap().to_string();
+    let silent = HeldPort::refusing().unwrap();
+    let gone = silent.address();
     let (address, _asked) = Member::spawn(|from| vec![events(from..from + 2)]).await;
     let mut following = client(&[&gone, &address]).events(3, false, None);
     assert_eq!(sequences(&mut following).await, Some(vec![3, 4]));

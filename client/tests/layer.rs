@@ -12,6 +12,7 @@ use holdfast_client::v1::batch_command::Command as Wire;
 use holdfast_client::{
     Amounts, Client, ErrorReason, Failure, ReservationId, ReserveLayer, State, Unit, Used, v1,
 };
+use holdfast_ports::HeldPort;
 use holdfast_proto::ledger::Rejection;
 use holdfast_proto::ledger::answer::Reason;
 use holdfast_proto::ledger::plan::Level;
@@ -20,7 +21,7 @@ use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tower::Service;
 
-use crate::support::{Fake, ReceivedCommand, TIMEOUT, client, nobody};
+use crate::support::{Fake, ReceivedCommand, TIMEOUT, client};
 
 /// A service with a path that uses 212 tokens, one that does not say what it uses, and one that notifies `stuck` and never answers.
 fn service(client: &Client, stuck: &Arc<Notify>) -> Router {
@@ -185,7 +186,8 @@ async fn a_refusal_is_that_of_the_gateway() {
     assert_eq!((&problem["reason"], &problem["limit"]), (&json!("REJECTED"), &json!("month")));
     assert!(member.nothing_came());
 
-    let away = client(&[&nobody()]).with_deadline(Duration::from_millis(100));
+    let nobody = HeldPort::refusing().unwrap();
+    let away = client(&[&nobody.address()]).with_deadline(Duration::from_millis(100));
     let unavailable = ask(&self::service(&away, &Arc::default()), "/told").await.unwrap();
     assert_eq!(
         (unavailable.status().as_u16(), &unavailable.headers()["retry-after"]),

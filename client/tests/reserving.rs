@@ -6,10 +6,11 @@ use holdfast_client::{
     Amounts, CallError, Client, Command, Decided, Done, ErrorReason, Failure, LeaderHint, Request,
     Reservation, ReservationId, State, Unit, Unknown,
 };
+use holdfast_ports::HeldPort;
 use holdfast_proto::ledger::command::Release;
 use tokio::task::JoinHandle;
 
-use crate::support::{Fake, ReceivedCommand, TIMEOUT, client, nobody};
+use crate::support::{Fake, ReceivedCommand, TIMEOUT, client};
 
 fn request() -> Request {
     Request::new("acme", "chat").user("u1").tokens(600)
@@ -227,7 +228,8 @@ async fn no_leader_until_the_deadline_is_unavailable() {
 
 #[tokio::test]
 async fn nobody_there_is_unavailable_and_names_the_address() {
-    let address = nobody();
+    let nobody = HeldPort::refusing().unwrap();
+    let address = nobody.address();
     let client = client(&[&address]).with_deadline(Duration::from_millis(100));
     let error = client.reserve(request()).await.unwrap_err();
     assert!(matches!(&error, CallError::Unavailable(failure) if failure.reason == ErrorReason::Unreachable));

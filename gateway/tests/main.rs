@@ -9,8 +9,6 @@ mod client;
 mod cluster;
 mod config;
 mod envoy;
-#[path = "../../node/tests/api/held_port.rs"]
-mod held_port;
 mod http;
 mod proxy;
 mod relay;

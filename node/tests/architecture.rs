@@ -27,6 +27,7 @@ const EVERYWHERE: &[&str] = &[
     "support/config/src",
     "support/config/tests",
     "support/http-client/src",
+    "support/ports/src",
     "support/tls/src",
     "support/tls/tests",
     "support/yaml/src",

@@ -2,11 +2,12 @@
 
 use std::path::{Path, PathBuf};
 
+use holdfast_ports::HeldPort;
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 
 use super::certificates::Identities;
-use super::ports::{self, Held, NodePorts, Ports};
+use super::ports::{self, NodePorts, Ports};
 use crate::failure::{Failure, Outcome};
 
 /// Format of the file. Version 2 added the gateway and the upstream.
@@ -66,7 +67,8 @@ pub struct Layout {
     /// Whether the cluster was founded already.
     pub founded: bool,
     ports: Ports,
-    _held: Held,
+    /// They keep the ports from other programs, for example while a node is stopped.
+    _held: Vec<HeldPort>,
     /// The nodes, by id.
     pub nodes: Vec<NodePlace>,
     /// The certificates of all parts. `None`: the cluster has no TLS.
@@ -173,7 +175,7 @@ fn load(root: &Path) -> Outcome<Option<SavedLayout>> {
 }
 
 /// Checks the options against the kept cluster. Its ports are part of the membership and cannot change.
-fn reopened(root: &Path, kept: &SavedLayout, wanted: &Wanted) -> Outcome<(Ports, Held)> {
+fn reopened(root: &Path, kept: &SavedLayout, wanted: &Wanted) -> Outcome<(Ports, Vec<HeldPort>)> {
     let nodes = kept.ports.nodes.len() as u16;
     if wanted.nodes.is_some_and(|wanted| wanted != nodes) {
         return Err(Failure::usage(format!("{} holds a cluster of {nodes} nodes", root.display()))
@@ -191,7 +193,7 @@ fn reopened(root: &Path, kept: &SavedLayout, wanted: &Wanted) -> Outcome<(Ports,
     )
 }
 
-fn new_ports(root: &Path, wanted: &Wanted) -> Outcome<(Ports, Held)> {
+fn new_ports(root: &Path, wanted: &Wanted) -> Outcome<(Ports, Vec<HeldPort>)> {
     let strange = std::fs::read_dir(root).map_err(|e| cannot("read", root, &e))?.next().is_some();
     if strange {
         return Err(Failure::usage(format!(

@@ -1,8 +1,6 @@
 //! The loopback ports of a development cluster.
 
-use std::net::Ipv4Addr;
-
-use tokio::net::TcpSocket;
+use holdfast_ports::HeldPort;
 
 use crate::failure::{Failure, Outcome};
 
@@ -53,57 +51,40 @@ pub fn from_base(base: u16, nodes: u16) -> Outcome<Ports> {
     Ok(Ports { gateway: base, upstream: base + UPSTREAM_OFFSET, nodes: (1..=nodes).map(of_node).collect() })
 }
 
-/// Sockets that are bound to the ports, but do not listen. Linux then gives these ports to no other program, for example while a node
-/// is stopped. The parts of the cluster can still listen on them.
-#[derive(Debug, Default)]
-pub struct Held(Vec<TcpSocket>);
-
-impl Held {
-    /// Binds a port, or any free port for 0. Returns its number.
-    fn bind(&mut self, port: u16) -> std::io::Result<u16> {
-        let socket = TcpSocket::new_v4()?;
-        socket.set_reuseaddr(true)?;
-        socket.bind((Ipv4Addr::LOCALHOST, port).into())?;
-        let port = socket.local_addr()?.port();
-        self.0.push(socket);
-        Ok(port)
-    }
-
-    /// Other systems would not let the parts listen, so the sockets are closed there.
-    fn kept_on_linux(self) -> Held {
-        if cfg!(target_os = "linux") { self } else { Held::default() }
-    }
-}
-
 /// Finds free ports, and holds them.
-pub fn free(nodes: u16) -> Outcome<(Ports, Held)> {
-    let mut held = Held::default();
-    let mut draw = || held.bind(0);
+pub fn free(nodes: u16) -> Outcome<(Ports, Vec<HeldPort>)> {
+    let mut held = Vec::new();
+    let mut draw = || -> std::io::Result<u16> {
+        let port = HeldPort::any()?;
+        let number = port.port();
+        held.push(port);
+        Ok(number)
+    };
     let mut all = || -> std::io::Result<Ports> {
         let nodes = (0..nodes).map(|_| Ok(NodePorts { client: draw()?, peer: draw()?, http: draw()? }));
         let nodes = nodes.collect::<std::io::Result<_>>()?;
         Ok(Ports { gateway: draw()?, upstream: draw()?, nodes })
     };
     let ports = all().map_err(|e| Failure::failed(format!("cannot find free loopback ports: {e}")))?;
-    Ok((ports, held.kept_on_linux()))
+    Ok((ports, held))
 }
 
 /// Holds these ports. Fails, and names the port, if one of them is in use.
-pub fn hold(ports: Ports, advice: &str) -> Outcome<(Ports, Held)> {
-    let mut held = Held::default();
+pub fn hold(ports: Ports, advice: &str) -> Outcome<(Ports, Vec<HeldPort>)> {
+    let mut held = Vec::new();
     for port in ports.all() {
         let in_use =
             |e| Failure::failed(format!("port {port} on 127.0.0.1 cannot be used: {e}")).advise(advice);
-        held.bind(port).map_err(in_use)?;
+        held.push(HeldPort::at(port).map_err(in_use)?);
     }
-    Ok((ports, held.kept_on_linux()))
+    Ok((ports, held))
 }
 
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
     use std::collections::BTreeSet;
-    use std::net::TcpListener;
+    use std::net::{Ipv4Addr, TcpListener};
 
     use super::*;
 

@@ -6,11 +6,11 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use holdfast_client::{Amounts, CallError, Client, ErrorReason, Failure, Request, Unit, v1};
 use holdfast_ledger::ShardId;
+use holdfast_ports::HeldPort;
 use serde_json::Value;
 
 use crate::common::node::{Node, Site, eventually};
 use crate::common::{Answer, program};
-use crate::held_port::HeldPort;
 use crate::operate::page;
 
 /// The sections of the page that these tests run.
@@ -36,7 +36,7 @@ struct Place {
 
 impl Place {
     fn new(folder: &Path, node_id: u64) -> Place {
-        let ports = [(); 3].map(|()| HeldPort::any());
+        let ports = [(); 3].map(|()| HeldPort::any().unwrap());
         let at = |port: usize| ports[port].address();
         let data = folder.join(format!("node-{node_id}"));
         let text = format!(

@@ -3,9 +3,10 @@
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+use holdfast_ports::HeldPort;
+
 use crate::common::node::{Node, eventually, refused};
 use crate::common::{Answer, program};
-use crate::held_port::HeldPort;
 use crate::operate::page;
 
 const REPLACE: &str = "Replace a dead node";
@@ -31,7 +32,7 @@ struct Place {
 
 impl Place {
     fn new(folder: &Path, id: u64) -> Place {
-        let ports = [(); 3].map(|()| HeldPort::any());
+        let ports = [(); 3].map(|()| HeldPort::any().unwrap());
         let [client, peer, http] = ports.each_ref().map(HeldPort::address);
         Place { id, client, peer, http, folder: folder.to_owned(), _ports: ports }
     }

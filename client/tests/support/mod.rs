@@ -17,7 +17,7 @@ use holdfast_client::v1::members_server::{Members, MembersServer};
 use holdfast_client::v1::plans_server::{Plans, PlansServer};
 use holdfast_client::v1::usage_server::UsageServer;
 use holdfast_client::{Client, ErrorReason, Failure, v1};
-use tokio::net::{TcpListener, TcpSocket};
+use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::{ReceiverStream, TcpListenerStream};
 use tokio_stream::{Stream, StreamExt};
@@ -253,13 +253,6 @@ impl ReceivedCommand {
     pub async fn end_stream(&self) {
         let _ = self.answers.send(Err(Status::unavailable("connection reset"))).await;
     }
-}
-
-/// An address on which no program listens. Its port stays bound until the process ends, so that no other test gets it.
-pub fn nobody() -> String {
-    let socket = TcpSocket::new_v4().unwrap();
-    socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
-    Box::leak(Box::new(socket)).local_addr().unwrap().to_string()
 }
 
 impl Member {

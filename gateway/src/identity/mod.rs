@@ -348,10 +348,8 @@ mod tests {
 
     #[tokio::test]
     async fn who_was_known_last_is_believed_while_the_ledger_is_away() {
-        // The port is bound, but no program listens on it.
-        let silent = tokio::net::TcpSocket::new_v4().unwrap();
-        silent.bind("127.0.0.1:0".parse().unwrap()).unwrap();
-        let nobody = silent.local_addr().unwrap().to_string();
+        let silent = holdfast_ports::HeldPort::refusing().unwrap();
+        let nobody = silent.address();
         let client = Client::builder([nobody]).connect_lazy().unwrap();
         let bounds = Ledger { deadline_ms: 20, ..Ledger::default() };
         let reach = Reach::new(&bounds, Arc::new(Metrics::new()));

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use holdfast_gateway::GatewayConfig;
+use holdfast_ports::HeldPort;
 use serde_json::json;
 
 use crate::client::{chat, read};
@@ -140,10 +141,8 @@ async fn case_113_who_stops_waiting_and_asks_again_pays_once() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_upstream_that_is_not_there_costs_nothing() {
     let world = World::new(&plan("", TOKENS)).await;
-    // The port is bound, but no program listens on it.
-    let silent = tokio::net::TcpSocket::new_v4().unwrap();
-    silent.bind("127.0.0.1:0".parse().unwrap()).unwrap();
-    let gone = silent.local_addr().unwrap();
+    let silent = HeldPort::refusing().unwrap();
+    let gone = silent.address();
     let door = world.door("a", |config| config.upstream.url = format!("http://{gone}")).await;
     assert_eq!(door.chat("acme", json!({"max_tokens": 500})).await.status, 502);
     assert_eq!(world.used("acme", "tokens").await, 0);

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use holdfast_gateway::llm::Form;
 use holdfast_gateway::{Dialect, GatewayConfig, Method, PathRule, Upstream};
+use holdfast_ports::HeldPort;
 use holdfast_stand_in::{Seen, StandIn};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -128,10 +129,8 @@ async fn the_model_and_the_api_choose_the_upstream() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_next_upstream_answers_and_the_caller_pays_once() {
     let world = World::new(&plan("", LIMITS)).await;
-    // The port is bound, but no program listens on it.
-    let silent = tokio::net::TcpSocket::new_v4().unwrap();
-    silent.bind("127.0.0.1:0".parse().unwrap()).unwrap();
-    let unreachable = format!("http://{}", silent.local_addr().unwrap());
+    let silent = HeldPort::refusing().unwrap();
+    let unreachable = format!("http://{}", silent.address());
     // Takes connections and never says anything, so the TLS handshake does not end.
     let mute = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let mut handshake =

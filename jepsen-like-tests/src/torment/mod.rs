@@ -15,7 +15,6 @@ mod load;
 mod members;
 mod nemesis;
 mod options;
-mod ports;
 mod run;
 mod schedule;
 mod seat;

@@ -5,9 +5,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Child;
 
-use tokio::net::TcpSocket;
+use holdfast_ports::HeldPort;
 
-use super::ports::hold_free_port;
 use crate::network::{Link, Network};
 
 /// An address at which a node listens.
@@ -31,7 +30,7 @@ pub(super) struct Seat {
     pub(super) starts: u64,
     links: Vec<Link>,
     /// They keep the node's ports from other programs.
-    _held: Vec<TcpSocket>,
+    _held: Vec<HeldPort>,
 }
 
 impl Seat {
@@ -40,9 +39,10 @@ impl Seat {
         let seat = |id: &u64| -> io::Result<Seat> {
             let mut held = Vec::new();
             let mut port = || -> io::Result<Port> {
-                let (address, socket) = hold_free_port()?;
-                held.extend(socket);
-                Ok(Port { listen: address.to_string(), told: address.to_string() })
+                let port = HeldPort::any()?;
+                let address = port.address();
+                held.push(port);
+                Ok(Port { listen: address.clone(), told: address })
             };
             let (client, peer, http) = (port()?, port()?, port()?.listen);
             let directory = directory.join(format!("node-{id}"));

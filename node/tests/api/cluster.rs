@@ -4,10 +4,9 @@ use std::time::{Duration, Instant};
 
 use holdfast_node::config::{Member, NodeConfig};
 use holdfast_node::serve::{Ports, Running, StartMode};
+use holdfast_ports::HeldPort;
 use holdfast_proto::v1;
 use tonic::transport::Channel;
-
-use crate::held_port::HeldPort;
 
 /// Longest wait before a test fails: enough for elections on a loaded machine.
 pub const TIMEOUT: Duration = Duration::from_secs(30);
@@ -44,7 +43,7 @@ impl Cluster {
     pub fn found(count: u64, adjust: impl Fn(&mut NodeConfig)) -> Cluster {
         let directory = tempfile::tempdir().unwrap();
         let mut configs: Vec<_> = (1..=count).map(|id| config(id, directory.path())).collect();
-        let held: Vec<_> = (0..3 * count).map(|_| HeldPort::any()).collect();
+        let held: Vec<_> = (0..3 * count).map(|_| HeldPort::any().unwrap()).collect();
         let listens =
             configs.iter_mut().flat_map(|config| [&mut config.client, &mut config.peer, &mut config.http]);
         listens.zip(&held).for_each(|(port, held)| port.listen = held.address());

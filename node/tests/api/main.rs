@@ -7,7 +7,6 @@ mod bad_operations;
 mod calls;
 mod client;
 mod cluster;
-mod held_port;
 mod lifecycle;
 mod limits;
 mod neighbours;

@@ -13,12 +13,12 @@ use holdfast_node::replica::{AppliedCommands, NoEffects};
 use holdfast_node::serve::raft_thread::{RaftThread, TokioNode, bind};
 use holdfast_node::storage::RealDisk;
 use holdfast_node::storage::log::LogConfig;
+use holdfast_ports::HeldPort;
 use holdfast_tls::Acceptor;
 use openraft_rt::Instant as _;
 use openraft_rt_tokio::TokioInstant;
 
 use crate::gate::{Gate, GatedTransport};
-use crate::held_port::HeldPort;
 
 /// Longest wait. It is long because the machine may be busy. No test measures times.
 pub const SOON: Duration = Duration::from_secs(60);
@@ -42,7 +42,7 @@ pub struct Cluster {
 
 impl Cluster {
     pub async fn found(settings: RaftSettings) -> Cluster {
-        let ports = [(); 3].map(|()| HeldPort::any());
+        let ports = [(); 3].map(|()| HeldPort::any().unwrap());
         let listeners: Vec<_> =
             ports.iter().map(|port| bind(port.address().parse().unwrap()).unwrap()).collect();
         let founder = |(node_id, listener): (u64, &std::net::TcpListener)| FoundingMember {

@@ -3,8 +3,6 @@
 
 mod gate;
 mod harness;
-#[path = "../api/held_port.rs"]
-mod held_port;
 mod restart;
 mod snapshot_receiver;
 mod snapshots;

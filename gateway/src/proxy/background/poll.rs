@@ -132,10 +132,8 @@ mod tests {
     /// Otherwise its reservation would stay open for ever.
     #[tokio::test]
     async fn case_111_the_gateway_gives_up_a_response_that_does_not_end() {
-        // The port is bound, but no program listens on it.
-        let silent = tokio::net::TcpSocket::new_v4().unwrap();
-        silent.bind("127.0.0.1:0".parse().unwrap()).unwrap();
-        let url = format!("http://{}", silent.local_addr().unwrap());
+        let silent = holdfast_ports::HeldPort::refusing().unwrap();
+        let url = format!("http://{}", silent.address());
         let upstream = Upstream::new(0, &config::Upstream { url, ..Default::default() }).unwrap();
         let poller = Poller {
             upstream: Arc::new(upstream),

@@ -2,13 +2,13 @@
 
 use holdfast_node::config::NodeConfig;
 use holdfast_node::serve::{Ports, Running, StartMode};
+use holdfast_ports::HeldPort;
 use holdfast_proto::v1::members_client::MembersClient;
 use holdfast_proto::{ErrorReason, v1};
 use tonic::{Response, Status};
 
 use crate::client::{PLAN, assert_invalid, failure, publish};
 use crate::cluster::{Cluster, apart, config, eventually};
-use crate::held_port::HeldPort;
 
 /// Starts a node that waits to be added. Returns it with its peer address.
 fn join(config: &NodeConfig) -> (Running, String) {
@@ -44,7 +44,7 @@ async fn a_wrong_wish_is_refused_and_changes_nothing() {
     for address in ["", "nowhere", "127.0.0.1:0", "0.0.0.0:7421"] {
         assert_invalid(members.add(add(4, address)).await, "peer_address");
     }
-    let silent = HeldPort::any();
+    let silent = HeldPort::refusing().unwrap();
     let nobody = silent.address();
     assert_invalid(members.add(add(4, &nobody)).await, "peer_address");
     let replace = v1::ReplaceMemberRequest { id: 1, new_id: 1, peer_address: own.clone() };
@@ -78,7 +78,7 @@ async fn every_member_can_move_to_a_new_address() {
     for i in 0..3 {
         cluster.stop(i);
         let config = &mut cluster.configs[i];
-        let held = [(); 3].map(|()| HeldPort::any());
+        let held = [(); 3].map(|()| HeldPort::any().unwrap());
         for (port, held) in [&mut config.client, &mut config.peer, &mut config.http].into_iter().zip(&held) {
             port.listen = held.address();
         }

@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use holdfast_ports::HeldPort;
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
@@ -21,7 +22,6 @@ use tonic::transport::Channel;
 
 use crate::client::*;
 use crate::cluster::{Cluster, eventually};
-use crate::held_port::HeldPort;
 use holdfast_proto::{ErrorReason, v1};
 
 const SECRET: [u8; 32] = *b"0123456789abcdef0123456789abcdef";
@@ -247,7 +247,7 @@ async fn what_is_not_taken_comes_again_and_holds_up_nobody_else() {
 async fn a_receiver_that_hangs_or_is_not_there_is_tried_again() {
     let (_cluster, channel) = founded(1).await;
     // Accepts connections, but never answers.
-    let port = HeldPort::any();
+    let port = HeldPort::any().unwrap();
     let mute = TcpListener::bind(port.address()).await.unwrap();
     let address = mute.local_addr().unwrap();
     set(&channel, webhook("acme", &format!("http://{address}/"))).await;
