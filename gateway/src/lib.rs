@@ -5,6 +5,23 @@
 //! how much of their quota is used, and get a cheaper model before they are refused. A refusal names the limit and when to come
 //! back. docs/guides/gateway.md says how to run a gateway.
 //!
+//! # Floors
+//!
+//! A module imports only from the floors below its own. So no door imports another. `tests/floors.rs` checks this.
+//!
+//! | floor | |
+//! | --- | --- |
+//! | `serve` | makes the parts, starts and stops them |
+//! | `http` | the HTTP port: connections, access, and the router that joins two doors |
+//! | `proxy`, `api`, `envoy` | the doors, each with its own state: forwarded requests, the gateway's own paths, Envoy's calls |
+//! | `identity`, `upstream` | who calls; the servers that requests go to |
+//! | `answer` | errors and quota headers |
+//! | `admission` | all dealings with the ledger: policy, operations, journal, emergency shards, reports, traffic |
+//! | `config`, `metrics` | what operators set, and what they see |
+//! | [`llm`] | the providers' APIs, without I/O |
+//! | `breaker`, `lazy_timeout`, `log_throttle` | small tools |
+//! | [`limits`] | fixed maxima and timeouts |
+//!
 //! # Architecture invariants
 //!
 //! - Every request that runs upstream is in the journal and started in the ledger. The only exception are routes that the plan
@@ -17,7 +34,6 @@
 mod admission;
 mod answer;
 mod api;
-mod app;
 mod breaker;
 mod config;
 mod envoy;

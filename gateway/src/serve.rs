@@ -13,6 +13,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use holdfast_ceiling::Seats;
+use holdfast_client::{Client, ClientBuilder};
 use holdfast_config::Configuration;
 use holdfast_tls::{Acceptor, Callers, Protocol, report_permissions};
 use hyper_util::server::graceful::GracefulShutdown;
@@ -24,15 +25,15 @@ use tokio_util::task::TaskTracker;
 
 use crate::admission::journal::JournalError;
 use crate::admission::operations::{NoReceipts, OperationReceipts};
-use crate::admission::policy;
-use crate::admission::traffic;
-use crate::api;
-use crate::app::App;
+use crate::admission::{Accounting, Admission, policy, traffic};
+use crate::api::{self, JsonApi};
 use crate::config::{AccessMode, ConfigProblem, GatewayConfig};
-use crate::envoy;
-use crate::http::listener::Listener;
+use crate::envoy::{self, EnvoyDoor};
+use crate::http::{Listener, Paths};
+use crate::identity::{Credentials, OwnCertificates};
 use crate::limits::END_DEADLINE;
-use crate::proxy;
+use crate::proxy::{self, Proxy};
+use crate::upstream::Upstreams;
 
 /// Why a gateway did not start, or why it ended.
 #[derive(Debug, thiserror::Error)]
@@ -129,94 +130,136 @@ impl Gateway {
 
     async fn run_until(self, shutdown: CancellationToken) -> Result<(), ServeError> {
         let Gateway { config, listener, envoy, receipts, ready } = self;
+        let config = Arc::new(config);
+        let wrong = |problem| ServeError::Config(vec![problem]);
+        let (client, certificates) = connect(&config).map_err(wrong)?;
+        let upstreams = Upstreams::open(&config).map_err(wrong)?;
         let (latest, policy) = watch::channel(None);
-        let app = Arc::new(App::open(config, policy.clone(), receipts)?);
-        report_permissions(&app.config.data_dir);
+        let accounting = Accounting::open(&config, client, policy, receipts)?;
+        let Accounting { client, reach, journal, metrics, tasks, .. } = &accounting;
+        let credentials = Arc::new(Credentials::new(
+            client,
+            Arc::clone(reach),
+            config.dev_identity,
+            certificates.cluster(),
+        ));
+        let admission = Arc::new(Admission::new(&accounting, Arc::clone(reach)));
+        let api = Arc::new(JsonApi::new(
+            config.clone(),
+            &accounting,
+            admission.clone(),
+            credentials.clone(),
+            certificates.clone(),
+        ));
+        let proxy =
+            Arc::new(Proxy::new(config.clone(), &accounting, admission, credentials.clone(), upstreams));
+        report_permissions(&config.data_dir);
         let acceptor = |protocol| {
-            let acceptor = Acceptor::new(app.certificates.as_ref(), Callers::Everybody, protocol);
-            acceptor.map_err(|error| ServeError::Config(vec![ConfigProblem::new("tls", error.to_string())]))
+            let acceptor = Acceptor::new(certificates.callers.as_ref(), Callers::Everybody, protocol);
+            acceptor.map_err(|error| wrong(ConfigProblem::new("tls", error.to_string())))
         };
         let (http, grpc) = (acceptor(Protocol::Http1)?, acceptor(Protocol::Http2)?);
+
         let (background, stop) = (TaskTracker::new(), CancellationToken::new());
         // The tasks are boxed, so that the runtime's code is compiled once for all of them.
         let begin = |task: BoxFuture<'static, ()>| drop(background.spawn(task));
         let following = policy::follow(
-            app.client.clone(),
-            app.config.rules_version,
-            Arc::clone(&app.credentials),
-            Arc::clone(&app.metrics),
+            client.clone(),
+            config.rules_version,
+            credentials.clone(),
+            Arc::clone(metrics),
             latest,
             stop.clone(),
         );
         begin(following.boxed());
-        begin(Arc::clone(&app.reach).watch(stop.clone()).boxed());
-        proxy::resume(&app);
-        begin(Arc::clone(&app.operations).reconcile(stop.clone()).boxed());
-        begin(Arc::clone(&app.shards).keep(stop.clone()).boxed());
-        begin(api::hand_over(Arc::clone(&app), stop.clone()).boxed());
-        begin(Arc::clone(&app.reports).run(stop.clone()).boxed());
+        begin(Arc::clone(reach).watch(stop.clone()).boxed());
+        proxy::resume(&proxy);
+        begin(Arc::clone(&accounting.operations).reconcile(stop.clone()).boxed());
+        begin(Arc::clone(&accounting.shards).keep(stop.clone()).boxed());
+        begin(api::hand_over(Arc::clone(&api), stop.clone()).boxed());
+        begin(Arc::clone(&accounting.reports).run(stop.clone()).boxed());
         let reporting = traffic::report(
-            Arc::clone(&app.traffic),
-            app.client.clone(),
-            app.config.name.clone(),
-            Duration::from_millis(app.config.traffic_round_ms),
+            Arc::clone(&accounting.traffic),
+            client.clone(),
+            config.name.clone(),
+            Duration::from_millis(config.traffic_round_ms),
             stop.clone(),
         );
         begin(reporting.boxed());
         background.close();
-        let listen = listener.local_addr().map_or_else(|_| app.config.listen.clone(), |at| at.to_string());
-        let addresses = app.config.used_upstreams().into_iter().map(|(_, upstream)| upstream.address(""));
-        let (ledger, upstream) = (app.config.endpoints.join(","), addresses.collect::<Vec<_>>().join(","));
-        let tls = app.certificates.is_some();
-        tracing::info!(%listen, ledger, upstream, tls, "the gateway is serving");
-        app.metrics.access_open.set((app.config.access.mode == AccessMode::Open).into());
-        if app.config.access.mode == AccessMode::Open {
-            tracing::warn!(
-                "access is open: /metrics, /openapi.json, the page /usage and Envoy's port need no credential; docs/operate/access.md says how \
-                 to close it (access.mode)"
-            );
-        }
-        tracing::info!(paths = app.config.summary().join("; "), "the gateway has these paths");
+        metrics.access_open.set((config.access.mode == AccessMode::Open).into());
+        log_start(&config, &listener, certificates.callers.is_some());
         ready();
+
         let closed = CancellationToken::new();
         if let Some(listener) = envoy {
-            app.tasks.spawn(envoy::serve(Arc::clone(&app), policy, listener, grpc, closed.clone()).boxed());
+            let door = Arc::new(EnvoyDoor::new(config.clone(), &accounting, credentials.clone()));
+            tasks.spawn(envoy::serve(door, listener, grpc, closed.clone()).boxed());
         }
         let shutdown = async {
             shutdown.cancelled().await;
             closed.cancel();
         };
-        let bounds = app.config.requests.clone();
-        let seats = Seats::new(app.metrics.ceilings.add("connections", bounds.connections_max.into()));
-        let port =
-            Listener { bounds, seats, acceptor: http, paths: Arc::new(api::Paths::new(Arc::clone(&app))) };
+        let bounds = config.requests.clone();
+        let seats = Seats::new(metrics.ceilings.add("connections", bounds.connections_max.into()));
+        let paths = Arc::new(Paths::new(&config, credentials, Arc::clone(&proxy), api));
+        let port = Listener { bounds, seats, acceptor: http, paths };
         let failed = tokio::select! {
             connections = port.serve(listener, shutdown) => {
-                drain(&app, connections).await;
+                drain(&config, tasks, &proxy, connections).await;
                 None
             }
-            error = app.journal.failed() => Some(error),
+            error = journal.failed() => Some(error),
         };
         closed.cancel();
-        app.background.stop().await;
+        proxy.stop_polling().await;
         stop.cancel();
         background.wait().await;
-        app.journal.close().await;
-        app.client.clone().close().await;
+        journal.close().await;
+        client.clone().close().await;
         failed.map_or(Ok(()), |error| Err(error.into()))
     }
 }
 
+/// Reads the token and the certificates, and makes the client of the ledger. Does not ask the ledger yet.
+fn connect(config: &GatewayConfig) -> Result<(Client, OwnCertificates), ConfigProblem> {
+    let client = Client::builder(config.endpoints.iter().map(String::as_str));
+    let client = client.gateway(&config.name, config.rules_version).clock_skew_ms(config.clock_skew_ms);
+    let token = config.ledger.token().map_err(|problem| ConfigProblem::new("ledger.token_env", problem))?;
+    let certificates = OwnCertificates::open(config)?;
+    let client = match &certificates.ledger {
+        None => client,
+        Some(certificates) => client.tls(certificates.clone()),
+    };
+    let client = token.into_iter().fold(client, ClientBuilder::token).connect_lazy();
+    Ok((client.map_err(|error| ConfigProblem::new("endpoints", error.to_string()))?, certificates))
+}
+
+/// `tls`: whether the ports have TLS.
+fn log_start(config: &GatewayConfig, listener: &TcpListener, tls: bool) {
+    let listen = listener.local_addr().map_or_else(|_| config.listen.clone(), |at| at.to_string());
+    let addresses = config.used_upstreams().into_iter().map(|(_, upstream)| upstream.address(""));
+    let (ledger, upstream) = (config.endpoints.join(","), addresses.collect::<Vec<_>>().join(","));
+    tracing::info!(%listen, ledger, upstream, tls, "the gateway is serving");
+    if config.access.mode == AccessMode::Open {
+        tracing::warn!(
+            "access is open: /metrics, /openapi.json, the page /usage and Envoy's port need no credential; docs/operate/access.md says how \
+             to close it (access.mode)"
+        );
+    }
+    tracing::info!(paths = config.summary().join("; "), "the gateway has these paths");
+}
+
 /// Waits for running requests, but only for a limited time. Open connections accept no new requests.
-async fn drain(app: &App, connections: GracefulShutdown) {
+async fn drain(config: &GatewayConfig, tasks: &TaskTracker, proxy: &Proxy, connections: GracefulShutdown) {
     tracing::info!("the gateway is stopping and waits for running requests");
-    app.tasks.close();
-    let mut over = std::pin::pin!(async { tokio::join!(connections.shutdown(), app.tasks.wait()) });
-    if timeout(Duration::from_millis(app.config.requests.drain_ms), &mut over).await.is_err() {
+    tasks.close();
+    let mut over = std::pin::pin!(async { tokio::join!(connections.shutdown(), tasks.wait()) });
+    if timeout(Duration::from_millis(config.requests.drain_ms), &mut over).await.is_err() {
         tracing::warn!(
             "some requests are still running after `requests.drain_ms`; the gateway cuts their streams and settles them"
         );
-        app.cut.cancel();
+        proxy.cut_streams();
         // The journal keeps what could not be settled.
         let _ = timeout(END_DEADLINE, over).await;
     }

@@ -14,7 +14,6 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 use super::{Admission, Admitted, Refusal};
 use crate::admission::operations::Announced;
 use crate::admission::reach::NotAsked;
-use crate::app::App;
 use crate::config::operation_id;
 use crate::limits::{JOURNAL_SHARE_OF_DEADLINE, REFUSED_CALLERS, TWO_STEPS_AFTER_REFUSAL};
 
@@ -52,11 +51,11 @@ impl Admission {
     }
 
     /// As [`Admission::admit`], in one step if that is possible.
-    pub(crate) async fn admit_at_once(&self, app: &App, request: &Request) -> Result<Admitted, Refusal> {
-        match self.ask_at_once(app, request, self.reach.deadline).await {
+    pub(crate) async fn admit_at_once(&self, request: &Request) -> Result<Admitted, Refusal> {
+        match self.ask_at_once(request, self.reach.deadline).await {
             Err(Refusal::Unavailable(why)) => {
                 // The journal should know that the operation has not run. Otherwise the caller would pay for it after a crash.
-                let _ = timeout(self.reach.deadline / JOURNAL_SHARE_OF_DEADLINE, app.journal.flush()).await;
+                let _ = timeout(self.reach.deadline / JOURNAL_SHARE_OF_DEADLINE, self.journal.flush()).await;
                 self.out_of_reach(request, why)
             }
             decided => decided,
@@ -66,12 +65,11 @@ impl Admission {
     /// As [`Admission::ask`], in one step if that is possible.
     pub(crate) async fn ask_at_once(
         &self,
-        app: &App,
         request: &Request,
         deadline: Duration,
     ) -> Result<Admitted, Refusal> {
         let began = Instant::now();
-        if let Some(decided) = self.try_at_once(app, request, began, deadline).await {
+        if let Some(decided) = self.try_at_once(request, began, deadline).await {
             return decided;
         }
         Box::pin(self.ask(request, None, deadline.saturating_sub(began.elapsed()))).await
@@ -80,22 +78,21 @@ impl Admission {
     /// `None`: nothing is held, and the request has to take the two steps.
     async fn try_at_once(
         &self,
-        app: &App,
         request: &Request,
         began: Instant,
         deadline: Duration,
     ) -> Option<Result<Admitted, Refusal>> {
         let journal_timeout = deadline / JOURNAL_SHARE_OF_DEADLINE;
-        let policy = self.policy().filter(|_| app.operations.can_announce(journal_timeout))?;
+        let policy = self.policy().filter(|_| self.operations.can_announce(journal_timeout))?;
         let _permit = match self.reach.enter(Some(&request.tenant)) {
             Ok(permit) => permit,
             Err(NotAsked::Busy(full)) => return Some(Err(Refusal::Full(full))),
             Err(NotAsked::Away) => return None,
         };
         let id = ReservationId::from_parts(self.client.ledger_ms(), rand::random());
-        let name = operation_id(&app.config.name, id).ok()?;
+        let name = operation_id(&self.name, id).ok()?;
         let mut operation =
-            timeout(journal_timeout, app.operations.announce(id, name.clone())).await.ok()?.ok()?;
+            timeout(journal_timeout, self.operations.announce(id, name.clone())).await.ok()?.ok()?;
         let client = self.client.with_deadline(deadline.saturating_sub(began.elapsed()));
         operation.may_be_held = true;
         let outcome = client.reserve_started_brief(id, request.clone(), name).await;

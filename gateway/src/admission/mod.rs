@@ -1,8 +1,14 @@
 //! Admits requests: asks the ledger, or follows the plan's `on_unavailable` while the ledger does not answer. Bounds how long and
 //! how many requests wait for the ledger.
+//!
+//! The modules here are all that the doors share about the ledger: the plan ([`policy`]), whether the ledger answers ([`reach`]),
+//! what runs ([`operations`]) and its record on disk ([`journal`]), emergency [`shards`], usage without a hold ([`reports`]) and
+//! the counts for operators ([`traffic`]).
 
+mod accounting;
 mod at_once;
 pub(crate) mod journal;
+pub(crate) mod names;
 pub(crate) mod operations;
 pub(crate) mod policy;
 pub(crate) mod reach;
@@ -20,11 +26,14 @@ use holdfast_proto::ledger::command;
 use holdfast_proto::ledger::plan::OnUnavailable;
 use holdfast_proto::v1::QuotaLine;
 
+use self::journal::Journal;
+use self::operations::Operations;
 use self::policy::{Latest, Policy};
 use self::reach::{NotAsked, Reach};
 use self::shards::{ShardRun, Shards};
 use self::traffic::Traffic;
 use crate::metrics::Metrics;
+pub(crate) use accounting::Accounting;
 pub(crate) use at_once::AtOnce;
 use at_once::RefusedCallers;
 
@@ -86,28 +95,35 @@ impl Admitted {
 
 /// Admits the requests of one port.
 pub(crate) struct Admission {
+    /// The name of this gateway.
+    name: String,
     client: Client,
     policy: Latest,
     reach: Arc<Reach>,
-    /// `None` if this port uses no emergency shards.
-    shards: Option<Arc<Shards>>,
+    journal: Arc<Journal>,
+    operations: Arc<Operations>,
+    shards: Arc<Shards>,
     metrics: Arc<Metrics>,
     traffic: Arc<Traffic>,
     refused: RefusedCallers,
 }
 
 impl Admission {
-    pub(crate) fn new(
-        client: &Client,
-        policy: Latest,
-        reach: Arc<Reach>,
-        shards: Option<Arc<Shards>>,
-        metrics: Arc<Metrics>,
-        traffic: Arc<Traffic>,
-    ) -> Self {
-        // No caller may end what this gateway admits.
-        let client = client.as_gateway().with_quotas().with_fast_failure();
-        Admission { client, policy, reach, shards, metrics, traffic, refused: RefusedCallers::new() }
+    /// `reach`: whether the ledger answers this port.
+    pub(crate) fn new(accounting: &Accounting, reach: Arc<Reach>) -> Self {
+        Admission {
+            name: accounting.name.clone(),
+            // No caller may end what this gateway admits.
+            client: accounting.client.as_gateway().with_quotas().with_fast_failure(),
+            policy: accounting.policy.clone(),
+            reach,
+            journal: Arc::clone(&accounting.journal),
+            operations: Arc::clone(&accounting.operations),
+            shards: Arc::clone(&accounting.shards),
+            metrics: Arc::clone(&accounting.metrics),
+            traffic: Arc::clone(&accounting.traffic),
+            refused: RefusedCallers::new(),
+        }
     }
 
     /// Whether the ledger answers this port, and how many of its calls wait.
@@ -201,12 +217,9 @@ impl Admission {
                 );
                 Ok(Admitted::uncounted(policy))
             }
-            Some(OnUnavailable::Shard) => match &self.shards {
-                Some(shards) => match shards.admit(request, &policy) {
-                    Ok(run) => Ok(Admitted { shard: Some(run), ..Admitted::uncounted(policy) }),
-                    Err(no_shard) => Err(Refusal::Unavailable(format!("{why}; {no_shard}"))),
-                },
-                None => Err(Refusal::Unavailable(why)),
+            Some(OnUnavailable::Shard) => match self.shards.admit(request, &policy) {
+                Ok(run) => Ok(Admitted { shard: Some(run), ..Admitted::uncounted(policy) }),
+                Err(no_shard) => Err(Refusal::Unavailable(format!("{why}; {no_shard}"))),
             },
             Some(OnUnavailable::Closed) | None => Err(Refusal::Unavailable(why)),
         }
@@ -215,9 +228,7 @@ impl Admission {
     fn note_refusal(&self, no: &Failure, request: &command::Request, policy: &Arc<Policy>) {
         if let Some(rejection) = &no.facts.rejection {
             self.traffic.refused(&request.tenant, rejection);
-            if let Some(shards) = &self.shards {
-                shards.refused(request, rejection, policy);
-            }
+            self.shards.refused(request, rejection, policy);
         }
         let user = request.user.as_ref().map_or("", |user| user.as_str());
         tracing::debug!(tenant = ?request.tenant, user, route = ?request.route, "refused: {no}");
@@ -239,9 +250,7 @@ impl Admission {
         }
         Err(match asked {
             Asked::Held(held) => {
-                if let Some(shards) = &self.shards {
-                    shards.admitted(request, policy);
-                }
+                self.shards.admitted(request, policy);
                 return Ok(held);
             }
             Asked::Refused(failure) if failure.reason == ErrorReason::Conflict => Refusal::KeyConflict,

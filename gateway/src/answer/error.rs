@@ -348,6 +348,13 @@ fn is_freeze(no: &Rejection) -> bool {
     no.reason == Reason::Frozen
 }
 
+/// Lets the handlers of the gateway's own paths use `?`.
+impl IntoResponse for ErrorAnswer {
+    fn into_response(self) -> Response {
+        self.respond(Style::Problem)
+    }
+}
+
 impl From<BodyError> for ErrorAnswer {
     fn from(error: BodyError) -> Self {
         ErrorAnswer::invalid(&error.to_string())

@@ -11,6 +11,7 @@ use holdfast_proto::ledger::{self, Amounts};
 use holdfast_proto::v1::{QuotaLine, Unit};
 
 use super::{Style, headers};
+use crate::admission::Admitted;
 use crate::admission::policy::{Counted, Policy};
 use crate::unix_ms;
 
@@ -150,6 +151,11 @@ impl Standing {
 }
 
 impl Standing {
+    /// What is left of the caller's quotas after the admission.
+    pub(crate) fn after(admitted: &Admitted, request: &Request) -> Standing {
+        Standing::of_admission(admitted.quota(), admitted.tier(), request, &admitted.policy)
+    }
+
     /// Chooses the headers of the clients that read this format of errors.
     pub(crate) fn in_style(mut self, style: Style) -> Self {
         self.style = style;

@@ -9,8 +9,8 @@ use axum::response::{IntoResponse, Response};
 use holdfast_proto::ledger::plan::OnUnavailable;
 use holdfast_tls::Certificates;
 
+use super::JsonApi;
 use crate::admission::policy::Policy;
-use crate::app::App;
 use crate::limits::CLOCK_OFF_MAX;
 use crate::metrics::ByCertificate;
 
@@ -20,14 +20,14 @@ pub(super) async fn live() -> &'static str {
 }
 
 /// Says whether requests should be sent to this gateway: whether it can serve any route.
-pub(super) async fn ready(State(app): State<Arc<App>>) -> Response {
-    let why = match app.admission.policy() {
-        _ if app.tasks.is_closed() => "the gateway is stopping",
+pub(super) async fn ready(State(api): State<Arc<JsonApi>>) -> Response {
+    let why = match api.admission.policy() {
+        _ if api.tasks.is_closed() => "the gateway is stopping",
         None => "the gateway has not read the plan yet",
-        Some(_) if app.reach.is_reachable() => return format!("ok\n{}", clock_note(&app)).into_response(),
-        Some(policy) if has_open_route(&policy) || app.shards.can_admit() => {
+        Some(_) if api.reach.is_reachable() => return format!("ok\n{}", clock_note(&api)).into_response(),
+        Some(policy) if has_open_route(&policy) || api.shards.can_admit() => {
             let away = "the ledger is out of reach; only open routes and emergency shards admit requests";
-            return format!("ok\n{away}\n{}", clock_note(&app)).into_response();
+            return format!("ok\n{away}\n{}", clock_note(&api)).into_response();
         }
         Some(_) => "the ledger is out of reach",
     };
@@ -39,8 +39,8 @@ fn has_open_route(policy: &Policy) -> bool {
 }
 
 /// A line about a wrong clock. Empty if the clock is right, or if the ledger has not told its time yet.
-fn clock_note(app: &App) -> String {
-    let ahead_ms = app.client.clock_ahead_ms().unwrap_or(0);
+fn clock_note(api: &JsonApi) -> String {
+    let ahead_ms = api.client.clock_ahead_ms().unwrap_or(0);
     if u128::from(ahead_ms.unsigned_abs()) <= CLOCK_OFF_MAX.as_millis() {
         return String::new();
     }
@@ -52,19 +52,21 @@ fn clock_note(app: &App) -> String {
 }
 
 /// The page for Prometheus.
-pub(super) async fn metrics(State(app): State<Arc<App>>) -> Response {
-    app.metrics.clock_ahead_seconds.set(app.client.clock_ahead_ms().unwrap_or(0) as f64 / 1_000.0);
-    for (shown_to, certificates) in [("callers", &app.certificates), ("ledger", &app.ledger_certificates)] {
+pub(super) async fn metrics(State(api): State<Arc<JsonApi>>) -> Response {
+    api.metrics.clock_ahead_seconds.set(api.client.clock_ahead_ms().unwrap_or(0) as f64 / 1_000.0);
+    for (shown_to, certificates) in
+        [("callers", &api.certificates.callers), ("ledger", &api.certificates.ledger)]
+    {
         for (certificate, left_s) in certificates.iter().flat_map(Certificates::left_s) {
-            app.metrics.certificates.get_or_create(&ByCertificate { shown_to, certificate }).set(left_s);
+            api.metrics.certificates.get_or_create(&ByCertificate { shown_to, certificate }).set(left_s);
         }
     }
-    let lists = [&app.certificates, &app.ledger_certificates];
+    let lists = [&api.certificates.callers, &api.certificates.ledger];
     let revoked = lists.into_iter().flatten().map(Certificates::revoked).max().unwrap_or_default();
-    app.metrics.certificates_revoked.set(i64::try_from(revoked).unwrap_or(i64::MAX));
+    api.metrics.certificates_revoked.set(i64::try_from(revoked).unwrap_or(i64::MAX));
     let is_outdated = lists.into_iter().flatten().any(Certificates::misses_revocations);
-    app.metrics.revocation_list_outdated.set(is_outdated.into());
-    match app.metrics.page() {
+    api.metrics.revocation_list_outdated.set(is_outdated.into());
+    match api.metrics.page() {
         Ok(page) => ([(CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], page).into_response(),
         Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, format!("{error}\n")).into_response(),
     }

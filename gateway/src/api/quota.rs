@@ -13,8 +13,8 @@ use holdfast_proto::words::Word;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
+use super::JsonApi;
 use crate::answer::ErrorAnswer;
-use crate::app::App;
 use crate::identity::Caller;
 
 /// The query parameters.
@@ -30,7 +30,7 @@ pub(super) struct Options {
 
 /// A tenant sees only its own quota. A user sees their own quota and their tenant's. An operator sees all quotas.
 pub(super) async fn get(
-    State(app): State<Arc<App>>,
+    State(api): State<Arc<JsonApi>>,
     tenant: Result<Path<String>, PathRejection>,
     options: Result<Query<Options>, QueryRejection>,
     Extension(caller): Extension<Arc<Caller>>,
@@ -43,8 +43,8 @@ pub(super) async fn get(
     if !may_see(&caller, &tenant, user.as_ref()) {
         return Err(ErrorAnswer::not_found());
     }
-    let _permit = app.quota_reads.take(caller.tenant(), 1).map_err(ErrorAnswer::gateway_busy)?;
-    Ok(Json(document(&app, &tenant, user.as_ref(), &options.after).await?.into()))
+    let _permit = api.quota_reads.take(caller.tenant(), 1).map_err(ErrorAnswer::gateway_busy)?;
+    Ok(Json(document(&api, &tenant, user.as_ref(), &options.after).await?.into()))
 }
 
 /// If this is false, the answer is the same as for a tenant that does not exist.
@@ -59,14 +59,14 @@ fn may_see(caller: &Caller, tenant: &TenantId, user: Option<&UserId>) -> bool {
 
 /// A page of the limits, and before them the figures of the tenant's main limit.
 pub(super) async fn document(
-    app: &App,
+    api: &JsonApi,
     tenant: &TenantId,
     user: Option<&UserId>,
     after: &str,
 ) -> Result<Map<String, Value>, ErrorAnswer> {
     let user = user.map(UserId::as_str);
     let quota =
-        app.client.with_fast_failure().quota_page(tenant.as_str(), user, after).await.map_err(of_call)?;
+        api.client.with_fast_failure().quota_page(tenant.as_str(), user, after).await.map_err(of_call)?;
     let mut document = quota_document(tenant.as_str(), user, &quota);
     if !quota.next.is_empty() {
         document.insert("next".into(), quota.next.as_str().into());

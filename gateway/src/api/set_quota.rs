@@ -16,10 +16,9 @@ use holdfast_proto::ledger::{Adjust, Adjustment};
 use holdfast_proto::operators::checked_reason;
 use serde_json::Value;
 
+use super::JsonApi;
 use super::quota::{document, of_call, outcome_unknown};
 use crate::answer::ErrorAnswer;
-use crate::app::App;
-use crate::http::access::client_of_operator;
 use crate::identity::Caller;
 use crate::llm::Body;
 
@@ -71,17 +70,17 @@ impl Set {
 /// A refusal changes nothing. If something fails after the first change, the answer is that for an unknown outcome. The gateway
 /// does not set the limit back: a raised limit may have repaid debt, which would not come back.
 pub(super) async fn post(
-    State(app): State<Arc<App>>,
+    State(api): State<Arc<JsonApi>>,
     Extension(caller): Extension<Arc<Caller>>,
     headers: HeaderMap,
     body: Result<Bytes, BytesRejection>,
 ) -> Result<Json<Value>, ErrorAnswer> {
     // The table of routes lets only operators through.
     let Caller::Operator(actor) = caller.as_ref() else { return Err(ErrorAnswer::not_found()) };
-    let client = client_of_operator(&app, &headers)?;
+    let client = client_of_operator(&api, &headers)?;
     let set = Set::read(&body.map_err(|error| ErrorAnswer::invalid(&error.body_text()))?)?;
     let tenant = set.tenant;
-    let quota = app.client.quota(tenant.as_str(), None).await.map_err(of_call)?;
+    let quota = api.client.quota(tenant.as_str(), None).await.map_err(of_call)?;
     let line = line_for(&quota.lines, set.limit_id.as_deref())?;
     if set.used.is_some() && line.epoch_start_ms.is_none() {
         let detail = format!("{} is not a total: you can set `limit`, but not `used`", line.limit_id);
@@ -108,7 +107,7 @@ pub(super) async fn post(
         })?;
     }
     let has_changed = new_limit.is_some() || set.used.is_some();
-    let quota = document(&app, &tenant, None, "").await.map_err(|problem| match has_changed {
+    let quota = document(&api, &tenant, None, "").await.map_err(|problem| match has_changed {
         true => outcome_unknown("everything is set, but the new figures cannot be read".to_owned()),
         false => problem,
     })?;
@@ -197,6 +196,20 @@ async fn set_used(
     let what = Adjustment::SetUsed(used);
     let adjust = Adjust { id, lineage: Arc::new(lineage), epoch_start_ms: None, what, actor, reason };
     client.adjust(&adjust).await.map(drop)
+}
+
+/// The client for changes that an operator asks for. It has the operator's credential, so that the ledger checks the operator's role and
+/// records the operator's name.
+fn client_of_operator(api: &JsonApi, headers: &HeaderMap) -> Result<Client, ErrorAnswer> {
+    match api.credentials.secret(headers) {
+        None if api.config.dev_identity => Ok(api.client.clone()),
+        None => Err(ErrorAnswer::unauthenticated(
+            "the ledger checks operators itself and cannot see your certificate; send an operator's credential",
+        )),
+        Some(secret) => {
+            api.client.with_token(secret).map_err(|error| ErrorAnswer::unauthenticated(&error.to_string()))
+        }
+    }
 }
 
 #[cfg(test)]

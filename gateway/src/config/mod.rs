@@ -15,7 +15,7 @@ use std::path::PathBuf;
 use holdfast_client::limits::SHARD_ROUND_MS;
 use holdfast_config::{Configuration, Findings, Table, Value};
 use holdfast_proto::ledger::ReservationId;
-use holdfast_proto::ledger::ids::{IdError, OperationId};
+use holdfast_proto::ledger::ids::{IdError, OperationId, RegionName};
 use holdfast_proto::ledger::rules::RULES_VERSION_MAX;
 use serde::{Deserialize, Serialize};
 
@@ -122,6 +122,13 @@ impl Default for GatewayConfig {
             paths: paths::built_in_paths(),
             envoy: Envoy::default(),
         }
+    }
+}
+
+impl GatewayConfig {
+    /// The region that serves the requests. In a checked configuration only an empty region fails to parse: no region.
+    pub(crate) fn region_name(&self) -> Option<RegionName> {
+        self.region.parse().ok()
     }
 }
 

@@ -15,8 +15,7 @@ use super::descriptors::DescribedRequest;
 use super::statuses::statuses;
 use crate::admission::policy::Policy;
 use crate::admission::{Admitted, Refusal};
-use crate::answer::{ErrorAnswer, Style};
-use crate::proxy::standing;
+use crate::answer::{ErrorAnswer, Standing, Style};
 use crate::unix_ms;
 
 /// The answer to an admitted request.
@@ -29,7 +28,7 @@ pub(super) fn admitted(asked: &DescribedRequest, admitted: &Admitted) -> RateLim
         // Only the ledger knows what is left of the quota.
         Some(id) => drop(headers.insert("x-holdfast-shard", id)),
         None => {
-            let mut standing = standing(admitted, &asked.request);
+            let mut standing = Standing::after(admitted, &asked.request);
             standing.renewed(&lines);
             standing.write(&mut headers);
         }

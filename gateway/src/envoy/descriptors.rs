@@ -1,20 +1,19 @@
 //! Reads Envoy's descriptors: who asks, for what, and for how much.
 
-use std::borrow::Borrow;
 use std::fmt::Display;
 use std::hash::{BuildHasher, RandomState};
 use std::str::FromStr;
 
 use holdfast_client::{Amounts, ErrorReason, Failure, Unit};
 use holdfast_proto::ledger::command::Request;
-use holdfast_proto::ledger::ids::{RegionName, is_id};
+use holdfast_proto::ledger::ids::RegionName;
 use holdfast_proto::ledger::plan::Level;
 use quick_cache::sync::Cache;
 use sha2::{Digest, Sha256};
 
 use super::api::extensions::common::ratelimit::v3::RateLimitDescriptor;
 use super::api::service::ratelimit::v3::RateLimitRequest;
-use super::half;
+use crate::admission::names::use_ids;
 use crate::config::{Envoy, EnvoyCount};
 use crate::limits::ENVOY_QUESTIONS_MAX;
 
@@ -134,29 +133,6 @@ impl DescribedRequest {
     }
 }
 
-/// See [`DescribedRequest::use_ids`].
-pub(crate) fn use_ids(request: &mut Request) -> bool {
-    let Request { tenant, user, route, model, region, .. } = request;
-    let changed = [
-        use_id(tenant),
-        user.as_mut().is_some_and(use_id),
-        use_id(route),
-        model.as_mut().is_some_and(use_id),
-        region.as_mut().is_some_and(use_id),
-    ];
-    changed.contains(&true)
-}
-
-/// Replaces a name that does not have the syntax of an id. The same name always gets the same id.
-fn use_id<T: Borrow<str> + FromStr>(name: &mut T) -> bool {
-    let text = <T as Borrow<str>>::borrow(name);
-    if is_id(text) {
-        return false;
-    }
-    let id = format!("name-{:032x}", half(Sha256::new().chain_update(text))).parse::<T>();
-    id.map(|id| *name = id).is_ok()
-}
-
 /// The first value of a key.
 fn entry<'a>(descriptors: &'a [RateLimitDescriptor], key: &str) -> Option<&'a [u8]> {
     let mut entries = descriptors.iter().flat_map(|descriptor| &descriptor.entries);
@@ -232,6 +208,7 @@ fn shown(names: &Envoy, descriptor: &RateLimitDescriptor) -> (Level, Unit) {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use holdfast_proto::ledger::ids::is_id;
     use prost::Message;
 
     use super::super::api::extensions::common::ratelimit::v3::rate_limit_descriptor::Entry;

@@ -4,18 +4,19 @@
 //! So this port promises less than the HTTP port. A request counts as what Envoy says, is settled at once, and holds no slot
 //! while it runs. docs/guides/envoy.md says how to configure Envoy, and what the descriptors mean.
 
+mod access;
 mod answer;
 mod deadline;
 mod descriptors;
 mod outage;
 mod reports;
 mod service;
+mod state;
 mod statuses;
 
 use std::sync::Arc;
 
 use holdfast_tls::{Acceptor, Incoming, grpc};
-use sha2::{Digest, Sha256};
 use tokio::net::TcpListener;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
@@ -24,13 +25,8 @@ use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 
 use self::api::service::ratelimit::v3::rate_limit_service_server::{RateLimitServiceServer, SERVICE_NAME};
-pub(crate) use self::descriptors::use_ids;
-use crate::admission::Admission;
-use crate::admission::policy::Latest;
-use crate::app::App;
-use crate::config::Ledger;
+pub(crate) use self::state::EnvoyDoor;
 use crate::limits::{ENVOY_CLOSING, ENVOY_MESSAGE_BYTES_MAX, ENVOY_STREAMS_MAX, HANDSHAKES_MAX};
-use outage::Outage;
 use service::Decisions;
 
 /// The generated code for the parts of Envoy's packages that are in `proto/`.
@@ -42,24 +38,14 @@ mod api {
 
 /// Answers until `closed` is cancelled, then finishes the open requests.
 pub(crate) async fn serve(
-    app: Arc<App>,
-    policy: Latest,
+    door: Arc<EnvoyDoor>,
     listener: TcpListener,
     acceptor: Acceptor,
     closed: CancellationToken,
 ) {
-    // An answer that is too late for Envoy does not mean that the ledger is unreachable, so this port's breaker never opens.
-    // `Outage` detects real outages.
-    let deadline_ms = app.config.envoy.deadline_ms;
-    let bounds = Ledger { deadline_ms, breaker_failures: u32::MAX, ..app.config.ledger.clone() };
-    let reach = app.reach.of_port(&bounds, "envoy_waiting");
-    let (metrics, traffic) = (Arc::clone(&app.metrics), Arc::clone(&app.traffic));
-    let (shards, mut plan) = (Some(Arc::clone(&app.shards)), policy.clone());
-    let admission = Admission::new(&app.client, policy, reach, shards, metrics, traffic);
-    let outage = Arc::new(Outage::new(&app.client, Arc::clone(&app.reach)));
     let (reporter, health) = tonic_health::server::health_reporter();
     set_health(&reporter, ServingStatus::NotServing).await;
-    let decisions = RateLimitServiceServer::new(Decisions::new(app, admission, Arc::clone(&outage)));
+    let decisions = RateLimitServiceServer::new(Decisions::new(Arc::clone(&door)));
     let server = Server::builder()
         .max_concurrent_streams(ENVOY_STREAMS_MAX)
         .add_service(health)
@@ -68,11 +54,11 @@ pub(crate) async fn serve(
     let served = grpc::serve(server, incoming, closed.clone().cancelled_owned());
     let watch = async {
         // All requests are refused until the plan is known.
-        let is_known = plan.wait_for(Option::is_some).await.is_ok();
+        let is_known = door.policy.clone().wait_for(Option::is_some).await.is_ok();
         if is_known {
             set_health(&reporter, ServingStatus::Serving).await;
         }
-        outage.watch().await
+        door.outage.watch().await
     };
     let grace_period = async {
         closed.cancelled().await;
@@ -92,12 +78,4 @@ async fn set_health(reporter: &HealthReporter, status: ServingStatus) {
     for service in ["", SERVICE_NAME] {
         reporter.set_service_status(service, status).await;
     }
-}
-
-/// 128 bits of a hash, which are enough to be unique.
-pub(crate) fn half(hash: Sha256) -> u128 {
-    let hash: [u8; 32] = hash.finalize().into();
-    let mut half = [0; 16];
-    half.copy_from_slice(&hash[..16]);
-    u128::from_be_bytes(half)
 }

@@ -5,36 +5,35 @@ use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::IdempotencyKey;
 use sha2::{Digest, Sha256};
 
+use super::EnvoyDoor;
 use super::api::service::ratelimit::v3::rate_limit_response::Code;
 use super::descriptors::{DescribedRequest, Invalid};
-use super::half;
-use super::outage::Outage;
 use super::service::Undecided;
+use crate::admission::names::half;
 use crate::admission::reports::{Booked, Origin, Usage};
-use crate::app::App;
 
 /// Books a report. Returns `OverLimit` if a limit had nothing left before it.
 ///
 /// # Errors
 /// The report is invalid, or it will be booked later.
-pub(super) async fn book(app: &App, outage: &Outage, asked: &DescribedRequest) -> Result<Code, Undecided> {
-    let usage = usage(app, asked);
+pub(super) async fn book(door: &EnvoyDoor, asked: &DescribedRequest) -> Result<Code, Undecided> {
+    let usage = usage(door, asked);
     let request = usage.report.request.clone();
-    let booked = match app.reports.book_or_wait(usage).await {
+    let booked = match door.reports.book_or_wait(usage).await {
         Ok(booked) => booked,
         Err(error) => {
             let is_unanswered = matches!(error, CallError::Unavailable(_) | CallError::Unknown(_));
             if is_unanswered && error.reason() != Some(ErrorReason::Overloaded) {
-                outage.suspect();
-                set_aside(app, asked);
+                door.outage.suspect();
+                set_aside(door, asked);
             }
             let wrong = error.failure().and_then(Invalid::of_ledger);
             return Err(wrong.map_or_else(|| Undecided::Unavailable(error.to_string()), Undecided::Invalid));
         }
     };
-    if let Some(policy) = app.admission.policy().filter(|_| booked.is_new()) {
+    if let Some(policy) = door.admission.policy().filter(|_| booked.is_new()) {
         // The size of emergency shards is based on the actual usage.
-        app.shards.admitted(&request, &policy);
+        door.shards.admitted(&request, &policy);
     }
     let Booked::Receipt(decided) = booked else { return Ok(Code::OverLimit) };
     let Done::Receipt(receipt) = decided.done else { return Ok(Code::OverLimit) };
@@ -48,22 +47,26 @@ pub(super) async fn book(app: &App, outage: &Outage, asked: &DescribedRequest) -
 }
 
 /// Books a report in the background. `is_cut_off`: the ledger is out of reach.
-pub(super) async fn book_later(app: &App, asked: &DescribedRequest, is_cut_off: bool) {
+pub(super) async fn book_later(door: &EnvoyDoor, asked: &DescribedRequest, is_cut_off: bool) {
     if is_cut_off {
-        set_aside(app, asked);
+        set_aside(door, asked);
     }
-    app.reports.book_later(usage(app, asked)).await;
+    door.reports.book_later(usage(door, asked)).await;
 }
 
 /// A shard must not admit what is used already. It does not book the report, which reaches all limits later.
-fn set_aside(app: &App, asked: &DescribedRequest) {
-    if let Some(policy) = app.admission.policy() {
-        app.shards.set_aside(&policy.shard_subject(&asked.request), asked.request.user.as_ref(), &asked.used);
+fn set_aside(door: &EnvoyDoor, asked: &DescribedRequest) {
+    if let Some(policy) = door.admission.policy() {
+        door.shards.set_aside(
+            &policy.shard_subject(&asked.request),
+            asked.request.user.as_ref(),
+            &asked.used,
+        );
     }
 }
 
-fn usage(app: &App, asked: &DescribedRequest) -> Usage {
-    app.reports.usage(Request { amounts: asked.used, ..asked.request.clone() }, key(asked), Origin::Envoy)
+fn usage(door: &EnvoyDoor, asked: &DescribedRequest) -> Usage {
+    door.reports.usage(Request { amounts: asked.used, ..asked.request.clone() }, key(asked), Origin::Envoy)
 }
 
 /// The same for each repetition of a report, also in earlier releases. `None` if Envoy sends no request id.

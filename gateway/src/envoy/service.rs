@@ -16,21 +16,20 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 use tonic::{Request, Response, Status};
 
+use super::EnvoyDoor;
+use super::access;
 use super::answer::{admitted, invalid, refused, unavailable, undecided, without_numbers};
 use super::api::service::ratelimit::v3::rate_limit_response::Code;
 use super::api::service::ratelimit::v3::rate_limit_service_server::RateLimitService;
 use super::api::service::ratelimit::v3::{RateLimitRequest, RateLimitResponse};
 use super::deadline::answer_timeout;
 use super::descriptors::{DescribedRequest, Invalid, Questions};
-use super::outage::Outage;
 use super::reports;
 use crate::admission::policy::Policy;
 use crate::admission::shards::{NotStarted, ShardRun};
-use crate::admission::{Admission, Admitted, AtOnce, Refusal};
+use crate::admission::{Admitted, AtOnce, Refusal};
 use crate::answer::ErrorAnswer;
-use crate::app::App;
 use crate::config::operation_id;
-use crate::http::access::check_envoy;
 use crate::limits::ENVOY_BOOKING_MAX;
 use crate::log_throttle::LogThrottle;
 use crate::metrics::{Outcome, Reason};
@@ -39,9 +38,7 @@ const BOOKED_LATER: &str = "usage that Envoy reported will be booked later";
 
 /// Envoy's rate limit service.
 pub(super) struct Decisions {
-    app: Arc<App>,
-    admission: Admission,
-    outage: Arc<Outage>,
+    door: Arc<EnvoyDoor>,
     /// Permits for admitted requests. A request holds its permit until it is settled.
     booking: Ceiling,
     questions: Questions,
@@ -57,16 +54,9 @@ pub(super) enum Undecided {
 }
 
 impl Decisions {
-    pub(super) fn new(app: Arc<App>, admission: Admission, outage: Arc<Outage>) -> Self {
-        let booking = app.metrics.ceilings.add("envoy_bookings", ENVOY_BOOKING_MAX as u64);
-        Decisions {
-            app,
-            admission,
-            outage,
-            booking,
-            questions: Questions::new(),
-            log_throttle: LogThrottle::default(),
-        }
+    pub(super) fn new(door: Arc<EnvoyDoor>) -> Self {
+        let booking = door.metrics.ceilings.add("envoy_bookings", ENVOY_BOOKING_MAX as u64);
+        Decisions { door, booking, questions: Questions::new(), log_throttle: LogThrottle::default() }
     }
 
     async fn decide(
@@ -74,14 +64,14 @@ impl Decisions {
         request: &RateLimitRequest,
         until: Instant,
     ) -> Result<RateLimitResponse, Undecided> {
-        let region = self.app.region.clone();
-        let mut asked = DescribedRequest::read(&self.app.config.envoy, region, &self.questions, request)
+        let region = self.door.region.clone();
+        let mut asked = DescribedRequest::read(&self.door.config.envoy, region, &self.questions, request)
             .map_err(Undecided::Invalid)?;
         let permit = match self.booking.take(Some(&asked.request.tenant), 1) {
             Ok(permit) => permit,
             Err(full) => {
                 if !asked.reported.is_empty() {
-                    reports::book_later(&self.app, &asked, self.outage.lasts().is_some()).await;
+                    reports::book_later(&self.door, &asked, self.door.outage.lasts().is_some()).await;
                 }
                 return self.at_ceiling(&asked, full);
             }
@@ -90,33 +80,33 @@ impl Decisions {
             return self.report(asked, until, permit).await;
         }
         let _slots =
-            self.admission.policy().and_then(|policy| self.app.shards.running(&asked.request, &policy));
-        if self.outage.lasts().is_some() {
+            self.door.admission.policy().and_then(|policy| self.door.shards.running(&asked.request, &policy));
+        if self.door.outage.lasts().is_some() {
             return self.without_ledger(&asked, until, permit).await;
         }
         match self.ask(&mut asked, until).await {
             Ok(admission) => {
                 let answer = admitted(&asked, &admission);
-                self.app.traffic.counted(&asked.request, asked.used);
+                self.door.traffic.counted(&asked.request, asked.used);
                 if let Some(reservation) = admission.reservation {
                     self.book(reservation, (!asked.is_question()).then_some(asked.used), permit)?;
                 } else if let Some(at_once) = admission.at_once {
                     let (AtOnce { answer, operation }, used) = (*at_once, asked.used);
-                    self.app.tasks.spawn(async move {
+                    self.door.tasks.spawn(async move {
                         operation.book(answer.state, used).await;
                         drop(permit);
                     });
                 }
                 Ok(answer)
             }
-            Err(Refusal::Limit(failure)) => Ok(refused(&asked, failure, self.admission.policy())),
+            Err(Refusal::Limit(failure)) => Ok(refused(&asked, failure, self.door.admission.policy())),
             Err(Refusal::Invalid(failure)) => match Invalid::of_ledger(&failure) {
                 Some(wrong) => Err(Undecided::Invalid(wrong)),
                 None => self.without_decision(&asked, failure.to_string()),
             },
             Err(Refusal::Unavailable(why)) => {
-                self.outage.suspect();
-                match self.outage.lasts() {
+                self.door.outage.suspect();
+                match self.door.outage.lasts() {
                     Some(_) if Instant::now() < until => self.without_ledger(&asked, until, permit).await,
                     _ => self.without_decision(&asked, why),
                 }
@@ -144,9 +134,9 @@ impl Decisions {
 
     async fn ask_once(&self, asked: &DescribedRequest, until: Instant) -> Result<Admitted, Refusal> {
         let left = until.saturating_duration_since(Instant::now());
-        match !asked.is_question() && self.admission.expects_to_admit(&asked.request) {
-            true => self.admission.ask_at_once(&self.app, &asked.request, left).await,
-            false => self.admission.ask(&asked.request, None, left).await,
+        match !asked.is_question() && self.door.admission.expects_to_admit(&asked.request) {
+            true => self.door.admission.ask_at_once(&asked.request, left).await,
+            false => self.door.admission.ask(&asked.request, None, left).await,
         }
     }
 
@@ -158,8 +148,8 @@ impl Decisions {
         permit: Permit,
     ) -> Result<RateLimitResponse, Undecided> {
         let why = "the ledger is out of reach".to_owned();
-        let Some(policy) = self.admission.policy() else { return Err(Undecided::Unavailable(why)) };
-        let mut admission = match self.admission.without_ledger(&asked.request, policy, why) {
+        let Some(policy) = self.door.admission.policy() else { return Err(Undecided::Unavailable(why)) };
+        let mut admission = match self.door.admission.without_ledger(&asked.request, policy, why) {
             Ok(admission) => admission,
             Err(Refusal::Unavailable(why)) => return self.without_decision(asked, why),
             Err(other) => return self.without_decision(asked, format!("{other:?}")),
@@ -169,13 +159,13 @@ impl Decisions {
         if let Some(run) = admission.shard.take().filter(|_| !asked.is_question()) {
             self.spend(run, asked.used, until, permit).await?;
         }
-        self.app.traffic.counted(&asked.request, asked.used);
+        self.door.traffic.counted(&asked.request, asked.used);
         Ok(answer)
     }
 
     /// The answer if a ceiling of this gateway has refused. In an outage, the plan decides.
     fn at_ceiling(&self, asked: &DescribedRequest, full: Full) -> Result<RateLimitResponse, Undecided> {
-        match full.is_share && self.outage.lasts().is_none() {
+        match full.is_share && self.door.outage.lasts().is_none() {
             true => self.past_share(asked, &full.into()),
             false => self.without_decision(asked, full.to_string()),
         }
@@ -188,7 +178,7 @@ impl Decisions {
         asked: &DescribedRequest,
         failure: &Failure,
     ) -> Result<RateLimitResponse, Undecided> {
-        match self.admission.policy().and_then(|policy| policy.lane(&asked.request)) {
+        match self.door.admission.policy().and_then(|policy| policy.lane(&asked.request)) {
             Some(Lane::Shadow) => self.without_decision(asked, failure.to_string()),
             _ => Ok(undecided(asked.shown.len(), &ErrorAnswer::limiter_busy(failure))),
         }
@@ -201,18 +191,18 @@ impl Decisions {
         asked: &DescribedRequest,
         why: String,
     ) -> Result<RateLimitResponse, Undecided> {
-        let policy = self.admission.policy().filter(|policy| passes(policy, &asked.request));
+        let policy = self.door.admission.policy().filter(|policy| passes(policy, &asked.request));
         let Some(policy) = policy else { return Err(Undecided::Unavailable(why)) };
         let answer = match policy.lane(&asked.request) {
             Some(Lane::Shadow) => without_numbers(Code::Ok, asked.shown.len()),
-            _ => match self.admission.without_ledger(&asked.request, policy, why.clone()) {
+            _ => match self.door.admission.without_ledger(&asked.request, policy, why.clone()) {
                 Ok(admission) => admitted(asked, &admission),
                 Err(_) => return Err(Undecided::Unavailable(why)),
             },
         };
         // A report counts when it is booked.
         if asked.reported.is_empty() {
-            self.app.traffic.counted(&asked.request, asked.used);
+            self.door.traffic.counted(&asked.request, asked.used);
         }
         Ok(answer)
     }
@@ -225,10 +215,10 @@ impl Decisions {
         permit: Permit,
     ) -> Result<(), Undecided> {
         // On an error, dropping the reservation releases it.
-        let operation = operation_id(&self.app.config.name, reservation.id())
+        let operation = operation_id(&self.door.config.name, reservation.id())
             .map_err(|error| Undecided::Unavailable(format!("the operation id {error}")))?;
-        let operations = Arc::clone(&self.app.operations);
-        self.app.tasks.spawn(async move {
+        let operations = Arc::clone(&self.door.operations);
+        self.door.tasks.spawn(async move {
             match used {
                 Some(used) => operations.book(reservation, operation, used).await,
                 // If this fails, dropping the reservation releases it later.
@@ -251,7 +241,7 @@ impl Decisions {
         permit: Permit,
     ) -> Result<(), Undecided> {
         let (tell, mut started) = oneshot::channel();
-        self.app.tasks.spawn(async move {
+        self.door.tasks.spawn(async move {
             match run.start(None).await {
                 Ok(()) => {
                     let is_admitted = tell.send(Ok(())).is_ok();
@@ -288,18 +278,18 @@ impl Decisions {
         until: Instant,
         permit: Permit,
     ) -> Result<RateLimitResponse, Undecided> {
-        let policy = self.admission.policy();
+        let policy = self.door.admission.policy();
         let passes = policy.is_some_and(|policy| passes(&policy, &asked.request));
         let descriptors = asked.shown.len();
-        let (app, outage) = (Arc::clone(&self.app), Arc::clone(&self.outage));
+        let door = Arc::clone(&self.door);
         // The calls of one tenant must not fill the connection to the ledger.
-        let turn = self.admission.reach().enter(Some(&asked.request.tenant));
-        let decided = self.app.tasks.spawn(async move {
-            let is_cut_off = outage.lasts().is_some();
+        let turn = self.door.admission.reach().enter(Some(&asked.request.tenant));
+        let decided = self.door.tasks.spawn(async move {
+            let is_cut_off = door.outage.lasts().is_some();
             let decided = match turn.is_ok() && !is_cut_off {
-                true => reports::book(&app, &outage, &asked).await,
+                true => reports::book(&door, &asked).await,
                 false => {
-                    reports::book_later(&app, &asked, is_cut_off).await;
+                    reports::book_later(&door, &asked, is_cut_off).await;
                     Err(Undecided::Unavailable(BOOKED_LATER.to_owned()))
                 }
             };
@@ -318,8 +308,8 @@ impl Decisions {
     /// The answer to an invalid request. It is refused unless the configuration lets it through.
     fn answer_invalid(&self, request: &RateLimitRequest, wrong: &Invalid) -> RateLimitResponse {
         let (reason, detail) = (wrong.reason, wrong.detail.as_str());
-        self.app.metrics.envoy_invalid.get_or_create(&Reason { reason }).inc();
-        let is_allowed = self.app.config.envoy.allow_invalid;
+        self.door.metrics.envoy_invalid.get_or_create(&Reason { reason }).inc();
+        let is_allowed = self.door.config.envoy.allow_invalid;
         if let Some(requests) = self.log_throttle.due(reason) {
             let done = if is_allowed { "let through UNCOUNTED" } else { "refused" };
             tracing::warn!(requests, reason, detail, "invalid requests of Envoy were {done}");
@@ -337,7 +327,7 @@ impl Decisions {
         request: &RateLimitRequest,
         why: String,
     ) -> Result<RateLimitResponse, Status> {
-        let is_error = self.app.config.envoy.error_if_unavailable;
+        let is_error = self.door.config.envoy.error_if_unavailable;
         if let Some(requests) = self.log_throttle.due("unavailable") {
             let done = match is_error {
                 true => {
@@ -368,10 +358,10 @@ impl RateLimitService for Decisions {
         &self,
         request: Request<RateLimitRequest>,
     ) -> Result<Response<RateLimitResponse>, Status> {
-        let until = Instant::now() + answer_timeout(self.app.config.envoy.deadline_ms, request.metadata());
+        let until = Instant::now() + answer_timeout(self.door.config.envoy.deadline_ms, request.metadata());
         let peer = request.extensions().get::<Caller>().and_then(|caller| caller.peer.as_ref());
-        if let Err(refused) = check_envoy(&self.app, request.metadata(), peer).await {
-            self.app.metrics.decisions.get_or_create(&Outcome { outcome: "denied" }).inc();
+        if let Err(refused) = access::check(&self.door, request.metadata(), peer).await {
+            self.door.metrics.decisions.get_or_create(&Outcome { outcome: "denied" }).inc();
             return Err(refused);
         }
         let request = request.get_ref();
@@ -381,7 +371,7 @@ impl RateLimitService for Decisions {
             Err(Undecided::Invalid(wrong)) => ("invalid", Ok(self.answer_invalid(request, &wrong))),
             Err(Undecided::Unavailable(why)) => ("unavailable", self.answer_unavailable(request, why)),
         };
-        self.app.metrics.decisions.get_or_create(&Outcome { outcome }).inc();
+        self.door.metrics.decisions.get_or_create(&Outcome { outcome }).inc();
         answer.map(Response::new)
     }
 }

@@ -1,4 +1,4 @@
-//! Who may use the gateway's own paths and Envoy's port. `holdfast_proto::access` has the table of routes and roles.
+//! Who may use the gateway's own paths. `holdfast_proto::access` has the table of routes and roles.
 //!
 //! [`check`] guards all of the gateway's own paths except the probes. Forwarded paths identify their callers themselves, since
 //! each API has its own error format.
@@ -12,43 +12,41 @@ use axum::middleware::Next;
 use axum::response::Response;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use holdfast_client::Client;
-use holdfast_proto::access::{May, Role, of_gateway_route, of_rpc};
-use holdfast_tls::Peer;
-use tonic::Status;
-use tonic::metadata::MetadataMap;
+use holdfast_proto::access::{May, Role, of_gateway_route};
 
 use crate::answer::{ErrorAnswer, Style};
 use crate::api::of_identity;
-use crate::app::App;
 use crate::config::AccessMode;
-use crate::http::listener;
-use crate::identity::{Caller, EXPIRED};
+use crate::identity::{Caller, Credentials, seat};
 
 /// Paths that need no credential while access is open. People and Prometheus read them, and they have no figures of tenants.
 const PAGES: [&str; 3] = ["/metrics", "/openapi.json", "/usage"];
 
-/// The path of Envoy's call.
-const ENVOY: &str = "/envoy.service.ratelimit.v3.RateLimitService/ShouldRateLimit";
+/// What [`check`] needs.
+#[derive(Clone)]
+pub(super) struct Guard {
+    pub(super) mode: AccessMode,
+    pub(super) credentials: Arc<Credentials>,
+}
 
 /// Refuses callers whose role is not allowed for the path. Handlers find the caller in the extensions of the request.
-pub(crate) async fn check(State(app): State<Arc<App>>, request: Request, next: Next) -> Response {
+pub(super) async fn check(State(guard): State<Guard>, request: Request, next: Next) -> Response {
     let (mut head, body) = request.into_parts();
     let path = head.uri.path().to_owned();
     let is_page = PAGES.contains(&path.as_str());
     // A path without an entry in the table requires the role `Caller`.
     let may = of_gateway_route(&path).unwrap_or(May::Only(&[Role::Caller]));
-    if may == May::Everybody || is_page && app.config.access.mode == AccessMode::Open {
+    if may == May::Everybody || is_page && guard.mode == AccessMode::Open {
         return next.run(Request::from_parts(head, body)).await;
     }
     let password = if is_page && head.method == Method::GET { password(&head.headers) } else { None };
     let caller = match password {
-        Some(password) => app.credentials.by_secret(&password).await,
-        None => app.credentials.caller(&head.headers, head.extensions.get()).await,
+        Some(password) => guard.credentials.by_secret(&password).await,
+        None => guard.credentials.caller(&head.headers, head.extensions.get()).await,
     };
     match caller {
         Ok(caller) if may.admits(caller.role()) => {
-            if let Err(problem) = listener::seat(&mut head.extensions, &caller) {
+            if let Err(problem) = seat(&mut head.extensions, &caller) {
                 return problem.respond(Style::Problem);
             }
             head.extensions.insert(caller);
@@ -85,51 +83,6 @@ fn denied(caller: &Caller, may: May) -> ErrorAnswer {
     ErrorAnswer::new(StatusCode::FORBIDDEN, "operators_only", detail)
 }
 
-/// The client for changes that an operator asks for. It has the operator's credential, so that the ledger checks the operator's role and
-/// records the operator's name.
-pub(crate) fn client_of_operator(app: &App, headers: &HeaderMap) -> Result<Client, ErrorAnswer> {
-    match app.credentials.secret(headers) {
-        None if app.config.dev_identity => Ok(app.client.clone()),
-        None => Err(ErrorAnswer::unauthenticated(
-            "the ledger checks operators itself and cannot see your certificate; send an operator's credential",
-        )),
-        Some(secret) => {
-            app.client.with_token(secret).map_err(|error| ErrorAnswer::unauthenticated(&error.to_string()))
-        }
-    }
-}
-
-/// Refuses an Envoy call that lacks the required role, unless access is open.
-pub(crate) async fn check_envoy(
-    app: &App,
-    metadata: &MetadataMap,
-    peer: Option<&Peer>,
-) -> Result<(), Status> {
-    if app.config.access.mode == AccessMode::Open {
-        return Ok(());
-    }
-    let may = of_rpc(ENVOY).map_or(May::Only(&[Role::Gateway]), |(_, _, may)| may);
-    let headers = metadata.clone().into_headers();
-    match app.credentials.caller(&headers, peer).await {
-        Ok(caller) if may.admits(caller.role()) => Ok(()),
-        Ok(caller) => {
-            let role = caller.role();
-            Err(Status::permission_denied(format!(
-                "this takes the role {may}; the credential has the role {role}"
-            )))
-        }
-        Err(problem) if problem.code() == "limiter_unavailable" => {
-            Err(Status::unavailable("the ledger did not answer, so the credential could not be checked"))
-        }
-        Err(problem) if problem.detail() == EXPIRED => Err(Status::unauthenticated(EXPIRED)),
-        Err(_) => {
-            let why = "send a gateway's credential as `authorization: Bearer …` (initial_metadata of the grpc_service), or show \
-                       a gateway's certificate";
-            Err(Status::unauthenticated(why))
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
@@ -144,7 +97,7 @@ mod tests {
         assert!(paths.len() > 10);
         let without: Vec<_> = paths.keys().filter(|path| of_gateway_route(path).is_none()).collect();
         assert!(without.is_empty(), "proto/src/access.rs lacks {without:?}");
-        assert!(PAGES.iter().all(|page| of_gateway_route(page).is_some()) && of_rpc(ENVOY).is_some());
+        assert!(PAGES.iter().all(|page| of_gateway_route(page).is_some()));
     }
 
     #[test]

@@ -9,15 +9,13 @@ use axum::http::{Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::Response;
 
-use crate::app::App;
-
 /// Answers preflights of the configured origins, and lets their pages read all answers. Operators' paths are not for web pages.
-pub(crate) async fn share(State(app): State<Arc<App>>, request: Request, next: Next) -> Response {
+pub(super) async fn share(State(origins): State<Arc<[String]>>, request: Request, next: Next) -> Response {
     let origin = request.headers().get(header::ORIGIN).cloned();
     let is_shared = |origin: &HeaderValue| {
         let is_origin =
             |allowed: &String| allowed == "*" || allowed.as_bytes().eq_ignore_ascii_case(origin.as_bytes());
-        app.config.cors_origins.iter().any(is_origin)
+        origins.iter().any(is_origin)
     };
     let path = request.uri().path();
     let is_for_operators = path.starts_with("/admin/") || matches!(path, "/usage" | "/api/usage");

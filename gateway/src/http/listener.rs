@@ -1,13 +1,12 @@
-//! The HTTP port: serves a bounded number of connections, until they end or the gateway stops.
+//! Serves a bounded number of connections, until they end or the gateway stops.
 
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use axum::body::Body;
+use axum::http::HeaderValue;
 use axum::http::header::CONNECTION;
-use axum::http::{Extensions, HeaderValue};
 use holdfast_ceiling::{Seat, Seats};
 use holdfast_tls::{Acceptor, Connection, Incoming};
 use hyper::Request;
@@ -17,11 +16,10 @@ use hyper_util::server::graceful::GracefulShutdown;
 use tokio::net::TcpListener;
 use tokio::time::timeout;
 
-use crate::answer::ErrorAnswer;
-use crate::api::Paths;
+use super::Paths;
+use super::connection::{AnswerBody, Phases, Stream};
 use crate::config::Requests;
-use crate::http::connection::{AnswerBody, Phases, Stream};
-use crate::identity::Caller;
+use crate::identity::Seated;
 use crate::limits::{HANDSHAKES_MAX, SEAT_PAUSE};
 
 /// The HTTP port.
@@ -30,27 +28,6 @@ pub(crate) struct Listener {
     pub(crate) acceptor: Acceptor,
     pub(crate) paths: Arc<Paths>,
     pub(crate) seats: Seats,
-}
-
-/// The connection of a request. Handlers find it in the extensions.
-struct Seated {
-    seat: Seat,
-    /// Whether the connection ends after its answer.
-    is_refused: AtomicBool,
-}
-
-/// Counts the connection of a request for its caller, until a request of another caller comes on it. A load balancer sends
-/// requests of all tenants on the same connections.
-///
-/// # Errors
-/// The tenant has its share of the connections. This one ends after the answer.
-pub(crate) fn seat(request: &mut Extensions, caller: &Caller) -> Result<(), ErrorAnswer> {
-    // The request may outlive its connection, and must not keep the seat.
-    let Some(seated) = request.remove::<Arc<Seated>>() else { return Ok(()) };
-    seated.seat.name(caller.tenant()).map_err(|full| {
-        seated.is_refused.store(true, Ordering::Relaxed);
-        ErrorAnswer::gateway_busy(full)
-    })
 }
 
 impl Listener {
@@ -85,7 +62,7 @@ impl Listener {
 
     fn spawn(&self, stream: Connection, connections: &GracefulShutdown, seat: Seat) {
         let lost = seat.lost();
-        let seated = Arc::new(Seated { seat, is_refused: AtomicBool::new(false) });
+        let seated = Arc::new(Seated::new(seat));
         let peer = stream.peer().cloned();
         let (phases, paths) = (Phases::new(), Arc::clone(&self.paths));
         let arrival = Duration::from_millis(self.bounds.arrival_ms);
@@ -100,7 +77,7 @@ impl Listener {
             let answer = paths.answer(request.map(Body::new));
             async move {
                 let mut answer = answer.await;
-                if seated.is_refused.load(Ordering::Relaxed) {
+                if seated.is_refused() {
                     answer.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
                 }
                 Ok::<_, Infallible>(answer.map(|body| AnswerBody { body, _answering: answering }))

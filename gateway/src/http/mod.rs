@@ -1,6 +1,10 @@
-//! The HTTP port.
+//! The HTTP port: its connections, the check of access, and the router that joins the doors [`crate::proxy`] and [`crate::api`].
 
-pub(crate) mod access;
+mod access;
 mod connection;
-pub(crate) mod cors;
-pub(crate) mod listener;
+mod cors;
+mod listener;
+mod router;
+
+pub(crate) use listener::Listener;
+pub(crate) use router::Paths;

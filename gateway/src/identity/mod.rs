@@ -1,5 +1,8 @@
 //! Identifies callers by their credential or their client certificate, never by anything in the body.
 
+mod certificates;
+mod seat;
+
 use std::str::FromStr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,9 +18,13 @@ use holdfast_tls::Peer;
 use quick_cache::sync::Cache;
 use sha2::{Digest, Sha256};
 
+use crate::admission::policy::CredentialCache;
 use crate::admission::reach::{NotAsked, Reach};
 use crate::answer::ErrorAnswer;
 use crate::limits::{CREDENTIAL_TTL, CREDENTIALS_CACHED_MAX, UNKNOWN_CREDENTIAL_TTL};
+
+pub(crate) use certificates::OwnCertificates;
+pub(crate) use seat::{Seated, seat};
 
 /// An identified caller.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -172,16 +179,6 @@ impl Credentials {
         secret(headers).filter(|secret| !self.dev_identity || secret.starts_with("hf_"))
     }
 
-    /// Asks the ledger again for every credential. While it does not answer, the last answer stays valid.
-    pub(crate) fn doubt_all(&self) {
-        self.doubted.fetch_add(1, Ordering::Relaxed);
-    }
-
-    /// Forgets all answers.
-    pub(crate) fn forget_all(&self) {
-        self.known.clear();
-    }
-
     /// The holder of a secret.
     pub(crate) async fn by_secret(&self, secret: &str) -> Result<Arc<Caller>, ErrorAnswer> {
         let hash: [u8; 32] = Sha256::digest(secret).into();
@@ -260,6 +257,16 @@ fn caller_of(found: &CredentialEntry) -> Result<Caller, ErrorAnswer> {
         HolderRole::Unspecified => {
             Err(ErrorAnswer::unauthenticated("the credential has a role that this gateway does not know"))
         }
+    }
+}
+
+impl CredentialCache for Credentials {
+    fn doubt_all(&self) {
+        self.doubted.fetch_add(1, Ordering::Relaxed);
+    }
+
+    fn forget_all(&self) {
+        self.known.clear();
     }
 }
 

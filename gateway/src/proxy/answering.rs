@@ -18,13 +18,13 @@ use hyper::body::Body as _;
 use serde::de::IgnoredAny;
 use tokio::sync::mpsc;
 
+use super::Proxy;
 use super::coalesce::Coalesced;
 use super::exchange::{Caller, Counted};
 use super::replay::Replays;
 use super::request::Key;
 use super::stored::TenantIds;
 use crate::answer::{ErrorAnswer, Standing};
-use crate::app::App;
 use crate::config::Upstream;
 use crate::lazy_timeout::lazy_timeout;
 use crate::limits::DONE_TIMEOUT;
@@ -219,10 +219,10 @@ impl Answering {
         hides_usage: bool,
         is_background: bool,
         upstream: &Upstream,
-        app: &App,
+        proxy: &Proxy,
     ) -> Passed {
         let pause = Duration::from_millis(upstream.pause_ms);
-        let unread = Duration::from_millis(app.config.requests.unread_ms);
+        let unread = Duration::from_millis(proxy.config.requests.unread_ms);
         let (mut events, mut seen) = (Events::default(), Seen::default());
         let mut rest = BytesMut::new();
         let mut first_token = None;
@@ -232,7 +232,7 @@ impl Answering {
                 biased;
                 frame = lazy_timeout(pause, body.next()) => frame,
                 () = parts.closed(), if !is_background || seen.response.is_some() => break false,
-                () = app.cut.cancelled() => break false,
+                () = proxy.cut.cancelled() => break false,
             };
             let bytes = match frame {
                 Ok(Some(Ok(bytes))) => bytes,

@@ -68,7 +68,7 @@ impl Job {
             let Attempt { outcome, ending, mut last } = self.attempt(&upstream, caller).await;
             slot.finish(ending.actual.get(Unit::Tokens).unwrap_or(self.parsed.estimate.total()).max(1));
             if let Some(name) = upstream.label() {
-                self.app.metrics.count_attempt(name, outcome.label());
+                self.proxy.metrics.count_attempt(name, outcome.label());
             }
             if outcome == Outcome::Answered {
                 return (ending, last);
@@ -128,11 +128,11 @@ impl Job {
         if self.candidates.is_empty() || (may_run && !self.may_run_twice) {
             return None;
         }
-        let app = Arc::clone(&self.app);
+        let proxy = Arc::clone(&self.proxy);
         tokio::select! {
             biased;
             () = last.hung_up() => None,
-            () = app.cut.cancelled() => None,
+            () = proxy.cut.cancelled() => None,
             slot = self.candidates.next() => slot.ok(),
         }
     }

@@ -16,6 +16,7 @@ use holdfast_proto::ledger::plan::{Price, Route};
 use tokio::sync::oneshot;
 
 use super::KeyInUse;
+use super::Proxy;
 use super::answering::Answering;
 use super::job::Job;
 use super::outgoing::Outgoing;
@@ -27,7 +28,6 @@ use crate::admission::journal::JournalError;
 use crate::admission::operations::{NotBegun, Running};
 use crate::admission::shards::{NotStarted, ShardRun};
 use crate::answer::{ErrorAnswer, Standing, Style};
-use crate::app::App;
 use crate::config::Dialect;
 use crate::limits::RENEW_PAUSE_MIN;
 use crate::llm::{bound_completion, degrade};
@@ -39,7 +39,7 @@ pub(super) type Caller = oneshot::Sender<Result<Response, ErrorAnswer>>;
 
 /// An admitted request.
 pub(super) struct Exchange {
-    pub(super) app: Arc<App>,
+    pub(super) proxy: Arc<Proxy>,
     pub(super) head: Parts,
     pub(super) parsed: ParsedRequest,
     pub(super) request: command::Request,
@@ -78,7 +78,7 @@ impl Exchange {
         mut self: Box<Self>,
         caller: &mut Caller,
     ) -> Result<Option<(Box<Job>, Counted, UpstreamSlot)>, ErrorAnswer> {
-        let standing = standing(&self.admitted, &self.request);
+        let standing = Standing::after(&self.admitted, &self.request);
         let mut standing = standing.in_style(Style::of(self.parsed.form));
         let policy = Arc::clone(&self.admitted.policy);
         // `None` if a newer plan has the route and this gateway does not know that plan yet.
@@ -94,12 +94,12 @@ impl Exchange {
         };
         let Some(slot) = slot else { return Ok(None) };
         let running = self.begin(route).await?;
-        let Exchange { app, head, parsed, request, dialect, price, key, fingerprint, ids, memory, .. } =
+        let Exchange { proxy, head, parsed, request, dialect, price, key, fingerprint, ids, memory, .. } =
             *self;
         let of_model = || policy.price(parsed.model.as_ref().map_or("", |model| model.as_str()));
         let job = Box::new(Job {
             tally: UsageTally::new(request.tenant.clone(), &parsed, price, of_model),
-            app,
+            proxy,
             head,
             parsed,
             tenant: request.tenant,
@@ -135,7 +135,7 @@ impl Exchange {
         let (Some(rewrite), Some(body)) = (rewrite, &mut self.parsed.body) else { return Ok(()) };
         let Some(model) = degrade(self.parsed.form, body, rewrite)? else { return Ok(()) };
         let home = self.ids.as_ref().map(|ids| ids.home).unwrap_or_default();
-        let Ok(upstreams) = self.app.upstreams.for_model(self.dialect, &model, home) else {
+        let Ok(upstreams) = self.proxy.upstreams.for_model(self.dialect, &model, home) else {
             tracing::warn!(
                 model,
                 "the plan degrades a request to a model that no upstream takes for it; the request keeps its own"
@@ -169,12 +169,12 @@ impl Exchange {
         route: Option<&Route>,
         caller: &mut Caller,
     ) -> Option<Result<UpstreamSlot, ErrorAnswer>> {
-        let Exchange { app, admitted, .. } = self;
+        let Exchange { proxy, admitted, .. } = self;
         tokio::select! {
             biased;
             slot = candidates.next() => Some(slot),
             () = keep(&mut admitted.reservation, route) => Some(Err(busy("the hold ended before its turn came"))),
-            () = app.cut.cancelled() => Some(Err(stopping())),
+            () = proxy.cut.cancelled() => Some(Err(stopping())),
             () = caller.closed() => None,
         }
     }
@@ -187,7 +187,7 @@ impl Exchange {
             at_once.operation.begin(at_once.answer.state, usage_deadline_ms).await
         } else if let Some(reservation) = self.admitted.reservation.take() {
             let operation = self.operation(&reservation)?;
-            self.app.operations.begin(reservation, operation, usage_deadline_ms).await
+            self.proxy.operations.begin(reservation, operation, usage_deadline_ms).await
         } else if let Some(run) = self.admitted.shard.take() {
             return Box::pin(self.begin_on_shard(run)).await;
         } else {
@@ -197,7 +197,7 @@ impl Exchange {
             Ok(running) => Ok(Counted::ByLedger(running)),
             Err(NotBegun::OutOfReach(error)) => {
                 let policy = Arc::clone(&self.admitted.policy);
-                let other = self.app.admission.without_ledger(&self.request, policy, error.to_string());
+                let other = self.proxy.admission.without_ledger(&self.request, policy, error.to_string());
                 match other {
                     Ok(Admitted { shard: Some(run), .. }) => Box::pin(self.begin_on_shard(run)).await,
                     Ok(_) => Ok(Counted::Not),
@@ -225,7 +225,7 @@ impl Exchange {
     /// gateway can tell whether another request with this key has the same content.
     fn operation(&self, reservation: &Reservation) -> Result<OperationId, ErrorAnswer> {
         let content = self.key.map(|key| format!("/{}", request::hex(&key.content))).unwrap_or_default();
-        let operation = format!("{}/{}{content}", self.app.config.name, reservation.id());
+        let operation = format!("{}/{}{content}", self.proxy.config.name, reservation.id());
         operation.parse().map_err(|error| ErrorAnswer::invalid(&format!("operation {error}")))
     }
 }
@@ -251,11 +251,6 @@ async fn keep(reservation: &mut Option<Reservation>, route: Option<&Route>) {
             return;
         }
     }
-}
-
-/// What is left of the caller's quotas after the admission.
-pub(crate) fn standing(admitted: &Admitted, request: &command::Request) -> Standing {
-    Standing::of_admission(admitted.quota(), admitted.tier(), request, &admitted.policy)
 }
 
 /// The answer if the journal cannot be written. A request that is not in the journal must not run.

@@ -18,6 +18,7 @@ use holdfast_https::PooledBody;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
+use super::Proxy;
 use super::answering::{Answering, Last, Part, collect};
 use super::attempts::{Attempt, Outcome};
 use super::background::{self, RunsAt};
@@ -27,7 +28,6 @@ use super::request::ParsedRequest;
 use super::tally::UsageTally;
 use super::upstream_errors;
 use crate::answer::ErrorAnswer;
-use crate::app::App;
 use crate::config::Dialect;
 use crate::limits::ANSWER_PARTS_WAITING;
 use crate::llm::{Form, ResponseState, is_error};
@@ -38,7 +38,7 @@ use crate::upstream::{NoAnswer, Upstream};
 
 /// A request that runs upstream.
 pub(super) struct Job {
-    pub(super) app: Arc<App>,
+    pub(super) proxy: Arc<Proxy>,
     pub(super) head: Parts,
     pub(super) parsed: ParsedRequest,
     pub(super) tenant: TenantId,
@@ -66,28 +66,28 @@ pub(super) struct Job {
 impl Job {
     /// Runs the request to its end, also if the caller hangs up.
     pub(super) async fn run(&mut self, counted: Counted, slot: UpstreamSlot, caller: Caller) {
-        let app = Arc::clone(&self.app);
+        let proxy = Arc::clone(&self.proxy);
         let began = Instant::now();
-        app.metrics.running.inc();
+        proxy.metrics.running.inc();
         let (mut ending, last) = match &counted {
             Counted::Not | Counted::ByShard(_) => self.forward(slot, caller).await,
             Counted::ByLedger(running) => tokio::select! {
                 ended = self.forward(slot, caller) => ended,
-                never = app.operations.renew(running.id(), running.usage_deadline_ms()) => match never {},
+                never = proxy.operations.renew(running.id(), running.usage_deadline_ms()) => match never {},
             },
         };
-        app.metrics.running.dec();
-        app.metrics.count(last.outcome());
+        proxy.metrics.running.dec();
+        proxy.metrics.count(last.outcome());
         if let Some(runs_at) = self.background.take() {
-            app.replays.has_answer(self.fingerprint);
+            proxy.replays.has_answer(self.fingerprint);
             // Write the response to the journal before the caller learns its id.
-            Box::pin(background::follow(&app, counted, self.tally.clone(), runs_at)).await;
-            return last.deliver(&self.answering, &app.replays, &self.tenant).await;
+            Box::pin(background::follow(&proxy, counted, self.tally.clone(), runs_at)).await;
+            return last.deliver(&self.answering, &proxy.replays, &self.tenant).await;
         }
         if !last.is_unanswered() {
-            app.replays.has_answer(self.fingerprint);
+            proxy.replays.has_answer(self.fingerprint);
         } else if ending.estimated
-            && app.replays.left_unanswered(
+            && proxy.replays.left_unanswered(
                 &self.tenant,
                 self.fingerprint,
                 began,
@@ -97,18 +97,18 @@ impl Job {
             // This request was already charged with the amounts that an earlier attempt held.
             ending = OperationEnd::guessed(self.tally.zero_tokens());
         }
-        self.tally.end(&app, &ending, last.error());
+        self.tally.end(&proxy, &ending, last.error());
         // Settles before the last part goes to the caller, so that a quota call right after the answer includes this request.
         let quota = match counted {
-            Counted::ByLedger(running) => app.operations.end(running, ending).await,
+            Counted::ByLedger(running) => proxy.operations.end(running, ending).await,
             Counted::ByShard(run) => {
-                Box::pin(app.reports.end_on_shard(*run, ending)).await;
+                Box::pin(proxy.reports.end_on_shard(*run, ending)).await;
                 None
             }
             Counted::Not => None,
         };
         self.answering.renew(&quota.unwrap_or_default());
-        last.deliver(&self.answering, &app.replays, &self.tenant).await;
+        last.deliver(&self.answering, &proxy.replays, &self.tenant).await;
     }
 
     /// The model that answers, or an empty text.
@@ -125,12 +125,12 @@ impl Job {
         corrected: Option<Takes>,
         mut caller: Caller,
     ) -> Attempt {
-        let app = Arc::clone(&self.app);
+        let proxy = Arc::clone(&self.proxy);
         // Nothing was sent yet, so nothing is charged. Later, the upstream may work on the request.
         if caller.is_closed() {
             return Outcome::GivenUp.with((OperationEnd::unused(), Last::Nobody));
         }
-        if app.cut.is_cancelled() {
+        if proxy.cut.is_cancelled() {
             return Outcome::GivenUp.with(unused(caller, stopping()));
         }
         let began = Instant::now();
@@ -144,7 +144,7 @@ impl Job {
             () = caller.closed(), if !self.parsed.is_background => {
                 return Outcome::GivenUp.with((OperationEnd::guessed(Amounts::NONE), Last::Nobody));
             }
-            () = app.cut.cancelled() => return Outcome::GivenUp.with(may_run(caller, stopping())),
+            () = proxy.cut.cancelled() => return Outcome::GivenUp.with(may_run(caller, stopping())),
         };
         let answer = match sent {
             Ok(Ok(answer)) => answer,
@@ -166,7 +166,7 @@ impl Job {
                 return Outcome::Failed("late").with(may_run(caller, problem));
             }
         };
-        app.metrics.first_byte_seconds.observe(began.elapsed().as_secs_f64());
+        proxy.metrics.first_byte_seconds.observe(began.elapsed().as_secs_f64());
         let status = answer.status();
         if is_ours(status) {
             upstream.log_refused_key(&self.tenant, status);
@@ -204,7 +204,7 @@ impl Job {
         mut caller: Caller,
         upstream: &Upstream,
     ) -> Attempt {
-        let app = Arc::clone(&self.app);
+        let proxy = Arc::clone(&self.proxy);
         let (head, body) = answer.into_parts();
         // A provider that refuses a request does not run it. It counts as a request without tokens.
         let refused = (!head.status.is_success()).then(|| OperationEnd::used(self.tally.zero_tokens()));
@@ -215,7 +215,7 @@ impl Job {
                 let ending = refused.unwrap_or(OperationEnd::guessed(Amounts::NONE));
                 return Outcome::GivenUp.with((ending, Last::Nobody));
             }
-            () = app.cut.cancelled() => return Outcome::GivenUp.with(match refused {
+            () = proxy.cut.cancelled() => return Outcome::GivenUp.with(match refused {
                 Some(refused) => (refused, Last::Problem(caller, stopping())),
                 None => may_run(caller, stopping()),
             }),
@@ -245,7 +245,7 @@ impl Job {
         let ending = match refused {
             Some(refused) => refused,
             None if self.parsed.form == Form::Plain => {
-                Box::pin(background::told(&app, upstream.index, &self.head.uri, &body)).await;
+                Box::pin(background::told(&proxy, upstream.index, &self.head.uri, &body)).await;
                 OperationEnd::used(Amounts::NONE)
             }
             None => {
@@ -280,16 +280,16 @@ impl Job {
         if caller.send(Ok(response)).is_err() && !is_background {
             return (OperationEnd::guessed(Amounts::NONE), Last::Nobody);
         }
-        let app = Arc::clone(&self.app);
+        let proxy = Arc::clone(&self.proxy);
         let hides_usage = self.hides_usage;
         let passing =
-            self.answering.pass_on(body, &parts, hides_usage, is_background, &upstream.config, &app);
+            self.answering.pass_on(body, &parts, hides_usage, is_background, &upstream.config, &proxy);
         let passed = passing.await;
         self.tally.first_token = passed.first_token;
         let mut ending = match self.parsed.form {
             // The request reserved no tokens, so the ledger would refuse token usage.
             Form::Plain => {
-                Box::pin(background::told_by_stream(&app, upstream.index, &self.head.uri, &passed.seen))
+                Box::pin(background::told_by_stream(&proxy, upstream.index, &self.head.uri, &passed.seen))
                     .await;
                 OperationEnd::used(Amounts::NONE)
             }

@@ -12,6 +12,7 @@ mod outgoing;
 mod path;
 mod replay;
 mod request;
+mod state;
 mod stored;
 mod tally;
 mod trace;
@@ -40,10 +41,8 @@ use tracing::Instrument;
 use crate::admission::Admitted;
 use crate::admission::policy::{Cost, Policy};
 use crate::answer::{ErrorAnswer, Style, shown};
-use crate::app::App;
 use crate::config::{Dialect, PathRule, Requests};
-use crate::http::listener;
-use crate::identity::Caller;
+use crate::identity::{Caller, seat};
 use crate::lazy_timeout::lazy_timeout;
 use crate::limits::KEY_TRIES_MAX;
 use crate::llm::Form;
@@ -53,28 +52,26 @@ use replay::{Begun, InProgress};
 use request::{Key, ParsedRequest};
 
 pub(crate) use azure::make_usual;
-pub(crate) use background::{Background, resume};
-pub(crate) use exchange::standing;
+pub(crate) use background::resume;
 pub(crate) use path::{right_path, stored_rule};
-pub(crate) use replay::Replays;
-pub(crate) use stored::StoredIds;
+pub(crate) use state::Proxy;
 
 /// Answers a request to a forwarded path.
-pub(crate) async fn forward(app: Arc<App>, rule: &PathRule, request: Request) -> Response {
+pub(crate) async fn forward(proxy: Arc<Proxy>, rule: &PathRule, request: Request) -> Response {
     let span = trace::span(request.headers());
     let dialect = upstream::dialect_of(rule, request.headers());
-    match Box::pin(handle(&app, rule, dialect, request)).instrument(span).await {
+    match Box::pin(handle(&proxy, rule, dialect, request)).instrument(span).await {
         Ok(response) => response,
         Err(problem) => {
-            app.metrics.count(problem.code());
+            proxy.metrics.count(problem.code());
             let style = if dialect == Dialect::Anthropic { Style::Anthropic } else { Style::of(rule.form) };
-            problem.with_longest_wait(app.config.retry_after_max_ms).respond(style)
+            problem.with_longest_wait(proxy.config.retry_after_max_ms).respond(style)
         }
     }
 }
 
 async fn handle(
-    app: &Arc<App>,
+    proxy: &Arc<Proxy>,
     rule: &PathRule,
     dialect: Dialect,
     request: Request,
@@ -86,27 +83,27 @@ async fn handle(
             "the path {path} has empty, `.` or `..` segments; remove them"
         )));
     }
-    let caller = app.credentials.caller(&head.headers, head.extensions.get()).await?;
+    let caller = proxy.credentials.caller(&head.headers, head.extensions.get()).await?;
     let Caller::Tenant { tenant, user, .. } = caller.as_ref() else {
         let detail = "the credential is not a tenant's; use a tenant's credential (in dev mode: X-Tenant)";
         return Err(ErrorAnswer::new(StatusCode::FORBIDDEN, "no_tenant", detail));
     };
-    listener::seat(&mut head.extensions, &caller)?;
-    let mut ids = app.stored_ids.of(tenant, rule.form, head.uri.path());
+    seat(&mut head.extensions, &caller)?;
+    let mut ids = proxy.stored_ids.of(tenant, rule.form, head.uri.path());
     if let Some(ids) = &mut ids {
         head.uri = ids.address(&head.uri)?;
     }
     if rule.form != Form::Plain || ids.is_some() {
         check_encoding(&head.headers)?;
     }
-    let (bytes, memory) = arrive(app, tenant, body).await?;
+    let (bytes, memory) = arrive(proxy, tenant, body).await?;
     let bytes = azure::with_model(&head, bytes);
     let user_name = user.as_ref().map_or("", |user| user.as_str());
     let whose = [tenant.as_str(), user_name, rule.path.as_str()];
     let key = Key::read(&head, &whose, &bytes)?;
     let fingerprint = request::fingerprint(&head, &whose, &bytes);
     let mut parsed =
-        ParsedRequest::read(rule.form, &head.headers, bytes, app.config.requests.completion_tokens)?;
+        ParsedRequest::read(rule.form, &head.headers, bytes, proxy.config.requests.completion_tokens)?;
     parsed.take_at_least(rule.min_tokens);
     if let Some(ids) = &mut ids {
         ids.claim(&mut parsed)?;
@@ -120,8 +117,8 @@ async fn handle(
         body: &parsed.bytes,
         home,
     };
-    let upstreams = app.upstreams.for_request(&app.config, target)?;
-    let policy = app
+    let upstreams = proxy.upstreams.for_request(&proxy.config, target)?;
+    let policy = proxy
         .admission
         .awaited_policy()
         .await
@@ -132,38 +129,38 @@ async fn handle(
         user: user.clone(),
         route,
         model: parsed.model.clone(),
-        region: app.region.clone(),
+        region: proxy.region.clone(),
         amounts: Amounts::NONE,
         minimum: Amounts::NONE,
         hold_ttl_ms: None,
     };
-    check_estimator(app, &policy, &request)?;
+    check_estimator(proxy, &policy, &request)?;
     let price = price_of(&policy, &request, rule.form != Form::Plain)?;
     (request.amounts, request.minimum) = (parsed.amounts(price.as_deref()), parsed.minimum(price.as_deref()));
-    let in_progress = match key.map(|key| app.replays.begin(key)).transpose()? {
+    let in_progress = match key.map(|key| proxy.replays.begin(key)).transpose()? {
         None => None,
         Some(Begun::Now(in_progress)) => Some(in_progress),
         Some(Begun::Answered(response)) => return Ok(response),
     };
     if parsed.is_background {
-        app.background.check_capacity(tenant).map_err(ErrorAnswer::gateway_busy)?;
+        proxy.background.check_capacity(tenant).map_err(ErrorAnswer::gateway_busy)?;
     }
-    let first = upstreams.first().filter(|_| may_start_at_once(app, &policy, &request, key));
+    let first = upstreams.first().filter(|_| may_start_at_once(proxy, &policy, &request, key));
     let free = first.and_then(FreeSlot::at);
     let admitted = match free {
         Some(_) => {
-            let admitted = app.admission.admit_at_once(app, &request).await;
-            admitted.map_err(|refusal| ErrorAnswer::of_refusal(refusal, &request, app.admission.policy()))
+            let admitted = proxy.admission.admit_at_once(&request).await;
+            admitted.map_err(|refusal| ErrorAnswer::of_refusal(refusal, &request, proxy.admission.policy()))
         }
-        None => Box::pin(admit(app, &request, key)).await,
+        None => Box::pin(admit(proxy, &request, key)).await,
     };
     let admitted = admitted.map_err(|problem| match problem.remaining() {
         Some(remaining) => problem.with_help(&parsed.size_help(remaining, price.as_deref())),
         None => problem,
     })?;
-    let slots = app.shards.running(&request, &policy);
+    let slots = proxy.shards.running(&request, &policy);
     let exchange = Box::new(Exchange {
-        app: Arc::clone(app),
+        proxy: Arc::clone(proxy),
         head,
         parsed,
         request,
@@ -180,7 +177,7 @@ async fn handle(
     });
     // The exchange continues if the caller hangs up, since what runs has to be settled.
     let (answer, answered) = oneshot::channel();
-    app.tasks.spawn(Box::pin(exchange.run(answer)).map(|()| drop(slots)).in_current_span());
+    proxy.tasks.spawn(Box::pin(exchange.run(answer)).map(|()| drop(slots)).in_current_span());
     let gone = |_| {
         ErrorAnswer::new(
             StatusCode::INTERNAL_SERVER_ERROR,
@@ -205,13 +202,13 @@ fn check_encoding(headers: &HeaderMap) -> Result<(), ErrorAnswer> {
 }
 
 /// A plan may require an estimator. Gateways with another one refuse the request.
-fn check_estimator(app: &App, policy: &Policy, request: &command::Request) -> Result<(), ErrorAnswer> {
+fn check_estimator(proxy: &Proxy, policy: &Policy, request: &command::Request) -> Result<(), ErrorAnswer> {
     let wanted = policy.route_for(request).and_then(|route| route.estimator_digest.as_ref());
-    match wanted.filter(|wanted| **wanted != app.estimator) {
+    match wanted.filter(|wanted| **wanted != proxy.estimator) {
         None => Ok(()),
         Some(wanted) => {
             let detail =
-                format!("the plan requires the estimator {wanted}, but this gateway has {}", app.estimator);
+                format!("the plan requires the estimator {wanted}, but this gateway has {}", proxy.estimator);
             Err(ErrorAnswer::new(StatusCode::SERVICE_UNAVAILABLE, "other_estimator", detail))
         }
     }
@@ -238,8 +235,8 @@ fn price_of(
 
 /// Reads the whole body, within its limits. The permit is for the memory of the bytes that have arrived, not for the announced
 /// length.
-async fn arrive(app: &App, tenant: &TenantId, mut body: Body) -> Result<(Bytes, Permit), ErrorAnswer> {
-    let Requests { body_bytes_max, arrival_ms, .. } = app.config.requests;
+async fn arrive(proxy: &Proxy, tenant: &TenantId, mut body: Body) -> Result<(Bytes, Permit), ErrorAnswer> {
+    let Requests { body_bytes_max, arrival_ms, .. } = proxy.config.requests;
     let too_large = || {
         let detail = format!("the body is too large: it has more than {body_bytes_max} bytes");
         ErrorAnswer::new(StatusCode::PAYLOAD_TOO_LARGE, "body_too_large", detail)
@@ -248,7 +245,7 @@ async fn arrive(app: &App, tenant: &TenantId, mut body: Body) -> Result<(Bytes, 
         return Err(too_large());
     }
     let until = Instant::now() + Duration::from_millis(arrival_ms);
-    let (mut whole, mut memory) = (BytesMut::new(), app.body_memory.nothing(Some(tenant)));
+    let (mut whole, mut memory) = (BytesMut::new(), proxy.body_memory.nothing(Some(tenant)));
     loop {
         let frame = lazy_timeout(until - Instant::now(), body.frame()).await.map_err(|_| {
             ErrorAnswer::new(StatusCode::REQUEST_TIMEOUT, "body_too_slow", "the body did not arrive in time")
@@ -261,7 +258,7 @@ async fn arrive(app: &App, tenant: &TenantId, mut body: Body) -> Result<(Bytes, 
             return Err(too_large());
         }
         let grown = lazy_timeout(until - Instant::now(), memory.grow(data.len() as u64)).await;
-        grown.unwrap_or_else(|_| Err(app.body_memory.no_room())).map_err(ErrorAnswer::gateway_busy)?;
+        grown.unwrap_or_else(|_| Err(proxy.body_memory.no_room())).map_err(ErrorAnswer::gateway_busy)?;
         whole.extend_from_slice(&data);
         if body.is_end_stream() {
             return Ok((whole.freeze(), memory));
@@ -270,13 +267,13 @@ async fn arrive(app: &App, tenant: &TenantId, mut body: Body) -> Result<(Bytes, 
 }
 
 /// Reserves in the ledger. If the key was used before, the earlier admission decides, unless it had no effect.
-async fn admit(app: &App, request: &command::Request, key: Option<Key>) -> Result<Admitted, ErrorAnswer> {
+async fn admit(proxy: &Proxy, request: &command::Request, key: Option<Key>) -> Result<Admitted, ErrorAnswer> {
     for attempt in 0..KEY_TRIES_MAX {
         let name = key.map(|key| key.in_ledger(attempt));
-        let admitted = match app.admission.admit(request, name).await {
+        let admitted = match proxy.admission.admit(request, name).await {
             Ok(admitted) => admitted,
             Err(refusal) => {
-                return Err(ErrorAnswer::of_refusal(refusal, request, app.admission.policy()));
+                return Err(ErrorAnswer::of_refusal(refusal, request, proxy.admission.policy()));
             }
         };
         match (admitted, key) {
@@ -319,12 +316,12 @@ fn earlier_outcome(earlier: &Reservation, key: Key) -> Result<(), ErrorAnswer> {
 
 /// Whether the ledger may start a request with its admission. A key may belong to an earlier reservation, and a cheaper model may have
 /// another upstream, where the request has to wait.
-fn may_start_at_once(app: &App, policy: &Policy, request: &command::Request, key: Option<Key>) -> bool {
+fn may_start_at_once(proxy: &Proxy, policy: &Policy, request: &command::Request, key: Option<Key>) -> bool {
     let keeps_model =
         |route: &Route| route.degrade.light.models.is_empty() && route.degrade.heavy.models.is_empty();
     key.is_none()
-        && (app.upstreams.is_only_one || policy.route_for(request).is_some_and(keeps_model))
-        && app.admission.expects_to_admit(request)
+        && (proxy.upstreams.is_only_one || policy.route_for(request).is_some_and(keeps_model))
+        && proxy.admission.expects_to_admit(request)
 }
 
 /// Keeps the key of a request in use while it runs.

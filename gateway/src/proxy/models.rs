@@ -24,7 +24,7 @@ use crate::upstream::UpstreamSlot;
 impl Job {
     /// Whether the request asks for the models of several upstreams.
     pub(super) fn lists_models(&self) -> bool {
-        !self.app.upstreams.is_only_one
+        !self.proxy.upstreams.is_only_one
             && self.head.method == Method::GET
             && self.head.uri.path() == MODELS_PATH
     }
@@ -35,7 +35,7 @@ impl Job {
         first: UpstreamSlot,
         mut caller: Caller,
     ) -> (OperationEnd, Last) {
-        let app = Arc::clone(&self.app);
+        let proxy = Arc::clone(&self.proxy);
         let UpstreamSlot { upstream, slot } = first;
         let mut upstreams = self.candidates.take_all();
         upstreams.push(upstream);
@@ -48,7 +48,7 @@ impl Job {
             biased;
             lists = join_all(upstreams.iter().map(|upstream| self.models_of(upstream))) => lists,
             () = caller.closed() => return (OperationEnd::used(Amounts::NONE), Last::Nobody),
-            () = app.cut.cancelled() => return (OperationEnd::unused(), Last::Problem(caller, stopping())),
+            () = proxy.cut.cancelled() => return (OperationEnd::unused(), Last::Problem(caller, stopping())),
         };
         slot.finish(1);
         if lists.iter().all(Option::is_none) {

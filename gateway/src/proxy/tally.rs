@@ -10,8 +10,8 @@ use holdfast_proto::ledger::ids::{ModelName, TenantId};
 use holdfast_proto::ledger::plan::{Price, TokenClasses};
 use holdfast_proto::ledger::{Amounts, Unit};
 
+use super::Proxy;
 use super::request::ParsedRequest;
-use crate::app::App;
 use crate::llm::{Answer, Estimate, Form, Seen, Usage, read_answer};
 use crate::metrics::gen_ai::{Measured, Operation, operation_name};
 
@@ -134,8 +134,8 @@ impl UsageTally {
     }
 
     /// Counts the request when it has ended. `error`: the gateway's code or the provider's status, if it has failed.
-    pub(super) fn end(&self, app: &App, end: &OperationEnd, error: Option<Cow<'static, str>>) {
-        self.measure(app, error);
+    pub(super) fn end(&self, proxy: &Proxy, end: &OperationEnd, error: Option<Cow<'static, str>>) {
+        self.measure(proxy, error);
         if end.actual.get(Unit::Requests) == Some(0) {
             // The request did not run.
             return;
@@ -150,17 +150,17 @@ impl UsageTally {
             _ => (TokenClasses::default(), 0),
         };
         let model = self.model.as_ref().map(|model| model.as_str());
-        app.traffic.answered(&self.tenant, model, tokens, micros);
+        proxy.traffic.answered(&self.tenant, model, tokens, micros);
     }
 
-    fn measure(&self, app: &App, error: Option<Cow<'static, str>>) {
+    fn measure(&self, proxy: &Proxy, error: Option<Cow<'static, str>>) {
         let Some(gen_ai_operation_name) = operation_name(self.form) else { return };
-        let gen_ai = &app.metrics.gen_ai;
+        let gen_ai = &proxy.metrics.gen_ai;
         let is_named = |model: &str| {
-            let upstreams = app.config.used_upstreams().into_iter();
+            let upstreams = proxy.config.used_upstreams().into_iter();
             let mut names = upstreams.flat_map(|(_, upstream)| &upstream.models);
             names.any(|name| name == model)
-                || app.admission.policy().is_some_and(|policy| {
+                || proxy.admission.policy().is_some_and(|policy| {
                     policy.plan().prices.as_ref().is_some_and(|prices| prices.models.contains_key(model))
                 })
         };

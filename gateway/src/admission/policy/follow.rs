@@ -23,7 +23,6 @@ use tokio_util::sync::CancellationToken;
 
 use super::records::Records;
 use super::{Policy, Unreadable};
-use crate::identity::Credentials;
 use crate::limits::{
     EVENTS_PAUSE, POLICY_CHECK, POLICY_RETRY_MAX, PRICES_CACHED_MAX, TENANTS_CHANGED_MAX,
     TENANTS_READ_AT_ONCE,
@@ -99,11 +98,20 @@ impl Generations {
     }
 }
 
+/// The ledger's answers about credentials, which its events make stale.
+pub(crate) trait CredentialCache: Send + Sync {
+    /// Asks the ledger again for every credential. While it does not answer, the last answer stays valid.
+    fn doubt_all(&self);
+
+    /// Forgets all answers.
+    fn forget_all(&self);
+}
+
 /// Keeps the policy up to date until `stop` is cancelled. The gateway supports rules versions up to `supports`.
 pub(crate) async fn follow(
     client: Client,
     supports: u32,
-    credentials: Arc<Credentials>,
+    credentials: Arc<dyn CredentialCache>,
     metrics: Arc<Metrics>,
     latest: watch::Sender<Option<Arc<Policy>>>,
     stop: CancellationToken,
@@ -112,7 +120,7 @@ pub(crate) async fn follow(
     tokio::select! {
         () = stop.cancelled() => {}
         () = renew(&client, supports, &metrics, &latest, &changes) => {}
-        () = listen(&client, &credentials, &changes) => {}
+        () = listen(&client, &*credentials, &changes) => {}
     }
 }
 
@@ -307,7 +315,7 @@ fn publish(
 }
 
 /// Follows the events, and notes those that change the plan, tenants or credentials.
-async fn listen(client: &Client, credentials: &Credentials, changes: &watch::Sender<Changes>) {
+async fn listen(client: &Client, credentials: &dyn CredentialCache, changes: &watch::Sender<Changes>) {
     loop {
         let Err(error) = tell(client, credentials, changes).await;
         tracing::debug!(%error, "the gateway could not follow the events of the ledger and tries again");
@@ -317,7 +325,7 @@ async fn listen(client: &Client, credentials: &Credentials, changes: &watch::Sen
 
 async fn tell(
     client: &Client,
-    credentials: &Credentials,
+    credentials: &dyn CredentialCache,
     changes: &watch::Sender<Changes>,
 ) -> Result<Infallible, CallError> {
     let mut events = client.new_events(None).await?;

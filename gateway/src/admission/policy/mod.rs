@@ -15,7 +15,7 @@ use holdfast_proto::v1::QuotaLine;
 use quick_cache::sync::Cache;
 use tokio::sync::watch;
 
-pub(crate) use self::follow::follow;
+pub(crate) use self::follow::{CredentialCache, follow};
 use self::records::Records;
 
 /// What the gateway needs of the plan. The ledger makes the decisions; the gateway carries them out. Copies are cheap, since they

@@ -29,8 +29,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::{Booked, Origin, Usage};
 use crate::admission::journal::{Entry, Journal, Space};
+use crate::admission::names::{half, use_ids};
 use crate::admission::policy::Latest;
-use crate::envoy::{half, use_ids};
 use crate::limits::{
     END_DEADLINE, ENVOY_CHARGE_DEADLINE, ENVOY_CHARGE_PAUSE, ENVOY_CHARGES_AT_ONCE, ENVOY_CHARGES_MAX,
     ENVOY_REPORT_WINDOW_MS, ENVOY_REPORTS_KNOWN_MAX, JOURNAL_FORGET_DELAY, REPLAY_TTL, REPORT_DEADLINE,
@@ -38,7 +38,7 @@ use crate::limits::{
 use crate::metrics::Metrics;
 
 /// The imitation, for all doors.
-pub(super) struct Earlier {
+pub(super) struct Legacy {
     policy: Latest,
     of_envoy: Charges,
     of_others: Charges,
@@ -53,7 +53,7 @@ struct Imitated<'a> {
     mark: u128,
 }
 
-impl Earlier {
+impl Legacy {
     /// `entries` are what an earlier start left in the journal. Its charges are sent under every rules version.
     pub(super) fn new(
         journal: &Arc<Journal>,
@@ -61,10 +61,10 @@ impl Earlier {
         client: &Client,
         policy: Latest,
         metrics: &Arc<Metrics>,
-    ) -> Earlier {
+    ) -> Legacy {
         let charges =
             |source| Charges::new(Arc::clone(journal), entries, client, Arc::clone(metrics), source);
-        Earlier { policy, of_envoy: charges(Source::ENVOY), of_others: charges(Source::API) }
+        Legacy { policy, of_envoy: charges(Source::ENVOY), of_others: charges(Source::API) }
     }
 
     /// Sends charges until `stop` is cancelled.

@@ -19,7 +19,7 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use self::backlog::{Backlog, Kept};
-use self::legacy::Earlier;
+use self::legacy::Legacy;
 use crate::admission::journal::{Entry, Journal};
 use crate::admission::policy::Latest;
 use crate::admission::reach::Reach;
@@ -74,7 +74,7 @@ pub(crate) struct Reports {
     client: Client,
     journal: Arc<Journal>,
     backlog: Backlog,
-    earlier: Earlier,
+    earlier: Legacy,
     reach: Arc<Reach>,
     traffic: Arc<Traffic>,
     metrics: Arc<Metrics>,
@@ -97,7 +97,7 @@ impl Reports {
             client: client.with_deadline(REPORT_DEADLINE).with_fast_failure(),
             journal: Arc::clone(journal),
             backlog: Backlog::new(Arc::clone(journal), entries, ceiling),
-            earlier: Earlier::new(journal, entries, client, policy, &metrics),
+            earlier: Legacy::new(journal, entries, client, policy, &metrics),
             reach,
             traffic,
             metrics,

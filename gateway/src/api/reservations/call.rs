@@ -22,7 +22,7 @@ use tokio::time::timeout;
 use super::problem;
 use crate::admission::reach::NotAsked;
 use crate::answer::ErrorAnswer;
-use crate::app::App;
+use crate::api::JsonApi;
 use crate::identity::Caller;
 use crate::limits::RESERVATION_BODY_BYTES_MAX;
 
@@ -41,17 +41,17 @@ impl<S: Send + Sync> FromRequestParts<S> for Id {
 
 /// A request with its caller.
 pub(super) struct Call {
-    pub(super) app: Arc<App>,
+    pub(super) api: Arc<JsonApi>,
     pub(super) caller: Arc<Caller>,
     pub(super) body: Bytes,
     /// Whether the answer has the quota lines of the subject.
     pub(super) wants_quota: bool,
 }
 
-impl FromRequest<Arc<App>> for Call {
+impl FromRequest<Arc<JsonApi>> for Call {
     type Rejection = ErrorAnswer;
 
-    async fn from_request(request: Request, app: &Arc<App>) -> Result<Call, ErrorAnswer> {
+    async fn from_request(request: Request, api: &Arc<JsonApi>) -> Result<Call, ErrorAnswer> {
         let (head, body) = request.into_parts();
         // `access::check` has stored the caller in the extensions.
         let caller = head.extensions.get::<Arc<Caller>>().cloned();
@@ -61,8 +61,8 @@ impl FromRequest<Arc<App>> for Call {
             return Err(problem::forward_only());
         }
         let wants_quota = wants_quota(head.uri.query())?;
-        let body = arrive(Duration::from_millis(app.config.requests.arrival_ms), &head.headers, body).await?;
-        Ok(Call { app: Arc::clone(app), caller, body, wants_quota })
+        let body = arrive(Duration::from_millis(api.config.requests.arrival_ms), &head.headers, body).await?;
+        Ok(Call { api: Arc::clone(api), caller, body, wants_quota })
     }
 }
 
@@ -109,7 +109,7 @@ async fn arrive(
 impl Call {
     /// The client for calls that the caller waits for.
     pub(super) fn client(&self) -> Client {
-        let client = self.app.client.with_deadline(self.app.reach.deadline).with_fast_failure();
+        let client = self.api.client.with_deadline(self.api.reach.deadline).with_fast_failure();
         // The ledger refuses a tenant's commands on what a gateway runs itself.
         let client =
             self.caller.tenant().into_iter().fold(client, |client, tenant| client.for_caller(tenant));
@@ -121,7 +121,7 @@ impl Call {
         &self,
         call: impl Future<Output = Result<T, CallError>>,
     ) -> Result<T, CallError> {
-        let reach = &self.app.reach;
+        let reach = &self.api.reach;
         let _permit = reach.enter(self.caller.tenant()).map_err(|why| {
             CallError::Unavailable(match why {
                 NotAsked::Busy(full) => full.into(),
@@ -141,7 +141,7 @@ impl Call {
 
     /// The answer to a call that the ledger has decided.
     pub(super) fn answer(&self, decided: &Decided) -> Response {
-        self.app.shards.heard(decided);
+        self.api.shards.heard(decided);
         let document = match &decided.done {
             Done::Receipt(receipt) => receipt_document(decided.revision, &v1::Receipt::from(&**receipt)),
             Done::Tombstone(id) => tombstone_document(decided.revision, *id),

@@ -31,13 +31,13 @@ pub(crate) use self::on_shard::{OnShards, hand_over};
 pub(crate) use self::owners::Owners;
 pub(crate) use self::problem::of_identity;
 use self::problem::{invalid, missing, of_call};
+use super::JsonApi;
 use crate::admission::policy::Policy;
 use crate::answer::ErrorAnswer;
-use crate::app::App;
 use crate::config::{Method, PathRule};
 
 /// The paths of this API.
-pub(super) fn routes() -> Router<Arc<App>> {
+pub(super) fn routes() -> Router<Arc<JsonApi>> {
     Router::new()
         .route("/v1/reservations/{id}", put(reserving::reserve).get(show))
         .route("/v1/reservations/{id}/start", post(start))
@@ -153,10 +153,10 @@ async fn settle(Id(id): Id, call: Call) -> Result<Response, ErrorAnswer> {
     let estimated = fields.get::<bool>("estimated")?.unwrap_or(false);
     if let Some(mut found) = call.on_shard(id).await {
         // It goes on if the caller hangs up.
-        let settled = call.app.tasks.clone().spawn(async move {
-            let used = found.settle(&call.app.reports, actual, estimated, call.now_ms()).await;
+        let settled = call.api.tasks.clone().spawn(async move {
+            let used = found.settle(&call.api.reports, actual, estimated, call.now_ms()).await;
             if let Some(used) = used.map_err(of_call)? {
-                call.app.traffic.counted(found.request(), used);
+                call.api.traffic.counted(found.request(), used);
             }
             Ok(found.answer())
         });
@@ -245,7 +245,7 @@ async fn correct(Id(id): Id, call: Call) -> Result<Response, ErrorAnswer> {
 impl Call {
     /// The plan in force.
     async fn policy(&self) -> Result<Arc<Policy>, ErrorAnswer> {
-        let policy = self.app.admission.awaited_policy().await;
+        let policy = self.api.admission.awaited_policy().await;
         let why = "the gateway has not read the plan yet";
         policy.ok_or_else(|| problem::unavailable(ErrorReason::Unreachable, why))
     }
@@ -267,7 +267,7 @@ impl Call {
     /// Caches the owner of the reservation in an answer.
     fn note(&self, decided: &Decided, model: Option<ModelName>) {
         if let Done::Receipt(receipt) = &decided.done {
-            self.app.owners.note(receipt, model);
+            self.api.owners.note(receipt, model);
         }
     }
 
@@ -275,7 +275,7 @@ impl Call {
     fn count(&self, decided: &Decided, model: Option<&ModelName>) {
         let Done::Receipt(receipt) = &decided.done else { return };
         if let Some(used) = receipt.actual.filter(|_| receipt.ended_revision == Some(decided.revision)) {
-            self.app.traffic.used(&receipt.hold.subject.tenant, model, used);
+            self.api.traffic.used(&receipt.hold.subject.tenant, model, used);
         }
     }
 }

@@ -60,12 +60,12 @@ impl Call {
 
     /// The owner of a reservation. `None` if the ledger does not have the reservation.
     pub(super) async fn find(&self, id: ReservationId) -> Result<Option<Whose>, ErrorAnswer> {
-        if let Some(known) = self.app.owners.0.get(&id) {
+        if let Some(known) = self.api.owners.0.get(&id) {
             return Ok(Some(known));
         }
         match self.ask(self.client().get(id)).await {
             Ok(Decided { done: Done::Receipt(receipt), .. }) => {
-                Ok(Some(self.app.owners.note(&receipt, None)))
+                Ok(Some(self.api.owners.note(&receipt, None)))
             }
             Ok(_) => Ok(None),
             Err(CallError::Rejected(failure)) if failure.reason == ErrorReason::NotFound => Ok(None),

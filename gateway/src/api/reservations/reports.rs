@@ -22,19 +22,19 @@ pub(super) async fn report(call: Call) -> Result<Response, ErrorAnswer> {
     let id = fields.name("id")?.ok_or_else(|| missing("id"))?;
     let request = call.request(&fields, fields.amounts("used")?.ok_or_else(|| missing("used"))?)?;
     let usage = Usage { report: Report { id, request, key: None }, origin: Origin::Caller };
-    let app = Arc::clone(&call.app);
-    let booked = app.tasks.spawn(async move { book(&call, usage).await });
+    let api = Arc::clone(&call.api);
+    let booked = api.tasks.spawn(async move { book(&call, usage).await });
     booked.await.unwrap_or_else(|error| Err(problem::unknown(&error.to_string())))
 }
 
 async fn book(call: &Call, usage: Usage) -> Result<Response, ErrorAnswer> {
-    let booked = match call.ask(call.app.reports.book(&call.client(), &usage)).await {
+    let booked = match call.ask(call.api.reports.book(&call.client(), &usage)).await {
         Ok(booked) => booked,
         Err(error) if error.reason() == Some(ErrorReason::Conflict) => return Err(problem::taken()),
         Err(error) => {
             if matches!(error, CallError::Unknown(_)) {
                 // The caller may not repeat it. Before rules version 10, it may also have left a started reservation.
-                call.app.reports.book_later(usage).await;
+                call.api.reports.book_later(usage).await;
             }
             return Err(of_call(error));
         }

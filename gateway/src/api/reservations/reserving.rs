@@ -55,12 +55,12 @@ pub(super) async fn reserve(Id(id): Id, call: Call) -> Result<Response, ErrorAns
     };
     let began = Instant::now();
     let reserved = call.ask(reserving).await;
-    call.app.metrics.admission_seconds.observe(began.elapsed().as_secs_f64());
+    call.api.metrics.admission_seconds.observe(began.elapsed().as_secs_f64());
     match reserved {
         Ok(decided) => {
             // The gateway keeps emergency shards for its busiest tenants.
-            if let Some(policy) = call.app.admission.policy() {
-                call.app.shards.reserved(&asked.request, &decided, &policy);
+            if let Some(policy) = call.api.admission.policy() {
+                call.api.shards.reserved(&asked.request, &decided, &policy);
             }
             call.note(&decided, asked.request.model);
             Ok(call.answer(&decided))
@@ -106,12 +106,12 @@ impl Call {
 
     /// The answer to a request that a limit or a freeze has refused.
     fn refused_by_limit(&self, failure: Failure, request: &Request) -> ErrorAnswer {
-        let app = &self.app;
-        let (policy, most_ms) = (app.admission.policy(), app.config.retry_after_max_ms);
+        let api = &self.api;
+        let (policy, most_ms) = (api.admission.policy(), api.config.retry_after_max_ms);
         if let Some(rejection) = &failure.facts.rejection {
-            app.traffic.refused(&request.tenant, rejection);
+            api.traffic.refused(&request.tenant, rejection);
             if let Some(policy) = &policy {
-                app.shards.refused(request, rejection, policy);
+                api.shards.refused(request, rejection, policy);
             }
         }
         let retry_after_ms =

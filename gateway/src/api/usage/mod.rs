@@ -17,9 +17,9 @@ use holdfast_proto::ledger::plan::Level;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
+use super::JsonApi;
 use super::csv;
 use crate::answer::ErrorAnswer;
-use crate::app::App;
 use crate::limits::{USAGE_HOURS_MAX, USAGE_LINES_MAX};
 
 /// The query parameters.
@@ -113,18 +113,18 @@ impl Options {
 
 /// Answers with JSON or CSV.
 pub(super) async fn get(
-    State(app): State<Arc<App>>,
+    State(api): State<Arc<JsonApi>>,
     options: Result<Query<Options>, QueryRejection>,
     headers: HeaderMap,
 ) -> Result<Response, ErrorAnswer> {
     let Query(options) = options.map_err(|error| ErrorAnswer::invalid(&error.body_text()))?;
     let asked = options.check()?;
     let usage = match options.by {
-        By::Tenants => subjects::top(&app, &asked, Level::Tenant).await?,
-        By::Users => subjects::top(&app, &asked, Level::User).await?,
-        By::Global => subjects::global(&app, &asked).await?,
-        By::Models => traffic::models(&app, &asked).await?,
-        By::Refusals => traffic::refusals(&app, &asked).await?,
+        By::Tenants => subjects::top(&api, &asked, Level::Tenant).await?,
+        By::Users => subjects::top(&api, &asked, Level::User).await?,
+        By::Global => subjects::global(&api, &asked).await?,
+        By::Models => traffic::models(&api, &asked).await?,
+        By::Refusals => traffic::refusals(&api, &asked).await?,
     };
     let Usage { mut about, lines, columns } = usage;
     if options.format.unwrap_or_else(|| accepted(&headers)) == Format::Csv {

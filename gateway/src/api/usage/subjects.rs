@@ -9,7 +9,7 @@ use serde_json::{Map, Value};
 
 use super::{Usage, UsageQuery, of_read};
 use crate::answer::ErrorAnswer;
-use crate::app::App;
+use crate::api::JsonApi;
 
 const TOP: [&str; 14] = [
     "tenant",
@@ -31,8 +31,8 @@ const GLOBAL: [&str; 10] =
     ["id", "unit", "used", "held", "limit", "remaining", "ratio", "tier", "reset_at", "used_up_at"];
 
 /// The subjects that have used most of a limit.
-pub(super) async fn top(app: &App, asked: &UsageQuery, level: Level) -> Result<Usage, ErrorAnswer> {
-    let policy = app.admission.awaited_policy().await;
+pub(super) async fn top(api: &JsonApi, asked: &UsageQuery, level: Level) -> Result<Usage, ErrorAnswer> {
+    let policy = api.admission.awaited_policy().await;
     let policy = policy.ok_or_else(|| ErrorAnswer::ledger_unavailable("the plan was not read yet"))?;
     let plan = policy.plan();
     let of_level = || plan.limits.iter().filter(|limit| limit.scope.level == level);
@@ -53,7 +53,7 @@ pub(super) async fn top(app: &App, asked: &UsageQuery, level: Level) -> Result<U
         return Err(ErrorAnswer::invalid(&detail));
     }
     let tenant = asked.tenant.as_ref().map(|tenant| tenant.as_str());
-    let top = app.client.top(limit.as_str(), tenant, asked.most).await.map_err(of_read)?;
+    let top = api.client.top(limit.as_str(), tenant, asked.most).await.map_err(of_read)?;
     let mut about = heading(if level == Level::User { "users" } else { "tenants" }, top.revision, top.at_ms);
     put_u64(&mut about, "generation", top.generation);
     about.insert("limit".into(), limit.as_str().into());
@@ -79,11 +79,11 @@ pub(super) async fn top(app: &App, asked: &UsageQuery, level: Level) -> Result<U
 }
 
 /// The limits of the global level.
-pub(super) async fn global(app: &App, asked: &UsageQuery) -> Result<Usage, ErrorAnswer> {
-    let quota = app.client.quota_global().await.map_err(of_read)?;
+pub(super) async fn global(api: &JsonApi, asked: &UsageQuery) -> Result<Usage, ErrorAnswer> {
+    let quota = api.client.quota_global().await.map_err(of_read)?;
     let mut about = heading("global", quota.revision, quota.at_ms);
     put_u64(&mut about, "generation", quota.generation);
-    let currency = app.admission.policy().and_then(|policy| policy.plan().currency.clone());
+    let currency = api.admission.policy().and_then(|policy| policy.plan().currency.clone());
     about.insert("currency".into(), currency.into());
     let lines = quota.lines.iter().take(asked.most as usize).map(|line| line_of(line, quota.at_ms));
     Ok(Usage { lines: lines.collect(), about, columns: &GLOBAL })

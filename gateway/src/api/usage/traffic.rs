@@ -11,7 +11,7 @@ use serde_json::{Map, Value};
 use super::subjects::heading;
 use super::{Usage, UsageQuery, of_read};
 use crate::answer::ErrorAnswer;
-use crate::app::App;
+use crate::api::JsonApi;
 
 const HOUR_MS: u64 = 3_600_000;
 const MODELS: [&str; 7] = ["model", "requests", "tokens", "output_tokens", "micros", "cost", "currency"];
@@ -43,16 +43,16 @@ impl TrafficSums {
 }
 
 /// Reads the traffic of the last hours. Also returns the start of the first one.
-async fn read(app: &App, asked: &UsageQuery) -> Result<(ListTrafficResponse, u64), ErrorAnswer> {
-    let running_ms = app.client.ledger_ms() / HOUR_MS * HOUR_MS;
+async fn read(api: &JsonApi, asked: &UsageQuery) -> Result<(ListTrafficResponse, u64), ErrorAnswer> {
+    let running_ms = api.client.ledger_ms() / HOUR_MS * HOUR_MS;
     let from_ms = running_ms.saturating_sub((asked.hours - 1) * HOUR_MS);
     let tenant = asked.tenant.as_ref().map(|tenant| tenant.as_str());
-    let traffic = app.client.traffic(from_ms, tenant).await.map_err(of_read)?;
+    let traffic = api.client.traffic(from_ms, tenant).await.map_err(of_read)?;
     Ok((traffic, from_ms))
 }
 
 async fn about(
-    app: &App,
+    api: &JsonApi,
     by: &str,
     asked: &UsageQuery,
     traffic: &ListTrafficResponse,
@@ -61,7 +61,7 @@ async fn about(
     let mut about = heading(by, traffic.revision, traffic.at_ms);
     about.insert("from".into(), instant(from_ms).into());
     if traffic.hours.is_empty()
-        && let Ok(status) = app.client.upgrade_status().await
+        && let Ok(status) = api.client.upgrade_status().await
         && let Some(why) = why_no_traffic(&status)
     {
         about.insert("note".into(), why.into());
@@ -71,8 +71,8 @@ async fn about(
 }
 
 /// The models that have cost most.
-pub(super) async fn models(app: &App, asked: &UsageQuery) -> Result<Usage, ErrorAnswer> {
-    let (traffic, from_ms) = read(app, asked).await?;
+pub(super) async fn models(api: &JsonApi, asked: &UsageQuery) -> Result<Usage, ErrorAnswer> {
+    let (traffic, from_ms) = read(api, asked).await?;
     let (mut by_model, mut all) = (BTreeMap::<&str, TrafficSums>::new(), TrafficSums::default());
     for row in traffic.hours.iter().flat_map(|hour| &hour.answered) {
         let sums = TrafficSums {
@@ -86,7 +86,7 @@ pub(super) async fn models(app: &App, asked: &UsageQuery) -> Result<Usage, Error
     }
     let mut rows: Vec<_> = by_model.into_iter().collect();
     rows.sort_by_key(|(_, sums)| Reverse((sums.micros, sums.tokens, sums.requests)));
-    let currency = app.admission.policy().and_then(|policy| policy.plan().currency.clone());
+    let currency = api.admission.policy().and_then(|policy| policy.plan().currency.clone());
     let line = |(model, sums): (&str, TrafficSums)| {
         let mut line = Map::new();
         line.insert("model".into(), named(model));
@@ -98,15 +98,15 @@ pub(super) async fn models(app: &App, asked: &UsageQuery) -> Result<Usage, Error
         line
     };
     let lines = rows.into_iter().take(asked.most as usize).map(line).collect();
-    let mut about = about(app, "models", asked, &traffic, from_ms).await;
+    let mut about = about(api, "models", asked, &traffic, from_ms).await;
     about.insert("currency".into(), currency.into());
     all.put(&mut about);
     Ok(Usage { lines, about, columns: &MODELS })
 }
 
 /// Who was refused most often, by what, and why.
-pub(super) async fn refusals(app: &App, asked: &UsageQuery) -> Result<Usage, ErrorAnswer> {
-    let (traffic, from_ms) = read(app, asked).await?;
+pub(super) async fn refusals(api: &JsonApi, asked: &UsageQuery) -> Result<Usage, ErrorAnswer> {
+    let (traffic, from_ms) = read(api, asked).await?;
     let mut rows = BTreeMap::<[&str; 3], u64>::new();
     for row in traffic.hours.iter().flat_map(|hour| &hour.refused) {
         let sum = rows.entry([&row.tenant, &row.limit, &row.reason]).or_default();
@@ -124,7 +124,7 @@ pub(super) async fn refusals(app: &App, asked: &UsageQuery) -> Result<Usage, Err
     };
     let all = rows.iter().fold(0_u64, |sum, (_, requests)| sum.saturating_add(*requests));
     let lines = rows.into_iter().take(asked.most as usize).map(line).collect();
-    let mut about = about(app, "refusals", asked, &traffic, from_ms).await;
+    let mut about = about(api, "refusals", asked, &traffic, from_ms).await;
     put_u64(&mut about, "requests", all);
     // The newest hour comes first.
     about.insert("per_hour".into(), traffic.hours.iter().rev().map(hour).collect());

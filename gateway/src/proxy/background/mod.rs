@@ -20,10 +20,10 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 use tracing::Instrument;
 
+use super::Proxy;
 use super::exchange::Counted;
 use super::stored::is_about_stored;
 use super::tally::UsageTally;
-use crate::app::App;
 use crate::limits::{RESPONSE_AGE_MAX, RESPONSE_ASKED_MIN, RESPONSE_ON_SHARD_MAX, RESPONSES_MAX};
 use crate::llm::{ResponseState, Seen};
 use crate::upstream::Upstream;
@@ -129,22 +129,23 @@ impl Background {
 }
 
 /// Starts to track a background response. Returns when the response is in the journal.
-pub(super) async fn follow(app: &Arc<App>, mut counted: Counted, tally: UsageTally, runs_at: RunsAt) {
-    if let (Counted::ByLedger(running), Some(upstream)) = (&mut counted, app.upstreams.at(runs_at.upstream)) {
+pub(super) async fn follow(proxy: &Arc<Proxy>, mut counted: Counted, tally: UsageTally, runs_at: RunsAt) {
+    if let (Counted::ByLedger(running), Some(upstream)) = (&mut counted, proxy.upstreams.at(runs_at.upstream))
+    {
         let record = Record::of(&tally, &upstream.config.name, &runs_at, running.usage_deadline_ms());
-        if let Err(error) = app.operations.goes_on(running, record.to_bytes()).await {
+        if let Err(error) = proxy.operations.goes_on(running, record.to_bytes()).await {
             let id = running.id();
             tracing::error!(%id, %error, "this background response cannot be written to the journal");
         }
     }
-    watch(app, counted, tally, runs_at);
+    watch(proxy, counted, tally, runs_at);
 }
 
 /// Resumes the responses from before a restart. Call this before the reconciler starts, or it would settle them by an estimate.
-pub(crate) fn resume(app: &Arc<App>) {
-    for (id, bytes) in app.operations.going_on() {
+pub(crate) fn resume(proxy: &Arc<Proxy>) {
+    for (id, bytes) in proxy.operations.going_on() {
         let resumed = Record::read(&bytes).and_then(|record| {
-            let upstream = app.upstreams.named(&record.upstream);
+            let upstream = proxy.upstreams.named(&record.upstream);
             let upstream = upstream.ok_or_else(|| {
                 format!("the configuration has no upstream with the name {:?} any more", record.upstream)
             })?;
@@ -153,8 +154,8 @@ pub(crate) fn resume(app: &Arc<App>) {
         });
         match resumed {
             Ok((tally, runs_at, usage_deadline_ms)) => {
-                if let Some(running) = app.operations.resume(id, usage_deadline_ms) {
-                    watch(app, Counted::ByLedger(running), tally, runs_at);
+                if let Some(running) = proxy.operations.resume(id, usage_deadline_ms) {
+                    watch(proxy, Counted::ByLedger(running), tally, runs_at);
                 }
             }
             Err(why) => tracing::warn!(
@@ -167,20 +168,20 @@ pub(crate) fn resume(app: &Arc<App>) {
 }
 
 /// Settles a response if a whole answer to a caller says that it has ended. `asked`: the address that the upstream got.
-pub(super) async fn told(app: &Arc<App>, upstream: usize, asked: &Uri, body: &[u8]) {
-    if !is_about_stored(asked.path()) || app.background.running().is_empty() {
+pub(super) async fn told(proxy: &Arc<Proxy>, upstream: usize, asked: &Uri, body: &[u8]) {
+    if !is_about_stored(asked.path()) || proxy.background.running().is_empty() {
         return;
     }
     let state = ResponseState::read(body).filter(|state| !state.is_running() && names(asked, &state.id));
     if let Some(state) = state {
-        settle_all(app, upstream, &state.id, Ended::Whole(body)).await;
+        settle_all(proxy, upstream, &state.id, Ended::Whole(body)).await;
     }
 }
 
 /// Settles a response if a stream to a caller has reported its end.
-pub(super) async fn told_by_stream(app: &Arc<App>, upstream: usize, asked: &Uri, seen: &Seen) {
+pub(super) async fn told_by_stream(proxy: &Arc<Proxy>, upstream: usize, asked: &Uri, seen: &Seen) {
     if let Some(id) = ended_in(asked, seen) {
-        settle_all(app, upstream, id, Ended::Stream(seen)).await;
+        settle_all(proxy, upstream, id, Ended::Stream(seen)).await;
     }
 }
 
@@ -199,15 +200,15 @@ fn names(asked: &Uri, id: &str) -> bool {
     is_about_stored(path) && named.is_some_and(|before| before.ends_with("/responses/"))
 }
 
-async fn settle_all(app: &Arc<App>, upstream: usize, id: &str, ended: Ended<'_>) {
-    for response in app.background.take_all(upstream, id) {
-        response.settle(app, ended).await;
+async fn settle_all(proxy: &Arc<Proxy>, upstream: usize, id: &str, ended: Ended<'_>) {
+    for response in proxy.background.take_all(upstream, id) {
+        response.settle(proxy, ended).await;
     }
 }
 
 /// Spawns a task that polls a response until it ends, and that keeps its reservation open.
-fn watch(app: &Arc<App>, counted: Counted, tally: UsageTally, runs_at: RunsAt) {
-    let Some(upstream) = app.upstreams.at(runs_at.upstream) else { return };
+fn watch(proxy: &Arc<Proxy>, counted: Counted, tally: UsageTally, runs_at: RunsAt) {
+    let Some(upstream) = proxy.upstreams.at(runs_at.upstream) else { return };
     let RunsAt { upstream: index, id, address } = runs_at;
     let held = match &counted {
         Counted::ByLedger(running) => Some((running.id(), running.usage_deadline_ms())),
@@ -217,16 +218,16 @@ fn watch(app: &Arc<App>, counted: Counted, tally: UsageTally, runs_at: RunsAt) {
         Counted::ByShard(_) => RESPONSE_ON_SHARD_MAX,
         _ => RESPONSE_AGE_MAX.saturating_sub(tally.began.elapsed()).max(RESPONSE_ASKED_MIN),
     };
-    let (tenant, pause) = (tally.tenant.clone(), Duration::from_millis(app.config.response_pause_ms));
+    let (tenant, pause) = (tally.tenant.clone(), Duration::from_millis(proxy.config.response_pause_ms));
     let poller = Poller { upstream, tenant, address, id: id.clone(), pause, poll_timeout };
     let is_taken = CancellationToken::new();
     let watched = is_taken.clone().drop_guard();
-    let number = app.background.last_number.fetch_add(1, Ordering::Relaxed);
+    let number = proxy.background.last_number.fetch_add(1, Ordering::Relaxed);
     let response =
-        Response { _permit: app.background.ceiling.count(Some(&tally.tenant), 1), counted, tally, watched };
-    app.background.running().insert((index, id.clone(), number), response);
-    app.metrics.background.inc();
-    let shared = Arc::clone(app);
+        Response { _permit: proxy.background.ceiling.count(Some(&tally.tenant), 1), counted, tally, watched };
+    proxy.background.running().insert((index, id.clone(), number), response);
+    proxy.metrics.background.inc();
+    let shared = Arc::clone(proxy);
     let task = async move {
         let renewed = async {
             match held {
@@ -248,23 +249,23 @@ fn watch(app: &Arc<App>, counted: Counted, tally: UsageTally, runs_at: RunsAt) {
         let ended = ended.as_deref().map_or(Ended::Gone, Ended::Whole);
         settle_all(&shared, index, &id, ended).await;
     };
-    app.background.tasks.spawn(task.in_current_span());
+    proxy.background.tasks.spawn(task.in_current_span());
 }
 
 impl Response {
-    async fn settle(self, app: &App, ended: Ended<'_>) {
+    async fn settle(self, proxy: &Proxy, ended: Ended<'_>) {
         let Response { counted, mut tally, watched, _permit } = self;
         drop(watched);
-        app.metrics.background.dec();
+        proxy.metrics.background.dec();
         let end = match ended {
             Ended::Whole(body) => tally.ending_of(body),
             Ended::Stream(seen) => tally.ending_of_stream(seen, seen.has_unread),
             Ended::Gone => tally.unknown(),
         };
-        tally.end(app, &end, None);
+        tally.end(proxy, &end, None);
         match counted {
-            Counted::ByLedger(running) => drop(app.operations.end(running, end).await),
-            Counted::ByShard(run) => app.reports.end_on_shard(*run, end).await,
+            Counted::ByLedger(running) => drop(proxy.operations.end(running, end).await),
+            Counted::ByShard(run) => proxy.reports.end_on_shard(*run, end).await,
             Counted::Not => {}
         }
     }

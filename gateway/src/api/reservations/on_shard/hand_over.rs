@@ -17,24 +17,24 @@ use tokio_util::sync::CancellationToken;
 
 use super::Entry;
 use super::reservation::OnShard;
-use crate::app::App;
+use crate::api::JsonApi;
 use crate::limits::{HAND_OVER_DEADLINE, HAND_OVER_PAUSE, RECONCILE_AT_ONCE_MAX};
 
 /// Runs until `stop` is cancelled. Also ends reservations whose time is over.
-pub(crate) async fn hand_over(app: Arc<App>, stop: CancellationToken) {
+pub(crate) async fn hand_over(api: Arc<JsonApi>, stop: CancellationToken) {
     loop {
         tokio::select! {
             biased;
             () = stop.cancelled() => return,
             () = tokio::time::sleep(HAND_OVER_PAUSE) => {}
         }
-        let entries = app.on_shards.sweep(app.client.ledger_ms());
+        let entries = api.on_shards.sweep(api.client.ledger_ms());
         // Send the first reservation alone. The ledger may not answer yet, and a caller has to wait while its reservation is
         // sent.
         let (mut rest, mut at_once) = (entries.as_slice(), 1);
-        while !rest.is_empty() && app.reach.is_reachable() && !stop.is_cancelled() {
+        while !rest.is_empty() && api.reach.is_reachable() && !stop.is_cancelled() {
             let (now, later) = rest.split_at(at_once.min(rest.len()));
-            let told = join_all(now.iter().map(|entry| tell(Arc::clone(&app), Arc::clone(entry)))).await;
+            let told = join_all(now.iter().map(|entry| tell(Arc::clone(&api), Arc::clone(entry)))).await;
             if told.contains(&false) {
                 break;
             }
@@ -44,16 +44,16 @@ pub(crate) async fn hand_over(app: Arc<App>, stop: CancellationToken) {
 }
 
 /// Returns false if the ledger did not answer.
-async fn tell(app: Arc<App>, entry: Entry) -> bool {
+async fn tell(api: Arc<JsonApi>, entry: Entry) -> bool {
     let mut found = entry.lock_owned().await;
-    found.expire(app.client.ledger_ms());
+    found.expire(api.client.ledger_ms());
     if !found.has_news() {
         return true;
     }
     // A caller has chosen the id, and it may be that of a request which a gateway runs.
-    let client = app.client.with_deadline(HAND_OVER_DEADLINE).for_caller(&found.subject().tenant);
+    let client = api.client.with_deadline(HAND_OVER_DEADLINE).for_caller(&found.subject().tenant);
     let told = match found.state() {
-        State::Reserved | State::Started => move_there(&app, &client, &mut found).await,
+        State::Reserved | State::Started => move_there(&api, &client, &mut found).await,
         State::Settled | State::Released => close_there(&client, &found).await,
         // Its caller may have gone on at another gateway.
         _ => Ok(()),
@@ -67,7 +67,7 @@ async fn tell(app: Arc<App>, entry: Entry) -> bool {
 }
 
 /// Makes an open reservation in the ledger. If a limit has no room for it, it stays with its shard.
-async fn move_there(app: &App, client: &Client, found: &mut OnShard) -> Result<(), CallError> {
+async fn move_there(api: &JsonApi, client: &Client, found: &mut OnShard) -> Result<(), CallError> {
     let (id, request) = (found.id(), found.request().clone());
     let model = request.model.clone();
     let reserve = Reserve { id, attempt: 0, request, request_digest: [0; 32], key: None };
@@ -86,7 +86,7 @@ async fn move_there(app: &App, client: &Client, found: &mut OnShard) -> Result<(
             tracing::debug!(%id, %error, "a reservation that has moved to the ledger was not renewed");
         }
     }
-    app.owners.note(&receipt, model);
+    api.owners.note(&receipt, model);
     found.leave();
     Ok(())
 }

@@ -98,7 +98,7 @@ impl OnShards {
 impl Call {
     /// The reservation with this id, if a shard has admitted it and the caller may see it.
     pub(super) async fn on_shard(&self, id: ReservationId) -> Option<OwnedMutexGuard<OnShard>> {
-        let found = self.locked(self.app.on_shards.find(id, None)?).await?;
+        let found = self.locked(self.api.on_shards.find(id, None)?).await?;
         self.may_see(found.subject()).then_some(found)
     }
 
@@ -111,7 +111,7 @@ impl Call {
 
     /// The ledger's time, as far as this gateway knows it.
     pub(super) fn now_ms(&self) -> u64 {
-        self.app.client.ledger_ms()
+        self.api.client.ledger_ms()
     }
 
     /// The answer to a reserve that a shard has admitted before. `None` if none has.
@@ -120,7 +120,7 @@ impl Call {
         asked: &ReserveRequest,
     ) -> Option<Result<Response, ErrorAnswer>> {
         let key = asked.key.as_ref().map(|key| (&asked.request.tenant, key));
-        let found = self.locked(self.app.on_shards.find(asked.id, key)?).await?;
+        let found = self.locked(self.api.on_shards.find(asked.id, key)?).await?;
         Some(self.begin_on_shard(found, asked).await)
     }
 
@@ -135,22 +135,22 @@ impl Call {
 
     fn admit_on_shard(&self, asked: &ReserveRequest) -> Option<Entry> {
         let ReserveRequest { id, request, key, .. } = asked;
-        let (app, now_ms) = (&self.app, self.now_ms());
-        let policy = app.admission.policy()?;
+        let (api, now_ms) = (&self.api, self.now_ms());
+        let policy = api.admission.policy()?;
         let route = policy.route_for(request).filter(|route| may_use_shards(request, route))?;
         let is_fresh =
             id.time_ms() <= now_ms + ID_AHEAD_MS && id.time_ms() + policy.plan().id_window_ms >= now_ms;
         // A known reservation was admitted by the ledger. The ledger returns its receipt when it answers again.
-        if !is_fresh || app.owners.has(*id) {
+        if !is_fresh || api.owners.has(*id) {
             return None;
         }
-        let mut book = app.on_shards.book();
+        let mut book = api.on_shards.book();
         // Another attempt may have been faster.
         if let Some((entry, _)) = book.by_id.get(id) {
             return Some(Arc::clone(entry));
         }
-        let permit = app.on_shards.ceiling.take(Some(&request.tenant), 1).ok()?;
-        let run = match app.shards.admit(request, &policy) {
+        let permit = api.on_shards.ceiling.take(Some(&request.tenant), 1).ok()?;
+        let run = match api.shards.admit(request, &policy) {
             Ok(run) => run,
             Err(why) => {
                 tracing::debug!(%id, why, "no emergency shard could admit a reservation");

@@ -1,0 +1,97 @@
+//! The parts that count usage. A gateway has each of them once, and every door takes those that it needs.
+
+use std::sync::Arc;
+
+use holdfast_ceiling::Ceilings;
+use holdfast_client::Client;
+use tokio_util::task::TaskTracker;
+
+use super::journal::{Journal, JournalError};
+use super::operations::{OperationReceipts, Operations};
+use super::policy::Latest;
+use super::reach::Reach;
+use super::reports::Reports;
+use super::shards::{ShardJournal, Shards};
+use super::traffic::Traffic;
+use crate::config::GatewayConfig;
+use crate::metrics::Metrics;
+
+/// The ledger as a gateway sees it, and what stands in for it while it does not answer.
+pub(crate) struct Accounting {
+    /// The name of this gateway.
+    pub(crate) name: String,
+    pub(crate) client: Client,
+    pub(crate) policy: Latest,
+    /// Whether the ledger answers. Used for all calls that a caller of the HTTP port waits for.
+    pub(crate) reach: Arc<Reach>,
+    /// What the gateway needs after a crash.
+    pub(crate) journal: Arc<Journal>,
+    pub(crate) operations: Arc<Operations>,
+    /// Emergency shards, used while the ledger does not answer.
+    pub(crate) shards: Arc<Shards>,
+    /// Usage that happened without a hold.
+    pub(crate) reports: Arc<Reports>,
+    /// What was answered and refused, for the ledger.
+    pub(crate) traffic: Arc<Traffic>,
+    pub(crate) metrics: Arc<Metrics>,
+    /// Running exchanges and settlements. The gateway waits for them when it stops.
+    pub(crate) tasks: TaskTracker,
+}
+
+impl Accounting {
+    /// Opens the journal. Does not ask the ledger yet. [`super::policy::follow()`] keeps `policy` up to date.
+    pub(crate) fn open(
+        config: &GatewayConfig,
+        client: Client,
+        policy: Latest,
+        receipts: Arc<dyn OperationReceipts>,
+    ) -> Result<Accounting, JournalError> {
+        let metrics = Arc::new(Metrics::of(Ceilings::new(config.requests.tenant_share_percent)));
+        let tasks = TaskTracker::new();
+        let reach = Reach::probing(&config.ledger, &client, Arc::clone(&metrics));
+        let (journal, left) = Journal::open(&config.data_dir.join("journal"))?;
+        let journal = Arc::new(journal);
+        let operations = Operations::new(
+            Arc::clone(&journal),
+            &left,
+            &client,
+            reach.deadline,
+            receipts,
+            tasks.clone(),
+            Arc::clone(&metrics),
+        );
+        let shards = Shards::new(
+            config,
+            &client,
+            policy.clone(),
+            Arc::clone(&reach),
+            Arc::clone(&metrics),
+            ShardJournal::new(Arc::clone(&journal)),
+            &left,
+        );
+        let traffic = Arc::new(Traffic::new(&metrics.ceilings));
+        let reports = Reports::new(
+            &journal,
+            &left,
+            &client,
+            policy.clone(),
+            Arc::clone(&reach),
+            Arc::clone(&traffic),
+            Arc::clone(&metrics),
+        );
+        let name = config.name.clone();
+        Ok(Accounting {
+            name,
+            client,
+            policy,
+            reach,
+            journal,
+            operations,
+            shards,
+            reports,
+            traffic,
+            metrics,
+            tasks,
+        })
+    }
+}

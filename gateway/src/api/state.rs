@@ -1,0 +1,71 @@
+//! What the requests of the JSON API share.
+
+use std::sync::Arc;
+
+use holdfast_ceiling::Ceiling;
+use holdfast_client::Client;
+use tokio_util::task::TaskTracker;
+
+use super::reservations::{OnShards, Owners};
+use crate::admission::reach::Reach;
+use crate::admission::reports::Reports;
+use crate::admission::shards::Shards;
+use crate::admission::traffic::Traffic;
+use crate::admission::{Accounting, Admission};
+use crate::config::GatewayConfig;
+use crate::identity::Credentials;
+use crate::identity::OwnCertificates;
+use crate::limits::QUOTA_READS_MAX;
+use crate::metrics::Metrics;
+
+/// The state of the JSON API.
+pub(crate) struct JsonApi {
+    pub(super) config: Arc<GatewayConfig>,
+    /// For reads and operators' calls.
+    pub(super) client: Client,
+    pub(super) reach: Arc<Reach>,
+    pub(super) credentials: Arc<Credentials>,
+    /// Metrics say how long they are valid.
+    pub(super) certificates: OwnCertificates,
+    pub(super) admission: Arc<Admission>,
+    pub(super) shards: Arc<Shards>,
+    pub(super) reports: Arc<Reports>,
+    pub(super) traffic: Arc<Traffic>,
+    pub(super) metrics: Arc<Metrics>,
+    /// The gateway waits for these tasks when it stops.
+    pub(super) tasks: TaskTracker,
+    /// Whose the reservations are that this gateway has handled.
+    pub(super) owners: Owners,
+    /// Reservations that emergency shards have admitted.
+    pub(super) on_shards: OnShards,
+    /// Calls of `/api/quota` that are being answered.
+    pub(super) quota_reads: Ceiling,
+}
+
+impl JsonApi {
+    pub(crate) fn new(
+        config: Arc<GatewayConfig>,
+        accounting: &Accounting,
+        admission: Arc<Admission>,
+        credentials: Arc<Credentials>,
+        certificates: OwnCertificates,
+    ) -> Self {
+        let ceilings = &accounting.metrics.ceilings;
+        JsonApi {
+            config,
+            client: accounting.client.clone(),
+            reach: Arc::clone(&accounting.reach),
+            credentials,
+            certificates,
+            admission,
+            shards: Arc::clone(&accounting.shards),
+            reports: Arc::clone(&accounting.reports),
+            traffic: Arc::clone(&accounting.traffic),
+            metrics: Arc::clone(&accounting.metrics),
+            tasks: accounting.tasks.clone(),
+            owners: Owners::new(),
+            on_shards: OnShards::new(ceilings),
+            quota_reads: ceilings.add("quota_reads", QUOTA_READS_MAX),
+        }
+    }
+}

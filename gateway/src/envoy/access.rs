@@ -1,0 +1,54 @@
+//! Who may use Envoy's port. `holdfast_proto::access` has the table of calls and roles.
+
+use holdfast_proto::access::{May, Role, of_rpc};
+use holdfast_tls::Peer;
+use tonic::Status;
+use tonic::metadata::MetadataMap;
+
+use super::EnvoyDoor;
+use crate::config::AccessMode;
+use crate::identity::EXPIRED;
+
+/// The path of Envoy's call.
+const ENVOY: &str = "/envoy.service.ratelimit.v3.RateLimitService/ShouldRateLimit";
+
+/// Refuses an Envoy call that lacks the required role, unless access is open.
+pub(super) async fn check(
+    door: &EnvoyDoor,
+    metadata: &MetadataMap,
+    peer: Option<&Peer>,
+) -> Result<(), Status> {
+    if door.config.access.mode == AccessMode::Open {
+        return Ok(());
+    }
+    let may = of_rpc(ENVOY).map_or(May::Only(&[Role::Gateway]), |(_, _, may)| may);
+    let headers = metadata.clone().into_headers();
+    match door.credentials.caller(&headers, peer).await {
+        Ok(caller) if may.admits(caller.role()) => Ok(()),
+        Ok(caller) => {
+            let role = caller.role();
+            Err(Status::permission_denied(format!(
+                "this takes the role {may}; the credential has the role {role}"
+            )))
+        }
+        Err(problem) if problem.code() == "limiter_unavailable" => {
+            Err(Status::unavailable("the ledger did not answer, so the credential could not be checked"))
+        }
+        Err(problem) if problem.detail() == EXPIRED => Err(Status::unauthenticated(EXPIRED)),
+        Err(_) => {
+            let why = "send a gateway's credential as `authorization: Bearer …` (initial_metadata of the grpc_service), or show \
+                       a gateway's certificate";
+            Err(Status::unauthenticated(why))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_call_has_a_role() {
+        assert!(of_rpc(ENVOY).is_some());
+    }
+}

@@ -1,0 +1,64 @@
+//! What the calls of Envoy share.
+
+use std::sync::Arc;
+
+use holdfast_proto::ledger::ids::RegionName;
+use tokio_util::task::TaskTracker;
+
+use super::outage::Outage;
+use crate::admission::operations::Operations;
+use crate::admission::policy::Latest;
+use crate::admission::reports::Reports;
+use crate::admission::shards::Shards;
+use crate::admission::traffic::Traffic;
+use crate::admission::{Accounting, Admission};
+use crate::config::{GatewayConfig, Ledger};
+use crate::identity::Credentials;
+use crate::metrics::Metrics;
+
+/// The state of Envoy's port.
+pub(crate) struct EnvoyDoor {
+    /// The region that serves the requests.
+    pub(super) region: Option<RegionName>,
+    pub(super) credentials: Arc<Credentials>,
+    pub(super) policy: Latest,
+    /// With this port's own deadline.
+    pub(super) admission: Admission,
+    pub(super) outage: Outage,
+    pub(super) operations: Arc<Operations>,
+    pub(super) shards: Arc<Shards>,
+    pub(super) reports: Arc<Reports>,
+    pub(super) traffic: Arc<Traffic>,
+    pub(super) metrics: Arc<Metrics>,
+    /// The gateway waits for these tasks when it stops.
+    pub(super) tasks: TaskTracker,
+    pub(super) config: Arc<GatewayConfig>,
+}
+
+impl EnvoyDoor {
+    pub(crate) fn new(
+        config: Arc<GatewayConfig>,
+        accounting: &Accounting,
+        credentials: Arc<Credentials>,
+    ) -> Self {
+        // An answer that is too late for Envoy does not mean that the ledger is unreachable, so this port's breaker never opens.
+        // `Outage` detects real outages.
+        let deadline_ms = config.envoy.deadline_ms;
+        let bounds = Ledger { deadline_ms, breaker_failures: u32::MAX, ..config.ledger.clone() };
+        let reach = accounting.reach.of_port(&bounds, "envoy_waiting");
+        EnvoyDoor {
+            region: config.region_name(),
+            credentials,
+            policy: accounting.policy.clone(),
+            admission: Admission::new(accounting, reach),
+            outage: Outage::new(&accounting.client, Arc::clone(&accounting.reach)),
+            operations: Arc::clone(&accounting.operations),
+            shards: Arc::clone(&accounting.shards),
+            reports: Arc::clone(&accounting.reports),
+            traffic: Arc::clone(&accounting.traffic),
+            metrics: Arc::clone(&accounting.metrics),
+            tasks: accounting.tasks.clone(),
+            config,
+        }
+    }
+}

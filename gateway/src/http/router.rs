@@ -1,0 +1,129 @@
+//! Leads each request to its door: forwarded paths to the proxy, the gateway's own to the JSON API.
+
+use std::sync::Arc;
+
+use axum::extract::{Request, State};
+use axum::http::{self, StatusCode};
+use axum::response::Response;
+use axum::routing::{MethodFilter, on};
+use axum::{Router, middleware};
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use tower::Service;
+
+use super::access::{self, Guard};
+use super::cors;
+use crate::answer::{ErrorAnswer, Style, shown};
+use crate::api::{self, JsonApi};
+use crate::config::{GatewayConfig, Method, PathRule};
+use crate::identity::Credentials;
+use crate::proxy::{self, Proxy};
+
+/// Finds the handler of each request.
+pub(crate) struct Paths {
+    proxy: Arc<Proxy>,
+    /// Rules for `POST` on one exact path. Nearly all requests have one, and skip the router with its allocations.
+    direct: Vec<Arc<PathRule>>,
+    router: Router,
+}
+
+impl Paths {
+    pub(crate) fn new(
+        config: &GatewayConfig,
+        credentials: Arc<Credentials>,
+        proxy: Arc<Proxy>,
+        api: Arc<JsonApi>,
+    ) -> Paths {
+        // The router adds the headers for other origins.
+        let rules = config.forwarded().into_iter().filter(|_| config.cors_origins.is_empty());
+        let direct =
+            rules.filter(|rule| !rule.path.ends_with("/*") && rule.allowed().contains(&Method::Post));
+        let router = router(config, credentials, Arc::clone(&proxy), api);
+        Paths { direct: direct.map(Arc::new).collect(), router, proxy }
+    }
+
+    pub(super) fn answer(&self, request: Request) -> BoxFuture<'static, Response> {
+        let rule = self.direct.iter().find(|rule| rule.path == request.uri().path());
+        match rule.filter(|_| request.method() == http::Method::POST) {
+            Some(rule) => {
+                let (proxy, rule) = (Arc::clone(&self.proxy), Arc::clone(rule));
+                async move { proxy::forward(proxy, &rule, request).await }.boxed()
+            }
+            None => self.router.clone().call(request).map(|Ok(response)| response).boxed(),
+        }
+    }
+}
+
+/// The routes of all paths, forwarded ones included.
+fn router(
+    config: &GatewayConfig,
+    credentials: Arc<Credentials>,
+    proxy: Arc<Proxy>,
+    api: Arc<JsonApi>,
+) -> Router {
+    let rules = config.forwarded();
+    let guard = Guard { mode: config.access.mode, credentials };
+    let guarded = api::routes(&rules).route_layer(middleware::from_fn_with_state(guard, access::check));
+    let mut router = guarded.merge(api::probes()).with_state(api);
+    for rule in &rules {
+        router = router.route(&pattern(rule), forwarded(rule.clone()));
+    }
+    let rules: Arc<[PathRule]> = rules.into();
+    router = router.method_not_allowed_fallback(|method: http::Method| async move {
+        let detail =
+            format!("this path does not take {method}; the header Allow lists the methods that it takes");
+        let problem = ErrorAnswer::new(StatusCode::METHOD_NOT_ALLOWED, "method_not_allowed", detail);
+        problem.respond(Style::Both)
+    });
+    let usual: Router = router.clone().with_state(Arc::clone(&proxy));
+    // Configured paths take precedence, even if they have the prefix of Azure's paths.
+    router = router.fallback(move |State(proxy): State<Arc<Proxy>>, mut request: Request| async move {
+        let asked = request.uri().path().to_owned();
+        let is_usual = proxy::make_usual(&mut request, &rules);
+        let path = request.uri().path();
+        if let Some(rule) = proxy::stored_rule(request.method(), path, &rules) {
+            return proxy::forward(proxy, &rule, request).await;
+        }
+        if is_usual && rules.iter().any(|rule| rule.covers(path)) {
+            let mut usual = usual;
+            let Ok(response) = usual.call(request).await;
+            return response;
+        }
+        let right = proxy::right_path(&asked, &rules);
+        ErrorAnswer::no_path(&shown(&asked), right.as_deref()).respond(Style::Both)
+    });
+    if !config.cors_origins.is_empty() {
+        let origins: Arc<[String]> = config.cors_origins.as_slice().into();
+        router = router.layer(middleware::from_fn_with_state(origins, cors::share));
+    }
+    router.with_state(proxy)
+}
+
+fn pattern(rule: &PathRule) -> String {
+    match rule.path.strip_suffix("/*") {
+        Some(stem) => format!("{stem}/{{*rest}}"),
+        None => rule.path.clone(),
+    }
+}
+
+fn forwarded(rule: PathRule) -> axum::routing::MethodRouter<Arc<Proxy>> {
+    let methods = methods(&rule);
+    let rule = Arc::new(rule);
+    let forward = move |State(proxy): State<Arc<Proxy>>, request: Request| async move {
+        proxy::forward(proxy, &rule, request).await
+    };
+    on(methods, forward)
+}
+
+/// Only these methods are forwarded. The upstream sees the platform's own key, so a `DELETE` of any caller would succeed there.
+fn methods(rule: &PathRule) -> MethodFilter {
+    let filter = |method: &Method| match method {
+        Method::Get => MethodFilter::GET,
+        Method::Post => MethodFilter::POST,
+        Method::Put => MethodFilter::PUT,
+        Method::Patch => MethodFilter::PATCH,
+        Method::Delete => MethodFilter::DELETE,
+    };
+    // A rule allows at least one method.
+    rule.allowed().iter().map(filter).reduce(MethodFilter::or).unwrap_or(MethodFilter::GET)
+}

@@ -1,0 +1,35 @@
+//! The gateway's own certificates.
+
+use holdfast_tls::{Certificates, ServerSettings};
+
+use crate::config::{ConfigProblem, GatewayConfig};
+
+/// What the gateway shows to others.
+#[derive(Clone)]
+pub(crate) struct OwnCertificates {
+    /// For callers and Envoy. `None`: their ports have no TLS.
+    pub(crate) callers: Option<Certificates>,
+    /// For calls to the ledger. `None`: they have no TLS.
+    pub(crate) ledger: Option<Certificates>,
+}
+
+impl OwnCertificates {
+    pub(crate) fn open(config: &GatewayConfig) -> Result<Self, ConfigProblem> {
+        let read = |key: &str, settings: &ServerSettings| match settings.is_empty() {
+            true => Ok(None),
+            false => Certificates::open(settings, None)
+                .map(Some)
+                .map_err(|error| ConfigProblem::new(key, error.to_string())),
+        };
+        Ok(OwnCertificates {
+            callers: read("tls", &config.tls)?,
+            ledger: read("ledger", &config.ledger.tls())?,
+        })
+    }
+
+    /// The cluster that they name.
+    pub(crate) fn cluster(&self) -> Option<String> {
+        let all = [&self.callers, &self.ledger].into_iter().flatten();
+        all.filter_map(Certificates::holder).map(|holder| holder.cluster).next()
+    }
+}

@@ -1,0 +1,41 @@
+//! Counts connections for the tenants that use them.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use axum::http::Extensions;
+use holdfast_ceiling::Seat;
+
+use super::Caller;
+use crate::answer::ErrorAnswer;
+
+/// The connection of a request. Handlers find it in the extensions.
+pub(crate) struct Seated {
+    seat: Seat,
+    is_refused: AtomicBool,
+}
+
+impl Seated {
+    pub(crate) fn new(seat: Seat) -> Self {
+        Seated { seat, is_refused: AtomicBool::new(false) }
+    }
+
+    /// Whether the connection ends after its answer.
+    pub(crate) fn is_refused(&self) -> bool {
+        self.is_refused.load(Ordering::Relaxed)
+    }
+}
+
+/// Counts the connection of a request for its caller, until a request of another caller comes on it. A load balancer sends
+/// requests of all tenants on the same connections.
+///
+/// # Errors
+/// The tenant has its share of the connections. This one ends after the answer.
+pub(crate) fn seat(request: &mut Extensions, caller: &Caller) -> Result<(), ErrorAnswer> {
+    // The request may outlive its connection, and must not keep the seat.
+    let Some(seated) = request.remove::<Arc<Seated>>() else { return Ok(()) };
+    seated.seat.name(caller.tenant()).map_err(|full| {
+        seated.is_refused.store(true, Ordering::Relaxed);
+        ErrorAnswer::gateway_busy(full)
+    })
+}
