@@ -54,10 +54,10 @@ use std::time::{SystemTime, UNIX_EPOCH};
 pub use admission::journal::JournalError;
 pub use admission::operations::{NoReceipts, OperationReceipts};
 pub use config::{
-    Access, AccessMode, CompletionBound, ConfigProblem, Dialect, Envoy, EnvoyCount, EnvoyUnit, GatewayConfig,
-    Ledger, Method, PathRule, Problem, Requests, Upstream,
+    Access, AccessMode, CompletionBound, ConfigProblem, Envoy, EnvoyCount, EnvoyUnit, GatewayConfig, Ledger,
+    Method, PathRule, Problem, Requests, Upstream,
 };
-pub use llm::estimator_digest;
+pub use llm::{Dialect, estimator_digest};
 #[doc(hidden)]
 pub use moved::{openai, stand_in};
 pub use serve::{Gateway, ServeError};

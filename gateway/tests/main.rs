@@ -9,6 +9,7 @@ mod client;
 mod cluster;
 mod config;
 mod envoy;
+mod floors;
 mod http;
 mod proxy;
 mod relay;

@@ -1,4 +1,4 @@
-//! Error answers. The same error is written as OpenAI's or Anthropic's error object, or as `application/problem+json`.
+//! Error answers. The same error is written as the error object of a provider's API, or as `application/problem+json`.
 
 use std::sync::Arc;
 
@@ -11,14 +11,13 @@ use holdfast_proto::json::instant;
 use holdfast_proto::ledger::answer::{Reason, Rejection};
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::{Amounts, Unit};
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
 
-use super::style::anthropic_type;
 use super::{Standing, Style};
 use crate::admission::Refusal;
 use crate::admission::policy::Policy;
 use crate::limits::RETRY_WORTHWHILE;
-use crate::llm::BodyError;
+use crate::llm::{Api, BodyError, ErrorFacts};
 
 /// The message for frozen requests. It names both possible reasons, since the ledger does not say which one applies.
 const FROZEN: &str = "such requests are frozen for you, by an operator or after a breach of the plan; an operator has to lift \
@@ -233,7 +232,7 @@ impl ErrorAnswer {
     }
 
     /// The answer, in the error format of a path.
-    pub fn respond(&self, style: Style) -> Response {
+    pub(crate) fn respond(&self, style: Style) -> Response {
         let (headers, body) = self.told(style);
         (self.status, headers, body).into_response()
     }
@@ -241,12 +240,11 @@ impl ErrorAnswer {
     /// The headers and the body of the answer.
     pub(crate) fn told(&self, style: Style) -> (HeaderMap, String) {
         let (body, content_type) = match style {
-            Style::OpenAi => (json!({ "error": self.open_ai() }), "application/json"),
-            Style::Anthropic => (json!({ "type": "error", "error": self.anthropic() }), "application/json"),
+            Style::Api(api) => ((api.error_body)(self.object(api)), "application/json"),
             Style::Problem => (Value::Object(self.problem()), "application/problem+json"),
             Style::Both => {
                 let mut problem = self.problem();
-                problem.insert("error".into(), Value::Object(self.open_ai()));
+                problem.insert("error".into(), Value::Object(self.object(style.api())));
                 (Value::Object(problem), "application/problem+json")
             }
         };
@@ -286,29 +284,15 @@ impl ErrorAnswer {
         }
     }
 
-    fn open_ai(&self) -> Map<String, Value> {
-        let kind = match (self.code, self.refused_by().map(|no| no.unit)) {
-            ("insufficient_quota", _) => "insufficient_quota",
-            (_, Some(Unit::Tokens)) => "tokens",
-            _ if self.refusal.is_some() => "requests",
-            _ if self.status.is_server_error() => "server_error",
-            _ => "invalid_request_error",
-        };
-        let mut error = Map::new();
-        error.insert("message".into(), self.detail.clone().into());
-        error.insert("type".into(), kind.into());
-        error.insert("param".into(), Value::Null);
-        error.insert("code".into(), self.code.into());
-        self.facts(&mut error);
-        error
-    }
-
-    fn anthropic(&self) -> Map<String, Value> {
-        let kind = anthropic_type(self.status, self.code, self.refused_by().map(|no| no.unit));
-        let mut error = Map::new();
-        error.insert("type".into(), kind.into());
-        error.insert("message".into(), self.detail.clone().into());
-        error.insert("code".into(), self.code.into());
+    /// The error object of an API.
+    fn object(&self, api: &Api) -> Map<String, Value> {
+        let mut error = (api.error)(&ErrorFacts {
+            status: self.status,
+            code: self.code,
+            message: &self.detail,
+            is_refusal: self.refusal.is_some(),
+            unit: self.refused_by().map(|no| no.unit),
+        });
         self.facts(&mut error);
         error
     }
@@ -364,13 +348,16 @@ impl From<BodyError> for ErrorAnswer {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use serde_json::json;
+
     use super::*;
+    use crate::llm::Form;
 
     #[test]
     fn case_121_sdks_do_not_retry_what_takes_a_minute() {
         let told = |ms: u64, most_ms: u64| {
             let busy = ErrorAnswer::new(StatusCode::SERVICE_UNAVAILABLE, "busy", "busy").with_retry_after(ms);
-            let (headers, _) = busy.with_longest_wait(most_ms).told(Style::OpenAi);
+            let (headers, _) = busy.with_longest_wait(most_ms).told(Style::default());
             let text = |name: &str| headers.get(name).map(|value| value.to_str().unwrap().to_owned());
             (text("retry-after").unwrap(), text("x-should-retry"))
         };
@@ -387,7 +374,7 @@ mod tests {
     fn clients_of_anthropic_get_its_errors() {
         let kind = |status: u16, code: &'static str| {
             let problem = ErrorAnswer::new(StatusCode::from_u16(status).unwrap(), code, "why");
-            let (_, body) = problem.told(Style::Anthropic);
+            let (_, body) = problem.told(Style::Api(Form::Messages.spec().api));
             let body: Value = serde_json::from_str(&body).unwrap();
             assert_eq!((&body["type"], &body["error"]["message"]), (&json!("error"), &json!("why")));
             assert_eq!(body["error"]["code"], code);

@@ -10,51 +10,11 @@ use holdfast_proto::v1::Unit;
 
 use super::Style;
 use super::quota::{Line, Standing};
-
-/// A provider's headers for a unit: the limit, what is left of it, and when it resets.
-type Names = [(Unit, [HeaderName; 3]); 2];
+use crate::llm::QuotaReset;
 
 const fn name(name: &'static str) -> HeaderName {
     HeaderName::from_static(name)
 }
-
-const OPEN_AI: Names = [
-    (
-        Unit::Requests,
-        [
-            name("x-ratelimit-limit-requests"),
-            name("x-ratelimit-remaining-requests"),
-            name("x-ratelimit-reset-requests"),
-        ],
-    ),
-    (
-        Unit::Tokens,
-        [
-            name("x-ratelimit-limit-tokens"),
-            name("x-ratelimit-remaining-tokens"),
-            name("x-ratelimit-reset-tokens"),
-        ],
-    ),
-];
-
-const ANTHROPIC: Names = [
-    (
-        Unit::Requests,
-        [
-            name("anthropic-ratelimit-requests-limit"),
-            name("anthropic-ratelimit-requests-remaining"),
-            name("anthropic-ratelimit-requests-reset"),
-        ],
-    ),
-    (
-        Unit::Tokens,
-        [
-            name("anthropic-ratelimit-tokens-limit"),
-            name("anthropic-ratelimit-tokens-remaining"),
-            name("anthropic-ratelimit-tokens-reset"),
-        ],
-    ),
-];
 
 /// Writes headers. Their values share one allocation.
 struct Writer<'a> {
@@ -107,15 +67,19 @@ pub(super) fn write(standing: &Standing, style: Style, headers: &mut HeaderMap) 
             out.set(const { name("x-quota-reset") }, instant(reset_at_ms));
         }
     }
-    let is_anthropic = style == Style::Anthropic;
-    for (unit, [limit, remaining, reset]) in if is_anthropic { ANTHROPIC } else { OPEN_AI } {
-        let Some(line) = standing.tightest(unit) else { continue };
-        out.set(limit, line.limit.unwrap_or(u64::MAX));
-        out.set(remaining, line.remaining.unwrap_or(u64::MAX));
-        // An instant in whole seconds, or the seconds until then.
-        match is_anthropic {
-            true => out.set(reset, instant(standing.reset_at_ms(line).div_ceil(1_000).saturating_mul(1_000))),
-            false => out.set(reset, format_args!("{}s", standing.reset_s(line))),
+    let api = style.api();
+    for (unit, [limit, remaining, reset]) in api.quota_headers {
+        let Some(line) = standing.tightest(*unit) else { continue };
+        out.set(limit.clone(), line.limit.unwrap_or(u64::MAX));
+        out.set(remaining.clone(), line.remaining.unwrap_or(u64::MAX));
+        match api.quota_reset {
+            QuotaReset::Instant => {
+                out.set(
+                    reset.clone(),
+                    instant(standing.reset_at_ms(line).div_ceil(1_000).saturating_mul(1_000)),
+                );
+            }
+            QuotaReset::Seconds => out.set(reset.clone(), format_args!("{}s", standing.reset_s(line))),
         }
     }
     write_draft(standing, &mut out);

@@ -7,7 +7,7 @@ mod style;
 
 pub use error::ErrorAnswer;
 pub(crate) use quota::Standing;
-pub use style::Style;
+pub(crate) use style::Style;
 
 /// The maximum number of characters of a caller's text that a message shows.
 const SHOWN_CHARS_MAX: usize = 200;

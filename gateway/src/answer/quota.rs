@@ -163,7 +163,7 @@ impl Standing {
     }
 
     /// Writes all headers that have a value: `X-Quota-*`, the IETF draft's `RateLimit` and `RateLimit-Policy`, and those of
-    /// OpenAI or Anthropic.
+    /// the caller's API.
     pub(crate) fn write(&self, headers: &mut HeaderMap) {
         self.write_as(self.style, headers);
     }
@@ -180,6 +180,7 @@ mod tests {
     use holdfast_proto::v1::Level;
 
     use super::*;
+    use crate::llm::Form;
 
     fn line(limit: &str, level: Level, unit: Unit, used: u64, of: Option<u64>, total: bool) -> Line {
         let quota = QuotaLine {
@@ -242,7 +243,7 @@ mod tests {
             line("month", Level::Tenant, Unit::Tokens, 96, Some(100), true),
         ];
         let standing = Standing { lines, now_ms: 1_000_500, ..Standing::default() };
-        let headers = written(&standing.in_style(Style::Anthropic));
+        let headers = written(&standing.in_style(Style::Api(Form::Messages.spec().api)));
         for (name, wanted) in [
             ("anthropic-ratelimit-requests-limit", "10"),
             ("anthropic-ratelimit-requests-remaining", "8"),

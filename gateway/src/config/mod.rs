@@ -26,7 +26,7 @@ pub use envoy::{Envoy, EnvoyCount, EnvoyUnit};
 pub use holdfast_config::{ConfigProblem, ConfigProblem as Problem};
 pub use paths::{Method, PathRule};
 pub(crate) use upstreams::{ApiKey, is_azures, is_version, upstream_path};
-pub use upstreams::{CompletionBound, Dialect, Upstream};
+pub use upstreams::{CompletionBound, Upstream};
 
 /// The configuration of a gateway.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -176,7 +176,7 @@ impl Configuration for GatewayConfig {
     }
 
     fn notes(&self) -> Vec<String> {
-        self.notes_on_ids().into_iter().chain(self.note_on_messages()).collect()
+        self.notes_on_ids().into_iter().chain(self.note_on_missing_api()).collect()
     }
 }
 

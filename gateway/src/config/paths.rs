@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Dialect, GatewayConfig};
-use crate::llm::Form;
+use super::GatewayConfig;
+use crate::llm::{APIS, Api, BuiltInPath, Form};
 
 /// The number of built-in paths in the first release. As in that release, a list that names one of them replaces the built-in
 /// paths.
@@ -43,24 +43,14 @@ pub enum Method {
 
 /// The paths that are forwarded by default.
 pub(super) fn built_in_paths() -> Vec<PathRule> {
-    let path = |path: &str, route: &str, form| PathRule {
-        path: path.into(),
-        route: route.into(),
-        form,
-        methods: Vec::new(),
+    let rule = |path: &BuiltInPath| PathRule {
+        path: path.path.into(),
+        route: path.route.into(),
+        form: path.form,
+        methods: if path.is_unread_post { vec![Method::Post] } else { Vec::new() },
         min_tokens: 0,
     };
-    let count_tokens = path("/v1/messages/count_tokens", "models", Form::Plain);
-    vec![
-        path("/v1/chat/completions", "chat.generate", Form::Chat),
-        path("/v1/completions", "chat.generate", Form::Completions),
-        path("/v1/responses", "chat.generate", Form::Responses),
-        path("/v1/embeddings", "embeddings", Form::Embeddings),
-        path("/v1/models", "models", Form::Plain),
-        path("/v1/models/*", "models", Form::Plain),
-        path("/v1/messages", "chat.generate", Form::Messages),
-        PathRule { methods: vec![Method::Post], ..count_tokens },
-    ]
+    APIS.iter().flat_map(|api| api.paths).map(rule).collect()
 }
 
 impl PathRule {
@@ -73,13 +63,8 @@ impl PathRule {
     }
 
     /// The API of the requests to this path. `None`: a header of each request determines the API.
-    pub(crate) fn dialect(&self) -> Option<Dialect> {
-        match self.form {
-            Form::Messages => Some(Dialect::Anthropic),
-            Form::Plain if self.path.starts_with("/v1/messages/") => Some(Dialect::Anthropic),
-            Form::Plain => None,
-            _ => Some(Dialect::OpenAi),
-        }
+    pub(crate) fn api(&self) -> Option<&'static Api> {
+        Api::of_path(&self.path, self.form)
     }
 
     /// The methods that are forwarded, at least one.

@@ -1,8 +1,8 @@
 //! A summary of the configuration for operators. `--check` prints it, and the gateway logs it at startup.
 
 use super::paths::built_in_paths;
-use super::{Dialect, GatewayConfig, PathRule, Upstream};
-use crate::llm::Form;
+use super::{GatewayConfig, PathRule, Upstream};
+use crate::llm::{Api, DEFAULT_API, Form};
 
 impl GatewayConfig {
     /// Where the requests for a path go.
@@ -12,7 +12,7 @@ impl GatewayConfig {
         let (methods, path) = (methods.join(", "), &rule.path);
         let upstreams = self.upstreams_for(rule);
         if upstreams.is_empty() {
-            return format!("answers {methods} {path} with 404: {}", self.nobody_speaks(rule.dialect()));
+            return format!("answers {methods} {path} with 404: {}", self.nobody_speaks(rule.api()));
         }
         let place = |upstream: &Upstream| {
             let address = upstream.address(path);
@@ -30,44 +30,43 @@ impl GatewayConfig {
     /// The upstreams that a path can go to, in order.
     fn upstreams_for(&self, rule: &PathRule) -> Vec<&Upstream> {
         // A single upstream takes every request that is not read, whatever API it belongs to.
-        let dialect = rule.dialect().filter(|_| rule.form != Form::Plain || !self.upstreams.is_empty());
-        let speaks = |upstream: &&Upstream| dialect.is_none_or(|dialect| upstream.speaks(dialect));
+        let api = rule.api().filter(|_| rule.form != Form::Plain || !self.upstreams.is_empty());
+        let speaks = |upstream: &&Upstream| api.is_none_or(|api| upstream.speaks(api));
         self.used_upstreams().into_iter().map(|(_, upstream)| upstream).filter(speaks).collect()
     }
 
     /// The message that no upstream supports an API, with advice.
-    pub(crate) fn nobody_speaks(&self, dialect: Option<Dialect>) -> String {
-        let (api, word) = match dialect {
-            Some(Dialect::Anthropic) => ("Anthropic's", "anthropic"),
-            _ => ("OpenAI's", "openai"),
-        };
+    pub(crate) fn nobody_speaks(&self, api: Option<&Api>) -> String {
+        let Api { owner, name, .. } = api.unwrap_or(DEFAULT_API);
         let what = match self.upstreams.is_empty() {
-            true => format!("if yours does, set upstream.dialect to \"{word}\" or \"both\""),
-            false => format!("add one to upstreams with the dialect \"{word}\" or \"both\""),
+            true => format!("if yours does, set upstream.dialect to \"{name}\" or \"both\""),
+            false => format!("add one to upstreams with the dialect \"{name}\" or \"both\""),
         };
-        format!("no upstream of this gateway speaks {api} API; {what}")
+        format!("no upstream of this gateway speaks {owner} API; {what}")
     }
 
-    /// A note for operators who have configured several upstreams or the path of Anthropic's API, but no upstream for it.
-    pub(super) fn note_on_messages(&self) -> Option<String> {
+    /// A note for operators who have configured several upstreams or the path of another API than the default one, but no
+    /// upstream for it.
+    pub(super) fn note_on_missing_api(&self) -> Option<String> {
         let wanted = match self.upstreams.is_empty() {
             true if self.paths == built_in_paths() => Vec::new(),
             true => self.paths.clone(),
             false => self.forwarded(),
         };
-        let is_alone = |rule: &&PathRule| rule.form == Form::Messages && self.upstreams_for(rule).is_empty();
+        let is_alone =
+            |rule: &&PathRule| rule.form.spec().api != DEFAULT_API && self.upstreams_for(rule).is_empty();
         let alone = wanted.iter().find(is_alone)?;
-        Some(format!("{} is answered with 404: {}", alone.path, self.nobody_speaks(alone.dialect())))
+        Some(format!("{} is answered with 404: {}", alone.path, self.nobody_speaks(alone.api())))
     }
 
     /// A note for each upstream whose stored responses only this gateway can continue.
     pub(super) fn notes_on_ids(&self) -> Vec<String> {
-        if !self.forwarded().iter().any(|rule| rule.form == Form::Responses) {
+        if !self.forwarded().iter().any(|rule| rule.form.spec().is_stored) {
             return Vec::new();
         }
         let mut notes = Vec::new();
         for (key, upstream) in self.used_upstreams() {
-            if upstream.speaks(Dialect::OpenAi) && matches!(upstream.ids_secret(), Ok(None)) {
+            if upstream.stores_responses() && matches!(upstream.ids_secret(), Ok(None)) {
                 notes.push(format!(
                     "{key}.ids_secret_env is empty, and {key}.api_key_env gives no long key to use instead: a stored \
                      response can be continued only through the gateway that made it, until this gateway stops"

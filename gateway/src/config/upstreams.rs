@@ -10,6 +10,7 @@ use serde_json::{Map, Value};
 
 use super::GatewayConfig;
 use crate::limits::IDS_SECRET_BYTES_MIN;
+use crate::llm::{Api, Dialect};
 
 /// An upstream: `[upstream]`, or one of several `[[upstreams]]`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,19 +53,6 @@ pub struct Upstream {
     pub answer_bytes_max: u64,
 }
 
-/// The API that an upstream speaks.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Dialect {
-    /// OpenAI's: `/v1/chat/completions`, `/v1/responses` and the like.
-    #[default]
-    OpenAi,
-    /// Anthropic's: `/v1/messages`.
-    Anthropic,
-    /// Both.
-    Both,
-}
-
 /// The field that limits the completion of a chat. OpenAI's newer models take only the second one, many other providers only the
 /// first one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -80,7 +68,7 @@ pub enum CompletionBound {
 pub(crate) struct ApiKey {
     /// For `Authorization`.
     pub(crate) bearer: HeaderValue,
-    /// For `x-api-key`.
+    /// For headers that have only the key.
     pub(crate) plain: HeaderValue,
 }
 
@@ -89,7 +77,7 @@ impl Default for Upstream {
         Upstream {
             name: String::new(),
             url: "http://127.0.0.1:9000".into(),
-            dialect: Dialect::OpenAi,
+            dialect: Dialect::default(),
             models: Vec::new(),
             api_key_env: String::new(),
             tenant_keys: BTreeMap::new(),
@@ -118,9 +106,19 @@ impl CompletionBound {
 }
 
 impl Upstream {
-    /// Whether this upstream supports the API `asked`. `asked` is never `Both`.
-    pub(crate) fn speaks(&self, asked: Dialect) -> bool {
-        self.dialect == Dialect::Both || self.dialect == asked
+    /// Whether this upstream supports an API.
+    pub(crate) fn speaks(&self, api: &Api) -> bool {
+        self.dialect.apis().contains(&api)
+    }
+
+    /// The first API that it supports.
+    pub(crate) fn main_api(&self) -> &'static Api {
+        self.dialect.apis()[0]
+    }
+
+    /// Whether it stores responses, which later requests name by their ids.
+    pub(crate) fn stores_responses(&self) -> bool {
+        self.dialect.apis().iter().any(|api| api.stores_responses)
     }
 
     /// The patterns of its models.
@@ -147,7 +145,7 @@ impl Upstream {
         if !is_url {
             return Some(format!("is {url:?}; must be a URL such as https://api.my.internal"));
         }
-        let end = if self.dialect == Dialect::Anthropic { "/messages" } else { "/chat/completions" };
+        let end = self.main_api().chat_path.trim_start_matches("/v1");
         let base = url.trim_end_matches('/').strip_suffix(end)?;
         Some(format!("is {url:?}; must be {base:?}, since the request path is appended to this URL"))
     }

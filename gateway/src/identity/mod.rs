@@ -22,6 +22,7 @@ use crate::admission::policy::CredentialCache;
 use crate::admission::reach::{NotAsked, Reach};
 use crate::answer::ErrorAnswer;
 use crate::limits::{CREDENTIAL_TTL, CREDENTIALS_CACHED_MAX, UNKNOWN_CREDENTIAL_TTL};
+use crate::llm::APIS;
 
 pub(crate) use certificates::OwnCertificates;
 pub(crate) use seat::{Seated, seat};
@@ -270,12 +271,14 @@ impl CredentialCache for Credentials {
     }
 }
 
-/// Headers that carry nothing but the secret. Azure's and Anthropic's SDKs send it so.
-const KEY_HEADERS: [&str; 2] = ["api-key", "x-api-key"];
+/// Headers that carry nothing but the secret: Azure's, and those of the APIs.
+fn key_headers() -> impl Iterator<Item = &'static str> {
+    ["api-key"].into_iter().chain(APIS.iter().filter_map(|api| api.key_header))
+}
 
-/// The secret that the caller has sent. `Authorization` takes precedence over [`KEY_HEADERS`].
+/// The secret that the caller has sent. `Authorization` takes precedence over [`key_headers`].
 fn secret(headers: &HeaderMap) -> Option<&str> {
-    let bare = || KEY_HEADERS.iter().find_map(|name| headers.get(*name)?.to_str().ok()).map(str::trim);
+    let bare = || key_headers().find_map(|name| headers.get(name)?.to_str().ok()).map(str::trim);
     bearer(headers).or_else(bare)
 }
 

@@ -7,8 +7,7 @@ use serde::de::{Deserializer, IgnoredAny, MapAccess, Visitor};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-use super::block::Block;
-use super::form::Form;
+use super::apis::Form;
 use super::size::{Name, Size, Written};
 use super::usage::{Usage, UsageObject};
 
@@ -80,16 +79,22 @@ pub struct Answer {
 
 /// Reads an answer that is not a stream.
 pub fn read_answer(form: Form, body: &[u8]) -> Answer {
-    let told = serde_json::from_slice::<Told<'_>>(body).unwrap_or_default();
-    let usage = told.usage.as_ref().and_then(|usage| match form {
-        Form::Messages => usage.read_message(),
-        // Some providers write 0 instead of the prompt's tokens.
-        Form::Embeddings => usage.read().map(Usage::of_prompt).filter(|usage| usage.total > 0),
-        _ => usage.read(),
-    });
-    let is_known = form == Form::Embeddings || usage.is_some_and(|usage| usage.classes.completion() > 0);
-    let completion = if is_known { None } else { completion_of(form, body) };
-    Answer { usage, completion, service_tier: told.service_tier().map(str::to_owned) }
+    (form.spec().read_answer)(body)
+}
+
+impl Answer {
+    /// Reads an answer with a member `usage`. `completion_of` measures the body if that member reports no completion.
+    pub(super) fn read(
+        body: &[u8],
+        usage_of: fn(&UsageObject) -> Option<Usage>,
+        completion_of: fn(&[u8]) -> Option<u64>,
+    ) -> Answer {
+        let told = serde_json::from_slice::<Told<'_>>(body).unwrap_or_default();
+        let usage = told.usage.as_ref().and_then(usage_of);
+        let is_known = usage.is_some_and(|usage| usage.classes.completion() > 0);
+        let completion = if is_known { None } else { completion_of(body) };
+        Answer { usage, completion, service_tier: told.service_tier().map(str::to_owned) }
+    }
 }
 
 /// The part of an answer that reports its usage.
@@ -111,81 +116,6 @@ impl Told<'_> {
     }
 }
 
-/// The text of an answer, for all forms except `/v1/messages`.
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Text {
-    status: Option<String>,
-    choices: Option<Vec<Choice>>,
-    /// `/v1/responses`: messages, reasoning, calls of tools, pictures.
-    output: Option<Written>,
-    error: Option<IgnoredAny>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Choice {
-    text: Option<Written>,
-    message: Option<Message>,
-}
-
-/// The text of an answer of `/v1/messages`.
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Blocks {
-    content: Option<Vec<Block>>,
-    error: Option<IgnoredAny>,
-}
-
-fn completion_of(form: Form, body: &[u8]) -> Option<u64> {
-    let mut size = Size::default();
-    if form == Form::Messages {
-        let answer = serde_json::from_slice::<Blocks>(body).ok()?;
-        if answer.content.is_none() && answer.error.is_none() {
-            return None;
-        }
-        for block in answer.content.into_iter().flatten() {
-            size.add(block.written(&mut Size::default()));
-        }
-        return Some(size.tokens());
-    }
-    let answer = serde_json::from_slice::<Text>(body).ok()?;
-    if matches!(answer.status.as_deref(), Some("queued" | "in_progress")) {
-        return None;
-    }
-    if answer.choices.is_none() && answer.output.is_none() && answer.error.is_none() {
-        return None;
-    }
-    size.add(answer.output.unwrap_or_default().0);
-    for choice in answer.choices.iter().flatten() {
-        size.add(choice.text.unwrap_or_default().0);
-        size.add(choice.message.unwrap_or_default().0);
-    }
-    Some(size.tokens())
-}
-
-/// What a provider says about a response of `/v1/responses`.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
-pub struct ResponseState {
-    /// The provider's id.
-    pub id: String,
-    status: String,
-}
-
-impl ResponseState {
-    /// Reads a response. `None` if the body is something else, or has a status that the gateway does not know.
-    pub fn read(body: &[u8]) -> Option<ResponseState> {
-        let state: ResponseState = serde_json::from_slice(body).ok()?;
-        let has_ended = matches!(state.status.as_str(), "completed" | "incomplete" | "failed" | "cancelled");
-        (has_ended || state.is_running()).then_some(state)
-    }
-
-    /// Whether the provider still works on it.
-    pub fn is_running(&self) -> bool {
-        matches!(self.status.as_str(), "queued" | "in_progress")
-    }
-}
-
 /// Whether a body is a provider's error object, or a list that contains one. Intermediate proxies use other formats.
 pub fn is_error(body: &[u8]) -> bool {
     let Ok(body) = serde_json::from_slice::<Value>(body) else { return false };
@@ -196,6 +126,7 @@ pub fn is_error(body: &[u8]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::llm::ResponseState;
 
     #[test]
     fn case_133_an_answer_without_usage_is_as_long_as_what_the_model_wrote() {

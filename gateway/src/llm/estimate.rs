@@ -4,15 +4,13 @@
 //! only decides how much is held while the request runs; the charge is what the provider counted. docs/guides/gateway.md has the
 //! measurements behind these constants.
 
-use std::fmt::{self, Write};
+use std::fmt::Write;
 
 use holdfast_proto::ledger::plan::TokenClasses;
-use serde::de::{Deserializer, IgnoredAny, SeqAccess, Visitor};
-use serde_json::value::RawValue;
 use sha2::{Digest, Sha256};
 
+use super::apis::Form;
 use super::body::{Body, BodyError};
-use super::form::Form;
 use super::size::{MEDIA_TOKENS, Size, TEXT_BYTES_PER_TOKEN};
 
 /// Tokens around each prompt: roles, separators, the start of the answer.
@@ -53,19 +51,15 @@ pub fn estimate(form: Form, body: &Body, completion_default: u64) -> Result<Esti
         return Ok(Estimate::default());
     }
     let mut size = Size::default();
-    for field in form.prompt_fields() {
+    for field in form.spec().prompt_fields {
         size.add(body.read::<Size>(field)?.unwrap_or_default());
     }
     let bound = bound_of(form, body)?;
     let mut choices = 1;
-    for field in form.choices_fields() {
+    for field in form.spec().choices_fields {
         choices = choices.max(body.read_whole(field)?.unwrap_or(1)).min(CHOICES_MAX);
     }
-    match form {
-        Form::Embeddings => choices = 0,
-        Form::Completions => choices *= Prompts::of(body),
-        _ => {}
-    }
+    choices *= (form.spec().completed_prompts)(body);
     let completion = bound.unwrap_or(completion_default).saturating_mul(choices);
     Ok(Estimate { prompt: size.tokens().saturating_add(FRAME_TOKENS), completion, choices })
 }
@@ -79,7 +73,7 @@ pub fn bound_of(form: Form, body: &Body) -> Result<Option<u64>, BodyError> {
     let mut bound = None;
     for field in form.bound_fields() {
         bound = bound.max(body.read_whole(field)?);
-        if bound.is_none() && form.needs_bound() {
+        if bound.is_none() && form.spec().needs_bound {
             return Err(BodyError::Field { field, problem: "is missing".to_owned() });
         }
     }
@@ -98,36 +92,6 @@ pub fn estimator_digest() -> String {
         let _ = write!(text, "{byte:02x}");
     }
     text
-}
-
-/// Counts prompts. A text or a list of tokens is one prompt; a list of texts or of token lists has several.
-struct Prompts;
-
-impl Prompts {
-    fn of(body: &Body) -> u64 {
-        let list = body.raw("prompt").filter(|text| text.starts_with('['));
-        let counted = list.map(|text| serde_json::Deserializer::from_str(text).deserialize_seq(Prompts));
-        counted.and_then(Result::ok).unwrap_or(1)
-    }
-}
-
-impl<'de> Visitor<'de> for Prompts {
-    type Value = u64;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a list")
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<u64, A::Error> {
-        let first = items.next_element::<&RawValue>()?;
-        let of_tokens =
-            first.is_none_or(|first| first.get().starts_with(|first: char| first.is_ascii_digit()));
-        let mut count = 1;
-        while items.next_element::<IgnoredAny>()?.is_some() {
-            count += 1;
-        }
-        Ok(if of_tokens { 1 } else { count })
-    }
 }
 
 #[cfg(test)]

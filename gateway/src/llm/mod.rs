@@ -1,27 +1,46 @@
-//! Reads and changes the bodies of models' interfaces: the model, the limits on tokens, and the usage. No I/O.
+//! The APIs of model providers. Reads and changes their bodies: the model, the limits on tokens, and the usage. No I/O.
 //!
-//! These are OpenAI's interfaces, as many providers offer them, and Anthropic's Messages API.
+//! Each API is one module, `openai` and `anthropic`, which fills in the tables of `spec.rs`: its name, paths, forms of bodies,
+//! headers, errors, list of models, and readers of answers and events. All other code asks these tables and never which API it
+//! has. `tests/floors.rs` checks this.
+//!
+//! # Adding an API
+//!
+//! | file | what it gets |
+//! | --- | --- |
+//! | `llm/NAME.rs` | the `Api`, and a `FormSpec` for each form of its bodies |
+//! | `llm/mod.rs` | `mod NAME;` |
+//! | `llm/apis.rs` | its entry in `APIS`, and its names in the configuration: variants of [`Dialect`] and [`Form`] |
+//! | `gateway/stand-in/` | its endpoints, for tests |
+//!
+//! Both enums are public and exhaustive, so a new variant needs a release that may break users of this crate. The tables assume
+//! what both APIs have in common: a request is a JSON object with `model` and `stream`, a stream consists of server-sent events,
+//! and `/v1/models` lists models in `data`.
 
 mod answer;
-mod block;
+mod anthropic;
+mod apis;
 mod body;
 mod estimate;
 mod events;
-mod form;
+mod openai;
 mod rewrite;
 mod size;
+mod spec;
 mod stream;
-mod thinking;
 mod usage;
 #[cfg(test)]
 mod usage_tests;
 
-pub use answer::{Answer, ResponseState, is_error, read_answer};
+pub use answer::{Answer, is_error, read_answer};
+pub(crate) use apis::{APIS, BACKGROUND_FORM, DEFAULT_API};
+pub use apis::{Dialect, Form};
 pub use body::{Body, BodyError};
 pub use estimate::{Estimate, bound_of, estimate, estimator_digest};
 pub use events::{Events, data_of};
-pub use form::Form;
+pub use openai::ResponseState;
 pub use rewrite::{ask_for_usage, bound_completion, degrade};
 pub use size::tokens_of_text;
+pub(crate) use spec::{Api, BuiltInPath, ErrorFacts, QuotaReset};
 pub use stream::Seen;
 pub use usage::Usage;

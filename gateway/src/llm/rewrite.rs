@@ -5,9 +5,8 @@ use std::collections::BTreeMap;
 use holdfast_proto::ledger::plan::Rewrite;
 use serde_json::Value;
 
+use super::apis::Form;
 use super::body::{Body, BodyError};
-use super::form::Form;
-use super::thinking;
 
 /// Makes a request cheaper, as the plan says. Returns the new model if it has changed.
 ///
@@ -15,10 +14,7 @@ use super::thinking;
 /// The request's own limit is not a whole number.
 pub fn degrade(form: Form, body: &mut Body, rewrite: &Rewrite) -> Result<Option<String>, BodyError> {
     for field in &rewrite.without {
-        match (form, field.as_str()) {
-            (Form::Messages, "thinking") => thinking::remove(body),
-            _ => body.remove(field),
-        }
+        (form.spec().remove_field)(body, field);
     }
     if let Some(most) = rewrite.max_tokens {
         bound_completion(form, body, most)?;
@@ -43,9 +39,7 @@ pub fn bound_completion(form: Form, body: &mut Body, most: u64) -> Result<(), Bo
             bounded = true;
             if asked > most {
                 body.set(field, &most);
-                if form == Form::Messages {
-                    thinking::shorten(body, asked, most);
-                }
+                (form.spec().after_shortening)(body, asked, most);
             }
         }
     }
@@ -60,7 +54,7 @@ pub fn bound_completion(form: Form, body: &mut Body, most: u64) -> Result<(), Bo
 /// # Errors
 /// If `stream_options` is not an object.
 pub fn ask_for_usage(form: Form, body: &mut Body) -> Result<bool, BodyError> {
-    if !form.hides_usage() {
+    if !form.spec().hides_usage {
         return Ok(false);
     }
     let mut options = body.read::<BTreeMap<String, Value>>("stream_options")?.unwrap_or_default();

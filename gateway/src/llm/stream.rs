@@ -4,7 +4,7 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use super::answer::{Message, Told};
-use super::block::Block;
+use super::apis::APIS;
 use super::events::data_of;
 use super::size::{Name, Size, Written};
 use super::usage::{Usage, UsageObject};
@@ -29,35 +29,35 @@ pub struct Seen {
     /// `/v1/messages`: the usage so far. Each event reports only a part of it.
     parts: UsageObject,
     /// `/v1/messages`: the reasoning that the running block has shown.
-    shown: Size,
+    pub(super) shown: Size,
     service_tier: Option<String>,
 }
 
-/// A chunk of a stream, for all forms.
+/// An event of a stream, with the members that the APIs read. It is parsed once, whatever API it belongs to.
 #[derive(Deserialize)]
 #[serde(default)]
 #[derive(Default)]
-struct Chunk<'a> {
+pub(super) struct Event<'a> {
     #[serde(rename = "type", borrow)]
     kind: Option<Name<'a>>,
     choices: Option<Vec<Choice>>,
     /// `/v1/responses`: the next piece of text. `/v1/messages`: the next piece of a block.
     #[serde(borrow)]
-    delta: Option<&'a RawValue>,
+    pub(super) delta: Option<&'a RawValue>,
     /// `/v1/messages`: the beginning of a block.
     #[serde(borrow)]
-    content_block: Option<&'a RawValue>,
+    pub(super) content_block: Option<&'a RawValue>,
     /// `/v1/responses`: a part of the answer, such as a message or a picture.
-    item: Option<Written>,
+    pub(super) item: Option<Written>,
     usage: Option<UsageObject>,
     #[serde(borrow)]
     service_tier: Option<&'a RawValue>,
     /// `/v1/responses`: the answer.
     #[serde(borrow)]
-    response: Option<Told<'a>>,
+    pub(super) response: Option<Told<'a>>,
     /// `/v1/messages`: the answer. Errors have a text here.
     #[serde(borrow)]
-    message: Option<&'a RawValue>,
+    pub(super) message: Option<&'a RawValue>,
 }
 
 /// The text that a chunk adds to one completion. Other fields are not text of the model.
@@ -68,37 +68,47 @@ struct Choice {
     delta: Option<Message>,
 }
 
-impl Chunk<'_> {
-    /// What the model has written in this chunk. `shown`: see [`Seen`].
-    fn written(&self, shown: &mut Size) -> Size {
-        let kind = self.kind.as_ref().map_or("", Name::as_str);
-        let mut size = Size::default();
-        for choice in self.choices.iter().flatten() {
-            size.add(choice.text.unwrap_or_default().0);
-            size.add(choice.delta.unwrap_or_default().0);
-        }
-        match kind {
-            "content_block_start" => {
-                *shown = Size::default();
-                size.add(read_as::<Block>(self.content_block).written(shown));
-            }
-            "content_block_delta" => size.add(read_as::<Block>(self.delta).written(shown)),
-            // This event only says why the answer ends.
-            "message_delta" => {}
-            // The transcript of a sound comes in events of its own.
-            _ if kind.ends_with("audio.delta") => {}
-            _ => size.add(read_as::<Written>(self.delta).0),
-        }
-        // The text of the part has already come in deltas.
-        if kind == "response.output_item.done" {
-            size.add(self.item.unwrap_or_default().0.without_text());
-        }
-        size
+/// An API's reader of events. It gets the event both parsed and as bytes, and returns `None` for events of other APIs.
+///
+/// The event decides which API reads it, not the request: the streams of unread requests may belong to any API.
+pub(super) type ReadEvent = for<'a> fn(&Event<'a>, &'a [u8], &mut Seen) -> Option<Meaning<'a>>;
+
+/// What an event means in its API.
+pub(super) struct Meaning<'a> {
+    /// What the model has written in it, outside `choices`.
+    pub(super) written: Size,
+    /// Whether the model begins to write.
+    pub(super) is_first: bool,
+    /// Whether the stream reports its end.
+    pub(super) is_last: bool,
+    /// The answer, if the event has it elsewhere than in `response`.
+    pub(super) answer: Option<Told<'a>>,
+    /// Set if the event reports only a part of the usage. Reads the parts so far.
+    pub(super) read_merged: Option<fn(&UsageObject) -> Option<Usage>>,
+}
+
+impl Meaning<'_> {
+    /// An event that only continues the answer.
+    pub(super) fn of(written: Size) -> Self {
+        Meaning { written, is_first: false, is_last: false, answer: None, read_merged: None }
+    }
+}
+
+impl Event<'_> {
+    /// Its type. Empty if it has none.
+    pub(super) fn kind(&self) -> &str {
+        self.kind.as_ref().map_or("", Name::as_str)
+    }
+
+    /// The size of what the model has written in `delta`.
+    pub(super) fn delta_size(&self) -> Size {
+        // The transcript of a sound comes in events of its own.
+        if self.kind().ends_with("audio.delta") { Size::default() } else { read_as::<Written>(self.delta).0 }
     }
 }
 
 /// Reads a value in the form that its event has. Empty if it is absent or has another form.
-fn read_as<'a, T: Default + Deserialize<'a>>(value: Option<&'a RawValue>) -> T {
+pub(super) fn read_as<'a, T: Default + Deserialize<'a>>(value: Option<&'a RawValue>) -> T {
     value.and_then(|value| serde_json::from_str(value.get()).ok()).unwrap_or_default()
 }
 
@@ -111,24 +121,22 @@ impl Seen {
             return true;
         }
         // An event that the gateway cannot read is left to the client.
-        let Ok(chunk) = serde_json::from_slice::<Chunk<'_>>(&data) else {
+        let Ok(chunk) = serde_json::from_slice::<Event<'_>>(&data) else {
             // Some providers keep the connection alive with other data.
             self.has_unread |= data.trim_ascii_start().starts_with(b"{");
             return true;
         };
-        let written = chunk.written(&mut self.shown);
+        let meaning = APIS.iter().find_map(|api| (api.read_event)(&chunk, &data, self));
+        let meaning = meaning.unwrap_or_else(|| Meaning::of(chunk.delta_size()));
+        let mut written = meaning.written;
+        for choice in chunk.choices.iter().flatten() {
+            written.add(choice.text.unwrap_or_default().0);
+            written.add(choice.delta.unwrap_or_default().0);
+        }
         self.has_written |= written != Size::default();
         self.unreported.add(written);
-        let kind = chunk.kind.as_ref().map_or("", Name::as_str);
-        self.done |= matches!(kind, "response.completed" | "response.incomplete" | "message_stop");
-        let answer = match kind {
-            "message_start" => read_as::<Told<'_>>(chunk.message),
-            _ => chunk.response.unwrap_or_default(),
-        };
-        if let Some(kind) = kind.strip_prefix("response.") {
-            self.is_over |= matches!(kind, "completed" | "incomplete" | "failed" | "cancelled");
-            self.response = self.response.take().or_else(|| read_as(answer.id));
-        }
+        self.done |= meaning.is_last;
+        let answer = meaning.answer.or(chunk.response).unwrap_or_default();
         let told = Told {
             usage: chunk.usage.or(answer.usage),
             service_tier: chunk.service_tier.or(answer.service_tier),
@@ -137,12 +145,12 @@ impl Seen {
         if let Some(tier) = told.service_tier().filter(|tier| self.service_tier() != Some(*tier)) {
             self.service_tier = Some(tier.to_owned());
         }
-        let usage = match told.usage {
-            Some(part) if kind.starts_with("message_") => {
+        let usage = match (told.usage, meaning.read_merged) {
+            (Some(part), Some(read)) => {
                 self.parts.update(part);
-                self.parts.read_message()
+                read(&self.parts)
             }
-            usage => usage.and_then(|usage| usage.read()),
+            (usage, _) => usage.and_then(|usage| usage.read()),
         };
         if let Some(usage) = usage {
             // Some providers write zeros until they know the usage, or for what they have reported before.
@@ -151,7 +159,7 @@ impl Seen {
             }
             self.usage = Some(usage.after(self.usage.unwrap_or_default()));
         }
-        if kind == "message_start" {
+        if meaning.is_first {
             // The model has begun to write, so this report cannot be the last one.
             self.unreported.add(Size::text(1));
         }

@@ -1,7 +1,7 @@
 //! The usage that a provider reports.
 //!
 //! `prompt_tokens` of OpenAI's interfaces include what was read from the provider's cache and written to it. `input_tokens` of
-//! Anthropic's Messages API do not.
+//! Anthropic's Messages API do not. Providers and proxies mix the names of both, so one reader knows them all.
 
 use holdfast_proto::ledger::plan::TokenClasses;
 use serde::Deserialize;
@@ -59,12 +59,6 @@ impl UsageObject {
             kind.is_some_and(|kind| ITERATIONS_APART.contains(&kind))
         });
         Some(apart.filter_map(read).fold(usage, Usage::and))
-    }
-
-    /// The tokens that an answer of the Messages API reports. `None` if it reports no prompt tokens, which some proxies never
-    /// know.
-    pub(super) fn read_message(&self) -> Option<Usage> {
-        self.read().filter(|usage| usage.classes.prompt() > 0)
     }
 
     /// Merges the usage from a later event of the same answer. The numbers of that event are cumulative.

@@ -12,7 +12,6 @@ use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::{Registry, Unit};
 
 use crate::limits::{METRIC_MODELS_MAX, METRIC_MODELS_NAMED_MAX};
-use crate::llm::Form;
 
 /// The label for models that have no label of their own.
 const OTHER: &str = "_OTHER";
@@ -174,16 +173,6 @@ impl GenAi {
     }
 }
 
-/// The conventions' name of an operation. `None`: the gateway does not know what the request does.
-pub(crate) fn operation_name(form: Form) -> Option<&'static str> {
-    match form {
-        Form::Chat | Form::Responses | Form::Messages => Some("chat"),
-        Form::Completions => Some("text_completion"),
-        Form::Embeddings => Some("embeddings"),
-        Form::Plain => None,
-    }
-}
-
 /// The conventions' names of providers, by the end of their host names.
 const PROVIDERS: [(&str, &str); 15] = [
     ("openai.azure.com", "azure.ai.openai"),
@@ -210,11 +199,6 @@ pub(crate) fn provider_at(host: &str) -> Option<&'static str> {
         rest.is_some_and(|rest| rest.is_empty() || rest.ends_with(['.', '-']))
     };
     PROVIDERS.iter().find(|(end, _)| is_at(end)).map(|(_, name)| *name)
-}
-
-/// The name of the provider whose API a request speaks.
-pub(crate) fn provider_of(form: Form) -> &'static str {
-    if form == Form::Messages { "anthropic" } else { "openai" }
 }
 
 #[cfg(test)]

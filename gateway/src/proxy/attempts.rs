@@ -12,9 +12,7 @@ use super::answering::Last;
 use super::exchange::Caller;
 use super::job::Job;
 use super::outgoing::{Added, Outgoing};
-use crate::upstream::Takes;
-use crate::upstream::Upstream;
-use crate::upstream::UpstreamSlot;
+use crate::upstream::{Takes, Upstream, UpstreamSlot};
 
 /// The end of an attempt at one upstream.
 pub(super) struct Attempt {

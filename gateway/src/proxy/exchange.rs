@@ -28,11 +28,9 @@ use crate::admission::journal::JournalError;
 use crate::admission::operations::{NotBegun, Running};
 use crate::admission::shards::{NotStarted, ShardRun};
 use crate::answer::{ErrorAnswer, Standing, Style};
-use crate::config::Dialect;
 use crate::limits::RENEW_PAUSE_MIN;
-use crate::llm::{bound_completion, degrade};
-use crate::upstream::Upstream;
-use crate::upstream::{Candidates, FreeSlot, UpstreamSlot, busy};
+use crate::llm::{Api, bound_completion, degrade};
+use crate::upstream::{Candidates, FreeSlot, Upstream, UpstreamSlot, busy};
 
 /// Receives the answer, or the reason why there is none.
 pub(super) type Caller = oneshot::Sender<Result<Response, ErrorAnswer>>;
@@ -44,7 +42,7 @@ pub(super) struct Exchange {
     pub(super) parsed: ParsedRequest,
     pub(super) request: command::Request,
     /// The API that the request belongs to.
-    pub(super) dialect: Dialect,
+    pub(super) api: &'static Api,
     /// The upstreams that it may go to, in order.
     pub(super) upstreams: Vec<Arc<Upstream>>,
     /// A slot at the first of them, if the request has got one before its admission.
@@ -79,7 +77,7 @@ impl Exchange {
         caller: &mut Caller,
     ) -> Result<Option<(Box<Job>, Counted, UpstreamSlot)>, ErrorAnswer> {
         let standing = Standing::after(&self.admitted, &self.request);
-        let mut standing = standing.in_style(Style::of(self.parsed.form));
+        let mut standing = standing.in_style(Style::Api(self.parsed.form.spec().api));
         let policy = Arc::clone(&self.admitted.policy);
         // `None` if a newer plan has the route and this gateway does not know that plan yet.
         let route = policy.route_for(&self.request);
@@ -94,8 +92,7 @@ impl Exchange {
         };
         let Some(slot) = slot else { return Ok(None) };
         let running = self.begin(route).await?;
-        let Exchange { proxy, head, parsed, request, dialect, price, key, fingerprint, ids, memory, .. } =
-            *self;
+        let Exchange { proxy, head, parsed, request, api, price, key, fingerprint, ids, memory, .. } = *self;
         let of_model = || policy.price(parsed.model.as_ref().map_or("", |model| model.as_str()));
         let job = Box::new(Job {
             tally: UsageTally::new(request.tenant.clone(), &parsed, price, of_model),
@@ -103,7 +100,7 @@ impl Exchange {
             head,
             parsed,
             tenant: request.tenant,
-            dialect,
+            api,
             fingerprint,
             hides_usage: body.hides_usage,
             body,
@@ -135,7 +132,7 @@ impl Exchange {
         let (Some(rewrite), Some(body)) = (rewrite, &mut self.parsed.body) else { return Ok(()) };
         let Some(model) = degrade(self.parsed.form, body, rewrite)? else { return Ok(()) };
         let home = self.ids.as_ref().map(|ids| ids.home).unwrap_or_default();
-        let Ok(upstreams) = self.proxy.upstreams.for_model(self.dialect, &model, home) else {
+        let Ok(upstreams) = self.proxy.upstreams.for_model(self.api, &model, home) else {
             tracing::warn!(
                 model,
                 "the plan degrades a request to a model that no upstream takes for it; the request keeps its own"

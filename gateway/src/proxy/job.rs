@@ -28,13 +28,9 @@ use super::request::ParsedRequest;
 use super::tally::UsageTally;
 use super::upstream_errors;
 use crate::answer::ErrorAnswer;
-use crate::config::Dialect;
 use crate::limits::ANSWER_PARTS_WAITING;
-use crate::llm::{Form, ResponseState, is_error};
-use crate::metrics::gen_ai::provider_of;
-use crate::upstream::Takes;
-use crate::upstream::{Candidates, UpstreamSlot};
-use crate::upstream::{NoAnswer, Upstream};
+use crate::llm::{Api, Form, ResponseState, is_error};
+use crate::upstream::{Candidates, NoAnswer, Takes, Upstream, UpstreamSlot};
 
 /// A request that runs upstream.
 pub(super) struct Job {
@@ -43,7 +39,7 @@ pub(super) struct Job {
     pub(super) parsed: ParsedRequest,
     pub(super) tenant: TenantId,
     /// The API of the request.
-    pub(super) dialect: Dialect,
+    pub(super) api: &'static Api,
     /// The digest by which the gateway recognises a repeated request.
     pub(super) fingerprint: u128,
     pub(super) body: Outgoing,
@@ -135,10 +131,10 @@ impl Job {
         }
         let began = Instant::now();
         let first_byte = Duration::from_millis(upstream.config.first_byte_ms);
-        self.tally.provider = upstream.provider.unwrap_or_else(|| provider_of(self.parsed.form));
+        self.tally.provider = upstream.provider.unwrap_or(self.parsed.form.spec().api.name);
         let sent = tokio::select! {
             biased;
-            sent = timeout(first_byte, upstream.send(&self.head, body, &self.tenant, self.dialect)) => sent,
+            sent = timeout(first_byte, upstream.send(&self.head, body, &self.tenant, self.api)) => sent,
             // The request may still run upstream, and its usage is unknown. The gateway can ask for a background response, but only
             // by the id in its answer.
             () = caller.closed(), if !self.parsed.is_background => {
@@ -249,8 +245,7 @@ impl Job {
                 OperationEnd::used(Amounts::NONE)
             }
             None => {
-                let state =
-                    if self.parsed.form == Form::Responses { ResponseState::read(&body) } else { None };
+                let state = if self.parsed.form.spec().is_stored { ResponseState::read(&body) } else { None };
                 let running = state.filter(ResponseState::is_running);
                 self.background = running.and_then(|state| RunsAt::of(upstream, &self.head.uri, &state.id));
                 self.tally.ending_of(&body)

@@ -41,12 +41,12 @@ use tracing::Instrument;
 use crate::admission::Admitted;
 use crate::admission::policy::{Cost, Policy};
 use crate::answer::{ErrorAnswer, Style, shown};
-use crate::config::{Dialect, PathRule, Requests};
+use crate::config::{PathRule, Requests};
 use crate::identity::{Caller, seat};
 use crate::lazy_timeout::lazy_timeout;
 use crate::limits::KEY_TRIES_MAX;
-use crate::llm::Form;
-use crate::upstream::{self, FreeSlot, Target};
+use crate::llm::{Api, Form};
+use crate::upstream::{FreeSlot, Target};
 use exchange::Exchange;
 use replay::{Begun, InProgress};
 use request::{Key, ParsedRequest};
@@ -59,13 +59,12 @@ pub(crate) use state::Proxy;
 /// Answers a request to a forwarded path.
 pub(crate) async fn forward(proxy: Arc<Proxy>, rule: &PathRule, request: Request) -> Response {
     let span = trace::span(request.headers());
-    let dialect = upstream::dialect_of(rule, request.headers());
-    match Box::pin(handle(&proxy, rule, dialect, request)).instrument(span).await {
+    let api = rule.api().unwrap_or_else(|| Api::of_headers(request.headers()));
+    match Box::pin(handle(&proxy, rule, api, request)).instrument(span).await {
         Ok(response) => response,
         Err(problem) => {
             proxy.metrics.count(problem.code());
-            let style = if dialect == Dialect::Anthropic { Style::Anthropic } else { Style::of(rule.form) };
-            problem.with_longest_wait(proxy.config.retry_after_max_ms).respond(style)
+            problem.with_longest_wait(proxy.config.retry_after_max_ms).respond(Style::Api(api))
         }
     }
 }
@@ -73,7 +72,7 @@ pub(crate) async fn forward(proxy: Arc<Proxy>, rule: &PathRule, request: Request
 async fn handle(
     proxy: &Arc<Proxy>,
     rule: &PathRule,
-    dialect: Dialect,
+    api: &'static Api,
     request: Request,
 ) -> Result<Response, ErrorAnswer> {
     let (mut head, body) = request.into_parts();
@@ -110,7 +109,7 @@ async fn handle(
     }
     let home = ids.as_ref().map(|ids| ids.home).unwrap_or_default();
     let target = Target {
-        dialect,
+        api,
         path: head.uri.path(),
         form: parsed.form,
         model: parsed.model.as_ref(),
@@ -164,7 +163,7 @@ async fn handle(
         head,
         parsed,
         request,
-        dialect,
+        api,
         upstreams,
         free,
         price,

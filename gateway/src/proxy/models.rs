@@ -9,17 +9,15 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use holdfast_client::Amounts;
 use holdfast_client::core::OperationEnd;
-use serde_json::{Value, json};
+use serde_json::Value;
 use tokio::time::timeout;
 
 use super::answering::{Last, collect};
 use super::exchange::{Caller, stopping};
 use super::job::{Job, bad_upstream};
-use crate::config::Dialect;
 use crate::limits::MODELS_TIMEOUT;
-use crate::upstream::MODELS_PATH;
-use crate::upstream::Upstream;
-use crate::upstream::UpstreamSlot;
+use crate::llm::Api;
+use crate::upstream::{MODELS_PATH, Upstream, UpstreamSlot};
 
 impl Job {
     /// Whether the request asks for the models of several upstreams.
@@ -40,9 +38,8 @@ impl Job {
         let mut upstreams = self.candidates.take_all();
         upstreams.push(upstream);
         upstreams.sort_by_key(|upstream| upstream.index);
-        if self.dialect == Dialect::Anthropic {
-            // Without this limit, the list is split into pages of 20 models.
-            self.head.uri = Uri::from_static("/v1/models?limit=1000");
+        if let Some(all) = self.api.all_models {
+            self.head.uri = Uri::from_static(all);
         }
         let lists = tokio::select! {
             biased;
@@ -55,7 +52,7 @@ impl Job {
             let problem = bad_upstream("no list of models could be read");
             return (OperationEnd::unused(), Last::Problem(caller, problem));
         }
-        let list = joined(self.dialect, lists.into_iter().flatten().flatten().collect());
+        let list = joined(self.api, lists.into_iter().flatten().flatten().collect());
         let json = HeaderValue::from_static("application/json");
         let headers = HeaderMap::from_iter([(CONTENT_TYPE, json)]);
         let body = Bytes::from(list.to_string());
@@ -65,7 +62,7 @@ impl Job {
     /// The models that an upstream lists and is configured to serve. `None` if the upstream returns no list.
     async fn models_of(&self, upstream: &Upstream) -> Option<Vec<Value>> {
         let asked = async {
-            let answer = upstream.send(&self.head, Bytes::new(), &self.tenant, self.dialect).await.ok()?;
+            let answer = upstream.send(&self.head, Bytes::new(), &self.tenant, self.api).await.ok()?;
             let (head, body) = answer.into_parts();
             if head.status.is_success() { collect(body, &upstream.config).await.ok() } else { None }
         };
@@ -90,20 +87,19 @@ fn models_in(body: &[u8]) -> Option<Vec<Value>> {
 }
 
 /// One list in the caller's API. If several upstreams have a model, the first one describes it.
-fn joined(dialect: Dialect, mut models: Vec<Value>) -> Value {
+fn joined(api: &Api, mut models: Vec<Value>) -> Value {
     let mut known = HashSet::new();
     models.retain(|model| known.insert(model["id"].clone()));
-    if dialect != Dialect::Anthropic {
-        return json!({"object": "list", "data": models});
-    }
-    let id = |model: Option<&Value>| model.map_or(Value::Null, |model| model["id"].clone());
-    json!({"first_id": id(models.first()), "last_id": id(models.last()), "has_more": false, "data": models})
+    (api.models_body)(models)
 }
 
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use serde_json::json;
+
     use super::*;
+    use crate::llm::Dialect;
 
     #[test]
     fn lists_are_joined_in_the_callers_api() {
@@ -111,10 +107,10 @@ mod tests {
         let mut all = models(br#"{"object":"list","data":[{"id":"a","owned_by":"x"},{"id":"b"}]}"#);
         all.extend(models(br#"{"data":[{"id":"a","owned_by":"y"},{"id":"c"}],"has_more":false}"#));
         let data = json!([{"id": "a", "owned_by": "x"}, {"id": "b"}, {"id": "c"}]);
-        assert_eq!(joined(Dialect::OpenAi, all.clone()), json!({"object": "list", "data": data}));
+        assert_eq!(joined(Dialect::OpenAi.apis()[0], all.clone()), json!({"object": "list", "data": data}));
         let wanted = json!({"first_id": "a", "last_id": "c", "has_more": false, "data": data});
-        assert_eq!(joined(Dialect::Anthropic, all), wanted);
-        assert_eq!(joined(Dialect::Anthropic, Vec::new())["first_id"], Value::Null);
+        assert_eq!(joined(Dialect::Anthropic.apis()[0], all), wanted);
+        assert_eq!(joined(Dialect::Anthropic.apis()[0], Vec::new())["first_id"], Value::Null);
         for other in [&b"<html>"[..], b"{}", br#"{"data":{}}"#, b"[]"] {
             assert_eq!(models_in(other), None);
         }

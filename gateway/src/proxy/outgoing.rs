@@ -10,7 +10,7 @@ use bytes::Bytes;
 use super::request::ParsedRequest;
 use crate::config::CompletionBound;
 use crate::limits::REFUSAL_BYTES_MAX;
-use crate::llm::{Body, BodyError, Form, ask_for_usage};
+use crate::llm::{Body, BodyError, ask_for_usage};
 use crate::upstream::Takes;
 
 /// The field of [`Takes::stream_options`].
@@ -48,7 +48,9 @@ impl Outgoing {
         let bound = Takes::default().bound.field();
         let added = Added {
             stream_options: hides_usage && !names_options,
-            bound: parsed.form == Form::Chat && !parsed.is_bounded && body.raw(bound).is_some(),
+            bound: parsed.form.bound_fields().contains(&bound)
+                && !parsed.is_bounded
+                && body.raw(bound).is_some(),
         };
         Ok(Outgoing { bytes: body.to_bytes(), added, hides_usage })
     }
@@ -111,6 +113,7 @@ mod tests {
     use axum::http::HeaderMap;
 
     use super::*;
+    use crate::llm::Form;
     use crate::llm::bound_completion;
 
     const NOTHING: Takes = Takes { stream_options: false, bound: CompletionBound::MaxTokens };

@@ -48,7 +48,7 @@ pub(crate) fn stored_rule(method: &Method, path: &str, rules: &[PathRule]) -> Op
 
 /// For the path of a stored response, returns the rule that creates such responses and the HTTP method of the path.
 pub(super) fn maker_of<'a>(path: &str, rules: &'a [PathRule]) -> Option<(&'a PathRule, Method)> {
-    let mut makers = rules.iter().filter(|rule| rule.form == Form::Responses && is_about_stored(path));
+    let mut makers = rules.iter().filter(|rule| rule.form.spec().is_stored && is_about_stored(path));
     makers.find_map(|rule| {
         let rest = path.strip_prefix(rule.path.as_str())?.strip_prefix('/')?;
         let (id, method) = match rest.strip_suffix("/cancel") {

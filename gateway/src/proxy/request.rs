@@ -66,14 +66,14 @@ impl ParsedRequest {
         let least = headers.get(LEAST).map(|value| number(value).ok_or_else(wrong)).transpose()?;
         let body = Body::parse(&bytes)?;
         let model: Option<String> = body.read("model")?;
-        // Only the Responses API has stored prompts, which may name the model.
-        if model.is_none() && form != Form::Responses {
+        // A stored prompt may name the model.
+        if model.is_none() && !form.spec().is_stored {
             return Err(ErrorAnswer::invalid("model is missing"));
         }
         let model = model.map(|model| model.parse::<ModelName>()).transpose();
         let model = model.map_err(|error| ErrorAnswer::invalid(&format!("model {error}")))?;
         let streams = body.read("stream")?.unwrap_or(false);
-        let is_background = form == Form::Responses && body.read("background")?.unwrap_or(false);
+        let is_background = form.spec().is_stored && body.read("background")?.unwrap_or(false);
         let bound = bound_of(form, &body)?;
         check_answerable(form, &body, bound)?;
         let estimate = estimate(form, &body, completion_default)?;
@@ -107,7 +107,7 @@ impl ParsedRequest {
         let Some(body) = &self.body else { return method == Method::GET };
         let names_remote = |tools: &str| tools.contains("\"mcp");
         // The provider stores which tools such a prompt has.
-        let has_stored_prompt = self.form == Form::Responses && body.raw("prompt").is_some();
+        let has_stored_prompt = self.form.spec().is_stored && body.raw("prompt").is_some();
         !has_stored_prompt
             && body.raw("mcp_servers").is_none()
             && !body.raw("tools").is_some_and(names_remote)
@@ -117,12 +117,12 @@ impl ParsedRequest {
     pub(super) fn size_help(&self, remaining: Amounts, price: Option<&Price>) -> String {
         let Estimate { prompt, completion, choices } = self.estimate;
         let total = self.estimate.total();
-        if choices == 0 {
+        let fields = self.form.bound_fields();
+        let Some(field) = fields.last().filter(|_| choices > 0) else {
             return format!("the request was estimated at {total} tokens");
-        }
-        let field = if self.form == Form::Responses { "max_output_tokens" } else { "max_tokens" };
+        };
         let names = |field: &str| self.body.as_ref().is_some_and(|body| body.raw(field).is_some());
-        let is_bounded = names(field) || (self.form == Form::Chat && names("max_completion_tokens"));
+        let is_bounded = fields.iter().copied().any(names);
         let why = if is_bounded { String::new() } else { format!(", since it names no {field}") };
         let estimated = format!(
             "the request was estimated at {total} tokens: {prompt} for its prompt and {completion} for its answer{why}"

@@ -13,7 +13,7 @@ use holdfast_proto::ledger::{Amounts, Unit};
 use super::Proxy;
 use super::request::ParsedRequest;
 use crate::llm::{Answer, Estimate, Form, Seen, Usage, read_answer};
-use crate::metrics::gen_ai::{Measured, Operation, operation_name};
+use crate::metrics::gen_ai::{Measured, Operation};
 
 /// What is known of a request while it runs.
 #[derive(Clone)]
@@ -154,7 +154,7 @@ impl UsageTally {
     }
 
     fn measure(&self, proxy: &Proxy, error: Option<Cow<'static, str>>) {
-        let Some(gen_ai_operation_name) = operation_name(self.form) else { return };
+        let Some(gen_ai_operation_name) = self.form.spec().operation else { return };
         let gen_ai = &proxy.metrics.gen_ai;
         let is_named = |model: &str| {
             let upstreams = proxy.config.used_upstreams().into_iter();

@@ -154,7 +154,7 @@ mod tests {
             }
             let problem = ErrorAnswer::new(StatusCode::BAD_GATEWAY, "upstream_failed", "it failed");
             let problem = complete(problem, StatusCode::from_u16(status).unwrap(), &headers, body);
-            let (headers, _) = problem.told(Style::OpenAi);
+            let (headers, _) = problem.told(Style::default());
             let text = |name: &str| headers.get(name).map(|value| value.to_str().unwrap().to_owned());
             (text("retry-after"), text("x-should-retry"))
         };

@@ -6,6 +6,8 @@ use axum::http::header::{self, HeaderMap, HeaderName, HeaderValue};
 use axum::http::uri::PathAndQuery;
 use percent_encoding::percent_decode_str;
 
+use crate::llm::APIS;
+
 /// Headers that are not forwarded: those of one connection (RFC 9110, 7.6.1), and those that the gateway writes itself.
 const OWN_HEADERS: [HeaderName; 14] = [
     header::CONNECTION,
@@ -26,21 +28,9 @@ const OWN_HEADERS: [HeaderName; 14] = [
     header::SET_COOKIE,
 ];
 
-/// Prefixes of headers that concern only caller and gateway, or only gateway and provider.
-const PRIVATE_PREFIXES: [&str; 12] = [
-    "x-tenant",
-    "x-user",
-    "x-ratelimit-",
-    "ratelimit",
-    "x-quota-",
-    "idempotency-key",
-    "openai-organization",
-    "openai-project",
-    "x-goog-user-project",
-    "anthropic-organization-id",
-    "anthropic-priority-",
-    "anthropic-ratelimit-",
-];
+/// Prefixes of headers that concern only caller and gateway, or only gateway and provider. Each API adds its own.
+const PRIVATE_PREFIXES: [&str; 7] =
+    ["x-tenant", "x-user", "x-ratelimit-", "ratelimit", "x-quota-", "idempotency-key", "x-goog-user-project"];
 
 /// Ends of the names of headers and query parameters that carry secrets, without punctuation: `X-Api-Key`, `access_token`.
 const SECRET_ENDS: [&str; 14] = [
@@ -67,9 +57,14 @@ fn passed_on(headers: &HeaderMap) -> impl Iterator<Item = (&HeaderName, &HeaderV
     let listed: Vec<&str> = listed.flat_map(|value| value.split(',')).map(str::trim).collect();
     headers.iter().filter(move |(name, _)| {
         !OWN_HEADERS.contains(name)
-            && !PRIVATE_PREFIXES.iter().any(|prefix| name.as_str().starts_with(prefix))
+            && !is_private(name.as_str())
             && !listed.iter().any(|listed| listed.eq_ignore_ascii_case(name.as_str()))
     })
+}
+
+fn is_private(name: &str) -> bool {
+    let has_one_of = |prefixes: &[&str]| prefixes.iter().any(|prefix| name.starts_with(prefix));
+    has_one_of(&PRIVATE_PREFIXES) || APIS.iter().any(|api| has_one_of(api.private_headers))
 }
 
 /// The headers of a request that go upstream: without the caller's secrets.

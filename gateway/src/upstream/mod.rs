@@ -24,17 +24,15 @@ use quick_cache::sync::Cache;
 
 use self::headers::{address, for_upstream};
 use crate::breaker::Breaker;
-use crate::config::{self, ApiKey, CompletionBound, Dialect};
+use crate::config::{self, ApiKey, CompletionBound};
 use crate::limits::{
     RESPONSE_QUESTIONS_MAX, UPSTREAM_FAILURES_MAX, UPSTREAM_MODELS_LEARNED_MAX, UPSTREAM_PAUSE,
 };
+use crate::llm::Api;
 use crate::metrics::gen_ai::provider_at;
 
 pub(crate) use failover::{Candidates, FreeSlot, UpstreamSlot, busy};
-pub(crate) use selection::{Home, Keeper, MODELS_PATH, Target, Upstreams, dialect_of};
-
-/// The version of Anthropic's API that a request gets if its caller names none.
-const ANTHROPIC_VERSION: &str = "2023-06-01";
+pub(crate) use selection::{Home, Keeper, MODELS_PATH, Target, Upstreams};
 
 /// An upstream that requests can be sent to.
 pub(crate) struct Upstream {
@@ -136,7 +134,7 @@ impl Upstream {
         from: &Parts,
         body: Bytes,
         tenant: &TenantId,
-        asked: Dialect,
+        asked: &Api,
     ) -> Result<Response<PooledBody>, NoAnswer> {
         let sending = {
             let mut request = Request::new(Full::new(body));
@@ -152,20 +150,19 @@ impl Upstream {
     }
 
     /// Adds the headers that authenticate this platform to the upstream.
-    fn identify(&self, headers: &mut HeaderMap, tenant: &TenantId, asked: Dialect) {
-        let speaks_both = self.config.dialect == Dialect::Both;
-        let dialect = if speaks_both { asked } else { self.config.dialect };
-        let is_anthropic = dialect == Dialect::Anthropic;
-        if is_anthropic {
-            headers.entry("anthropic-version").or_insert(HeaderValue::from_static(ANTHROPIC_VERSION));
+    fn identify(&self, headers: &mut HeaderMap, tenant: &TenantId, asked: &Api) {
+        let api = if self.config.speaks(asked) { asked } else { self.config.main_api() };
+        if let Some((name, version)) = api.version_header {
+            headers.entry(name).or_insert(HeaderValue::from_static(version));
         }
         let Some(key) = self.tenant_keys.get(tenant).or(self.key.as_ref()) else { return };
-        if is_anthropic {
-            headers.insert("x-api-key", key.plain.clone());
+        if let Some(name) = api.key_header {
+            headers.insert(name, key.plain.clone());
         }
-        // Servers that speak both APIs, such as vLLM, may read only this header. Anthropic itself documents only the other one.
-        let is_anthropics_own = self.url.host().is_some_and(|host| host.ends_with("anthropic.com"));
-        if !is_anthropic || (speaks_both && !is_anthropics_own) {
+        // Servers that speak several APIs, such as vLLM, may read only a bearer token. The owner of an API gets only the header that
+        // it documents.
+        let is_owner = self.url.host().is_some_and(|host| host.ends_with(api.domain));
+        if api.key_header.is_none() || (self.config.dialect.apis().len() > 1 && !is_owner) {
             // Azure takes API keys in this header on all paths, and as a bearer only below `/openai/v1`.
             if config::is_azures(&self.url) && !key.is_token() {
                 headers.insert("api-key", key.plain.clone());
@@ -282,6 +279,7 @@ impl Upstream {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
+    use crate::llm::{DEFAULT_API, Dialect};
 
     fn upstream(url: &str) -> Upstream {
         Upstream::new(0, &config::Upstream { url: url.into(), ..Default::default() }).unwrap()
@@ -339,19 +337,23 @@ mod tests {
 
     #[test]
     fn a_key_goes_where_the_api_wants_it() {
-        let at = |url: &str, dialect, tenant: &str, asked| {
+        let at = |url: &str, dialect, tenant: &str, asked: Dialect| {
             // Any variable that is set can stand for a key.
             let tenant_keys = BTreeMap::from([("acme".to_owned(), "HOME".to_owned())]);
             let (url, api_key_env) = (url.to_owned(), "PATH".to_owned());
             let config = config::Upstream { url, dialect, tenant_keys, api_key_env, ..Default::default() };
             let mut headers = HeaderMap::new();
-            Upstream::new(0, &config).unwrap().identify(&mut headers, &tenant.parse().unwrap(), asked);
+            Upstream::new(0, &config).unwrap().identify(
+                &mut headers,
+                &tenant.parse().unwrap(),
+                asked.apis()[0],
+            );
             let text = |name: &str| headers.get(name).map(|value| value.to_str().unwrap().to_owned());
             (text("authorization"), text("x-api-key"), text("anthropic-version"))
         };
         let with = |dialect, tenant: &str, asked| at("http://10.0.0.7:8000", dialect, tenant, asked);
         let (own, shared) = (std::env::var("HOME").unwrap(), std::env::var("PATH").unwrap());
-        let version = Some(ANTHROPIC_VERSION.to_owned());
+        let version = Some("2023-06-01".to_owned());
         let bearer = |key: &str| (Some(format!("Bearer {key}")), None, None);
         assert_eq!(with(Dialect::OpenAi, "beta", Dialect::OpenAi), bearer(&shared));
         assert_eq!(with(Dialect::Both, "acme", Dialect::OpenAi), bearer(&own));
@@ -373,7 +375,7 @@ mod tests {
             let (bearer, plain) = (format!("Bearer {key}").parse().unwrap(), key.parse().unwrap());
             upstream.key = Some(ApiKey { bearer, plain });
             let mut headers = HeaderMap::new();
-            upstream.identify(&mut headers, &"acme".parse().unwrap(), Dialect::OpenAi);
+            upstream.identify(&mut headers, &"acme".parse().unwrap(), DEFAULT_API);
             let (name, value) = headers.iter().next().unwrap();
             (headers.len(), format!("{name}: {}", value.to_str().unwrap()))
         };

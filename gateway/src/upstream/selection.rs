@@ -3,15 +3,14 @@
 use std::sync::Arc;
 
 use axum::http::StatusCode;
-use axum::http::header::HeaderMap;
 use holdfast_proto::ledger::ids::ModelName;
 use percent_encoding::percent_decode_str;
 use serde::Deserialize;
 
 use super::Upstream;
 use crate::answer::{ErrorAnswer, shown};
-use crate::config::{ConfigProblem, Dialect, GatewayConfig, PathRule};
-use crate::llm::Form;
+use crate::config::{ConfigProblem, GatewayConfig};
+use crate::llm::{Api, Form};
 
 /// The path that lists the models. Each model has its own path below it.
 pub(crate) const MODELS_PATH: &str = "/v1/models";
@@ -48,7 +47,7 @@ pub(crate) struct Home {
 /// What decides where a request goes.
 #[derive(Clone, Copy)]
 pub(crate) struct Target<'a> {
-    pub(crate) dialect: Dialect,
+    pub(crate) api: &'static Api,
     pub(crate) path: &'a str,
     pub(crate) form: Form,
     /// The model that a parsed body names.
@@ -68,7 +67,7 @@ impl Upstreams {
         let is_only_one = config.upstreams.is_empty();
         for (index, (key, upstream)) in config.used_upstreams().into_iter().enumerate() {
             let wrong = |problem: String| ConfigProblem::new(key.clone(), problem);
-            if upstream.speaks(Dialect::OpenAi) {
+            if upstream.stores_responses() {
                 let (name, secret) = (upstream.name.clone(), upstream.ids_secret().map_err(wrong)?);
                 keepers.push(Keeper { index, name, secret });
             }
@@ -83,11 +82,11 @@ impl Upstreams {
         self.all.get(index).cloned()
     }
 
-    /// Finds an upstream by name. An empty name selects the first upstream with OpenAI's API, since that upstream may have been
+    /// Finds an upstream by name. An empty name selects the first upstream that stores responses, since that upstream may have been
     /// named later.
     pub(crate) fn named(&self, name: &str) -> Option<Arc<Upstream>> {
         let is_meant = |upstream: &&Arc<Upstream>| match name {
-            "" => upstream.config.speaks(Dialect::OpenAi),
+            "" => upstream.config.stores_responses(),
             _ => upstream.config.name == name,
         };
         self.all.iter().find(is_meant).cloned()
@@ -103,31 +102,31 @@ impl Upstreams {
     pub(crate) fn for_request(
         &self,
         config: &GatewayConfig,
-        Target { dialect, path, form, model, body, home }: Target<'_>,
+        Target { api, path, form, model, body, home }: Target<'_>,
     ) -> Result<Vec<Arc<Upstream>>, ErrorAnswer> {
         if self.is_only_one && form == Form::Plain {
             return Ok(self.all.clone());
         }
-        if self.speaking(dialect, home).next().is_none() {
-            let detail = config.nobody_speaks(Some(dialect));
+        if self.speaking(api, home).next().is_none() {
+            let detail = config.nobody_speaks(Some(api));
             return Err(ErrorAnswer::new(StatusCode::NOT_FOUND, "not_found", detail));
         }
         if let Some(model) = model {
-            return self.for_model(dialect, model.as_str(), home);
+            return self.for_model(api, model.as_str(), home);
         }
         if path == MODELS_PATH {
-            return Ok(self.speaking(dialect, home).cloned().collect());
+            return Ok(self.speaking(api, home).cloned().collect());
         }
         if let Some(id) = path.strip_prefix(MODELS_PATH).and_then(|rest| rest.strip_prefix('/')) {
             let id = percent_decode_str(id).decode_utf8_lossy();
-            return self.for_model(dialect, &id, home);
+            return self.for_model(api, &id, home);
         }
         // An unparsed body may have anything in its `model` field. So the field is used only if an upstream serves that model.
         let named = serde_json::from_slice::<Named>(body).ok();
-        if let Some(Ok(taking)) = named.map(|named| self.for_model(dialect, &named.model, home)) {
+        if let Some(Ok(taking)) = named.map(|named| self.for_model(api, &named.model, home)) {
             return Ok(taking);
         }
-        Ok(self.speaking(dialect, home).take(1).cloned().collect())
+        Ok(self.speaking(api, home).take(1).cloned().collect())
     }
 
     /// The upstreams that serve a model.
@@ -136,12 +135,12 @@ impl Upstreams {
     /// No upstream serves the model.
     pub(crate) fn for_model(
         &self,
-        dialect: Dialect,
+        api: &'static Api,
         model: &str,
         home: Home,
     ) -> Result<Vec<Arc<Upstream>>, ErrorAnswer> {
         let mut taking: Vec<_> =
-            self.speaking(dialect, home).filter(|upstream| upstream.takes_model(model)).cloned().collect();
+            self.speaking(api, home).filter(|upstream| upstream.takes_model(model)).cloned().collect();
         let has_sealed = |upstream: &Arc<Upstream>| home.sealed_at == Some(upstream.index);
         if taking.iter().any(has_sealed) {
             taking.retain(has_sealed);
@@ -150,7 +149,7 @@ impl Upstreams {
             return Ok(taking);
         }
         let mut patterns: Vec<&str> = Vec::new();
-        for pattern in self.speaking(dialect, home).flat_map(|upstream| &upstream.config.models) {
+        for pattern in self.speaking(api, home).flat_map(|upstream| &upstream.config.models) {
             if !patterns.contains(&pattern.as_str()) {
                 patterns.push(pattern);
             }
@@ -162,22 +161,22 @@ impl Upstreams {
             ),
             None => format!("this gateway has no model {model_text:?} on this path; it has {patterns}"),
         };
-        let is_elsewhere = |upstream: &Arc<Upstream>| {
+        let is_elsewhere = |upstream: &&Arc<Upstream>| {
             let names_models = !upstream.config.models.is_empty();
-            names_models && !upstream.config.speaks(dialect) && upstream.takes_model(model)
+            names_models && !upstream.config.speaks(api) && upstream.takes_model(model)
         };
-        if self.all.iter().any(is_elsewhere) {
-            let other = if dialect == Dialect::Anthropic { "/v1/chat/completions" } else { "/v1/messages" };
+        if let Some(upstream) = self.all.iter().find(is_elsewhere) {
+            let other = upstream.config.main_api().chat_path;
             detail.push_str(&format!("; this model answers at {other}"));
         }
         Err(ErrorAnswer::new(StatusCode::NOT_FOUND, "model_not_found", detail))
     }
 
     /// The upstreams that support the API of a request. If the request names stored objects, only the upstream that stores them.
-    fn speaking(&self, dialect: Dialect, home: Home) -> impl Iterator<Item = &Arc<Upstream>> {
+    fn speaking(&self, api: &'static Api, home: Home) -> impl Iterator<Item = &Arc<Upstream>> {
         self.all.iter().filter(move |upstream| match home.stored_at {
             Some(index) => upstream.index == index,
-            None => upstream.config.speaks(dialect),
+            None => upstream.config.speaks(api),
         })
     }
 }
@@ -188,13 +187,6 @@ struct Named {
     model: String,
 }
 
-/// The API of a request. The result is never `Both`.
-pub(crate) fn dialect_of(rule: &PathRule, headers: &HeaderMap) -> Dialect {
-    let by_header =
-        || if headers.contains_key("anthropic-version") { Dialect::Anthropic } else { Dialect::OpenAi };
-    rule.dialect().unwrap_or_else(by_header)
-}
-
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
@@ -203,6 +195,7 @@ mod tests {
     use super::*;
     use crate::answer::Style;
     use crate::config;
+    use crate::llm::{DEFAULT_API, Dialect};
 
     fn config(upstreams: &[(&str, Dialect, &[&str])]) -> GatewayConfig {
         let upstream = |(name, dialect, models): &(&str, Dialect, &[&str])| config::Upstream {
@@ -225,7 +218,7 @@ mod tests {
         let body = json!({"model": model, "max_tokens": 9}).to_string();
         let model = model.filter(|_| form != Form::Plain).map(|model| model.parse().unwrap());
         let target = Target {
-            dialect,
+            api: dialect.apis()[0],
             path,
             form,
             model: model.as_ref(),
@@ -281,7 +274,7 @@ mod tests {
         let all = Upstreams::open(&config).unwrap();
         let chosen = |model, sealed_at| {
             let home = Home { sealed_at, stored_at: None };
-            names(&all.for_model(Dialect::OpenAi, model, home).unwrap())
+            names(&all.for_model(DEFAULT_API, model, home).unwrap())
         };
         assert_eq!((chosen("a", None), chosen("a", Some(1))), ("one two three".into(), "two".into()));
         assert_eq!(chosen("b", Some(0)), "two three");

@@ -26,8 +26,7 @@ use super::stored::is_about_stored;
 use super::tally::UsageTally;
 use crate::limits::{RESPONSE_AGE_MAX, RESPONSE_ASKED_MIN, RESPONSE_ON_SHARD_MAX, RESPONSES_MAX};
 use crate::llm::{ResponseState, Seen};
-use crate::upstream::Upstream;
-use crate::upstream::headers;
+use crate::upstream::{Upstream, headers};
 use poll::Poller;
 use record::Record;
 

@@ -9,9 +9,8 @@ use holdfast_client::Turn;
 use holdfast_proto::ledger::ids::TenantId;
 use tokio::time::{sleep, timeout};
 
-use crate::config::Dialect;
 use crate::limits::{RESPONSE_GONE_TIMES, RESPONSE_PAUSE_MAX, RESPONSE_TIMEOUT};
-use crate::llm::ResponseState;
+use crate::llm::{BACKGROUND_FORM, ResponseState};
 use crate::proxy::answering::collect;
 use crate::upstream::Upstream;
 
@@ -100,10 +99,11 @@ impl Poller {
     async fn ask(&self) -> Told {
         let (mut head, ()) = Request::new(()).into_parts();
         head.uri = self.address.clone();
-        let answer = match self.upstream.send(&head, Bytes::new(), &self.tenant, Dialect::OpenAi).await {
-            Ok(answer) => answer,
-            Err(no_answer) => return Told::Nothing(format!("{no_answer:?}")),
-        };
+        let answer =
+            match self.upstream.send(&head, Bytes::new(), &self.tenant, BACKGROUND_FORM.spec().api).await {
+                Ok(answer) => answer,
+                Err(no_answer) => return Told::Nothing(format!("{no_answer:?}")),
+            };
         let (head, body) = answer.into_parts();
         if matches!(head.status, StatusCode::NOT_FOUND | StatusCode::GONE) {
             return Told::Gone;

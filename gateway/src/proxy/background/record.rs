@@ -10,8 +10,7 @@ use holdfast_proto::ledger::plan::Price;
 use serde::{Deserialize, Serialize};
 
 use super::RunsAt;
-use crate::llm::{Estimate, Form};
-use crate::metrics::gen_ai::provider_of;
+use crate::llm::{BACKGROUND_FORM, Estimate};
 use crate::proxy::tally::UsageTally;
 use crate::unix_ms;
 use crate::upstream::Upstream;
@@ -85,13 +84,13 @@ impl Record {
         let model = self.model.as_ref().map(|model| model.parse::<ModelName>()).transpose();
         let tally = UsageTally {
             tenant: self.tenant.parse().map_err(|_| wrong("tenant"))?,
-            form: Form::Responses,
+            form: BACKGROUND_FORM,
             model: model.map_err(|_| wrong("model"))?,
             estimate: Estimate { prompt: self.prompt, completion: self.completion, choices: 1 },
             is_bounded: self.is_bounded,
             price: self.price.as_ref().map(|price| Arc::new(price.whole())),
             counts_money: self.counts_money,
-            provider: upstream.provider.unwrap_or_else(|| provider_of(Form::Responses)),
+            provider: upstream.provider.unwrap_or(BACKGROUND_FORM.spec().api.name),
             began: Instant::now().checked_sub(age).unwrap_or_else(Instant::now),
             first_token: None,
             used: None,

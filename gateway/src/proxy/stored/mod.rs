@@ -68,12 +68,8 @@ impl StoredIds {
 
     /// The ids for a request. `None` if it has nothing to do with stored objects.
     pub(super) fn of(&self, tenant: &TenantId, form: Form, path: &str) -> Option<TenantIds> {
-        match form {
-            Form::Responses => {}
-            Form::Plain if is_about_stored(path) => {}
-            _ => return None,
-        }
-        Some(TenantIds { tags: self.tags.of(tenant), home: Home::default() })
+        let has_ids = form.spec().is_stored || (form == Form::Plain && is_about_stored(path));
+        has_ids.then(|| TenantIds { tags: self.tags.of(tenant), home: Home::default() })
     }
 }
 

@@ -1,14 +1,18 @@
-//! The parts of an answer of Anthropic's Messages API.
+//! Reads answers and the events of their streams. An answer consists of blocks.
 
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 
-use super::size::{Sealed, Size, Written};
+use crate::llm::answer::Answer;
+use crate::llm::size::{Sealed, Size, Written};
+use crate::llm::stream::{Event, Meaning, Seen, read_as};
+use crate::llm::usage::{Usage, UsageObject};
 
 /// The model's output in a block, or in the delta that an event adds to a block. These fields exclude the results of the
 /// provider's own tools.
 #[derive(Clone, Copy, Debug, Default, Deserialize)]
 #[serde(default)]
-pub(super) struct Block {
+struct Block {
     text: Option<Written>,
     thinking: Option<Written>,
     /// All the reasoning in encrypted form. `thinking` may be a summary of it, or empty.
@@ -24,7 +28,7 @@ pub(super) struct Block {
 impl Block {
     /// The size of these fields. `shown` is the size of the reasoning in earlier pieces of the block. This call adds the
     /// reasoning of this piece to `shown`.
-    pub(super) fn written(self, shown: &mut Size) -> Size {
+    fn written(self, shown: &mut Size) -> Size {
         let mut size = self.data.unwrap_or_default().0;
         for part in [self.text, self.thinking, self.name, self.input, self.partial_json] {
             size.add(part.unwrap_or_default().0);
@@ -33,6 +37,56 @@ impl Block {
         size.add(self.signature.unwrap_or_default().0.beyond(*shown));
         size
     }
+}
+
+/// The text of an answer.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Blocks {
+    content: Option<Vec<Block>>,
+    error: Option<IgnoredAny>,
+}
+
+pub(super) fn read_answer(body: &[u8]) -> Answer {
+    Answer::read(body, usage_of, completion_of)
+}
+
+/// `None` if no prompt tokens are reported, which some proxies never know.
+fn usage_of(usage: &UsageObject) -> Option<Usage> {
+    usage.read().filter(|usage| usage.classes.prompt() > 0)
+}
+
+fn completion_of(body: &[u8]) -> Option<u64> {
+    let answer = serde_json::from_slice::<Blocks>(body).ok()?;
+    if answer.content.is_none() && answer.error.is_none() {
+        return None;
+    }
+    let mut size = Size::default();
+    for block in answer.content.into_iter().flatten() {
+        size.add(block.written(&mut Size::default()));
+    }
+    Some(size.tokens())
+}
+
+pub(super) fn read_event<'a>(event: &Event<'a>, _data: &'a [u8], seen: &mut Seen) -> Option<Meaning<'a>> {
+    let kind = match event.kind() {
+        "content_block_start" => {
+            seen.shown = Size::default();
+            return Some(Meaning::of(read_as::<Block>(event.content_block).written(&mut seen.shown)));
+        }
+        "content_block_delta" => {
+            return Some(Meaning::of(read_as::<Block>(event.delta).written(&mut seen.shown)));
+        }
+        other => other.strip_prefix("message_")?,
+    };
+    Some(Meaning {
+        // This delta only says why the answer ends.
+        written: if kind == "delta" { Size::default() } else { event.delta_size() },
+        is_first: kind == "start",
+        is_last: kind == "stop",
+        answer: (kind == "start").then(|| read_as(event.message)),
+        read_merged: Some(usage_of),
+    })
 }
 
 #[cfg(test)]

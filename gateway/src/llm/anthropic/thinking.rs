@@ -2,7 +2,7 @@
 
 use serde_json::{Map, Value};
 
-use super::body::{Body, whole_of};
+use crate::llm::body::{Body, whole_of};
 
 /// The smallest `budget_tokens` that the provider accepts.
 const BUDGET_MIN: u64 = 1_024;

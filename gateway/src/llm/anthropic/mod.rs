@@ -1,0 +1,94 @@
+//! Anthropic's Messages API.
+
+mod answers;
+mod thinking;
+
+use axum::http::HeaderName;
+use holdfast_proto::ledger::Unit;
+use holdfast_proto::v1;
+use serde_json::{Map, Value, json};
+
+use super::Form;
+use super::spec::{Api, BuiltInPath, ErrorFacts, FormSpec, QuotaReset};
+
+pub(super) static API: Api = Api {
+    name: "anthropic",
+    owner: "Anthropic's",
+    domain: "anthropic.com",
+    paths: &[
+        BuiltInPath::new("/v1/messages", "chat.generate", Form::Messages),
+        BuiltInPath {
+            is_unread_post: true,
+            ..BuiltInPath::new("/v1/messages/count_tokens", "models", Form::Plain)
+        },
+    ],
+    chat_path: "/v1/messages",
+    path_prefix: Some("/v1/messages/"),
+    version_header: Some(("anthropic-version", "2023-06-01")),
+    key_header: Some("x-api-key"),
+    private_headers: &["anthropic-organization-id", "anthropic-priority-", "anthropic-ratelimit-"],
+    quota_headers: &QUOTA_HEADERS,
+    quota_reset: QuotaReset::Instant,
+    error,
+    error_body: |error| json!({ "type": "error", "error": error }),
+    // Without this limit, the list is split into pages of 20 models.
+    all_models: Some("/v1/models?limit=1000"),
+    models_body,
+    stores_responses: false,
+    read_event: answers::read_event,
+};
+
+pub(super) static MESSAGES: FormSpec = FormSpec {
+    operation: Some("chat"),
+    prompt_fields: &["messages", "system", "tools", "output_config", "output_format"],
+    bound_fields: &["max_tokens"],
+    needs_bound: true,
+    remove_field: |body, field| if field == "thinking" { thinking::remove(body) } else { body.remove(field) },
+    after_shortening: thinking::shorten,
+    ..FormSpec::of(&API, answers::read_answer)
+};
+
+static QUOTA_HEADERS: [(v1::Unit, [HeaderName; 3]); 2] = [
+    (
+        v1::Unit::Requests,
+        [
+            HeaderName::from_static("anthropic-ratelimit-requests-limit"),
+            HeaderName::from_static("anthropic-ratelimit-requests-remaining"),
+            HeaderName::from_static("anthropic-ratelimit-requests-reset"),
+        ],
+    ),
+    (
+        v1::Unit::Tokens,
+        [
+            HeaderName::from_static("anthropic-ratelimit-tokens-limit"),
+            HeaderName::from_static("anthropic-ratelimit-tokens-remaining"),
+            HeaderName::from_static("anthropic-ratelimit-tokens-reset"),
+        ],
+    ),
+];
+
+fn error(&ErrorFacts { status, code, message, unit, .. }: &ErrorFacts<'_>) -> Map<String, Value> {
+    let kind = match status.as_u16() {
+        401 => "authentication_error",
+        402 => "billing_error",
+        403 => "permission_error",
+        404 => "not_found_error",
+        408 | 504 => "timeout_error",
+        413 => "request_too_large",
+        429 if code == "insufficient_quota" && unit == Some(Unit::Micros) => "billing_error",
+        429 => "rate_limit_error",
+        503 if matches!(code, "upstream_busy" | "upstream_overloaded" | "gateway_busy") => "overloaded_error",
+        500.. => "api_error",
+        _ => "invalid_request_error",
+    };
+    let mut error = Map::new();
+    error.insert("type".into(), kind.into());
+    error.insert("message".into(), message.into());
+    error.insert("code".into(), code.into());
+    error
+}
+
+fn models_body(models: Vec<Value>) -> Value {
+    let id = |model: Option<&Value>| model.map_or(Value::Null, |model| model["id"].clone());
+    json!({"first_id": id(models.first()), "last_id": id(models.last()), "has_more": false, "data": models})
+}

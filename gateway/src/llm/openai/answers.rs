@@ -1,0 +1,88 @@
+//! Reads answers and the events of their streams.
+
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+
+use crate::llm::answer::{Answer, Message};
+use crate::llm::size::{Size, Written};
+use crate::llm::stream::{Event, Meaning, Seen, read_as};
+use crate::llm::usage::{Usage, UsageObject};
+
+/// The text of an answer.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Text {
+    status: Option<String>,
+    choices: Option<Vec<Choice>>,
+    /// `/v1/responses`: messages, reasoning, calls of tools, pictures.
+    output: Option<Written>,
+    error: Option<IgnoredAny>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Choice {
+    text: Option<Written>,
+    message: Option<Message>,
+}
+
+pub(in crate::llm) fn read_answer(body: &[u8]) -> Answer {
+    Answer::read(body, UsageObject::read, completion_of)
+}
+
+pub(super) fn read_embeddings(body: &[u8]) -> Answer {
+    // Some providers write 0 instead of the prompt's tokens.
+    Answer::read(body, |usage| usage.read().map(Usage::of_prompt).filter(|usage| usage.total > 0), |_| None)
+}
+
+fn completion_of(body: &[u8]) -> Option<u64> {
+    let answer = serde_json::from_slice::<Text>(body).ok()?;
+    if matches!(answer.status.as_deref(), Some("queued" | "in_progress")) {
+        return None;
+    }
+    if answer.choices.is_none() && answer.output.is_none() && answer.error.is_none() {
+        return None;
+    }
+    let mut size = Size::default();
+    size.add(answer.output.unwrap_or_default().0);
+    for choice in answer.choices.iter().flatten() {
+        size.add(choice.text.unwrap_or_default().0);
+        size.add(choice.message.unwrap_or_default().0);
+    }
+    Some(size.tokens())
+}
+
+/// Reads the events of `/v1/responses`. The chunks of chats have no type, and need no reader of their own.
+pub(super) fn read_event<'a>(event: &Event<'a>, _data: &'a [u8], seen: &mut Seen) -> Option<Meaning<'a>> {
+    let kind = event.kind().strip_prefix("response.")?;
+    let mut written = event.delta_size();
+    // The text of the part has already come in deltas.
+    if kind == "output_item.done" {
+        written.add(event.item.unwrap_or_default().0.without_text());
+    }
+    seen.is_over |= matches!(kind, "completed" | "incomplete" | "failed" | "cancelled");
+    seen.response = seen.response.take().or_else(|| read_as(event.response.as_ref()?.id));
+    Some(Meaning { is_last: matches!(kind, "completed" | "incomplete"), ..Meaning::of(written) })
+}
+
+/// What a provider says about a response of `/v1/responses`.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+pub struct ResponseState {
+    /// The provider's id.
+    pub id: String,
+    status: String,
+}
+
+impl ResponseState {
+    /// Reads a response. `None` if the body is something else, or has a status that the gateway does not know.
+    pub fn read(body: &[u8]) -> Option<ResponseState> {
+        let state: ResponseState = serde_json::from_slice(body).ok()?;
+        let has_ended = matches!(state.status.as_str(), "completed" | "incomplete" | "failed" | "cancelled");
+        (has_ended || state.is_running()).then_some(state)
+    }
+
+    /// Whether the provider still works on it.
+    pub fn is_running(&self) -> bool {
+        matches!(self.status.as_str(), "queued" | "in_progress")
+    }
+}

@@ -1,0 +1,114 @@
+//! OpenAI's API, as many providers offer it: chats, completions, responses and embeddings.
+
+mod answers;
+mod prompts;
+
+use axum::http::HeaderName;
+use holdfast_proto::ledger::Unit;
+use holdfast_proto::v1;
+use serde_json::{Map, Value, json};
+
+use super::Form;
+use super::spec::{Api, BuiltInPath, ErrorFacts, FormSpec, QuotaReset};
+use prompts::Prompts;
+
+pub use answers::ResponseState;
+pub(super) use answers::read_answer;
+
+pub(super) static API: Api = Api {
+    name: "openai",
+    owner: "OpenAI's",
+    domain: "openai.com",
+    paths: &[
+        BuiltInPath::new("/v1/chat/completions", "chat.generate", Form::Chat),
+        BuiltInPath::new("/v1/completions", "chat.generate", Form::Completions),
+        BuiltInPath::new("/v1/responses", "chat.generate", Form::Responses),
+        BuiltInPath::new("/v1/embeddings", "embeddings", Form::Embeddings),
+        BuiltInPath::new("/v1/models", "models", Form::Plain),
+        BuiltInPath::new("/v1/models/*", "models", Form::Plain),
+    ],
+    chat_path: "/v1/chat/completions",
+    path_prefix: None,
+    version_header: None,
+    key_header: None,
+    private_headers: &["openai-organization", "openai-project"],
+    quota_headers: &QUOTA_HEADERS,
+    quota_reset: QuotaReset::Seconds,
+    error,
+    error_body: |error| json!({ "error": error }),
+    all_models: None,
+    models_body: |models| json!({"object": "list", "data": models}),
+    stores_responses: true,
+    read_event: answers::read_event,
+};
+
+pub(super) static CHAT: FormSpec = FormSpec {
+    operation: Some("chat"),
+    prompt_fields: &["messages", "tools", "functions", "response_format"],
+    bound_fields: &["max_completion_tokens", "max_tokens"],
+    later_field: Some("deferred"),
+    choices_fields: &["n"],
+    hides_usage: true,
+    ..FormSpec::of(&API, read_answer)
+};
+
+pub(super) static COMPLETIONS: FormSpec = FormSpec {
+    operation: Some("text_completion"),
+    prompt_fields: &["prompt", "suffix"],
+    bound_fields: &["max_tokens"],
+    choices_fields: &["n", "best_of"],
+    completed_prompts: Prompts::of,
+    hides_usage: true,
+    ..FormSpec::of(&API, read_answer)
+};
+
+pub(super) static RESPONSES: FormSpec = FormSpec {
+    operation: Some("chat"),
+    is_stored: true,
+    prompt_fields: &["input", "instructions", "tools", "text"],
+    bound_fields: &["max_output_tokens"],
+    bound_min: 16,
+    ..FormSpec::of(&API, read_answer)
+};
+
+pub(super) static EMBEDDINGS: FormSpec = FormSpec {
+    operation: Some("embeddings"),
+    prompt_fields: &["input"],
+    completed_prompts: |_| 0,
+    ..FormSpec::of(&API, answers::read_embeddings)
+};
+
+static QUOTA_HEADERS: [(v1::Unit, [HeaderName; 3]); 2] = [
+    (
+        v1::Unit::Requests,
+        [
+            HeaderName::from_static("x-ratelimit-limit-requests"),
+            HeaderName::from_static("x-ratelimit-remaining-requests"),
+            HeaderName::from_static("x-ratelimit-reset-requests"),
+        ],
+    ),
+    (
+        v1::Unit::Tokens,
+        [
+            HeaderName::from_static("x-ratelimit-limit-tokens"),
+            HeaderName::from_static("x-ratelimit-remaining-tokens"),
+            HeaderName::from_static("x-ratelimit-reset-tokens"),
+        ],
+    ),
+];
+
+fn error(facts: &ErrorFacts<'_>) -> Map<String, Value> {
+    let kind = match (facts.code, facts.unit) {
+        ("insufficient_quota", _) => "insufficient_quota",
+        (_, Some(Unit::Tokens)) => "tokens",
+        _ if facts.is_refusal => "requests",
+        _ if facts.status.is_server_error() => "server_error",
+        _ => "invalid_request_error",
+    };
+    let mut error = Map::new();
+    error.insert("message".into(), facts.message.into());
+    error.insert("type".into(), kind.into());
+    error.insert("param".into(), Value::Null);
+    error.insert("code".into(), facts.code.into());
+    error
+}

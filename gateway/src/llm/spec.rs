@@ -1,0 +1,188 @@
+//! The tables that describe an API and the forms of its bodies. Whatever differs between APIs is a field here.
+
+use std::fmt;
+
+use axum::http::{HeaderMap, HeaderName, StatusCode};
+use holdfast_proto::ledger::Unit;
+use holdfast_proto::v1;
+use serde_json::{Map, Value};
+
+use super::answer::Answer;
+use super::apis::{APIS, DEFAULT_API, Form};
+use super::body::Body;
+use super::stream::ReadEvent;
+
+/// A provider's API.
+pub(crate) struct Api {
+    /// Its name as a `dialect`. Metrics use it as the provider's name if the upstream's host is not known.
+    pub(crate) name: &'static str,
+    /// Whose API it is, in messages.
+    pub(crate) owner: &'static str,
+    /// The end of the host names of its owner.
+    pub(crate) domain: &'static str,
+    /// The paths that are forwarded by default.
+    pub(crate) paths: &'static [BuiltInPath],
+    /// The path of chats, for advice in messages.
+    pub(crate) chat_path: &'static str,
+    /// Paths with this prefix belong to this API, also if their bodies are not read.
+    pub(crate) path_prefix: Option<&'static str>,
+    /// The header that names the version of the API, and its value if the caller names none. A request that has it belongs to this
+    /// API, unless its path decides.
+    pub(crate) version_header: Option<(&'static str, &'static str)>,
+    /// The header that carries an API key. `None`: the key is a bearer token.
+    pub(crate) key_header: Option<&'static str>,
+    /// Prefixes of headers about the account at the provider. They are not forwarded in either direction.
+    pub(crate) private_headers: &'static [&'static str],
+    /// For each unit, the headers with the limit, what is left of it, and when it resets.
+    pub(crate) quota_headers: &'static [(v1::Unit, [HeaderName; 3])],
+    pub(crate) quota_reset: QuotaReset,
+    /// The error object.
+    pub(crate) error: fn(&ErrorFacts<'_>) -> Map<String, Value>,
+    /// The body around an error object.
+    pub(crate) error_body: fn(Map<String, Value>) -> Value,
+    /// The path and query that list all models at once. `None`: the caller's own do.
+    pub(crate) all_models: Option<&'static str>,
+    /// The body that lists these models.
+    pub(crate) models_body: fn(Vec<Value>) -> Value,
+    /// Whether its providers store responses, which later requests name by their ids.
+    pub(crate) stores_responses: bool,
+    pub(super) read_event: ReadEvent,
+}
+
+/// A path that is forwarded by default.
+pub(crate) struct BuiltInPath {
+    pub(crate) path: &'static str,
+    /// The route of the plan.
+    pub(crate) route: &'static str,
+    pub(crate) form: Form,
+    /// Whether it takes `POST` although its bodies are not read.
+    pub(crate) is_unread_post: bool,
+}
+
+/// How a header says when a quota resets.
+#[derive(Clone, Copy)]
+pub(crate) enum QuotaReset {
+    /// An instant in whole seconds.
+    Instant,
+    /// The seconds until then, such as `12s`.
+    Seconds,
+}
+
+/// An error of the gateway, for an API to write in its format.
+pub(crate) struct ErrorFacts<'a> {
+    pub(crate) status: StatusCode,
+    /// The gateway's error code.
+    pub(crate) code: &'a str,
+    pub(crate) message: &'a str,
+    /// Whether a limit or a freeze has refused the request.
+    pub(crate) is_refusal: bool,
+    /// The unit of the limit that refused.
+    pub(crate) unit: Option<Unit>,
+}
+
+/// A form of bodies.
+pub(crate) struct FormSpec {
+    /// The API that it belongs to. Unread bodies have the default one.
+    pub(crate) api: &'static Api,
+    /// The name of the operation in OpenTelemetry's conventions. `None`: the gateway does not know what the request does.
+    pub(crate) operation: Option<&'static str>,
+    /// Whether the provider stores responses and prompts. A stored prompt may name the model and tools, and a response may run in
+    /// the background.
+    pub(crate) is_stored: bool,
+    /// Fields whose text the model reads.
+    pub(super) prompt_fields: &'static [&'static str],
+    /// See [`Form::bound_fields`]. Advice names the last one.
+    pub(super) bound_fields: &'static [&'static str],
+    /// See [`Form::bound_min`].
+    pub(super) bound_min: u64,
+    /// Whether providers refuse a request that does not limit its completion.
+    pub(super) needs_bound: bool,
+    /// See [`Form::later_field`].
+    pub(super) later_field: Option<&'static str>,
+    /// Fields that ask for several completions of one prompt.
+    pub(super) choices_fields: &'static [&'static str],
+    /// The number of prompts in a body that get completions.
+    pub(super) completed_prompts: fn(&Body) -> u64,
+    /// Whether a stream reports its usage only if the request asks for it (`stream_options.include_usage`).
+    pub(super) hides_usage: bool,
+    /// Removes a field, and what providers accept only together with it.
+    pub(super) remove_field: fn(&mut Body, &str),
+    /// Adapts other fields after the limit on the completion was lowered from the first number to the second.
+    pub(super) after_shortening: fn(&mut Body, u64, u64),
+    /// Reads an answer that is not a stream.
+    pub(super) read_answer: fn(&[u8]) -> Answer,
+}
+
+impl Api {
+    /// The API of a request whose path does not decide.
+    pub(crate) fn of_headers(headers: &HeaderMap) -> &'static Api {
+        let is_named = |api: &&Api| api.version_header.is_some_and(|(name, _)| headers.contains_key(name));
+        APIS.iter().copied().find(is_named).unwrap_or(DEFAULT_API)
+    }
+
+    /// The API of all requests to a path. `None`: the headers of each request decide.
+    pub(crate) fn of_path(path: &str, form: Form) -> Option<&'static Api> {
+        let has_path = |api: &&Api| api.path_prefix.is_some_and(|prefix| path.starts_with(prefix));
+        match form {
+            Form::Plain => APIS.iter().copied().find(has_path),
+            _ => Some(form.spec().api),
+        }
+    }
+}
+
+impl PartialEq for Api {
+    fn eq(&self, other: &Api) -> bool {
+        std::ptr::eq(self, other)
+    }
+}
+
+impl fmt::Debug for Api {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name)
+    }
+}
+
+impl BuiltInPath {
+    pub(super) const fn new(path: &'static str, route: &'static str, form: Form) -> Self {
+        BuiltInPath { path, route, form, is_unread_post: false }
+    }
+}
+
+impl FormSpec {
+    /// A form without any fields that the gateway reads. The forms of an API override what they have.
+    pub(super) const fn of(api: &'static Api, read_answer: fn(&[u8]) -> Answer) -> Self {
+        FormSpec {
+            api,
+            operation: None,
+            is_stored: false,
+            prompt_fields: &[],
+            bound_fields: &[],
+            bound_min: 0,
+            needs_bound: false,
+            later_field: None,
+            choices_fields: &[],
+            completed_prompts: |_| 1,
+            hides_usage: false,
+            remove_field: Body::remove,
+            after_shortening: |_, _, _| {},
+            read_answer,
+        }
+    }
+}
+
+impl Form {
+    /// Fields that limit the completion. The first one is added if there is none.
+    pub fn bound_fields(self) -> &'static [&'static str] {
+        self.spec().bound_fields
+    }
+
+    /// The smallest limit on a completion that providers accept.
+    pub fn bound_min(self) -> u64 {
+        self.spec().bound_min
+    }
+
+    /// A field that makes the provider answer at once and process the request later. The gateway cannot track that work.
+    pub fn later_field(self) -> Option<&'static str> {
+        self.spec().later_field
+    }
+}
