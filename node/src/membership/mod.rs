@@ -127,7 +127,7 @@ impl<R: AsyncRuntime> NodeHandle<R> {
         self.check(deadline, |seats| check_promotion(seats.get(node_id))).await?;
         let promote = |seats: &Seats| -> Option<Change> {
             let is_learner = seats.get(node_id).is_some_and(|seat| !seat.is_voter);
-            is_learner.then(|| Change::AddVoter(node_id))
+            is_learner.then_some(Change::AddVoter(node_id))
         };
         let changed = self.change_members(deadline, promote).await?;
         Ok(self.progress(node_id, changed))

@@ -2,7 +2,7 @@
 //!
 //! # Architecture invariants
 //!
-//! - No other module names an openraft type or has openraft's handle. `node/tests/architecture.rs` checks that.
+//! - No other module names an openraft type or has openraft's handle. `node/tests/architecture/` checks that.
 //! - The code is generic over the runtime, so that the same code runs on tokio and in the simulator.
 //! - Metrics and hints decide nothing: Raft accepts a proposal, and a quorum confirms a read.
 //! - Both ends of every peer call check cluster, node and disk.

@@ -107,6 +107,7 @@ mod tests {
     use crate::Answer;
     use crate::book::tests::crowd::{Crowd, plan_with, settle, start, without};
     use crate::command::{Command, RollBack};
+    use crate::exact::ExactSum;
     use crate::record::Lane;
 
     /// First a few users overspend. Then so many overspend that the book uses the sums instead of reading each lineage. Both
@@ -128,7 +129,7 @@ mod tests {
         assert!(crowd.book.derived.debts.are_many());
 
         let rows: Vec<&Lineage> = crowd.book.indebted_lineages().collect();
-        let debt: u128 = rows.iter().map(|row| row.debt).sum();
+        let debt: u128 = rows.iter().map(|row| row.debt).exact_sum();
         assert!(rows.len() as u64 == few + 10 && rows.iter().all(|row| row.key.lane == Lane::Enforced));
         let (plan, publish) = without("user-tokens");
         let losses = crowd.book.losses(&plan);

@@ -133,6 +133,7 @@ impl Index {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::exact::ExactSum;
 
     #[test]
     fn a_few_rows_take_no_parts() {
@@ -159,7 +160,7 @@ mod tests {
             let expected = (place % 3 == 0).then_some(place);
             assert_eq!(index.find(hash(place), |known| known == place), expected);
         }
-        let capacity: usize = index.parts.iter().map(|part| part.0.capacity()).sum();
+        let capacity: usize = index.parts.iter().map(|part| part.0.capacity()).exact_sum();
         assert!(capacity < 4 * 200_000 / 3 + 8 * PARTS, "{capacity}");
     }
 }

@@ -1,9 +1,8 @@
-//! Checks the rules of ARCHITECTURE.md about dependencies between modules.
+//! Who may name what.
 //!
 //! The check is a text search for names in the sources. It finds accidental uses, not every possible violation.
-#![allow(clippy::unwrap_used)]
 
-use std::path::{Path, PathBuf};
+use crate::{root, sources};
 
 /// A rule, with a function that finds lines which break it.
 struct Rule {
@@ -18,33 +17,8 @@ struct Rule {
     good: &'static [&'static str],
 }
 
-const EVERYWHERE: &[&str] = &[
-    "ledger/src",
-    "proto/src",
-    "support/ceiling/src",
-    "client/src",
-    "client/tests",
-    "support/config/src",
-    "support/config/tests",
-    "support/http-client/src",
-    "support/ports/src",
-    "support/tls/src",
-    "support/tls/tests",
-    "support/yaml/src",
-    "support/yaml/tests",
-    "node/src",
-    "node/tests",
-    "node/benches",
-    "gateway/src",
-    "gateway/stand-in/src",
-    "gateway/tests",
-    "cli/src",
-    "cli/tests",
-    "jepsen-like-tests/interleavings/src",
-    "jepsen-like-tests/interleavings/tests",
-    "jepsen-like-tests/src",
-    "jepsen-like-tests/tests",
-];
+const EVERYWHERE: &[&str] =
+    &["ledger", "proto", "client", "node", "gateway", "cli", "support", "jepsen-like-tests"];
 
 const RULES: &[Rule] = &[
     Rule {
@@ -135,6 +109,59 @@ const RULES: &[Rule] = &[
         ],
     },
     Rule {
+        sentence: "storage knows neither Raft nor the members nor the services",
+        places: &["node/src/storage"],
+        allowed: &[],
+        breaks: |line| {
+            uses(line, &["raft", "peers", "membership", "guards", "propose", "replica", "api", "serve"])
+        },
+        bad: &["use crate::raft::NodeId;", "let id: crate::peers::Id;"],
+        good: &["use crate::failpoints::{self, Point};", "use crate::rafts::Raft;"],
+    },
+    Rule {
+        sentence: "failpoints know nothing of the node",
+        places: &["node/src/failpoints"],
+        allowed: &[],
+        breaks: |line| has(line, "crate::"),
+        bad: &["use crate::testing::machine;"],
+        good: &["use super::Point;", "//! See [`crate::testing`]."],
+    },
+    Rule {
+        sentence: "what runs Raft knows neither the ports nor the process",
+        places: &[
+            "node/src/raft",
+            "node/src/peers",
+            "node/src/membership",
+            "node/src/guards",
+            "node/src/propose",
+        ],
+        allowed: &[],
+        breaks: |line| uses(line, &["api", "http", "serve", "webhooks"]),
+        bad: &["use crate::api::Context;", "crate::serve::run()"],
+        good: &["use crate::replica::Replica;"],
+    },
+    Rule {
+        sentence: "the node does not use its test machinery",
+        places: &["node/src"],
+        // The machinery itself, the disk that a debug build may ask for, and tests.
+        allowed: &["node/src/testing/", "node/src/serve/data.rs", "node/src/raft/storage/suite.rs"],
+        // An indented line is in a module of tests.
+        breaks: |line| !line.starts_with(' ') && uses(line, &["testing"]),
+        bad: &["use crate::testing::SimDisk;"],
+        good: &["    use crate::testing::SimDisk;"],
+    },
+    Rule {
+        sentence: "the ledger adds up numbers only with a check for overflows",
+        places: &["ledger/src"],
+        allowed: &[],
+        // The lint in `ledger/src/lib.rs` finds operators, but not these methods. A table's `sum` is its hash.
+        breaks: |line| {
+            [").sum()", ".sum::<", ".product(", ".pow("].iter().any(|name| code(line).contains(name))
+        },
+        bad: &["rows.map(debt).sum()", "legs.sum::<u32>()", "10_u64.pow(digits)"],
+        good: &["rows.map(debt).exact_sum()", "self.lineages.sum()", "10_u64.checked_pow(digits)"],
+    },
+    Rule {
         sentence: "the ledger knows no clock, randomness, async, disk, network, protobuf, floats or hash order",
         places: &["ledger/src", "support/yaml/src"],
         allowed: &[],
@@ -167,6 +194,11 @@ const RULES: &[Rule] = &[
         good: &["hashbrown::HashTable<u32>", "let brand::new", "use std::collections::BTreeMap;"],
     },
 ];
+
+/// Whether `line` names one of these modules of its crate.
+fn uses(line: &str, modules: &[&str]) -> bool {
+    modules.iter().any(|module| word(line, &format!("crate::{module}")))
+}
 
 /// Whether `line` contains `name`, but not as the end of a longer name.
 fn has(line: &str, name: &str) -> bool {
@@ -205,36 +237,10 @@ fn code(line: &str) -> &str {
     line.split("//").next().unwrap_or_default()
 }
 
-fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().to_owned()
-}
-
-/// Every Rust file at or below `place`, as a path from the root.
-fn sources(place: &str) -> Vec<String> {
-    let at = root().join(place);
-    if at.is_file() {
-        return vec![place.to_owned()];
-    }
-    let mut found = Vec::new();
-    let entries = std::fs::read_dir(&at).unwrap_or_else(|error| panic!("{place}: {error}"));
-    for entry in entries {
-        let name = format!("{place}/{}", entry.unwrap().file_name().to_string_lossy());
-        if root().join(&name).is_dir() {
-            found.extend(sources(&name));
-        } else if name.ends_with(".rs") {
-            found.push(name);
-        }
-    }
-    found.sort();
-    found
-}
-
 fn violations(rule: &Rule) -> Vec<String> {
     let mut found = Vec::new();
     for file in rule.places.iter().flat_map(|place| sources(place)) {
-        if file == "node/tests/architecture.rs"
-            || rule.allowed.iter().any(|allowed| file.starts_with(allowed))
-        {
+        if file == file!() || rule.allowed.iter().any(|allowed| file.starts_with(allowed)) {
             continue;
         }
         let text = std::fs::read_to_string(root().join(&file)).unwrap();
@@ -271,55 +277,4 @@ fn every_exception_exists() {
     for allowed in RULES.iter().flat_map(|rule| rule.allowed) {
         assert!(root().join(allowed).exists(), "{allowed} is allowed something and does not exist");
     }
-}
-
-/// The lines of a page outside of its code blocks.
-fn prose(page: &Path) -> Vec<String> {
-    let text = std::fs::read_to_string(page).unwrap();
-    let (mut lines, mut is_code) = (Vec::new(), false);
-    for line in text.lines() {
-        if line.trim_start().starts_with("```") {
-            is_code = !is_code;
-        } else if !is_code {
-            lines.push(line.to_owned());
-        }
-    }
-    lines
-}
-
-/// The end of an address that leads to a heading, as GitHub makes it.
-fn anchor(heading: &str) -> String {
-    let text = heading.trim_start_matches('#').trim().to_lowercase();
-    let kept = text.chars().filter(|c| c.is_alphanumeric() || " -_".contains(*c));
-    kept.map(|c| if c == ' ' { '-' } else { c }).collect()
-}
-
-#[test]
-fn links_between_pages_lead_to_a_file_and_a_heading() {
-    let at_the_top = ["README.md", "ARCHITECTURE.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md"];
-    let mut pages = at_the_top.map(|name| root().join(name)).to_vec();
-    let mut folders = vec![root().join("docs")];
-    while let Some(folder) = folders.pop() {
-        for path in std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {
-            if path.is_dir() {
-                folders.push(path);
-            } else if path.extension().is_some_and(|extension| extension == "md") {
-                pages.push(path);
-            }
-        }
-    }
-    let mut wrong = Vec::new();
-    for page in &pages {
-        let text = prose(page).join("\n");
-        let links = text.split("](").skip(1).filter_map(|rest| rest.split(')').next());
-        for link in links.filter(|link| !link.contains("://")) {
-            let (file, heading) = link.split_once('#').unwrap_or((link, ""));
-            let target = if file.is_empty() { page.clone() } else { page.with_file_name(file) };
-            let leads_to = |line: &String| line.starts_with('#') && anchor(line) == heading;
-            if !target.exists() || (!heading.is_empty() && !prose(&target).iter().any(leads_to)) {
-                wrong.push(format!("{}: {link}", page.display()));
-            }
-        }
-    }
-    assert!(wrong.is_empty(), "\n{}", wrong.join("\n"));
 }

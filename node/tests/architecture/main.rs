@@ -1,0 +1,32 @@
+//! Checks the rules of ARCHITECTURE.md in the source text, and the links of all pages. `gateway/tests/floors.rs` checks the gateway.
+#![allow(clippy::unwrap_used)]
+
+mod crates;
+mod links;
+mod names;
+
+use std::path::{Path, PathBuf};
+
+fn root() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().to_owned()
+}
+
+/// Every Rust file at or below `place`, as a path from the root.
+fn sources(place: &str) -> Vec<String> {
+    let at = root().join(place);
+    if at.is_file() {
+        return vec![place.to_owned()];
+    }
+    let mut found = Vec::new();
+    let entries = std::fs::read_dir(&at).unwrap_or_else(|error| panic!("{place}: {error}"));
+    for entry in entries {
+        let name = format!("{place}/{}", entry.unwrap().file_name().to_string_lossy());
+        if root().join(&name).is_dir() {
+            found.extend(sources(&name));
+        } else if name.ends_with(".rs") {
+            found.push(name);
+        }
+    }
+    found.sort();
+    found
+}
