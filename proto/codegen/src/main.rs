@@ -3,7 +3,7 @@
 //! The generated files are committed, so a build of Holdfast needs neither `protoc` nor the crates that generate code. A test
 //! checks that they match the definitions.
 
-mod unary;
+mod methods;
 
 use std::error::Error;
 use std::fs;
@@ -70,7 +70,7 @@ fn holdfast(out: &Path) -> Result<(), Box<dyn Error>> {
         .out_dir(out)
         .compile_fds(descriptors)?;
     let code = out.join("holdfast.v1.rs");
-    fs::write(&code, unary::shorten(fs::read_to_string(&code)?, &bare)?)?;
+    fs::write(&code, fs::read_to_string(&code)? + &methods::code(&bare))?;
     Ok(())
 }
 

@@ -1161,8 +1161,22 @@ pub mod quotas_client {
             tonic::Response<super::GetQuotaResponse>,
             tonic::Status,
         > {
-            crate::unary::call(&mut self.inner, super::methods::QUOTAS_GET_QUOTA, request.into_request())
+            self.inner
+                .ready()
                 .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Quotas/GetQuota",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Quotas", "GetQuota"));
+            self.inner.unary(req, path, codec).await
         }
         /// The usage of accounting epochs that have ended. The ledger keeps statements as long as the plan says, but at most 16 384. The
         /// members' history indexes have older ones.
@@ -1173,8 +1187,22 @@ pub mod quotas_client {
             tonic::Response<super::ListStatementsResponse>,
             tonic::Status,
         > {
-            crate::unary::call(&mut self.inner, super::methods::QUOTAS_LIST_STATEMENTS, request.into_request())
+            self.inner
+                .ready()
                 .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Quotas/ListStatements",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Quotas", "ListStatements"));
+            self.inner.unary(req, path, codec).await
         }
         /// One page of that list, which can be larger than a message.
         pub async fn list_statements_page(
@@ -1184,8 +1212,22 @@ pub mod quotas_client {
             tonic::Response<super::ListStatementsResponse>,
             tonic::Status,
         > {
-            crate::unary::call(&mut self.inner, super::methods::QUOTAS_LIST_STATEMENTS_PAGE, request.into_request())
+            self.inner
+                .ready()
                 .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Quotas/ListStatementsPage",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Quotas", "ListStatementsPage"));
+            self.inner.unary(req, path, codec).await
         }
         /// Events in the order of their sequence numbers, from any number that is still stored. Any member answers from its applied
         /// state. An event has the same number on all members.
@@ -1346,43 +1388,137 @@ pub mod quotas_server {
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
             match req.uri().path() {
                 "/holdfast.v1.Quotas/GetQuota" => {
-                    crate::unary::serve(
-                        crate::unary::server(
-                            self.accept_compression_encodings,
-                            self.send_compression_encodings,
-                            self.max_decoding_message_size,
-                            self.max_encoding_message_size,
-                        ),
-                        &self.inner,
-                        req,
-                        |service, request| <T as Quotas>::get_quota(service, request),
-                    )
+                    #[allow(non_camel_case_types)]
+                    struct GetQuotaSvc<T: Quotas>(pub Arc<T>);
+                    impl<T: Quotas> tonic::server::UnaryService<super::GetQuotaRequest>
+                    for GetQuotaSvc<T> {
+                        type Response = super::GetQuotaResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetQuotaRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Quotas>::get_quota(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetQuotaSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/holdfast.v1.Quotas/ListStatements" => {
-                    crate::unary::serve(
-                        crate::unary::server(
-                            self.accept_compression_encodings,
-                            self.send_compression_encodings,
-                            self.max_decoding_message_size,
-                            self.max_encoding_message_size,
-                        ),
-                        &self.inner,
-                        req,
-                        |service, request| <T as Quotas>::list_statements(service, request),
-                    )
+                    #[allow(non_camel_case_types)]
+                    struct ListStatementsSvc<T: Quotas>(pub Arc<T>);
+                    impl<
+                        T: Quotas,
+                    > tonic::server::UnaryService<super::ListStatementsRequest>
+                    for ListStatementsSvc<T> {
+                        type Response = super::ListStatementsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListStatementsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Quotas>::list_statements(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListStatementsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/holdfast.v1.Quotas/ListStatementsPage" => {
-                    crate::unary::serve(
-                        crate::unary::server(
-                            self.accept_compression_encodings,
-                            self.send_compression_encodings,
-                            self.max_decoding_message_size,
-                            self.max_encoding_message_size,
-                        ),
-                        &self.inner,
-                        req,
-                        |service, request| <T as Quotas>::list_statements_page(service, request),
-                    )
+                    #[allow(non_camel_case_types)]
+                    struct ListStatementsPageSvc<T: Quotas>(pub Arc<T>);
+                    impl<
+                        T: Quotas,
+                    > tonic::server::UnaryService<super::ListStatementsPageRequest>
+                    for ListStatementsPageSvc<T> {
+                        type Response = super::ListStatementsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListStatementsPageRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Quotas>::list_statements_page(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListStatementsPageSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/holdfast.v1.Quotas/WatchEvents" => {
                     #[allow(non_camel_case_types)]
@@ -1775,56 +1911,147 @@ pub mod ledger_client {
             &mut self,
             request: impl tonic::IntoRequest<super::ReserveRequest>,
         ) -> std::result::Result<tonic::Response<super::CommandAnswer>, tonic::Status> {
-            crate::unary::call(&mut self.inner, super::methods::LEDGER_RESERVE, request.into_request())
+            self.inner
+                .ready()
                 .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Ledger/Reserve",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Ledger", "Reserve"));
+            self.inner.unary(req, path, codec).await
         }
         /// Changes a reservation from RESERVED to STARTED and binds an operation to it.
         pub async fn start(
             &mut self,
             request: impl tonic::IntoRequest<super::StartRequest>,
         ) -> std::result::Result<tonic::Response<super::CommandAnswer>, tonic::Status> {
-            crate::unary::call(&mut self.inner, super::methods::LEDGER_START, request.into_request())
+            self.inner
+                .ready()
                 .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/holdfast.v1.Ledger/Start");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("holdfast.v1.Ledger", "Start"));
+            self.inner.unary(req, path, codec).await
         }
         /// Ends a started reservation and books its usage.
         pub async fn settle(
             &mut self,
             request: impl tonic::IntoRequest<super::SettleRequest>,
         ) -> std::result::Result<tonic::Response<super::CommandAnswer>, tonic::Status> {
-            crate::unary::call(&mut self.inner, super::methods::LEDGER_SETTLE, request.into_request())
+            self.inner
+                .ready()
                 .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Ledger/Settle",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("holdfast.v1.Ledger", "Settle"));
+            self.inner.unary(req, path, codec).await
         }
         /// Corrects the usage of an estimated settlement, once.
         pub async fn correct(
             &mut self,
             request: impl tonic::IntoRequest<super::CorrectRequest>,
         ) -> std::result::Result<tonic::Response<super::CommandAnswer>, tonic::Status> {
-            crate::unary::call(&mut self.inner, super::methods::LEDGER_CORRECT, request.into_request())
+            self.inner
+                .ready()
                 .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Ledger/Correct",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Ledger", "Correct"));
+            self.inner.unary(req, path, codec).await
         }
         /// Extends the hold or the usage deadline.
         pub async fn renew(
             &mut self,
             request: impl tonic::IntoRequest<super::RenewRequest>,
         ) -> std::result::Result<tonic::Response<super::CommandAnswer>, tonic::Status> {
-            crate::unary::call(&mut self.inner, super::methods::LEDGER_RENEW, request.into_request())
+            self.inner
+                .ready()
                 .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/holdfast.v1.Ledger/Renew");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("holdfast.v1.Ledger", "Renew"));
+            self.inner.unary(req, path, codec).await
         }
         /// Ends a reservation that was not started. Closes an id that was never used with a tombstone.
         pub async fn release(
             &mut self,
             request: impl tonic::IntoRequest<super::ReleaseRequest>,
         ) -> std::result::Result<tonic::Response<super::CommandAnswer>, tonic::Status> {
-            crate::unary::call(&mut self.inner, super::methods::LEDGER_RELEASE, request.into_request())
+            self.inner
+                .ready()
                 .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Ledger/Release",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Ledger", "Release"));
+            self.inner.unary(req, path, codec).await
         }
         /// Reports that the operation's usage is unknown: STARTED becomes USAGE_UNKNOWN.
         pub async fn report_unknown(
             &mut self,
             request: impl tonic::IntoRequest<super::ReportUnknownRequest>,
         ) -> std::result::Result<tonic::Response<super::CommandAnswer>, tonic::Status> {
-            crate::unary::call(&mut self.inner, super::methods::LEDGER_REPORT_UNKNOWN, request.into_request())
+            self.inner
+                .ready()
                 .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Ledger/ReportUnknown",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Ledger", "ReportUnknown"));
+            self.inner.unary(req, path, codec).await
         }
         /// Books usage that happened without a reservation, whatever is left, once for each id. No limit refuses it. The receipt is that
         /// of a settled reservation that held nothing. Needs rules version 10.
@@ -1832,8 +2059,21 @@ pub mod ledger_client {
             &mut self,
             request: impl tonic::IntoRequest<super::ReportRequest>,
         ) -> std::result::Result<tonic::Response<super::CommandAnswer>, tonic::Status> {
-            crate::unary::call(&mut self.inner, super::methods::LEDGER_REPORT, request.into_request())
+            self.inner
+                .ready()
                 .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Ledger/Report",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("holdfast.v1.Ledger", "Report"));
+            self.inner.unary(req, path, codec).await
         }
         /// Returns the reservation with an id.
         pub async fn get_reservation(
@@ -1843,8 +2083,22 @@ pub mod ledger_client {
             tonic::Response<super::GetReservationResponse>,
             tonic::Status,
         > {
-            crate::unary::call(&mut self.inner, super::methods::LEDGER_GET_RESERVATION, request.into_request())
+            self.inner
+                .ready()
                 .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Ledger/GetReservation",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Ledger", "GetReservation"));
+            self.inner.unary(req, path, codec).await
         }
         /// The commands above but Report, many in one message. Answers come in any order. If the stream ends before a command is answered, its
         /// outcome is unknown.
@@ -2024,121 +2278,395 @@ pub mod ledger_server {
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
             match req.uri().path() {
                 "/holdfast.v1.Ledger/Reserve" => {
-                    crate::unary::serve(
-                        crate::unary::server(
-                            self.accept_compression_encodings,
-                            self.send_compression_encodings,
-                            self.max_decoding_message_size,
-                            self.max_encoding_message_size,
-                        ),
-                        &self.inner,
-                        req,
-                        |service, request| <T as Ledger>::reserve(service, request),
-                    )
+                    #[allow(non_camel_case_types)]
+                    struct ReserveSvc<T: Ledger>(pub Arc<T>);
+                    impl<T: Ledger> tonic::server::UnaryService<super::ReserveRequest>
+                    for ReserveSvc<T> {
+                        type Response = super::CommandAnswer;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReserveRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Ledger>::reserve(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReserveSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/holdfast.v1.Ledger/Start" => {
-                    crate::unary::serve(
-                        crate::unary::server(
-                            self.accept_compression_encodings,
-                            self.send_compression_encodings,
-                            self.max_decoding_message_size,
-                            self.max_encoding_message_size,
-                        ),
-                        &self.inner,
-                        req,
-                        |service, request| <T as Ledger>::start(service, request),
-                    )
+                    #[allow(non_camel_case_types)]
+                    struct StartSvc<T: Ledger>(pub Arc<T>);
+                    impl<T: Ledger> tonic::server::UnaryService<super::StartRequest>
+                    for StartSvc<T> {
+                        type Response = super::CommandAnswer;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::StartRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Ledger>::start(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = StartSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/holdfast.v1.Ledger/Settle" => {
-                    crate::unary::serve(
-                        crate::unary::server(
-                            self.accept_compression_encodings,
-                            self.send_compression_encodings,
-                            self.max_decoding_message_size,
-                            self.max_encoding_message_size,
-                        ),
-                        &self.inner,
-                        req,
-                        |service, request| <T as Ledger>::settle(service, request),
-                    )
+                    #[allow(non_camel_case_types)]
+                    struct SettleSvc<T: Ledger>(pub Arc<T>);
+                    impl<T: Ledger> tonic::server::UnaryService<super::SettleRequest>
+                    for SettleSvc<T> {
+                        type Response = super::CommandAnswer;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SettleRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Ledger>::settle(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SettleSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/holdfast.v1.Ledger/Correct" => {
-                    crate::unary::serve(
-                        crate::unary::server(
-                            self.accept_compression_encodings,
-                            self.send_compression_encodings,
-                            self.max_decoding_message_size,
-                            self.max_encoding_message_size,
-                        ),
-                        &self.inner,
-                        req,
-                        |service, request| <T as Ledger>::correct(service, request),
-                    )
+                    #[allow(non_camel_case_types)]
+                    struct CorrectSvc<T: Ledger>(pub Arc<T>);
+                    impl<T: Ledger> tonic::server::UnaryService<super::CorrectRequest>
+                    for CorrectSvc<T> {
+                        type Response = super::CommandAnswer;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CorrectRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Ledger>::correct(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CorrectSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/holdfast.v1.Ledger/Renew" => {
-                    crate::unary::serve(
-                        crate::unary::server(
-                            self.accept_compression_encodings,
-                            self.send_compression_encodings,
-                            self.max_decoding_message_size,
-                            self.max_encoding_message_size,
-                        ),
-                        &self.inner,
-                        req,
-                        |service, request| <T as Ledger>::renew(service, request),
-                    )
+                    #[allow(non_camel_case_types)]
+                    struct RenewSvc<T: Ledger>(pub Arc<T>);
+                    impl<T: Ledger> tonic::server::UnaryService<super::RenewRequest>
+                    for RenewSvc<T> {
+                        type Response = super::CommandAnswer;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RenewRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Ledger>::renew(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RenewSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/holdfast.v1.Ledger/Release" => {
-                    crate::unary::serve(
-                        crate::unary::server(
-                            self.accept_compression_encodings,
-                            self.send_compression_encodings,
-                            self.max_decoding_message_size,
-                            self.max_encoding_message_size,
-                        ),
-                        &self.inner,
-                        req,
-                        |service, request| <T as Ledger>::release(service, request),
-                    )
+                    #[allow(non_camel_case_types)]
+                    struct ReleaseSvc<T: Ledger>(pub Arc<T>);
+                    impl<T: Ledger> tonic::server::UnaryService<super::ReleaseRequest>
+                    for ReleaseSvc<T> {
+                        type Response = super::CommandAnswer;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReleaseRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Ledger>::release(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReleaseSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/holdfast.v1.Ledger/ReportUnknown" => {
-                    crate::unary::serve(
-                        crate::unary::server(
-                            self.accept_compression_encodings,
-                            self.send_compression_encodings,
-                            self.max_decoding_message_size,
-                            self.max_encoding_message_size,
-                        ),
-                        &self.inner,
-                        req,
-                        |service, request| <T as Ledger>::report_unknown(service, request),
-                    )
+                    #[allow(non_camel_case_types)]
+                    struct ReportUnknownSvc<T: Ledger>(pub Arc<T>);
+                    impl<
+                        T: Ledger,
+                    > tonic::server::UnaryService<super::ReportUnknownRequest>
+                    for ReportUnknownSvc<T> {
+                        type Response = super::CommandAnswer;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReportUnknownRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Ledger>::report_unknown(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReportUnknownSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/holdfast.v1.Ledger/Report" => {
-                    crate::unary::serve(
-                        crate::unary::server(
-                            self.accept_compression_encodings,
-                            self.send_compression_encodings,
-                            self.max_decoding_message_size,
-                            self.max_encoding_message_size,
-                        ),
-                        &self.inner,
-                        req,
-                        |service, request| <T as Ledger>::report(service, request),
-                    )
+                    #[allow(non_camel_case_types)]
+                    struct ReportSvc<T: Ledger>(pub Arc<T>);
+                    impl<T: Ledger> tonic::server::UnaryService<super::ReportRequest>
+                    for ReportSvc<T> {
+                        type Response = super::CommandAnswer;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReportRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Ledger>::report(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReportSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/holdfast.v1.Ledger/GetReservation" => {
-                    crate::unary::serve(
-                        crate::unary::server(
-                            self.accept_compression_encodings,
-                            self.send_compression_encodings,
-                            self.max_decoding_message_size,
-                            self.max_encoding_message_size,
-                        ),
-                        &self.inner,
-                        req,
-                        |service, request| <T as Ledger>::get_reservation(service, request),
-                    )
+                    #[allow(non_camel_case_types)]
+                    struct GetReservationSvc<T: Ledger>(pub Arc<T>);
+                    impl<
+                        T: Ledger,
+                    > tonic::server::UnaryService<super::GetReservationRequest>
+                    for GetReservationSvc<T> {
+                        type Response = super::GetReservationResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetReservationRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Ledger>::get_reservation(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetReservationSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/holdfast.v1.Ledger/Batch" => {
                     #[allow(non_camel_case_types)]
@@ -2852,8 +3380,21 @@ pub mod usage_client {
             tonic::Response<super::ListTopResponse>,
             tonic::Status,
         > {
-            crate::unary::call(&mut self.inner, super::methods::USAGE_LIST_TOP, request.into_request())
+            self.inner
+                .ready()
                 .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Usage/ListTop",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("holdfast.v1.Usage", "ListTop"));
+            self.inner.unary(req, path, codec).await
         }
         /// Adds what a gateway has counted since its last report. A repeated report changes nothing. Needs rules version 5.
         pub async fn report_traffic(
@@ -2863,8 +3404,22 @@ pub mod usage_client {
             tonic::Response<super::ReportTrafficResponse>,
             tonic::Status,
         > {
-            crate::unary::call(&mut self.inner, super::methods::USAGE_REPORT_TRAFFIC, request.into_request())
+            self.inner
+                .ready()
                 .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Usage/ReportTraffic",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Usage", "ReportTraffic"));
+            self.inner.unary(req, path, codec).await
         }
         /// What all gateways have counted, by hour.
         pub async fn list_traffic(
@@ -2874,8 +3429,22 @@ pub mod usage_client {
             tonic::Response<super::ListTrafficResponse>,
             tonic::Status,
         > {
-            crate::unary::call(&mut self.inner, super::methods::USAGE_LIST_TRAFFIC, request.into_request())
+            self.inner
+                .ready()
                 .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Usage/ListTraffic",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Usage", "ListTraffic"));
+            self.inner.unary(req, path, codec).await
         }
     }
 }
@@ -2992,43 +3561,135 @@ pub mod usage_server {
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
             match req.uri().path() {
                 "/holdfast.v1.Usage/ListTop" => {
-                    crate::unary::serve(
-                        crate::unary::server(
-                            self.accept_compression_encodings,
-                            self.send_compression_encodings,
-                            self.max_decoding_message_size,
-                            self.max_encoding_message_size,
-                        ),
-                        &self.inner,
-                        req,
-                        |service, request| <T as Usage>::list_top(service, request),
-                    )
+                    #[allow(non_camel_case_types)]
+                    struct ListTopSvc<T: Usage>(pub Arc<T>);
+                    impl<T: Usage> tonic::server::UnaryService<super::ListTopRequest>
+                    for ListTopSvc<T> {
+                        type Response = super::ListTopResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListTopRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Usage>::list_top(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListTopSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/holdfast.v1.Usage/ReportTraffic" => {
-                    crate::unary::serve(
-                        crate::unary::server(
-                            self.accept_compression_encodings,
-                            self.send_compression_encodings,
-                            self.max_decoding_message_size,
-                            self.max_encoding_message_size,
-                        ),
-                        &self.inner,
-                        req,
-                        |service, request| <T as Usage>::report_traffic(service, request),
-                    )
+                    #[allow(non_camel_case_types)]
+                    struct ReportTrafficSvc<T: Usage>(pub Arc<T>);
+                    impl<
+                        T: Usage,
+                    > tonic::server::UnaryService<super::ReportTrafficRequest>
+                    for ReportTrafficSvc<T> {
+                        type Response = super::ReportTrafficResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReportTrafficRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Usage>::report_traffic(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReportTrafficSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/holdfast.v1.Usage/ListTraffic" => {
-                    crate::unary::serve(
-                        crate::unary::server(
-                            self.accept_compression_encodings,
-                            self.send_compression_encodings,
-                            self.max_decoding_message_size,
-                            self.max_encoding_message_size,
-                        ),
-                        &self.inner,
-                        req,
-                        |service, request| <T as Usage>::list_traffic(service, request),
-                    )
+                    #[allow(non_camel_case_types)]
+                    struct ListTrafficSvc<T: Usage>(pub Arc<T>);
+                    impl<T: Usage> tonic::server::UnaryService<super::ListTrafficRequest>
+                    for ListTrafficSvc<T> {
+                        type Response = super::ListTrafficResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListTrafficRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Usage>::list_traffic(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListTrafficSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 _ => {
                     Box::pin(async move {
@@ -3841,8 +4502,21 @@ pub mod plans_client {
             tonic::Response<super::PublishResponse>,
             tonic::Status,
         > {
-            crate::unary::call(&mut self.inner, super::methods::PLANS_PUBLISH, request.into_request())
+            self.inner
+                .ready()
                 .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Plans/Publish",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("holdfast.v1.Plans", "Publish"));
+            self.inner.unary(req, path, codec).await
         }
         /// The plan in force, or an earlier one that is still stored.
         pub async fn get(
@@ -3852,8 +4526,19 @@ pub mod plans_client {
             tonic::Response<super::GetPlanResponse>,
             tonic::Status,
         > {
-            crate::unary::call(&mut self.inner, super::methods::PLANS_GET, request.into_request())
+            self.inner
+                .ready()
                 .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/holdfast.v1.Plans/Get");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("holdfast.v1.Plans", "Get"));
+            self.inner.unary(req, path, codec).await
         }
         /// All stored generations, newest first.
         pub async fn list(
@@ -3863,8 +4548,19 @@ pub mod plans_client {
             tonic::Response<super::ListPlansResponse>,
             tonic::Status,
         > {
-            crate::unary::call(&mut self.inner, super::methods::PLANS_LIST, request.into_request())
+            self.inner
+                .ready()
                 .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/holdfast.v1.Plans/List");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("holdfast.v1.Plans", "List"));
+            self.inner.unary(req, path, codec).await
         }
         /// The differences between two plans.
         pub async fn diff(
@@ -3874,8 +4570,19 @@ pub mod plans_client {
             tonic::Response<super::DiffPlansResponse>,
             tonic::Status,
         > {
-            crate::unary::call(&mut self.inner, super::methods::PLANS_DIFF, request.into_request())
+            self.inner
+                .ready()
                 .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/holdfast.v1.Plans/Diff");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("holdfast.v1.Plans", "Diff"));
+            self.inner.unary(req, path, codec).await
         }
         /// Publishes the content of an earlier generation as a new one. Reservations that the generations in between admitted continue
         /// until they end.
@@ -3886,8 +4593,22 @@ pub mod plans_client {
             tonic::Response<super::PublishResponse>,
             tonic::Status,
         > {
-            crate::unary::call(&mut self.inner, super::methods::PLANS_ROLLBACK, request.into_request())
+            self.inner
+                .ready()
                 .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Plans/Rollback",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Plans", "Rollback"));
+            self.inner.unary(req, path, codec).await
         }
         /// The roll-out of the plan in force, and what is still open of rolled-back generations.
         pub async fn status(
@@ -3897,8 +4618,19 @@ pub mod plans_client {
             tonic::Response<super::PlanStatusResponse>,
             tonic::Status,
         > {
-            crate::unary::call(&mut self.inner, super::methods::PLANS_STATUS, request.into_request())
+            self.inner
+                .ready()
                 .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/holdfast.v1.Plans/Status");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("holdfast.v1.Plans", "Status"));
+            self.inner.unary(req, path, codec).await
         }
         /// Sets or removes a tenant's record.
         pub async fn set_tenant(
@@ -3908,8 +4640,22 @@ pub mod plans_client {
             tonic::Response<super::PublishResponse>,
             tonic::Status,
         > {
-            crate::unary::call(&mut self.inner, super::methods::PLANS_SET_TENANT, request.into_request())
+            self.inner
+                .ready()
                 .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Plans/SetTenant",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Plans", "SetTenant"));
+            self.inner.unary(req, path, codec).await
         }
         pub async fn get_tenant(
             &mut self,
@@ -3918,8 +4664,22 @@ pub mod plans_client {
             tonic::Response<super::GetTenantResponse>,
             tonic::Status,
         > {
-            crate::unary::call(&mut self.inner, super::methods::PLANS_GET_TENANT, request.into_request())
+            self.inner
+                .ready()
                 .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Plans/GetTenant",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Plans", "GetTenant"));
+            self.inner.unary(req, path, codec).await
         }
         pub async fn list_tenants(
             &mut self,
@@ -3928,8 +4688,22 @@ pub mod plans_client {
             tonic::Response<super::ListTenantsResponse>,
             tonic::Status,
         > {
-            crate::unary::call(&mut self.inner, super::methods::PLANS_LIST_TENANTS, request.into_request())
+            self.inner
+                .ready()
                 .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Plans/ListTenants",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Plans", "ListTenants"));
+            self.inner.unary(req, path, codec).await
         }
         /// Sets or removes the URL that receives a tenant's events. This makes no new generation.
         pub async fn set_webhook(
@@ -3939,8 +4713,22 @@ pub mod plans_client {
             tonic::Response<super::SetWebhookResponse>,
             tonic::Status,
         > {
-            crate::unary::call(&mut self.inner, super::methods::PLANS_SET_WEBHOOK, request.into_request())
+            self.inner
+                .ready()
                 .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Plans/SetWebhook",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Plans", "SetWebhook"));
+            self.inner.unary(req, path, codec).await
         }
         /// Webhooks and their progress. Only the leader knows about failed attempts.
         pub async fn list_webhooks(
@@ -3950,8 +4738,22 @@ pub mod plans_client {
             tonic::Response<super::ListWebhooksResponse>,
             tonic::Status,
         > {
-            crate::unary::call(&mut self.inner, super::methods::PLANS_LIST_WEBHOOKS, request.into_request())
+            self.inner
+                .ready()
                 .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Plans/ListWebhooks",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Plans", "ListWebhooks"));
+            self.inner.unary(req, path, codec).await
         }
         /// Sets a credential, or replaces its secret. The call has only the secret's hash. It makes no new generation.
         pub async fn set_credential(
@@ -3961,8 +4763,22 @@ pub mod plans_client {
             tonic::Response<super::SetCredentialResponse>,
             tonic::Status,
         > {
-            crate::unary::call(&mut self.inner, super::methods::PLANS_SET_CREDENTIAL, request.into_request())
+            self.inner
+                .ready()
                 .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Plans/SetCredential",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Plans", "SetCredential"));
+            self.inner.unary(req, path, codec).await
         }
         /// As SetCredential, for a tenant's key that is for forwarded requests only. SetCredential keeps this. Needs rules version 10.
         pub async fn set_forwarding_credential(
@@ -3972,8 +4788,22 @@ pub mod plans_client {
             tonic::Response<super::SetCredentialResponse>,
             tonic::Status,
         > {
-            crate::unary::call(&mut self.inner, super::methods::PLANS_SET_FORWARDING_CREDENTIAL, request.into_request())
+            self.inner
+                .ready()
                 .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Plans/SetForwardingCredential",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Plans", "SetForwardingCredential"));
+            self.inner.unary(req, path, codec).await
         }
         /// Removes a credential. Its secret no longer works.
         pub async fn remove_credential(
@@ -3983,8 +4813,22 @@ pub mod plans_client {
             tonic::Response<super::SetCredentialResponse>,
             tonic::Status,
         > {
-            crate::unary::call(&mut self.inner, super::methods::PLANS_REMOVE_CREDENTIAL, request.into_request())
+            self.inner
+                .ready()
                 .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Plans/RemoveCredential",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Plans", "RemoveCredential"));
+            self.inner.unary(req, path, codec).await
         }
         pub async fn list_credentials(
             &mut self,
@@ -3993,8 +4837,22 @@ pub mod plans_client {
             tonic::Response<super::ListCredentialsResponse>,
             tonic::Status,
         > {
-            crate::unary::call(&mut self.inner, super::methods::PLANS_LIST_CREDENTIALS, request.into_request())
+            self.inner
+                .ready()
                 .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Plans/ListCredentials",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Plans", "ListCredentials"));
+            self.inner.unary(req, path, codec).await
         }
         /// Finds the credential whose secret has a given hash; gateways use this. NOT_FOUND: there is none, or it has expired.
         pub async fn find_credential(
@@ -4004,8 +4862,22 @@ pub mod plans_client {
             tonic::Response<super::FindCredentialResponse>,
             tonic::Status,
         > {
-            crate::unary::call(&mut self.inner, super::methods::PLANS_FIND_CREDENTIAL, request.into_request())
+            self.inner
+                .ready()
                 .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Plans/FindCredential",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Plans", "FindCredential"));
+            self.inner.unary(req, path, codec).await
         }
     }
 }
@@ -4215,212 +5087,705 @@ pub mod plans_server {
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
             match req.uri().path() {
                 "/holdfast.v1.Plans/Publish" => {
-                    crate::unary::serve(
-                        crate::unary::server(
-                            self.accept_compression_encodings,
-                            self.send_compression_encodings,
-                            self.max_decoding_message_size,
-                            self.max_encoding_message_size,
-                        ),
-                        &self.inner,
-                        req,
-                        |service, request| <T as Plans>::publish(service, request),
-                    )
+                    #[allow(non_camel_case_types)]
+                    struct PublishSvc<T: Plans>(pub Arc<T>);
+                    impl<T: Plans> tonic::server::UnaryService<super::PublishRequest>
+                    for PublishSvc<T> {
+                        type Response = super::PublishResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PublishRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Plans>::publish(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PublishSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/holdfast.v1.Plans/Get" => {
-                    crate::unary::serve(
-                        crate::unary::server(
-                            self.accept_compression_encodings,
-                            self.send_compression_encodings,
-                            self.max_decoding_message_size,
-                            self.max_encoding_message_size,
-                        ),
-                        &self.inner,
-                        req,
-                        |service, request| <T as Plans>::get(service, request),
-                    )
+                    #[allow(non_camel_case_types)]
+                    struct GetSvc<T: Plans>(pub Arc<T>);
+                    impl<T: Plans> tonic::server::UnaryService<super::GetPlanRequest>
+                    for GetSvc<T> {
+                        type Response = super::GetPlanResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetPlanRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Plans>::get(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/holdfast.v1.Plans/List" => {
-                    crate::unary::serve(
-                        crate::unary::server(
-                            self.accept_compression_encodings,
-                            self.send_compression_encodings,
-                            self.max_decoding_message_size,
-                            self.max_encoding_message_size,
-                        ),
-                        &self.inner,
-                        req,
-                        |service, request| <T as Plans>::list(service, request),
-                    )
+                    #[allow(non_camel_case_types)]
+                    struct ListSvc<T: Plans>(pub Arc<T>);
+                    impl<T: Plans> tonic::server::UnaryService<super::ListPlansRequest>
+                    for ListSvc<T> {
+                        type Response = super::ListPlansResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListPlansRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Plans>::list(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/holdfast.v1.Plans/Diff" => {
-                    crate::unary::serve(
-                        crate::unary::server(
-                            self.accept_compression_encodings,
-                            self.send_compression_encodings,
-                            self.max_decoding_message_size,
-                            self.max_encoding_message_size,
-                        ),
-                        &self.inner,
-                        req,
-                        |service, request| <T as Plans>::diff(service, request),
-                    )
+                    #[allow(non_camel_case_types)]
+                    struct DiffSvc<T: Plans>(pub Arc<T>);
+                    impl<T: Plans> tonic::server::UnaryService<super::DiffPlansRequest>
+                    for DiffSvc<T> {
+                        type Response = super::DiffPlansResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DiffPlansRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Plans>::diff(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DiffSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/holdfast.v1.Plans/Rollback" => {
-                    crate::unary::serve(
-                        crate::unary::server(
-                            self.accept_compression_encodings,
-                            self.send_compression_encodings,
-                            self.max_decoding_message_size,
-                            self.max_encoding_message_size,
-                        ),
-                        &self.inner,
-                        req,
-                        |service, request| <T as Plans>::rollback(service, request),
-                    )
+                    #[allow(non_camel_case_types)]
+                    struct RollbackSvc<T: Plans>(pub Arc<T>);
+                    impl<T: Plans> tonic::server::UnaryService<super::RollbackRequest>
+                    for RollbackSvc<T> {
+                        type Response = super::PublishResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RollbackRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Plans>::rollback(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RollbackSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/holdfast.v1.Plans/Status" => {
-                    crate::unary::serve(
-                        crate::unary::server(
-                            self.accept_compression_encodings,
-                            self.send_compression_encodings,
-                            self.max_decoding_message_size,
-                            self.max_encoding_message_size,
-                        ),
-                        &self.inner,
-                        req,
-                        |service, request| <T as Plans>::status(service, request),
-                    )
+                    #[allow(non_camel_case_types)]
+                    struct StatusSvc<T: Plans>(pub Arc<T>);
+                    impl<T: Plans> tonic::server::UnaryService<super::PlanStatusRequest>
+                    for StatusSvc<T> {
+                        type Response = super::PlanStatusResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PlanStatusRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Plans>::status(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = StatusSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/holdfast.v1.Plans/SetTenant" => {
-                    crate::unary::serve(
-                        crate::unary::server(
-                            self.accept_compression_encodings,
-                            self.send_compression_encodings,
-                            self.max_decoding_message_size,
-                            self.max_encoding_message_size,
-                        ),
-                        &self.inner,
-                        req,
-                        |service, request| <T as Plans>::set_tenant(service, request),
-                    )
+                    #[allow(non_camel_case_types)]
+                    struct SetTenantSvc<T: Plans>(pub Arc<T>);
+                    impl<T: Plans> tonic::server::UnaryService<super::SetTenantRequest>
+                    for SetTenantSvc<T> {
+                        type Response = super::PublishResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SetTenantRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Plans>::set_tenant(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SetTenantSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/holdfast.v1.Plans/GetTenant" => {
-                    crate::unary::serve(
-                        crate::unary::server(
-                            self.accept_compression_encodings,
-                            self.send_compression_encodings,
-                            self.max_decoding_message_size,
-                            self.max_encoding_message_size,
-                        ),
-                        &self.inner,
-                        req,
-                        |service, request| <T as Plans>::get_tenant(service, request),
-                    )
+                    #[allow(non_camel_case_types)]
+                    struct GetTenantSvc<T: Plans>(pub Arc<T>);
+                    impl<T: Plans> tonic::server::UnaryService<super::GetTenantRequest>
+                    for GetTenantSvc<T> {
+                        type Response = super::GetTenantResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetTenantRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Plans>::get_tenant(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetTenantSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/holdfast.v1.Plans/ListTenants" => {
-                    crate::unary::serve(
-                        crate::unary::server(
-                            self.accept_compression_encodings,
-                            self.send_compression_encodings,
-                            self.max_decoding_message_size,
-                            self.max_encoding_message_size,
-                        ),
-                        &self.inner,
-                        req,
-                        |service, request| <T as Plans>::list_tenants(service, request),
-                    )
+                    #[allow(non_camel_case_types)]
+                    struct ListTenantsSvc<T: Plans>(pub Arc<T>);
+                    impl<T: Plans> tonic::server::UnaryService<super::ListTenantsRequest>
+                    for ListTenantsSvc<T> {
+                        type Response = super::ListTenantsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListTenantsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Plans>::list_tenants(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListTenantsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/holdfast.v1.Plans/SetWebhook" => {
-                    crate::unary::serve(
-                        crate::unary::server(
-                            self.accept_compression_encodings,
-                            self.send_compression_encodings,
-                            self.max_decoding_message_size,
-                            self.max_encoding_message_size,
-                        ),
-                        &self.inner,
-                        req,
-                        |service, request| <T as Plans>::set_webhook(service, request),
-                    )
+                    #[allow(non_camel_case_types)]
+                    struct SetWebhookSvc<T: Plans>(pub Arc<T>);
+                    impl<T: Plans> tonic::server::UnaryService<super::SetWebhookRequest>
+                    for SetWebhookSvc<T> {
+                        type Response = super::SetWebhookResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SetWebhookRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Plans>::set_webhook(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SetWebhookSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/holdfast.v1.Plans/ListWebhooks" => {
-                    crate::unary::serve(
-                        crate::unary::server(
-                            self.accept_compression_encodings,
-                            self.send_compression_encodings,
-                            self.max_decoding_message_size,
-                            self.max_encoding_message_size,
-                        ),
-                        &self.inner,
-                        req,
-                        |service, request| <T as Plans>::list_webhooks(service, request),
-                    )
+                    #[allow(non_camel_case_types)]
+                    struct ListWebhooksSvc<T: Plans>(pub Arc<T>);
+                    impl<
+                        T: Plans,
+                    > tonic::server::UnaryService<super::ListWebhooksRequest>
+                    for ListWebhooksSvc<T> {
+                        type Response = super::ListWebhooksResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListWebhooksRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Plans>::list_webhooks(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListWebhooksSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/holdfast.v1.Plans/SetCredential" => {
-                    crate::unary::serve(
-                        crate::unary::server(
-                            self.accept_compression_encodings,
-                            self.send_compression_encodings,
-                            self.max_decoding_message_size,
-                            self.max_encoding_message_size,
-                        ),
-                        &self.inner,
-                        req,
-                        |service, request| <T as Plans>::set_credential(service, request),
-                    )
+                    #[allow(non_camel_case_types)]
+                    struct SetCredentialSvc<T: Plans>(pub Arc<T>);
+                    impl<
+                        T: Plans,
+                    > tonic::server::UnaryService<super::SetCredentialRequest>
+                    for SetCredentialSvc<T> {
+                        type Response = super::SetCredentialResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SetCredentialRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Plans>::set_credential(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SetCredentialSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/holdfast.v1.Plans/SetForwardingCredential" => {
-                    crate::unary::serve(
-                        crate::unary::server(
-                            self.accept_compression_encodings,
-                            self.send_compression_encodings,
-                            self.max_decoding_message_size,
-                            self.max_encoding_message_size,
-                        ),
-                        &self.inner,
-                        req,
-                        |service, request| <T as Plans>::set_forwarding_credential(service, request),
-                    )
+                    #[allow(non_camel_case_types)]
+                    struct SetForwardingCredentialSvc<T: Plans>(pub Arc<T>);
+                    impl<
+                        T: Plans,
+                    > tonic::server::UnaryService<super::SetCredentialRequest>
+                    for SetForwardingCredentialSvc<T> {
+                        type Response = super::SetCredentialResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SetCredentialRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Plans>::set_forwarding_credential(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SetForwardingCredentialSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/holdfast.v1.Plans/RemoveCredential" => {
-                    crate::unary::serve(
-                        crate::unary::server(
-                            self.accept_compression_encodings,
-                            self.send_compression_encodings,
-                            self.max_decoding_message_size,
-                            self.max_encoding_message_size,
-                        ),
-                        &self.inner,
-                        req,
-                        |service, request| <T as Plans>::remove_credential(service, request),
-                    )
+                    #[allow(non_camel_case_types)]
+                    struct RemoveCredentialSvc<T: Plans>(pub Arc<T>);
+                    impl<
+                        T: Plans,
+                    > tonic::server::UnaryService<super::RemoveCredentialRequest>
+                    for RemoveCredentialSvc<T> {
+                        type Response = super::SetCredentialResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RemoveCredentialRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Plans>::remove_credential(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RemoveCredentialSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/holdfast.v1.Plans/ListCredentials" => {
-                    crate::unary::serve(
-                        crate::unary::server(
-                            self.accept_compression_encodings,
-                            self.send_compression_encodings,
-                            self.max_decoding_message_size,
-                            self.max_encoding_message_size,
-                        ),
-                        &self.inner,
-                        req,
-                        |service, request| <T as Plans>::list_credentials(service, request),
-                    )
+                    #[allow(non_camel_case_types)]
+                    struct ListCredentialsSvc<T: Plans>(pub Arc<T>);
+                    impl<
+                        T: Plans,
+                    > tonic::server::UnaryService<super::ListCredentialsRequest>
+                    for ListCredentialsSvc<T> {
+                        type Response = super::ListCredentialsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListCredentialsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Plans>::list_credentials(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListCredentialsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/holdfast.v1.Plans/FindCredential" => {
-                    crate::unary::serve(
-                        crate::unary::server(
-                            self.accept_compression_encodings,
-                            self.send_compression_encodings,
-                            self.max_decoding_message_size,
-                            self.max_encoding_message_size,
-                        ),
-                        &self.inner,
-                        req,
-                        |service, request| <T as Plans>::find_credential(service, request),
-                    )
+                    #[allow(non_camel_case_types)]
+                    struct FindCredentialSvc<T: Plans>(pub Arc<T>);
+                    impl<
+                        T: Plans,
+                    > tonic::server::UnaryService<super::FindCredentialRequest>
+                    for FindCredentialSvc<T> {
+                        type Response = super::FindCredentialResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::FindCredentialRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Plans>::find_credential(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = FindCredentialSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 _ => {
                     Box::pin(async move {
@@ -4873,16 +6238,44 @@ pub mod operations_client {
             &mut self,
             request: impl tonic::IntoRequest<super::AuditRequest>,
         ) -> std::result::Result<tonic::Response<super::AuditResponse>, tonic::Status> {
-            crate::unary::call(&mut self.inner, super::methods::OPERATIONS_AUDIT, request.into_request())
+            self.inner
+                .ready()
                 .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Operations/Audit",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Operations", "Audit"));
+            self.inner.unary(req, path, codec).await
         }
         /// Freezes a subject on a route: it gets no more admissions until the freeze is lifted.
         pub async fn freeze(
             &mut self,
             request: impl tonic::IntoRequest<super::FreezeRequest>,
         ) -> std::result::Result<tonic::Response<super::FreezeResponse>, tonic::Status> {
-            crate::unary::call(&mut self.inner, super::methods::OPERATIONS_FREEZE, request.into_request())
+            self.inner
+                .ready()
                 .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Operations/Freeze",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Operations", "Freeze"));
+            self.inner.unary(req, path, codec).await
         }
         /// Lifts a freeze.
         pub async fn unfreeze(
@@ -4892,8 +6285,22 @@ pub mod operations_client {
             tonic::Response<super::UnfreezeResponse>,
             tonic::Status,
         > {
-            crate::unary::call(&mut self.inner, super::methods::OPERATIONS_UNFREEZE, request.into_request())
+            self.inner
+                .ready()
                 .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Operations/Unfreeze",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Operations", "Unfreeze"));
+            self.inner.unary(req, path, codec).await
         }
         /// Reservations with unknown usage, oldest first.
         pub async fn list_unknown(
@@ -4903,16 +6310,44 @@ pub mod operations_client {
             tonic::Response<super::ListUnknownResponse>,
             tonic::Status,
         > {
-            crate::unary::call(&mut self.inner, super::methods::OPERATIONS_LIST_UNKNOWN, request.into_request())
+            self.inner
+                .ready()
                 .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Operations/ListUnknown",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Operations", "ListUnknown"));
+            self.inner.unary(req, path, codec).await
         }
         /// Ends a reservation with unknown usage. The operator states the usage; the receipt and an event record the operator.
         pub async fn resolve_unknown(
             &mut self,
             request: impl tonic::IntoRequest<super::ResolveUnknownRequest>,
         ) -> std::result::Result<tonic::Response<super::CommandAnswer>, tonic::Status> {
-            crate::unary::call(&mut self.inner, super::methods::OPERATIONS_RESOLVE_UNKNOWN, request.into_request())
+            self.inner
+                .ready()
                 .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Operations/ResolveUnknown",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Operations", "ResolveUnknown"));
+            self.inner.unary(req, path, codec).await
         }
         /// Reservations that are open, in no useful order.
         pub async fn list_open(
@@ -4922,8 +6357,22 @@ pub mod operations_client {
             tonic::Response<super::ListOpenResponse>,
             tonic::Status,
         > {
-            crate::unary::call(&mut self.inner, super::methods::OPERATIONS_LIST_OPEN, request.into_request())
+            self.inner
+                .ready()
                 .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Operations/ListOpen",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Operations", "ListOpen"));
+            self.inner.unary(req, path, codec).await
         }
         /// Disputed usage that waits for an operator, by id.
         pub async fn list_disputes(
@@ -4933,8 +6382,22 @@ pub mod operations_client {
             tonic::Response<super::ListDisputesResponse>,
             tonic::Status,
         > {
-            crate::unary::call(&mut self.inner, super::methods::OPERATIONS_LIST_DISPUTES, request.into_request())
+            self.inner
+                .ready()
                 .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Operations/ListDisputes",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Operations", "ListDisputes"));
+            self.inner.unary(req, path, codec).await
         }
         /// Confirms or voids disputed usage. NOT_FOUND: it does not wait any more.
         pub async fn resolve_dispute(
@@ -4944,16 +6407,44 @@ pub mod operations_client {
             tonic::Response<super::ResolveDisputeResponse>,
             tonic::Status,
         > {
-            crate::unary::call(&mut self.inner, super::methods::OPERATIONS_RESOLVE_DISPUTE, request.into_request())
+            self.inner
+                .ready()
                 .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Operations/ResolveDispute",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Operations", "ResolveDispute"));
+            self.inner.unary(req, path, codec).await
         }
         /// Books an adjustment exactly once: a repeated call with the same id and content returns the same receipt.
         pub async fn adjust(
             &mut self,
             request: impl tonic::IntoRequest<super::AdjustRequest>,
         ) -> std::result::Result<tonic::Response<super::AdjustResponse>, tonic::Status> {
-            crate::unary::call(&mut self.inner, super::methods::OPERATIONS_ADJUST, request.into_request())
+            self.inner
+                .ready()
                 .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Operations/Adjust",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Operations", "Adjust"));
+            self.inner.unary(req, path, codec).await
         }
     }
 }
@@ -5109,121 +6600,403 @@ pub mod operations_server {
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
             match req.uri().path() {
                 "/holdfast.v1.Operations/Audit" => {
-                    crate::unary::serve(
-                        crate::unary::server(
-                            self.accept_compression_encodings,
-                            self.send_compression_encodings,
-                            self.max_decoding_message_size,
-                            self.max_encoding_message_size,
-                        ),
-                        &self.inner,
-                        req,
-                        |service, request| <T as Operations>::audit(service, request),
-                    )
+                    #[allow(non_camel_case_types)]
+                    struct AuditSvc<T: Operations>(pub Arc<T>);
+                    impl<T: Operations> tonic::server::UnaryService<super::AuditRequest>
+                    for AuditSvc<T> {
+                        type Response = super::AuditResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AuditRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Operations>::audit(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AuditSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/holdfast.v1.Operations/Freeze" => {
-                    crate::unary::serve(
-                        crate::unary::server(
-                            self.accept_compression_encodings,
-                            self.send_compression_encodings,
-                            self.max_decoding_message_size,
-                            self.max_encoding_message_size,
-                        ),
-                        &self.inner,
-                        req,
-                        |service, request| <T as Operations>::freeze(service, request),
-                    )
+                    #[allow(non_camel_case_types)]
+                    struct FreezeSvc<T: Operations>(pub Arc<T>);
+                    impl<T: Operations> tonic::server::UnaryService<super::FreezeRequest>
+                    for FreezeSvc<T> {
+                        type Response = super::FreezeResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::FreezeRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Operations>::freeze(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = FreezeSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/holdfast.v1.Operations/Unfreeze" => {
-                    crate::unary::serve(
-                        crate::unary::server(
-                            self.accept_compression_encodings,
-                            self.send_compression_encodings,
-                            self.max_decoding_message_size,
-                            self.max_encoding_message_size,
-                        ),
-                        &self.inner,
-                        req,
-                        |service, request| <T as Operations>::unfreeze(service, request),
-                    )
+                    #[allow(non_camel_case_types)]
+                    struct UnfreezeSvc<T: Operations>(pub Arc<T>);
+                    impl<
+                        T: Operations,
+                    > tonic::server::UnaryService<super::UnfreezeRequest>
+                    for UnfreezeSvc<T> {
+                        type Response = super::UnfreezeResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::UnfreezeRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Operations>::unfreeze(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = UnfreezeSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/holdfast.v1.Operations/ListUnknown" => {
-                    crate::unary::serve(
-                        crate::unary::server(
-                            self.accept_compression_encodings,
-                            self.send_compression_encodings,
-                            self.max_decoding_message_size,
-                            self.max_encoding_message_size,
-                        ),
-                        &self.inner,
-                        req,
-                        |service, request| <T as Operations>::list_unknown(service, request),
-                    )
+                    #[allow(non_camel_case_types)]
+                    struct ListUnknownSvc<T: Operations>(pub Arc<T>);
+                    impl<
+                        T: Operations,
+                    > tonic::server::UnaryService<super::ListUnknownRequest>
+                    for ListUnknownSvc<T> {
+                        type Response = super::ListUnknownResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListUnknownRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Operations>::list_unknown(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListUnknownSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/holdfast.v1.Operations/ResolveUnknown" => {
-                    crate::unary::serve(
-                        crate::unary::server(
-                            self.accept_compression_encodings,
-                            self.send_compression_encodings,
-                            self.max_decoding_message_size,
-                            self.max_encoding_message_size,
-                        ),
-                        &self.inner,
-                        req,
-                        |service, request| <T as Operations>::resolve_unknown(service, request),
-                    )
+                    #[allow(non_camel_case_types)]
+                    struct ResolveUnknownSvc<T: Operations>(pub Arc<T>);
+                    impl<
+                        T: Operations,
+                    > tonic::server::UnaryService<super::ResolveUnknownRequest>
+                    for ResolveUnknownSvc<T> {
+                        type Response = super::CommandAnswer;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ResolveUnknownRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Operations>::resolve_unknown(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ResolveUnknownSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/holdfast.v1.Operations/ListOpen" => {
-                    crate::unary::serve(
-                        crate::unary::server(
-                            self.accept_compression_encodings,
-                            self.send_compression_encodings,
-                            self.max_decoding_message_size,
-                            self.max_encoding_message_size,
-                        ),
-                        &self.inner,
-                        req,
-                        |service, request| <T as Operations>::list_open(service, request),
-                    )
+                    #[allow(non_camel_case_types)]
+                    struct ListOpenSvc<T: Operations>(pub Arc<T>);
+                    impl<
+                        T: Operations,
+                    > tonic::server::UnaryService<super::ListOpenRequest>
+                    for ListOpenSvc<T> {
+                        type Response = super::ListOpenResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListOpenRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Operations>::list_open(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListOpenSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/holdfast.v1.Operations/ListDisputes" => {
-                    crate::unary::serve(
-                        crate::unary::server(
-                            self.accept_compression_encodings,
-                            self.send_compression_encodings,
-                            self.max_decoding_message_size,
-                            self.max_encoding_message_size,
-                        ),
-                        &self.inner,
-                        req,
-                        |service, request| <T as Operations>::list_disputes(service, request),
-                    )
+                    #[allow(non_camel_case_types)]
+                    struct ListDisputesSvc<T: Operations>(pub Arc<T>);
+                    impl<
+                        T: Operations,
+                    > tonic::server::UnaryService<super::ListDisputesRequest>
+                    for ListDisputesSvc<T> {
+                        type Response = super::ListDisputesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListDisputesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Operations>::list_disputes(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListDisputesSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/holdfast.v1.Operations/ResolveDispute" => {
-                    crate::unary::serve(
-                        crate::unary::server(
-                            self.accept_compression_encodings,
-                            self.send_compression_encodings,
-                            self.max_decoding_message_size,
-                            self.max_encoding_message_size,
-                        ),
-                        &self.inner,
-                        req,
-                        |service, request| <T as Operations>::resolve_dispute(service, request),
-                    )
+                    #[allow(non_camel_case_types)]
+                    struct ResolveDisputeSvc<T: Operations>(pub Arc<T>);
+                    impl<
+                        T: Operations,
+                    > tonic::server::UnaryService<super::ResolveDisputeRequest>
+                    for ResolveDisputeSvc<T> {
+                        type Response = super::ResolveDisputeResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ResolveDisputeRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Operations>::resolve_dispute(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ResolveDisputeSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/holdfast.v1.Operations/Adjust" => {
-                    crate::unary::serve(
-                        crate::unary::server(
-                            self.accept_compression_encodings,
-                            self.send_compression_encodings,
-                            self.max_decoding_message_size,
-                            self.max_encoding_message_size,
-                        ),
-                        &self.inner,
-                        req,
-                        |service, request| <T as Operations>::adjust(service, request),
-                    )
+                    #[allow(non_camel_case_types)]
+                    struct AdjustSvc<T: Operations>(pub Arc<T>);
+                    impl<T: Operations> tonic::server::UnaryService<super::AdjustRequest>
+                    for AdjustSvc<T> {
+                        type Response = super::AdjustResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AdjustRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Operations>::adjust(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AdjustSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 _ => {
                     Box::pin(async move {
@@ -5601,8 +7374,22 @@ pub mod members_client {
             &mut self,
             request: impl tonic::IntoRequest<super::StatusRequest>,
         ) -> std::result::Result<tonic::Response<super::StatusResponse>, tonic::Status> {
-            crate::unary::call(&mut self.inner, super::methods::MEMBERS_STATUS, request.into_request())
+            self.inner
+                .ready()
                 .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Members/Status",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Members", "Status"));
+            self.inner.unary(req, path, codec).await
         }
         /// The members and the leader, from the asked member's applied state. Works without a leader.
         pub async fn list(
@@ -5612,8 +7399,19 @@ pub mod members_client {
             tonic::Response<super::ListMembersResponse>,
             tonic::Status,
         > {
-            crate::unary::call(&mut self.inner, super::methods::MEMBERS_LIST, request.into_request())
+            self.inner
+                .ready()
                 .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/holdfast.v1.Members/List");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("holdfast.v1.Members", "List"));
+            self.inner.unary(req, path, codec).await
         }
         /// Transfers leadership. The leader answers this call.
         pub async fn transfer_leader(
@@ -5623,40 +7421,107 @@ pub mod members_client {
             tonic::Response<super::TransferLeaderResponse>,
             tonic::Status,
         > {
-            crate::unary::call(&mut self.inner, super::methods::MEMBERS_TRANSFER_LEADER, request.into_request())
+            self.inner
+                .ready()
                 .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Members/TransferLeader",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Members", "TransferLeader"));
+            self.inner.unary(req, path, codec).await
         }
         /// Adds a node that was started to join the cluster. It gets the log first, and a vote when it has caught up.
         pub async fn add(
             &mut self,
             request: impl tonic::IntoRequest<super::AddMemberRequest>,
         ) -> std::result::Result<tonic::Response<super::MemberChange>, tonic::Status> {
-            crate::unary::call(&mut self.inner, super::methods::MEMBERS_ADD, request.into_request())
+            self.inner
+                .ready()
                 .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/holdfast.v1.Members/Add");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("holdfast.v1.Members", "Add"));
+            self.inner.unary(req, path, codec).await
         }
         /// Gives a learner a vote. Refused while it lacks log entries.
         pub async fn promote(
             &mut self,
             request: impl tonic::IntoRequest<super::PromoteMemberRequest>,
         ) -> std::result::Result<tonic::Response<super::MemberChange>, tonic::Status> {
-            crate::unary::call(&mut self.inner, super::methods::MEMBERS_PROMOTE, request.into_request())
+            self.inner
+                .ready()
                 .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Members/Promote",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Members", "Promote"));
+            self.inner.unary(req, path, codec).await
         }
         /// Removes a member for good: its id and its disk are never used again. Refused if the other members would be without a quorum.
         pub async fn remove(
             &mut self,
             request: impl tonic::IntoRequest<super::RemoveMemberRequest>,
         ) -> std::result::Result<tonic::Response<super::MemberChange>, tonic::Status> {
-            crate::unary::call(&mut self.inner, super::methods::MEMBERS_REMOVE, request.into_request())
+            self.inner
+                .ready()
                 .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Members/Remove",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Members", "Remove"));
+            self.inner.unary(req, path, codec).await
         }
         /// Adds a node, and removes another member as soon as the new one votes.
         pub async fn replace(
             &mut self,
             request: impl tonic::IntoRequest<super::ReplaceMemberRequest>,
         ) -> std::result::Result<tonic::Response<super::MemberChange>, tonic::Status> {
-            crate::unary::call(&mut self.inner, super::methods::MEMBERS_REPLACE, request.into_request())
+            self.inner
+                .ready()
                 .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Members/Replace",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Members", "Replace"));
+            self.inner.unary(req, path, codec).await
         }
     }
 }
@@ -5794,95 +7659,315 @@ pub mod members_server {
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
             match req.uri().path() {
                 "/holdfast.v1.Members/Status" => {
-                    crate::unary::serve(
-                        crate::unary::server(
-                            self.accept_compression_encodings,
-                            self.send_compression_encodings,
-                            self.max_decoding_message_size,
-                            self.max_encoding_message_size,
-                        ),
-                        &self.inner,
-                        req,
-                        |service, request| <T as Members>::status(service, request),
-                    )
+                    #[allow(non_camel_case_types)]
+                    struct StatusSvc<T: Members>(pub Arc<T>);
+                    impl<T: Members> tonic::server::UnaryService<super::StatusRequest>
+                    for StatusSvc<T> {
+                        type Response = super::StatusResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::StatusRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Members>::status(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = StatusSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/holdfast.v1.Members/List" => {
-                    crate::unary::serve(
-                        crate::unary::server(
-                            self.accept_compression_encodings,
-                            self.send_compression_encodings,
-                            self.max_decoding_message_size,
-                            self.max_encoding_message_size,
-                        ),
-                        &self.inner,
-                        req,
-                        |service, request| <T as Members>::list(service, request),
-                    )
+                    #[allow(non_camel_case_types)]
+                    struct ListSvc<T: Members>(pub Arc<T>);
+                    impl<
+                        T: Members,
+                    > tonic::server::UnaryService<super::ListMembersRequest>
+                    for ListSvc<T> {
+                        type Response = super::ListMembersResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListMembersRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Members>::list(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/holdfast.v1.Members/TransferLeader" => {
-                    crate::unary::serve(
-                        crate::unary::server(
-                            self.accept_compression_encodings,
-                            self.send_compression_encodings,
-                            self.max_decoding_message_size,
-                            self.max_encoding_message_size,
-                        ),
-                        &self.inner,
-                        req,
-                        |service, request| <T as Members>::transfer_leader(service, request),
-                    )
+                    #[allow(non_camel_case_types)]
+                    struct TransferLeaderSvc<T: Members>(pub Arc<T>);
+                    impl<
+                        T: Members,
+                    > tonic::server::UnaryService<super::TransferLeaderRequest>
+                    for TransferLeaderSvc<T> {
+                        type Response = super::TransferLeaderResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::TransferLeaderRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Members>::transfer_leader(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = TransferLeaderSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/holdfast.v1.Members/Add" => {
-                    crate::unary::serve(
-                        crate::unary::server(
-                            self.accept_compression_encodings,
-                            self.send_compression_encodings,
-                            self.max_decoding_message_size,
-                            self.max_encoding_message_size,
-                        ),
-                        &self.inner,
-                        req,
-                        |service, request| <T as Members>::add(service, request),
-                    )
+                    #[allow(non_camel_case_types)]
+                    struct AddSvc<T: Members>(pub Arc<T>);
+                    impl<T: Members> tonic::server::UnaryService<super::AddMemberRequest>
+                    for AddSvc<T> {
+                        type Response = super::MemberChange;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AddMemberRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Members>::add(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AddSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/holdfast.v1.Members/Promote" => {
-                    crate::unary::serve(
-                        crate::unary::server(
-                            self.accept_compression_encodings,
-                            self.send_compression_encodings,
-                            self.max_decoding_message_size,
-                            self.max_encoding_message_size,
-                        ),
-                        &self.inner,
-                        req,
-                        |service, request| <T as Members>::promote(service, request),
-                    )
+                    #[allow(non_camel_case_types)]
+                    struct PromoteSvc<T: Members>(pub Arc<T>);
+                    impl<
+                        T: Members,
+                    > tonic::server::UnaryService<super::PromoteMemberRequest>
+                    for PromoteSvc<T> {
+                        type Response = super::MemberChange;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PromoteMemberRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Members>::promote(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PromoteSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/holdfast.v1.Members/Remove" => {
-                    crate::unary::serve(
-                        crate::unary::server(
-                            self.accept_compression_encodings,
-                            self.send_compression_encodings,
-                            self.max_decoding_message_size,
-                            self.max_encoding_message_size,
-                        ),
-                        &self.inner,
-                        req,
-                        |service, request| <T as Members>::remove(service, request),
-                    )
+                    #[allow(non_camel_case_types)]
+                    struct RemoveSvc<T: Members>(pub Arc<T>);
+                    impl<
+                        T: Members,
+                    > tonic::server::UnaryService<super::RemoveMemberRequest>
+                    for RemoveSvc<T> {
+                        type Response = super::MemberChange;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RemoveMemberRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Members>::remove(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RemoveSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/holdfast.v1.Members/Replace" => {
-                    crate::unary::serve(
-                        crate::unary::server(
-                            self.accept_compression_encodings,
-                            self.send_compression_encodings,
-                            self.max_decoding_message_size,
-                            self.max_encoding_message_size,
-                        ),
-                        &self.inner,
-                        req,
-                        |service, request| <T as Members>::replace(service, request),
-                    )
+                    #[allow(non_camel_case_types)]
+                    struct ReplaceSvc<T: Members>(pub Arc<T>);
+                    impl<
+                        T: Members,
+                    > tonic::server::UnaryService<super::ReplaceMemberRequest>
+                    for ReplaceSvc<T> {
+                        type Response = super::MemberChange;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReplaceMemberRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Members>::replace(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReplaceSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 _ => {
                     Box::pin(async move {
@@ -6024,8 +8109,21 @@ pub mod clocks_client {
             tonic::Response<super::AcceptClocksResponse>,
             tonic::Status,
         > {
-            crate::unary::call(&mut self.inner, super::methods::CLOCKS_ACCEPT, request.into_request())
+            self.inner
+                .ready()
                 .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Clocks/Accept",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("holdfast.v1.Clocks", "Accept"));
+            self.inner.unary(req, path, codec).await
         }
     }
 }
@@ -6129,17 +8227,49 @@ pub mod clocks_server {
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
             match req.uri().path() {
                 "/holdfast.v1.Clocks/Accept" => {
-                    crate::unary::serve(
-                        crate::unary::server(
-                            self.accept_compression_encodings,
-                            self.send_compression_encodings,
-                            self.max_decoding_message_size,
-                            self.max_encoding_message_size,
-                        ),
-                        &self.inner,
-                        req,
-                        |service, request| <T as Clocks>::accept(service, request),
-                    )
+                    #[allow(non_camel_case_types)]
+                    struct AcceptSvc<T: Clocks>(pub Arc<T>);
+                    impl<
+                        T: Clocks,
+                    > tonic::server::UnaryService<super::AcceptClocksRequest>
+                    for AcceptSvc<T> {
+                        type Response = super::AcceptClocksResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AcceptClocksRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Clocks>::accept(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AcceptSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 _ => {
                     Box::pin(async move {
@@ -6357,8 +8487,22 @@ pub mod upgrades_client {
             tonic::Response<super::UpgradeStatusResponse>,
             tonic::Status,
         > {
-            crate::unary::call(&mut self.inner, super::methods::UPGRADES_STATUS, request.into_request())
+            self.inner
+                .ready()
                 .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Upgrades/Status",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Upgrades", "Status"));
+            self.inner.unary(req, path, codec).await
         }
         /// Puts the newest rules version of the members in force. The leader answers this call, and refuses it while a member or a
         /// gateway does not support the version. Afterwards, members cannot run earlier releases.
@@ -6369,8 +8513,22 @@ pub mod upgrades_client {
             tonic::Response<super::FinishUpgradeResponse>,
             tonic::Status,
         > {
-            crate::unary::call(&mut self.inner, super::methods::UPGRADES_FINISH, request.into_request())
+            self.inner
+                .ready()
                 .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Upgrades/Finish",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Upgrades", "Finish"));
+            self.inner.unary(req, path, codec).await
         }
     }
 }
@@ -6484,30 +8642,94 @@ pub mod upgrades_server {
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
             match req.uri().path() {
                 "/holdfast.v1.Upgrades/Status" => {
-                    crate::unary::serve(
-                        crate::unary::server(
-                            self.accept_compression_encodings,
-                            self.send_compression_encodings,
-                            self.max_decoding_message_size,
-                            self.max_encoding_message_size,
-                        ),
-                        &self.inner,
-                        req,
-                        |service, request| <T as Upgrades>::status(service, request),
-                    )
+                    #[allow(non_camel_case_types)]
+                    struct StatusSvc<T: Upgrades>(pub Arc<T>);
+                    impl<
+                        T: Upgrades,
+                    > tonic::server::UnaryService<super::UpgradeStatusRequest>
+                    for StatusSvc<T> {
+                        type Response = super::UpgradeStatusResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::UpgradeStatusRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Upgrades>::status(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = StatusSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/holdfast.v1.Upgrades/Finish" => {
-                    crate::unary::serve(
-                        crate::unary::server(
-                            self.accept_compression_encodings,
-                            self.send_compression_encodings,
-                            self.max_decoding_message_size,
-                            self.max_encoding_message_size,
-                        ),
-                        &self.inner,
-                        req,
-                        |service, request| <T as Upgrades>::finish(service, request),
-                    )
+                    #[allow(non_camel_case_types)]
+                    struct FinishSvc<T: Upgrades>(pub Arc<T>);
+                    impl<
+                        T: Upgrades,
+                    > tonic::server::UnaryService<super::FinishUpgradeRequest>
+                    for FinishSvc<T> {
+                        type Response = super::FinishUpgradeResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::FinishUpgradeRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Upgrades>::finish(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = FinishSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 _ => {
                     Box::pin(async move {
@@ -6930,8 +9152,22 @@ pub mod emergency_client {
             tonic::Response<super::RegisterGatewayResponse>,
             tonic::Status,
         > {
-            crate::unary::call(&mut self.inner, super::methods::EMERGENCY_REGISTER_GATEWAY, request.into_request())
+            self.inner
+                .ready()
                 .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Emergency/RegisterGateway",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Emergency", "RegisterGateway"));
+            self.inner.unary(req, path, codec).await
         }
         /// Issues, extends and refills shards, all in one log entry.
         pub async fn issue_shards(
@@ -6941,8 +9177,22 @@ pub mod emergency_client {
             tonic::Response<super::IssueShardsResponse>,
             tonic::Status,
         > {
-            crate::unary::call(&mut self.inner, super::methods::EMERGENCY_ISSUE_SHARDS, request.into_request())
+            self.inner
+                .ready()
                 .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Emergency/IssueShards",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Emergency", "IssueShards"));
+            self.inner.unary(req, path, codec).await
         }
         /// Ends a shard and books its usage. Unused capacity returns to the limits.
         pub async fn close_shard(
@@ -6952,8 +9202,22 @@ pub mod emergency_client {
             tonic::Response<super::CloseShardResponse>,
             tonic::Status,
         > {
-            crate::unary::call(&mut self.inner, super::methods::EMERGENCY_CLOSE_SHARD, request.into_request())
+            self.inner
+                .ready()
                 .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Emergency/CloseShard",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Emergency", "CloseShard"));
+            self.inner.unary(req, path, codec).await
         }
         /// Gives another limiter a fixed budget during a migration. Only its slots return.
         pub async fn issue_budget(
@@ -6963,8 +9227,22 @@ pub mod emergency_client {
             tonic::Response<super::IssueBudgetResponse>,
             tonic::Status,
         > {
-            crate::unary::call(&mut self.inner, super::methods::EMERGENCY_ISSUE_BUDGET, request.into_request())
+            self.inner
+                .ready()
                 .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Emergency/IssueBudget",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Emergency", "IssueBudget"));
+            self.inner.unary(req, path, codec).await
         }
         /// Lists shards and their holders.
         pub async fn list_shards(
@@ -6974,8 +9252,22 @@ pub mod emergency_client {
             tonic::Response<super::ListShardsResponse>,
             tonic::Status,
         > {
-            crate::unary::call(&mut self.inner, super::methods::EMERGENCY_LIST_SHARDS, request.into_request())
+            self.inner
+                .ready()
                 .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Emergency/ListShards",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Emergency", "ListShards"));
+            self.inner.unary(req, path, codec).await
         }
         /// Lists the public keys that verify shards, and the registered gateways.
         pub async fn list_shard_keys(
@@ -6985,8 +9277,22 @@ pub mod emergency_client {
             tonic::Response<super::ListShardKeysResponse>,
             tonic::Status,
         > {
-            crate::unary::call(&mut self.inner, super::methods::EMERGENCY_LIST_SHARD_KEYS, request.into_request())
+            self.inner
+                .ready()
                 .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Emergency/ListShardKeys",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Emergency", "ListShardKeys"));
+            self.inner.unary(req, path, codec).await
         }
         /// Removes a key. All shards that it signed become invalid at once.
         pub async fn remove_shard_key(
@@ -6996,8 +9302,22 @@ pub mod emergency_client {
             tonic::Response<super::RemoveShardKeyResponse>,
             tonic::Status,
         > {
-            crate::unary::call(&mut self.inner, super::methods::EMERGENCY_REMOVE_SHARD_KEY, request.into_request())
+            self.inner
+                .ready()
                 .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Emergency/RemoveShardKey",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Emergency", "RemoveShardKey"));
+            self.inner.unary(req, path, codec).await
         }
     }
 }
@@ -7150,95 +9470,319 @@ pub mod emergency_server {
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
             match req.uri().path() {
                 "/holdfast.v1.Emergency/RegisterGateway" => {
-                    crate::unary::serve(
-                        crate::unary::server(
-                            self.accept_compression_encodings,
-                            self.send_compression_encodings,
-                            self.max_decoding_message_size,
-                            self.max_encoding_message_size,
-                        ),
-                        &self.inner,
-                        req,
-                        |service, request| <T as Emergency>::register_gateway(service, request),
-                    )
+                    #[allow(non_camel_case_types)]
+                    struct RegisterGatewaySvc<T: Emergency>(pub Arc<T>);
+                    impl<
+                        T: Emergency,
+                    > tonic::server::UnaryService<super::RegisterGatewayRequest>
+                    for RegisterGatewaySvc<T> {
+                        type Response = super::RegisterGatewayResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RegisterGatewayRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Emergency>::register_gateway(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RegisterGatewaySvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/holdfast.v1.Emergency/IssueShards" => {
-                    crate::unary::serve(
-                        crate::unary::server(
-                            self.accept_compression_encodings,
-                            self.send_compression_encodings,
-                            self.max_decoding_message_size,
-                            self.max_encoding_message_size,
-                        ),
-                        &self.inner,
-                        req,
-                        |service, request| <T as Emergency>::issue_shards(service, request),
-                    )
+                    #[allow(non_camel_case_types)]
+                    struct IssueShardsSvc<T: Emergency>(pub Arc<T>);
+                    impl<
+                        T: Emergency,
+                    > tonic::server::UnaryService<super::IssueShardsRequest>
+                    for IssueShardsSvc<T> {
+                        type Response = super::IssueShardsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::IssueShardsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Emergency>::issue_shards(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = IssueShardsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/holdfast.v1.Emergency/CloseShard" => {
-                    crate::unary::serve(
-                        crate::unary::server(
-                            self.accept_compression_encodings,
-                            self.send_compression_encodings,
-                            self.max_decoding_message_size,
-                            self.max_encoding_message_size,
-                        ),
-                        &self.inner,
-                        req,
-                        |service, request| <T as Emergency>::close_shard(service, request),
-                    )
+                    #[allow(non_camel_case_types)]
+                    struct CloseShardSvc<T: Emergency>(pub Arc<T>);
+                    impl<
+                        T: Emergency,
+                    > tonic::server::UnaryService<super::CloseShardRequest>
+                    for CloseShardSvc<T> {
+                        type Response = super::CloseShardResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CloseShardRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Emergency>::close_shard(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CloseShardSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/holdfast.v1.Emergency/IssueBudget" => {
-                    crate::unary::serve(
-                        crate::unary::server(
-                            self.accept_compression_encodings,
-                            self.send_compression_encodings,
-                            self.max_decoding_message_size,
-                            self.max_encoding_message_size,
-                        ),
-                        &self.inner,
-                        req,
-                        |service, request| <T as Emergency>::issue_budget(service, request),
-                    )
+                    #[allow(non_camel_case_types)]
+                    struct IssueBudgetSvc<T: Emergency>(pub Arc<T>);
+                    impl<
+                        T: Emergency,
+                    > tonic::server::UnaryService<super::IssueBudgetRequest>
+                    for IssueBudgetSvc<T> {
+                        type Response = super::IssueBudgetResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::IssueBudgetRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Emergency>::issue_budget(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = IssueBudgetSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/holdfast.v1.Emergency/ListShards" => {
-                    crate::unary::serve(
-                        crate::unary::server(
-                            self.accept_compression_encodings,
-                            self.send_compression_encodings,
-                            self.max_decoding_message_size,
-                            self.max_encoding_message_size,
-                        ),
-                        &self.inner,
-                        req,
-                        |service, request| <T as Emergency>::list_shards(service, request),
-                    )
+                    #[allow(non_camel_case_types)]
+                    struct ListShardsSvc<T: Emergency>(pub Arc<T>);
+                    impl<
+                        T: Emergency,
+                    > tonic::server::UnaryService<super::ListShardsRequest>
+                    for ListShardsSvc<T> {
+                        type Response = super::ListShardsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListShardsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Emergency>::list_shards(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListShardsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/holdfast.v1.Emergency/ListShardKeys" => {
-                    crate::unary::serve(
-                        crate::unary::server(
-                            self.accept_compression_encodings,
-                            self.send_compression_encodings,
-                            self.max_decoding_message_size,
-                            self.max_encoding_message_size,
-                        ),
-                        &self.inner,
-                        req,
-                        |service, request| <T as Emergency>::list_shard_keys(service, request),
-                    )
+                    #[allow(non_camel_case_types)]
+                    struct ListShardKeysSvc<T: Emergency>(pub Arc<T>);
+                    impl<
+                        T: Emergency,
+                    > tonic::server::UnaryService<super::ListShardKeysRequest>
+                    for ListShardKeysSvc<T> {
+                        type Response = super::ListShardKeysResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListShardKeysRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Emergency>::list_shard_keys(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListShardKeysSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/holdfast.v1.Emergency/RemoveShardKey" => {
-                    crate::unary::serve(
-                        crate::unary::server(
-                            self.accept_compression_encodings,
-                            self.send_compression_encodings,
-                            self.max_decoding_message_size,
-                            self.max_encoding_message_size,
-                        ),
-                        &self.inner,
-                        req,
-                        |service, request| <T as Emergency>::remove_shard_key(service, request),
-                    )
+                    #[allow(non_camel_case_types)]
+                    struct RemoveShardKeySvc<T: Emergency>(pub Arc<T>);
+                    impl<
+                        T: Emergency,
+                    > tonic::server::UnaryService<super::RemoveShardKeyRequest>
+                    for RemoveShardKeySvc<T> {
+                        type Response = super::RemoveShardKeyResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RemoveShardKeyRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Emergency>::remove_shard_key(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RemoveShardKeySvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 _ => {
                     Box::pin(async move {
@@ -7477,8 +10021,22 @@ pub mod backups_client {
             tonic::Response<super::ReadPointResponse>,
             tonic::Status,
         > {
-            crate::unary::call(&mut self.inner, super::methods::BACKUPS_READ_POINT, request.into_request())
+            self.inner
+                .ready()
                 .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Backups/ReadPoint",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Backups", "ReadPoint"));
+            self.inner.unary(req, path, codec).await
         }
     }
 }
@@ -7640,17 +10198,47 @@ pub mod backups_server {
                     Box::pin(fut)
                 }
                 "/holdfast.v1.Backups/ReadPoint" => {
-                    crate::unary::serve(
-                        crate::unary::server(
-                            self.accept_compression_encodings,
-                            self.send_compression_encodings,
-                            self.max_decoding_message_size,
-                            self.max_encoding_message_size,
-                        ),
-                        &self.inner,
-                        req,
-                        |service, request| <T as Backups>::read_point(service, request),
-                    )
+                    #[allow(non_camel_case_types)]
+                    struct ReadPointSvc<T: Backups>(pub Arc<T>);
+                    impl<T: Backups> tonic::server::UnaryService<super::ReadPointRequest>
+                    for ReadPointSvc<T> {
+                        type Response = super::ReadPointResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReadPointRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Backups>::read_point(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReadPointSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 _ => {
                     Box::pin(async move {
@@ -7907,8 +10495,19 @@ pub mod history_client {
             tonic::Response<super::ReadHistoryResponse>,
             tonic::Status,
         > {
-            crate::unary::call(&mut self.inner, super::methods::HISTORY_READ, request.into_request())
+            self.inner
+                .ready()
                 .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/holdfast.v1.History/Read");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("holdfast.v1.History", "Read"));
+            self.inner.unary(req, path, codec).await
         }
     }
 }
@@ -8013,17 +10612,49 @@ pub mod history_server {
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
             match req.uri().path() {
                 "/holdfast.v1.History/Read" => {
-                    crate::unary::serve(
-                        crate::unary::server(
-                            self.accept_compression_encodings,
-                            self.send_compression_encodings,
-                            self.max_decoding_message_size,
-                            self.max_encoding_message_size,
-                        ),
-                        &self.inner,
-                        req,
-                        |service, request| <T as History>::read(service, request),
-                    )
+                    #[allow(non_camel_case_types)]
+                    struct ReadSvc<T: History>(pub Arc<T>);
+                    impl<
+                        T: History,
+                    > tonic::server::UnaryService<super::ReadHistoryRequest>
+                    for ReadSvc<T> {
+                        type Response = super::ReadHistoryResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReadHistoryRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as History>::read(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReadSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 _ => {
                     Box::pin(async move {
@@ -8589,22 +11220,58 @@ pub mod raft_client {
             tonic::Response<super::HeartbeatResponse>,
             tonic::Status,
         > {
-            crate::unary::call(&mut self.inner, super::methods::RAFT_HEARTBEAT, request.into_request())
+            self.inner
+                .ready()
                 .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Raft/Heartbeat",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Raft", "Heartbeat"));
+            self.inner.unary(req, path, codec).await
         }
         pub async fn vote(
             &mut self,
             request: impl tonic::IntoRequest<super::VoteRequest>,
         ) -> std::result::Result<tonic::Response<super::VoteResponse>, tonic::Status> {
-            crate::unary::call(&mut self.inner, super::methods::RAFT_VOTE, request.into_request())
+            self.inner
+                .ready()
                 .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/holdfast.v1.Raft/Vote");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("holdfast.v1.Raft", "Vote"));
+            self.inner.unary(req, path, codec).await
         }
         pub async fn pre_vote(
             &mut self,
             request: impl tonic::IntoRequest<super::VoteRequest>,
         ) -> std::result::Result<tonic::Response<super::VoteResponse>, tonic::Status> {
-            crate::unary::call(&mut self.inner, super::methods::RAFT_PRE_VOTE, request.into_request())
+            self.inner
+                .ready()
                 .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/holdfast.v1.Raft/PreVote");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("holdfast.v1.Raft", "PreVote"));
+            self.inner.unary(req, path, codec).await
         }
         pub async fn transfer_leadership(
             &mut self,
@@ -8613,8 +11280,22 @@ pub mod raft_client {
             tonic::Response<super::TransferLeadershipResponse>,
             tonic::Status,
         > {
-            crate::unary::call(&mut self.inner, super::methods::RAFT_TRANSFER_LEADERSHIP, request.into_request())
+            self.inner
+                .ready()
                 .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Raft/TransferLeadership",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Raft", "TransferLeadership"));
+            self.inner.unary(req, path, codec).await
         }
         /// First the head, then the blocks in order.
         pub async fn install_snapshot(
@@ -8651,8 +11332,21 @@ pub mod raft_client {
             tonic::Response<super::IdentifyResponse>,
             tonic::Status,
         > {
-            crate::unary::call(&mut self.inner, super::methods::RAFT_IDENTIFY, request.into_request())
+            self.inner
+                .ready()
                 .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Raft/Identify",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("holdfast.v1.Raft", "Identify"));
+            self.inner.unary(req, path, codec).await
         }
     }
 }
@@ -8850,56 +11544,178 @@ pub mod raft_server {
                     Box::pin(fut)
                 }
                 "/holdfast.v1.Raft/Heartbeat" => {
-                    crate::unary::serve(
-                        crate::unary::server(
-                            self.accept_compression_encodings,
-                            self.send_compression_encodings,
-                            self.max_decoding_message_size,
-                            self.max_encoding_message_size,
-                        ),
-                        &self.inner,
-                        req,
-                        |service, request| <T as Raft>::heartbeat(service, request),
-                    )
+                    #[allow(non_camel_case_types)]
+                    struct HeartbeatSvc<T: Raft>(pub Arc<T>);
+                    impl<T: Raft> tonic::server::UnaryService<super::HeartbeatRequest>
+                    for HeartbeatSvc<T> {
+                        type Response = super::HeartbeatResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::HeartbeatRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Raft>::heartbeat(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = HeartbeatSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/holdfast.v1.Raft/Vote" => {
-                    crate::unary::serve(
-                        crate::unary::server(
-                            self.accept_compression_encodings,
-                            self.send_compression_encodings,
-                            self.max_decoding_message_size,
-                            self.max_encoding_message_size,
-                        ),
-                        &self.inner,
-                        req,
-                        |service, request| <T as Raft>::vote(service, request),
-                    )
+                    #[allow(non_camel_case_types)]
+                    struct VoteSvc<T: Raft>(pub Arc<T>);
+                    impl<T: Raft> tonic::server::UnaryService<super::VoteRequest>
+                    for VoteSvc<T> {
+                        type Response = super::VoteResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::VoteRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Raft>::vote(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = VoteSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/holdfast.v1.Raft/PreVote" => {
-                    crate::unary::serve(
-                        crate::unary::server(
-                            self.accept_compression_encodings,
-                            self.send_compression_encodings,
-                            self.max_decoding_message_size,
-                            self.max_encoding_message_size,
-                        ),
-                        &self.inner,
-                        req,
-                        |service, request| <T as Raft>::pre_vote(service, request),
-                    )
+                    #[allow(non_camel_case_types)]
+                    struct PreVoteSvc<T: Raft>(pub Arc<T>);
+                    impl<T: Raft> tonic::server::UnaryService<super::VoteRequest>
+                    for PreVoteSvc<T> {
+                        type Response = super::VoteResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::VoteRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Raft>::pre_vote(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PreVoteSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/holdfast.v1.Raft/TransferLeadership" => {
-                    crate::unary::serve(
-                        crate::unary::server(
-                            self.accept_compression_encodings,
-                            self.send_compression_encodings,
-                            self.max_decoding_message_size,
-                            self.max_encoding_message_size,
-                        ),
-                        &self.inner,
-                        req,
-                        |service, request| <T as Raft>::transfer_leadership(service, request),
-                    )
+                    #[allow(non_camel_case_types)]
+                    struct TransferLeadershipSvc<T: Raft>(pub Arc<T>);
+                    impl<
+                        T: Raft,
+                    > tonic::server::UnaryService<super::TransferLeadershipRequest>
+                    for TransferLeadershipSvc<T> {
+                        type Response = super::TransferLeadershipResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::TransferLeadershipRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Raft>::transfer_leadership(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = TransferLeadershipSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/holdfast.v1.Raft/InstallSnapshot" => {
                     #[allow(non_camel_case_types)]
@@ -8950,17 +11766,47 @@ pub mod raft_server {
                     Box::pin(fut)
                 }
                 "/holdfast.v1.Raft/Identify" => {
-                    crate::unary::serve(
-                        crate::unary::server(
-                            self.accept_compression_encodings,
-                            self.send_compression_encodings,
-                            self.max_decoding_message_size,
-                            self.max_encoding_message_size,
-                        ),
-                        &self.inner,
-                        req,
-                        |service, request| <T as Raft>::identify(service, request),
-                    )
+                    #[allow(non_camel_case_types)]
+                    struct IdentifySvc<T: Raft>(pub Arc<T>);
+                    impl<T: Raft> tonic::server::UnaryService<super::IdentifyRequest>
+                    for IdentifySvc<T> {
+                        type Response = super::IdentifyResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::IdentifyRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Raft>::identify(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = IdentifySvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 _ => {
                     Box::pin(async move {
