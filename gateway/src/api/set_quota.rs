@@ -9,11 +9,11 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::{Extension, Json};
 use holdfast_client::v1::{Level, QuotaLine, Unit};
 use holdfast_client::{CallError, Client, ErrorReason};
+use holdfast_proto::convert::operators::checked_reason;
 use holdfast_proto::ledger::ids::{ActorName, AdjustmentId, LimitId, TenantId};
 use holdfast_proto::ledger::plan::Override;
 use holdfast_proto::ledger::record::{Lane, LineageKey};
 use holdfast_proto::ledger::{Adjust, Adjustment};
-use holdfast_proto::operators::checked_reason;
 use serde_json::Value;
 
 use super::JsonApi;

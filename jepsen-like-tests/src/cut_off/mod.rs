@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use holdfast_client::{Amounts, CallError, Client, Request, Unit, v1};
-use holdfast_gateway::stand_in::StandIn;
+use holdfast_stand_in::StandIn;
 use serde::Serialize;
 use tokio::task::JoinSet;
 

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use holdfast_client::{CallError, Client};
-use holdfast_gateway::stand_in::StandIn;
+use holdfast_stand_in::StandIn;
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 

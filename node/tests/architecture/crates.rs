@@ -21,10 +21,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("gateway", &["ceiling", "client", "config", "https", "proto", "stand-in", "tls"]),
     ("cli", &["client", "config", "gateway", "ledger", "node", "ports", "proto", "stand-in", "tls", "yaml"]),
     ("jepsen-like-tests/interleavings", &["client", "ledger", "proto"]),
-    (
-        "jepsen-like-tests",
-        &["client", "gateway", "interleavings", "ledger", "node", "ports", "proto", "stand-in"],
-    ),
+    ("jepsen-like-tests", &["client", "interleavings", "ledger", "node", "ports", "proto", "stand-in"]),
 ];
 
 fn manifest(folder: &str) -> Table {

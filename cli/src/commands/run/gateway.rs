@@ -45,7 +45,7 @@ pub struct Args {
 /// Checks the configuration, or runs the gateway until it is asked to stop.
 pub async fn run(settings: &Settings, args: Args) -> Outcome {
     if args.estimator {
-        let digest = holdfast_gateway::openai::estimator_digest();
+        let digest = holdfast_gateway::estimator_digest();
         return settings.output.show(&json!({"estimator": digest}), || format!("{digest}\n"));
     }
     let flags = flags(settings, &args);

@@ -1,6 +1,6 @@
 //! `holdfast stand-in`: the stand-in for a model provider behind the gateway of `holdfast dev`.
 
-use holdfast_gateway::stand_in::StandIn;
+use holdfast_stand_in::StandIn;
 
 use crate::dev::StopSignal;
 use crate::failure::{Failure, Outcome};

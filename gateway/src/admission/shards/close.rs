@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use futures_util::future::join_all;
 use holdfast_client::core::wallet::{NamedRun, ShardEnd};
 use holdfast_client::{CallError, ErrorReason, Failure, v1};
+use holdfast_proto::convert::shards::decode_amounts;
 use holdfast_proto::ledger::ids::ShardId;
-use holdfast_proto::shards::decode_amounts;
 
 use super::{Shards, ShardsState};
 

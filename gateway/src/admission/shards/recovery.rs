@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use holdfast_client::limits::RUNS_NAMED_MAX;
 use holdfast_client::{Amounts, Unit, v1};
+use holdfast_proto::convert::shards::decode_amounts;
 use holdfast_proto::ledger::ids::ShardId;
-use holdfast_proto::shards::decode_amounts;
 use prost::Message;
 
 use super::close::ClosedShard;

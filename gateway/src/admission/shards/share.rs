@@ -6,11 +6,11 @@ use holdfast_client::core::keeper::{Ask, AskAnswer};
 use holdfast_client::core::wallet::{ShardState, ShardSubject};
 use holdfast_client::limits::SHARD_RETRY_MS;
 use holdfast_client::{Amounts, Failure, v1};
+use holdfast_proto::convert::shards::{decode_amounts, decode_subject};
 use holdfast_proto::ledger::answer::Reason;
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::{LimitId, ShardId};
 use holdfast_proto::ledger::plan::Shape;
-use holdfast_proto::shards::{decode_amounts, decode_subject};
 
 use super::Shards;
 use super::claims::{Claim, Claims, Lack, Listed};

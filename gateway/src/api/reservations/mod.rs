@@ -20,10 +20,10 @@ use axum::routing::{post, put};
 use holdfast_client::{
     CallError, Client, Command, Decided, Done, ErrorReason, State, Unknown, operation_of, v1,
 };
+use holdfast_proto::convert::operators::checked_reason;
 use holdfast_proto::ledger::command::{Renew, Settle, Start};
 use holdfast_proto::ledger::ids::{ModelName, OperationId, TenantId, UserId};
 use holdfast_proto::ledger::plan::Route;
-use holdfast_proto::operators::checked_reason;
 
 use self::call::{Call, Id};
 use self::fields::Fields;

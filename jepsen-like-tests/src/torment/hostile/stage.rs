@@ -4,9 +4,9 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use holdfast_client::{Client, v1};
-use holdfast_gateway::stand_in::StandIn;
 use holdfast_ledger::command::SetCredential;
 use holdfast_ledger::credential::{Credential, Holder, SecretHash};
+use holdfast_stand_in::StandIn;
 
 use super::judge::Seen;
 use crate::cut_off::CutOffError;

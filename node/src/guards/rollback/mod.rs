@@ -22,7 +22,7 @@
 //! *Not promised*: protection of anything that those voters do not know. They do not know acknowledgements after their last
 //! heartbeat, or from the second before their own crash. They do not know a vote that no entry has followed. There is also no
 //! protection if so many disks are older copies that no member remembers the newer entries. The same is true if the copy is from
-//! a time when this member was the only voter. The member then leads alone until the others reach it. `copies.rs` handles a copy
+//! a time when this member was the only voter. The member then leads alone until the others reach it. `disk_copies.rs` handles a copy
 //! that runs at the same time as the member itself.
 
 pub(crate) mod tasks;
