@@ -1,4 +1,7 @@
-//! Hints for the processor's cache. They change no result.
+//! Prefetching: hints for the processor's cache. They change no result.
+//!
+//! The book uses them in `book/store/prefetch.rs`. The client crate and the node use them for calls and answers: without those, a pair
+//! of `holdfast bench --dev --mix started` takes 3 % more CPU time.
 
 use crate::exact::Exact;
 

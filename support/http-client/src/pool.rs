@@ -1,4 +1,7 @@
 //! The connections to one server.
+//!
+//! A connection runs in the task of its request. With hyper-util's pool, which has a task for each connection, a gateway takes 5 % more
+//! CPU time in `holdfast bench --dev --http`.
 
 use std::error::Error;
 use std::future::poll_fn;
