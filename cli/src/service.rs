@@ -11,7 +11,7 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 
 use crate::failure::{Failure, Kind, Outcome};
-use crate::quiet::{Quiet, with_quiet_raft};
+use crate::log_throttle::{Quiet, with_quiet_raft};
 use crate::settings::Settings;
 
 /// Longest configuration file, bytes. Without a limit, a device such as `/dev/zero` would be read forever.

@@ -1,4 +1,4 @@
-//! Runs one client: gets calls from its session, makes them through a [`Door`], and records the results.
+//! Runs one client: gets calls from its session, makes them through a [`TestClient`], and records the results.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -61,7 +61,7 @@ impl CallEnd {
 }
 
 /// A client's access to the cluster, on real or virtual time.
-pub trait Door {
+pub trait TestClient {
     /// Makes the call on the reservation `id`. Retries with the same id until its own deadline.
     fn call(&mut self, id: &str, call: &Call) -> impl Future<Output = CallEnd>;
     /// Waits after a call that failed.
@@ -108,21 +108,21 @@ impl Recorder {
 }
 
 /// Makes one call and records it.
-pub async fn call_once<D: Door>(
+pub async fn call_once<D: TestClient>(
     client: u32,
-    door: &mut D,
+    test_client: &mut D,
     recorder: &Recorder,
     id: String,
     call: Call,
 ) -> Operation {
-    let invoked_us = door.now_us();
-    let ended = door.call(&id, &call).await;
+    let invoked_us = test_client.now_us();
+    let ended = test_client.call(&id, &call).await;
     let operation = Operation {
         client,
         id,
         call,
         invoked_us,
-        returned_us: Some(door.now_us()),
+        returned_us: Some(test_client.now_us()),
         outcome: ended.outcome,
         code: ended.code,
         revision: ended.revision,
@@ -135,10 +135,10 @@ pub async fn call_once<D: Door>(
 
 /// Runs a session until it has no more calls. From when `is_winding_down` is true, it starts no new reservations. If `is_over` is
 /// true, it ends at once, with reservations still open.
-pub async fn drive<D: Door>(
+pub async fn drive<D: TestClient>(
     client: u32,
     mut session: Session,
-    mut door: D,
+    mut test_client: D,
     recorder: Recorder,
     is_winding_down: impl Fn() -> bool,
     is_over: impl Fn() -> bool,
@@ -150,12 +150,12 @@ pub async fn drive<D: Door>(
         if is_over() {
             return;
         }
-        let Some((id, call)) = session.next_call(door.wall_ms()) else { return };
-        let operation = call_once(client, &mut door, &recorder, id, call).await;
+        let Some((id, call)) = session.next_call(test_client.wall_ms()) else { return };
+        let operation = call_once(client, &mut test_client, &recorder, id, call).await;
         session.observe(&operation);
         if matches!(operation.outcome, Outcome::Unavailable | Outcome::Unknown | Outcome::Rejected) {
-            door.pause().await;
+            test_client.pause().await;
         }
-        door.think().await;
+        test_client.think().await;
     }
 }

@@ -185,7 +185,7 @@ impl Command {
     fn need_for_names(&self) -> Option<Need> {
         match self {
             Command::Reserve(reserve) => reserve.request.need(),
-Command::Sent { command, .. } => command.need_for_names(),
+            Command::Sent { command, .. } => command.need_for_names(),
             Command::SetTenant(set) => {
                 let users = set.record.iter().flat_map(|record| record.users.keys());
                 need_of_names(Some(&set.tenant), None, None, None, None)
@@ -225,7 +225,9 @@ Command::Sent { command, .. } => command.need_for_names(),
             | Command::CloseShard(_)
             | Command::SetShardKey(_)
             // These kinds of command need a later version than any of their names does.
-| Command::Report(_) | Command::ResolveDispute(_) | Command::SetForwardingCredential(_)
+            | Command::Report(_)
+            | Command::ResolveDispute(_)
+            | Command::SetForwardingCredential(_)
             | Command::ReportTraffic(_)
             | Command::RetireMember(_)
             | Command::Tick

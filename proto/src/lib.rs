@@ -9,7 +9,6 @@
 //! - Stored messages (`storage.proto`) and public messages are separate. They share only some basic types.
 
 pub mod access;
-mod by_hand;
 pub mod certificate;
 pub mod convert;
 pub mod failure;
@@ -19,6 +18,7 @@ pub mod figures;
 pub mod json;
 pub mod limits;
 pub mod log;
+mod raw_fields;
 pub mod reasons;
 pub mod records;
 pub mod request;

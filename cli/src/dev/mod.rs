@@ -2,8 +2,8 @@
 
 mod certificates;
 mod demo;
-mod door;
 mod fleet;
+mod gateway;
 mod layout;
 mod ports;
 mod ready;
@@ -12,7 +12,7 @@ mod starts;
 mod stop;
 
 pub use demo::demo;
-pub use door::Door;
+pub use gateway::DevGateway;
 pub use layout::Wanted;
 pub use running::{FirstPlan, Running};
 pub use stop::StopSignal;

@@ -6,8 +6,8 @@ use holdfast_client::{Certificates, Client, ErrorReason};
 use holdfast_tls::{Connector, Protocol, Server};
 use serde_json::{Value, json};
 
-use super::door::Door;
 use super::fleet::{Death, Fleet};
+use super::gateway::DevGateway;
 use super::layout::{Layout, NodePlace, Wanted};
 use super::ready::until_ready;
 use super::stop::StopSignal;
@@ -35,8 +35,8 @@ pub enum FirstPlan {
 pub struct Running {
     layout: Layout,
     nodes: Fleet,
-    /// The gateway and its upstream, after `open_door`.
-    door: Option<Door>,
+    /// The gateway and its upstream, after `start_gateway`.
+    dev_gateway: Option<DevGateway>,
     /// The certificates for calls on the cluster and its gateway. `None`: without TLS.
     pub certificates: Option<Certificates>,
     /// A client of the cluster.
@@ -69,7 +69,7 @@ impl Running {
         };
         match ready {
             Ok(kept_generation) => {
-                Ok(Running { layout, nodes, door: None, certificates, client, kept_generation })
+                Ok(Running { layout, nodes, dev_gateway: None, certificates, client, kept_generation })
             }
             Err(failure) => {
                 // The log may lie in a temporary directory, so the failure already quotes the end of it.
@@ -80,8 +80,8 @@ impl Running {
     }
 
     /// Starts the stand-in upstream and the gateway in front of it, and waits until they serve.
-    pub async fn open_door(&mut self, stop: &mut StopSignal) -> Outcome {
-        self.door = Some(Door::open(&self.layout, self.gateway_tls()?, stop).await?);
+    pub async fn start_gateway(&mut self, stop: &mut StopSignal) -> Outcome {
+        self.dev_gateway = Some(DevGateway::open(&self.layout, self.gateway_tls()?, stop).await?);
         Ok(())
     }
 
@@ -107,18 +107,18 @@ impl Running {
         self.layout.certificates.as_ref().map(|certificates| certificates.admin())
     }
 
-    /// The gateway and its upstream, after `open_door`.
-    pub fn door(&self) -> Option<&Door> {
-        self.door.as_ref()
+    /// The gateway and its upstream, after `start_gateway`.
+    pub fn dev_gateway(&self) -> Option<&DevGateway> {
+        self.dev_gateway.as_ref()
     }
 
     /// Waits for the next process that ends by itself. Never returns after all have ended.
     pub async fn death(&mut self) -> Death {
-        match &mut self.door {
+        match &mut self.dev_gateway {
             None => self.nodes.death().await,
-            Some(door) => tokio::select! {
+            Some(dev_gateway) => tokio::select! {
                 death = self.nodes.death() => death,
-                death = door.death() => death,
+                death = dev_gateway.death() => death,
             },
         }
     }
@@ -156,8 +156,8 @@ impl Running {
     pub fn processes(&self) -> Vec<Process> {
         let named =
             |(node, pid): (&NodePlace, &u32)| Process { name: format!("node-{}", node.id), pid: *pid };
-        let of_door = self.door.iter().flat_map(Door::processes);
-        self.layout.nodes.iter().zip(self.nodes.pids()).map(named).chain(of_door).collect()
+        let of_gateway = self.dev_gateway.iter().flat_map(DevGateway::processes);
+        self.layout.nodes.iter().zip(self.nodes.pids()).map(named).chain(of_gateway).collect()
     }
 
     /// Rows for people: id, client, peer, http, process, data.
@@ -175,8 +175,8 @@ impl Running {
 
     /// Stops the gateway before the nodes, since it settles its running requests first.
     pub async fn stop(self) {
-        if let Some(door) = self.door {
-            door.close().await;
+        if let Some(dev_gateway) = self.dev_gateway {
+            dev_gateway.close().await;
         }
         self.client.close().await;
         self.nodes.stop().await;

@@ -2,7 +2,7 @@
 
 use super::paths::built_in_paths;
 use super::{GatewayConfig, PathRule, Upstream};
-use crate::llm::{Api, DEFAULT_API, Form};
+use crate::llm::{Api, DEFAULT_API, Dialect, Form};
 
 impl GatewayConfig {
     /// Where the requests for a path go.
@@ -37,10 +37,11 @@ impl GatewayConfig {
 
     /// The message that no upstream supports an API, with advice.
     pub(crate) fn nobody_speaks(&self, api: Option<&Api>) -> String {
-        let Api { owner, name, .. } = api.unwrap_or(DEFAULT_API);
+        let api = api.unwrap_or(DEFAULT_API);
+        let (owner, dialects) = (api.owner, Dialect::names_with(api));
         let what = match self.upstreams.is_empty() {
-            true => format!("if yours does, set upstream.dialect to \"{name}\" or \"both\""),
-            false => format!("add one to upstreams with the dialect \"{name}\" or \"both\""),
+            true => format!("if yours does, set upstream.dialect to {dialects}"),
+            false => format!("add one to upstreams with the dialect {dialects}"),
         };
         format!("no upstream of this gateway speaks {owner} API; {what}")
     }

@@ -31,6 +31,12 @@ pub enum Dialect {
 }
 
 impl Dialect {
+    /// The dialects that include an API, for advice in messages.
+    pub(crate) fn names_with(api: &Api) -> String {
+        let both = if Dialect::Both.apis().contains(&api) { " or \"both\"" } else { "" };
+        format!("\"{}\"{both}", api.name)
+    }
+
     /// The APIs of an upstream with this dialect, at least one.
     pub(crate) fn apis(self) -> &'static [&'static Api] {
         static BOTH: [&Api; 2] = [&openai::API, &anthropic::API];

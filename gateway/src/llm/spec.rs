@@ -1,4 +1,6 @@
-//! The tables that describe an API and the forms of its bodies. Whatever differs between APIs is a field here.
+//! The tables that describe an API and the forms of its bodies. Code outside `llm/` knows an API only by them.
+//!
+//! `usage.rs` and `stream.rs` read the names of usage fields of all APIs together, because providers mix them.
 
 use std::fmt;
 

@@ -1,7 +1,7 @@
 //! Gateways lose their connection to the ledger for some time, under load. Checks what they admit from their emergency shards,
 //! and whether the ledger is exact afterwards. Nodes and gateways are processes, connected only by links that can be cut.
 
-pub(crate) mod door;
+pub(crate) mod gateway;
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 
 use crate::network::{Network, OUTSIDE};
 use crate::torment::{Cluster, ClusterError, holdfast_binary};
-use door::{Answered, Door, Settings};
+use gateway::{Answered, GatewayProcess, Settings};
 
 /// A limit of 100, of which each gateway may have 10 in shards.
 const PLAN: &str = "schema: admissionBudget.v1
@@ -112,7 +112,7 @@ pub async fn run(options: &Options) -> Result<Outcome, CutOffError> {
     let stand_in = StandIn::bind("127.0.0.1:0").await?;
     let (upstream, seen) = (stand_in.address().to_string(), stand_in.seen());
     tokio::spawn(stand_in.run(std::future::pending()));
-    let mut doors = Vec::new();
+    let mut gateway_processes = Vec::new();
     for name in ["a", "b"] {
         let settings = Settings {
             name,
@@ -122,21 +122,21 @@ pub async fn run(options: &Options) -> Result<Outcome, CutOffError> {
             key: None,
             on_spawn: &|_| {},
         };
-        let door = Door::start(&program, &options.directory, settings).await?;
-        door.until_ready().await?;
-        doors.push(door);
+        let gateway_process = GatewayProcess::start(&program, &options.directory, settings).await?;
+        gateway_process.until_ready().await?;
+        gateway_processes.push(gateway_process);
     }
-    let mut outcome = Outcome { online: warm(&doors, &ledger).await?, ..Outcome::default() };
+    let mut outcome = Outcome { online: warm(&gateway_processes, &ledger).await?, ..Outcome::default() };
 
     network.cut_all(true);
-    cut_off(options, &doors, &ledger, &mut outcome).await?;
+    cut_off(options, &gateway_processes, &ledger, &mut outcome).await?;
     network.cut_all(false);
 
-    for door in &doors {
-        door.until_ready().await?;
+    for gateway_process in &gateway_processes {
+        gateway_process.until_ready().await?;
     }
-    for door in doors {
-        door.stop(TIMEOUT).await?;
+    for gateway_process in gateway_processes {
+        gateway_process.stop(TIMEOUT).await?;
     }
     let line = until("the return of all capacity", async || {
         let lines = ledger.quota(TENANT, None).await.ok()?.lines;
@@ -153,22 +153,22 @@ pub async fn run(options: &Options) -> Result<Outcome, CutOffError> {
 }
 
 /// Sends requests to the gateways until each has a shard of 10. Returns the number of requests.
-async fn warm(doors: &[Door], ledger: &Client) -> Result<u64, CutOffError> {
+async fn warm(gateway_processes: &[GatewayProcess], ledger: &Client) -> Result<u64, CutOffError> {
     // The size of shards depends only on requests after the registration.
     until("the registration of both gateways", async || {
         let known = ledger.shard_keys().await.ok()?.gateways;
-        (known.len() == doors.len()).then_some(())
+        (known.len() == gateway_processes.len()).then_some(())
     })
     .await?;
     let (mut asked, began) = (0, Instant::now());
     while began.elapsed() < TIMEOUT {
         let shards = ledger.shards(v1::ListShardsRequest::default()).await?.shards;
-        if shards.iter().filter(|shard| requests(shard) == 10).count() == doors.len() {
+        if shards.iter().filter(|shard| requests(shard) == 10).count() == gateway_processes.len() {
             return Ok(asked);
         }
         if asked < WARM_MAX {
-            for door in doors {
-                asked += u64::from(door.ask(TENANT).await?.status == 200);
+            for gateway_process in gateway_processes {
+                asked += u64::from(gateway_process.ask(TENANT).await?.status == 200);
             }
         }
         tokio::time::sleep(Duration::from_millis(500)).await;
@@ -184,20 +184,20 @@ fn requests(shard: &v1::ShardEntry) -> u64 {
 /// Cuts the gateways off, while callers use them and one client uses the ledger directly.
 async fn cut_off(
     options: &Options,
-    doors: &[Door],
+    gateway_processes: &[GatewayProcess],
     ledger: &Client,
     outcome: &mut Outcome,
 ) -> Result<(), CutOffError> {
     let end = Instant::now() + Duration::from_secs(options.seconds);
     let mut callers = JoinSet::new();
-    for door in doors {
+    for gateway_process in gateway_processes {
         for _ in 0..CALLERS {
-            let address = door.address.clone();
+            let address = gateway_process.address.clone();
             callers.spawn(async move {
                 let mut answers = Vec::new();
                 while Instant::now() < end {
                     let began = Instant::now();
-                    answers.push((door::ask(&address, TENANT, door::PLAIN).await, began.elapsed()));
+                    answers.push((gateway::ask(&address, TENANT, gateway::PLAIN).await, began.elapsed()));
                     tokio::time::sleep(PAUSE).await;
                 }
                 answers

@@ -9,9 +9,9 @@ use openraft_rt_sim::SimInstant;
 use rand::RngExt;
 
 use super::Sim;
-use super::door::SimDoor;
+use super::client::SimClient;
 use super::world::World;
-use crate::drive::{Door, Recorder, call_once};
+use crate::drive::{Recorder, TestClient, call_once};
 use crate::history::{Call, Outcome};
 
 /// Longest virtual time from the end of all faults to an acknowledged write.
@@ -29,12 +29,13 @@ const CALL_TIMEOUT_MS: u64 = 2_000;
 /// It does not. The text says what was too late.
 pub async fn serves_again(world: &World, recorder: &Recorder, client: u32, seed: u64) -> Result<(), String> {
     let mut rng = seed::stream(seed, "liveness", 0);
-    let mut door = SimDoor::new(world.clone(), client, seed::stream(seed, "liveness", 1), CALL_TIMEOUT_MS);
+    let mut test_client =
+        SimClient::new(world.clone(), client, seed::stream(seed, "liveness", 1), CALL_TIMEOUT_MS);
     let give_up = SimInstant::now() + SERVES_WITHIN;
     loop {
         // The release of an unknown id closes the id, and leaves nothing to finish.
-        let id = ReservationId::from_parts(door.wall_ms(), rng.random::<u128>()).to_string();
-        let written = call_once(client, &mut door, recorder, id, Call::Release).await;
+        let id = ReservationId::from_parts(test_client.wall_ms(), rng.random::<u128>()).to_string();
+        let written = call_once(client, &mut test_client, recorder, id, Call::Release).await;
         if SimInstant::now() > give_up {
             let running = running(world);
             return Err(format!(

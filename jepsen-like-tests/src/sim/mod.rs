@@ -4,32 +4,32 @@
 //! The same seed gives the same trace: all random numbers come from the seed, tasks run in the order in which they became
 //! runnable, and nothing depends on real time.
 
+mod client;
 mod convert;
 mod disks;
-mod door;
 mod faults;
-mod hunt;
 mod inflict;
 mod lazy_disk;
 mod links;
 mod liveness;
+mod machine_state;
 mod members;
+mod mutants;
 mod nemesis;
 mod old_copy;
 mod partition;
-mod place;
+mod recorder;
 mod run;
 mod scenario;
-mod tap;
 mod trace;
 mod world;
 
+pub use client::{CLIENTS_FROM, SimClient};
 pub use convert::failure_of;
-pub use door::{CLIENTS_FROM, SimDoor};
 pub use faults::{Fault, FaultLog, Kind};
-pub use hunt::{TRAPS, Trap};
 pub use links::SimLinks;
 pub use liveness::{CATCHES_UP_WITHIN, SERVES_WITHIN, serves_again};
+pub use mutants::{TRAPS, Trap};
 pub use nemesis::Strength;
 pub use partition::Partition;
 pub use run::{SimOptions, SimRun, simulate};

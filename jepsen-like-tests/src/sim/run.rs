@@ -10,7 +10,7 @@ use holdfast_node::testing::sim_disk::Loss;
 use openraft_rt::AsyncRuntime;
 use rand::RngExt;
 
-use super::door::SimDoor;
+use super::client::SimClient;
 use super::faults::FaultLog;
 use super::liveness::serves_again;
 use super::nemesis::{Strength, attack};
@@ -117,7 +117,7 @@ async fn run(options: SimOptions) -> (Evidence, FaultLog) {
     }
     let recorder = Recorder::default();
     let shape = PlanShape { hold_ttl_ms: 4_000, usage_deadline_ms: 8_000, slots_per_tenant: 2 };
-    let mut operator = door(&world, seed, OPERATOR);
+    let mut operator = test_client(&world, seed, OPERATOR);
     let publish = Call::Publish { document: document(shape) };
     call_once(OPERATOR, &mut operator, &recorder, String::new(), publish).await;
 
@@ -131,7 +131,7 @@ async fn run(options: SimOptions) -> (Evidence, FaultLog) {
         clients.push(Sim::spawn(drive(
             client,
             session,
-            door(&world, seed, client),
+            test_client(&world, seed, client),
             recorder.clone(),
             move || down.load(Ordering::Relaxed),
             move || end.load(Ordering::Relaxed),
@@ -177,12 +177,12 @@ fn divide(mut nodes: Vec<u64>, count: usize, from: usize) -> (Vec<u64>, Vec<u64>
     (nodes, rest)
 }
 
-fn door(world: &World, seed: u64, client: u32) -> SimDoor {
-    SimDoor::new(world.clone(), client, seed::stream(seed, "door", u64::from(client)), CALL_TIMEOUT_MS)
+fn test_client(world: &World, seed: u64, client: u32) -> SimClient {
+    SimClient::new(world.clone(), client, seed::stream(seed, "door", u64::from(client)), CALL_TIMEOUT_MS)
 }
 
 /// Reads every reservation again, and waits until all nodes have the same state.
-async fn read_everything(world: &World, operator: &mut SimDoor, recorder: &Recorder) {
+async fn read_everything(world: &World, operator: &mut SimClient, recorder: &Recorder) {
     let ids: BTreeSet<String> = recorder.read(|operations| {
         operations.iter().filter(|op| !op.id.is_empty()).map(|op| op.id.clone()).collect()
     });

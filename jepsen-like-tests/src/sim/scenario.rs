@@ -11,14 +11,14 @@ use holdfast_node::testing::sim_disk::Loss;
 use openraft_rt::AsyncRuntime;
 
 use super::Sim;
-use super::door::SimDoor;
+use super::client::SimClient;
 use super::faults::{Fault, Kind};
 use super::inflict::inflict;
 use super::liveness::serves_again;
 use super::nemesis::draw;
 use super::world::{Mutant, World, WorldOptions};
 use crate::check::{self, Finding};
-use crate::drive::{Door, Recorder, call_once};
+use crate::drive::{Recorder, TestClient, call_once};
 use crate::evidence::Evidence;
 use crate::history::{Call, Operation};
 use crate::workload::{PlanShape, Session, document};
@@ -28,7 +28,7 @@ pub struct Scenario {
     /// The machines.
     pub world: World,
     /// The client.
-    pub door: SimDoor,
+    pub test_client: SimClient,
     /// The client's recorded operations.
     pub recorder: Recorder,
 }
@@ -47,7 +47,8 @@ impl Scenario {
             world.ensure_up(node).await;
         }
         assert!(world.wait_until(TIMEOUT, || world.leader().is_some()).await, "no leader");
-        let mut scenario = Scenario { door: door_of(&world, seed, 0), world, recorder: Recorder::default() };
+        let mut scenario =
+            Scenario { test_client: client_of(&world, seed, 0), world, recorder: Recorder::default() };
         let published = scenario.call("", Call::Publish { document: plan.to_owned() }).await;
         assert!(published.revision.is_some(), "the plan was refused: {published:?}");
         scenario
@@ -59,18 +60,18 @@ impl Scenario {
     }
 
     /// Another client.
-    pub fn another_door(&self, client: u32) -> SimDoor {
-        door_of(&self.world, 0, client)
+    pub fn another_client(&self, client: u32) -> SimClient {
+        client_of(&self.world, 0, client)
     }
 
     /// Makes a call and records it.
     pub async fn call(&mut self, id: &str, call: Call) -> Operation {
-        call_once(0, &mut self.door, &self.recorder, id.to_owned(), call).await
+        call_once(0, &mut self.test_client, &self.recorder, id.to_owned(), call).await
     }
 
     /// A new id, and a reserve call for the default plan.
     pub fn new_reservation(&self, session: &mut Session) -> (String, Call) {
-        session.next_call(self.door.wall_ms()).unwrap_or_else(|| (String::new(), Call::Release))
+        session.next_call(self.test_client.wall_ms()).unwrap_or_else(|| (String::new(), Call::Release))
     }
 
     /// Waits until there is a leader and all nodes have the same state. Then runs all checkers.
@@ -93,8 +94,8 @@ impl Scenario {
     }
 }
 
-fn door_of(world: &World, seed: u64, client: u32) -> SimDoor {
-    SimDoor::new(world.clone(), client, seed::stream(seed, "door", u64::from(client)), 10_000)
+fn client_of(world: &World, seed: u64, client: u32) -> SimClient {
+    SimClient::new(world.clone(), client, seed::stream(seed, "door", u64::from(client)), 10_000)
 }
 
 /// Causes one fault of each kind, one after the other. After each of them the cluster must serve again.
@@ -237,7 +238,7 @@ pub fn read_at_a_former_leader(seed: u64, mutant: Option<Mutant>) -> Vec<Finding
         if let Some(new) = others.iter().copied().find(leads) {
             let at = |client: u32, node: u64| {
                 let rng = seed::stream(seed, "door", u64::from(client));
-                SimDoor::at(world.clone(), client, rng, 500, node)
+                SimClient::at(world.clone(), client, rng, 500, node)
             };
             let mix = crate::workload::Mix { tenants: vec!["hot".into()], users: 1, hot_percent: 100 };
             let mut session = Session::new(seed::stream(seed, "session", 0), mix);

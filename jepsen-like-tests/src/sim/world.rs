@@ -21,8 +21,8 @@ use rand_chacha::ChaCha8Rng;
 use super::Sim;
 use super::lazy_disk::lazy_disk;
 use super::links::SimLinks;
-use super::place::{Place, Places};
-use super::tap::Tap;
+use super::machine_state::{Place, Places};
+use super::recorder::Tap;
 use crate::applied::NodeApplied;
 use crate::evidence::{LeaderSeen, NodeAudit};
 

@@ -11,7 +11,7 @@ use holdfast_client::{Client, v1};
 use holdfast_ledger::credential::SecretHash;
 
 use super::abilities::Clocks;
-use super::seat::Seat;
+use super::node_setup::NodeSetup;
 use crate::evidence::LeaderSeen;
 use crate::network::Network;
 
@@ -75,9 +75,9 @@ pub struct Cluster {
     /// The program of another release. Nodes alternate between both.
     beside: Option<PathBuf>,
     pub(super) directory: PathBuf,
-    pub(super) seats: BTreeMap<u64, Seat>,
+    pub(super) seats: BTreeMap<u64, NodeSetup>,
     /// Nodes that were replaced. Their files are evidence.
-    pub(super) removed: Vec<Seat>,
+    pub(super) removed: Vec<NodeSetup>,
     pub(super) network: Option<Network>,
     pub(super) clocks: Clocks,
     /// The secret of the first admin, if access is closed.
@@ -91,7 +91,7 @@ impl Cluster {
     /// Prepares a cluster in `directory` on free ports, without starting it.
     pub fn lay_out(program: PathBuf, directory: &Path, count: u64) -> Result<Cluster, ClusterError> {
         let ids: Vec<u64> = (1..=count).collect();
-        let seats = Seat::prepare(directory, &ids, false).map_err(io_error("directories and ports"))?;
+        let seats = NodeSetup::prepare(directory, &ids, false).map_err(io_error("directories and ports"))?;
         let cluster = Cluster {
             program,
             beside: None,
@@ -135,7 +135,7 @@ impl Cluster {
     }
 
     fn write_configs(&self) -> Result<(), ClusterError> {
-        let founders: String = self.seats.values().map(Seat::member).collect();
+        let founders: String = self.seats.values().map(NodeSetup::member).collect();
         for seat in self.seats.values() {
             let path = seat.config_path();
             seat.write_config(&founders, &self.more).map_err(io_error(path.display().to_string()))?;
@@ -161,7 +161,7 @@ impl Cluster {
     }
 
     /// All nodes of the run, including those that were replaced.
-    pub(super) fn all_seats(&self) -> impl Iterator<Item = &Seat> {
+    pub(super) fn all_seats(&self) -> impl Iterator<Item = &NodeSetup> {
         self.seats.values().chain(&self.removed)
     }
 

@@ -7,7 +7,7 @@ use holdfast_ledger::Unit;
 
 use super::cluster::{Cluster, tail_of};
 use super::nemesis::TIMEOUT;
-use super::seat::Seat;
+use super::node_setup::NodeSetup;
 use crate::applied::{NodeApplied, read_applied_log};
 use crate::evidence::{Evidence, FinalUsage, NodeAudit};
 use crate::history::Operation;
@@ -75,7 +75,7 @@ pub struct Excerpt {
 
 /// Lines of each node's log that may explain a violation.
 pub(super) fn excerpts(cluster: &Cluster) -> Vec<Excerpt> {
-    let excerpt = |seat: &Seat| {
+    let excerpt = |seat: &NodeSetup| {
         let text = tail_of(&seat.log(), usize::MAX);
         Excerpt { node: seat.id, lines: telling(&text) }
     };

@@ -12,7 +12,7 @@ use tokio::task::JoinHandle;
 
 use super::options::TIMEOUT_SECONDS;
 use crate::cut_off::CutOffError;
-use crate::cut_off::door::{self, Door, PLAIN, Settings};
+use crate::cut_off::gateway::{self, GatewayProcess, PLAIN, Settings};
 use crate::network::{Network, Party};
 use crate::workload::processes::{
     GATEWAY_LIMIT, PER_GATEWAY_MAX, SCARCE_LIMIT, SCARCE_TENANT, STREAM_TENANT,
@@ -104,7 +104,7 @@ pub(super) struct Gateways {
     directory: PathBuf,
     network: Network,
     upstream: String,
-    doors: Vec<Option<Door>>,
+    gateway_processes: Vec<Option<GatewayProcess>>,
     callers: Vec<JoinHandle<()>>,
     shared: Arc<Shared>,
     kills: u64,
@@ -127,7 +127,7 @@ impl Gateways {
             directory: directory.to_owned(),
             network: network.clone(),
             upstream,
-            doors: NAMES.iter().map(|_| None).collect(),
+            gateway_processes: NAMES.iter().map(|_| None).collect(),
             callers: Vec::new(),
             shared: Arc::new(shared),
             kills: 0,
@@ -135,8 +135,8 @@ impl Gateways {
         for at in 0..NAMES.len() {
             gateways.open(at, endpoints).await?;
         }
-        for door in gateways.doors.iter().flatten() {
-            door.until_ready().await?;
+        for gateway_process in gateways.gateway_processes.iter().flatten() {
+            gateway_process.until_ready().await?;
         }
         for at in 0..NAMES.len() {
             for tenant in [STREAM_TENANT, SCARCE_TENANT] {
@@ -160,15 +160,15 @@ impl Gateways {
             key: None,
             on_spawn: &on_spawn,
         };
-        let door = Door::start(&self.program, &self.directory, settings).await?;
-        self.shared.addresses.lock()[at].clone_from(&door.address);
-        self.doors[at] = Some(door);
+        let gateway_process = GatewayProcess::start(&self.program, &self.directory, settings).await?;
+        self.shared.addresses.lock()[at].clone_from(&gateway_process.address);
+        self.gateway_processes[at] = Some(gateway_process);
         Ok(())
     }
 
     /// The number of gateways.
     pub(super) fn count(&self) -> usize {
-        self.doors.len()
+        self.gateway_processes.len()
     }
 
     /// Cuts a gateway off from these nodes, or restores its links.
@@ -183,18 +183,20 @@ impl Gateways {
     /// Kills a gateway.
     pub(super) fn kill(&mut self, at: usize) {
         self.kills += 1;
-        self.doors[at] = None;
+        self.gateway_processes[at] = None;
     }
 
     /// Kills a gateway in the middle of a stream, and removes its journal.
     pub(super) async fn lose_journal(&mut self, at: usize) -> Result<(), CutOffError> {
         self.shared.stream.asked.fetch_add(1, Ordering::Relaxed);
         // Under other faults, the stream may be refused or late.
-        let _stream =
-            tokio::time::timeout(REQUEST_MAX, door::begin(&self.shared.address(at), STREAM_TENANT, STALLED))
-                .await;
+        let _stream = tokio::time::timeout(
+            REQUEST_MAX,
+            gateway::begin(&self.shared.address(at), STREAM_TENANT, STALLED),
+        )
+        .await;
         self.kill(at);
-        Ok(door::remove_data(&self.directory, NAMES[at])?)
+        Ok(gateway::remove_data(&self.directory, NAMES[at])?)
     }
 
     /// Starts a gateway again that was killed. It finds its journal, unless that was lost.
@@ -227,12 +229,12 @@ impl Gateways {
         }
         let timeout = Duration::from_secs(TIMEOUT_SECONDS);
         let mut problems = Vec::new();
-        for door in self.doors.drain(..).flatten() {
-            if let Err(error) = door.stop(timeout).await {
+        for gateway_process in self.gateway_processes.drain(..).flatten() {
+            if let Err(error) = gateway_process.stop(timeout).await {
                 problems.push(error.to_string());
             }
         }
-        problems.extend(NAMES.iter().flat_map(|name| door::panics(&self.directory, name)));
+        problems.extend(NAMES.iter().flat_map(|name| gateway::panics(&self.directory, name)));
         for tenant in [STREAM_TENANT, SCARCE_TENANT] {
             match booked(ledger, tenant, timeout).await {
                 Ok(booked) => problems.extend(self.compare(tenant, booked)),
@@ -330,7 +332,7 @@ async fn call(shared: Arc<Shared>, at: usize, tenant: &'static str, caller: usiz
         };
         tally.asked.fetch_add(1, Ordering::Relaxed);
         let address = shared.address(at);
-        if let Ok(Ok(answer)) = tokio::time::timeout(REQUEST_MAX, door::ask(&address, tenant, body)).await
+        if let Ok(Ok(answer)) = tokio::time::timeout(REQUEST_MAX, gateway::ask(&address, tenant, body)).await
             && answer.status == 200
         {
             tally.admitted.fetch_add(1, Ordering::Relaxed);

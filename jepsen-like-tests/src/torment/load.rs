@@ -7,7 +7,7 @@ use std::time::Duration;
 use holdfast_interleavings::seed;
 use tokio::task::JoinHandle;
 
-use super::door::ClusterDoor;
+use super::client::ClusterClient;
 use super::nemesis::TIMEOUT;
 use super::options::{Options, PLAN_PAUSE};
 use crate::drive::{Recorder, call_once, drive};
@@ -54,10 +54,10 @@ fn is_set(flag: &Arc<AtomicBool>) -> impl Fn() -> bool + Send + Sync + use<> {
 }
 
 impl Load {
-    /// Starts all clients. `doors` are two ways to the cluster with connections of their own.
+    /// Starts all clients. `clients` are two ways to the cluster with connections of their own.
     pub(super) fn start(
         options: &Options,
-        doors: [&ClusterDoor; 2],
+        test_clients: [&ClusterClient; 2],
         recorder: &Recorder,
         shape: PlanShape,
     ) -> Load {
@@ -66,24 +66,28 @@ impl Load {
         let mut clients = Vec::new();
         for client in 0..options.clients {
             let session = Session::new(seed::stream(options.seed, "session", u64::from(client)), mix.clone());
-            let door = doors[0].clone();
-            let driven = drive(client, session, door, recorder.clone(), is_set(&down), is_set(&over));
+            let test_client = test_clients[0].clone();
+            let driven = drive(client, session, test_client, recorder.clone(), is_set(&down), is_set(&over));
             clients.push((format!("client {client}"), tokio::spawn(driven)));
         }
-        let slow = |door: &ClusterDoor| ClusterDoor { think: LOCKS_THINK + door.think, ..door.clone() };
+        let slow = |test_client: &ClusterClient| ClusterClient {
+            think: LOCKS_THINK + test_client.think,
+            ..test_client.clone()
+        };
         let lock_clients = if options.beside.is_some() { 0 } else { LOCK_TENANTS * LOCK_CLIENTS };
         for at in 0..lock_clients {
             let (client, tenant) = (LOCKS_FROM + at, format!("locks-{}", at % LOCK_TENANTS));
             let rng = seed::stream(options.seed, "locks", u64::from(at));
-            let (door, recorder) = (slow(doors[at as usize % 2]), recorder.clone());
-            let taking = take_locks(client, tenant, door, recorder, rng, is_set(&down), is_set(&over));
+            let (test_client, recorder) = (slow(test_clients[at as usize % 2]), recorder.clone());
+            let taking = take_locks(client, tenant, test_client, recorder, rng, is_set(&down), is_set(&over));
             clients.push((format!("client {client}"), tokio::spawn(taking)));
         }
-        let pair = (slow(doors[0]), slow(doors[1]));
+        let pair = (slow(test_clients[0]), slow(test_clients[1]));
         let rng = seed::stream(options.seed, "twice", 0);
         let asking = ask_twice(TWICE, pair, recorder.clone(), rng, is_set(&down), is_set(&over));
         clients.push((format!("client {TWICE}"), tokio::spawn(asking)));
-        let publishing = publish(doors[0].clone(), recorder.clone(), options.clone(), shape, is_set(&down));
+        let publishing =
+            publish(test_clients[0].clone(), recorder.clone(), options.clone(), shape, is_set(&down));
         let publisher = tokio::spawn(publishing);
         Load { clients, publisher, is_winding_down: down, is_over: over }
     }
@@ -108,7 +112,7 @@ impl Load {
 
 /// Publishes changed limits regularly. Returns the number of successful publishes.
 async fn publish(
-    mut door: ClusterDoor,
+    mut test_client: ClusterClient,
     recorder: Recorder,
     options: Options,
     shape: PlanShape,
@@ -122,7 +126,7 @@ async fn publish(
         }
         let shape = PlanShape { slots_per_tenant: shape.slots_per_tenant + round % 2, ..shape };
         let publish = Call::Publish { document: plan(&options, shape) };
-        let published = call_once(PUBLISHER, &mut door, &recorder, String::new(), publish).await;
+        let published = call_once(PUBLISHER, &mut test_client, &recorder, String::new(), publish).await;
         taken += u64::from(published.outcome == Outcome::Ok);
     }
     taken

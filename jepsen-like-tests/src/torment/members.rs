@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use holdfast_client::{Client, v1};
 
 use super::cluster::{Cluster, ClusterError, io_error};
-use super::seat::Seat;
+use super::node_setup::NodeSetup;
 
 /// Deadline of a question to one node.
 const ANSWER: Duration = Duration::from_secs(1);
@@ -85,7 +85,7 @@ impl Cluster {
     pub(super) async fn replace(&mut self, lost: u64, timeout: Duration) -> Result<u64, ClusterError> {
         let new = self.all_seats().map(|seat| seat.id).max().unwrap_or(0) + 1;
         let prepared =
-            Seat::prepare(&self.directory, &[new], true).map_err(io_error("a new node's files"))?;
+            NodeSetup::prepare(&self.directory, &[new], true).map_err(io_error("a new node's files"))?;
         let endpoints = self.endpoints().join(",");
         for mut seat in prepared {
             if let Some(network) = self.network.clone() {

@@ -4,9 +4,9 @@
 
 mod abilities;
 mod binary;
+mod client;
 mod cluster;
 mod collect;
-mod door;
 mod faults;
 mod gateways;
 pub mod hostile;
@@ -14,10 +14,10 @@ mod inflict;
 mod load;
 mod members;
 mod nemesis;
+mod node_setup;
 mod options;
 mod run;
 mod schedule;
-mod seat;
 
 pub use binary::{BinaryError, holdfast_binary};
 pub use cluster::{Cluster, ClusterError};

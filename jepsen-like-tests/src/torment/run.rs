@@ -9,9 +9,9 @@ use holdfast_interleavings::seed;
 
 use super::abilities::Abilities;
 use super::binary::{BinaryError, holdfast_binary};
+use super::client::ClusterClient;
 use super::cluster::{Cluster, ClusterError, tail_of};
 use super::collect::{Excerpt, collect, excerpts};
-use super::door::ClusterDoor;
 use super::faults::{Family, Fault, FaultKind, counts};
 use super::gateways::{GatewayCounts, Gateways};
 use super::load::{Load, TENANTS, plan};
@@ -92,13 +92,13 @@ pub async fn run(options: &Options) -> Result<Run, RunError> {
     let leader = cluster.wait_for_leader(first, TIMEOUT).await?;
 
     let recorder = Recorder::default();
-    let doors = clients.each_ref().map(|client| ClusterDoor {
+    let test_clients = clients.each_ref().map(|client| ClusterClient {
         client: client.clone(),
         began,
         actor: "torment".into(),
         think: options.think(),
     });
-    let mut operator = ClusterDoor { think: Duration::ZERO, ..doors[0].clone() };
+    let mut operator = ClusterClient { think: Duration::ZERO, ..test_clients[0].clone() };
     let mut mishaps = Vec::new();
     // A run may be longer than an hour, and nothing may expire in it.
     let hold_ttl_ms = (options.seconds * 2_000).max(3_600_000);
@@ -116,7 +116,7 @@ pub async fn run(options: &Options) -> Result<Run, RunError> {
         }
     };
 
-    let load = Load::start(options, [&doors[0], &doors[1]], &recorder, shape);
+    let load = Load::start(options, [&test_clients[0], &test_clients[1]], &recorder, shape);
     let acknowledged =
         || recorder.read(|ops| ops.iter().filter(|op| op.outcome == Outcome::Ok).count() as u64);
     let earlier = acknowledged();
@@ -192,7 +192,7 @@ fn possible(options: &Options, abilities: &Abilities) -> (Vec<FaultKind>, Vec<(F
 }
 
 /// Reads every reservation of a call with an unknown outcome.
-async fn resolve_unknown(operator: &mut ClusterDoor, recorder: &Recorder) {
+async fn resolve_unknown(operator: &mut ClusterClient, recorder: &Recorder) {
     let ids: BTreeSet<String> = recorder.read(|operations| {
         let unknown = |op: &&crate::history::Operation| op.outcome == Outcome::Unknown && !op.id.is_empty();
         operations.iter().filter(unknown).map(|op| op.id.clone()).collect()

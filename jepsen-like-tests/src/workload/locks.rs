@@ -6,7 +6,7 @@ use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 
 use super::plan::ROUTE;
-use crate::drive::{Door, Recorder, call_once};
+use crate::drive::{Recorder, TestClient, call_once};
 use crate::history::{Call, Outcome, Words};
 
 /// The route of these requests.
@@ -19,32 +19,32 @@ pub const LOCKS_LIMIT: &str = "lock-slots";
 pub const LOCKS_SLOTS: usize = 2;
 
 /// Takes and gives back slots of `tenant` until `is_winding_down`. Then it holds none. If `is_over` is true, it ends at once.
-pub async fn take_locks<D: Door>(
+pub async fn take_locks<D: TestClient>(
     client: u32,
     tenant: String,
-    mut door: D,
+    mut test_client: D,
     recorder: Recorder,
     mut rng: ChaCha8Rng,
     is_winding_down: impl Fn() -> bool,
     is_over: impl Fn() -> bool,
 ) {
     while !is_winding_down() {
-        let id = ReservationId::from_parts(door.wall_ms(), rng.random::<u128>()).to_string();
+        let id = ReservationId::from_parts(test_client.wall_ms(), rng.random::<u128>()).to_string();
         let take = reserve(&tenant, LOCKS_ROUTE, "slots");
-        let taken = call_once(client, &mut door, &recorder, id.clone(), take).await.outcome;
+        let taken = call_once(client, &mut test_client, &recorder, id.clone(), take).await.outcome;
         if taken == Outcome::Ok && rng.random_range(0..4) == 0 {
-            call_once(client, &mut door, &recorder, id.clone(), Call::Get).await;
+            call_once(client, &mut test_client, &recorder, id.clone(), Call::Get).await;
         }
         if matches!(taken, Outcome::Ok | Outcome::Unknown) {
-            release(client, &mut door, &recorder, &id, &is_over).await;
+            release(client, &mut test_client, &recorder, &id, &is_over).await;
         }
-        door.pause().await;
-        door.think().await;
+        test_client.pause().await;
+        test_client.think().await;
     }
 }
 
 /// Asks two clients for the same reservation at the same time, and gives it back, until `is_winding_down`.
-pub async fn ask_twice<D: Door>(
+pub async fn ask_twice<D: TestClient>(
     client: u32,
     (mut one, mut other): (D, D),
     recorder: Recorder,
@@ -76,18 +76,18 @@ fn reserve(tenant: &str, route: &str, unit: &str) -> Call {
 }
 
 /// Releases a reservation, or leaves a tombstone so that nothing can be reserved under the id later.
-async fn release<D: Door>(
+async fn release<D: TestClient>(
     client: u32,
-    door: &mut D,
+    test_client: &mut D,
     recorder: &Recorder,
     id: &str,
     is_over: &impl Fn() -> bool,
 ) {
     while !is_over() {
-        let released = call_once(client, door, recorder, id.to_owned(), Call::Release).await;
+        let released = call_once(client, test_client, recorder, id.to_owned(), Call::Release).await;
         if matches!(released.outcome, Outcome::Ok | Outcome::Rejected) {
             return;
         }
-        door.pause().await;
+        test_client.pause().await;
     }
 }

@@ -38,16 +38,16 @@ fn start() -> Call {
 
 /// A new id with this random part.
 fn id(scenario: &Scenario, random: u128) -> String {
-    use jepsen_like_tests::drive::Door;
-    holdfast_ledger::ReservationId::from_parts(scenario.door.wall_ms(), random).to_string()
+    use jepsen_like_tests::drive::TestClient;
+    holdfast_ledger::ReservationId::from_parts(scenario.test_client.wall_ms(), random).to_string()
 }
 
 /// Makes the calls at the same time, each with its own client, and returns the results.
 async fn all_at_once(scenario: &Scenario, calls: Vec<(String, Call)>) -> Vec<Operation> {
     let mut tasks = Vec::new();
     for (client, (id, call)) in (1u32..).zip(calls) {
-        let (mut door, recorder) = (scenario.another_door(client), scenario.recorder.clone());
-        tasks.push(Sim::spawn(async move { call_once(client, &mut door, &recorder, id, call).await }));
+        let (mut test_client, recorder) = (scenario.another_client(client), scenario.recorder.clone());
+        tasks.push(Sim::spawn(async move { call_once(client, &mut test_client, &recorder, id, call).await }));
     }
     let mut ended = Vec::new();
     for task in tasks {

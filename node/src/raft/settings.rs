@@ -107,7 +107,7 @@ impl RaftSettings {
             // committed.
             enable_leader_restore: Some(self.unsafe_leader_restore),
             // A member whose disk was put back to an older copy gets its log again from where it ends. Without this setting,
-            // the leader would send it the same entries for ever. `witness.rs` keeps such a member from voting.
+            // the leader would send it the same entries for ever. `guards/rollback/` keeps such a member from voting.
             allow_log_reversion: Some(true),
             // An isolated follower must not raise the term.
             enable_pre_vote: Some(true),

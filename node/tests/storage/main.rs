@@ -1,6 +1,7 @@
 //! Tests of storage, also with failing disks and power losses.
 #![allow(clippy::unwrap_used)]
 
+mod acknowledgements;
 mod disk;
 mod history;
 mod identity;
@@ -12,4 +13,3 @@ mod log_thread;
 mod log_world;
 mod snapshot;
 mod test_disk;
-mod witness;

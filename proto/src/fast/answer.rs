@@ -7,10 +7,10 @@ use prost::encoding::message;
 
 use super::command::Want;
 use super::receipt::{Changes, put_receipt, read_receipt};
-use crate::by_hand::{Fields, Malformed, Value, decode, put_message, put_number};
 use crate::convert::answers::{Decided, DigestAt, Done, refusal};
 use crate::failure::Failure;
 use crate::field::{FieldError, InField};
+use crate::raw_fields::{Fields, Malformed, Value, decode, put_message, put_number};
 use crate::v1;
 
 /// The answer to one command, as a member sends it on either stream.

@@ -6,12 +6,12 @@ use holdfast_ledger::command::{
 use holdfast_ledger::ids::OperationId;
 use holdfast_ledger::{Amounts, Command, ReservationId};
 
-use crate::by_hand::{
+use crate::convert::commands::{check_attempt, check_request, decode_sender, encode_sender};
+use crate::field::{FieldError, InField, fixed, required};
+use crate::raw_fields::{
     Fields, Malformed, Value, put_amounts, put_bytes, put_message, put_number, put_present, read_amounts,
     read_name,
 };
-use crate::convert::commands::{check_attempt, check_request, decode_sender, encode_sender};
-use crate::field::{FieldError, InField, fixed, required};
 use crate::v1::batch_command::Command as Wire;
 
 /// What a command says besides its content.

@@ -16,9 +16,9 @@ pub use command::DecodedCommand as Asked;
 pub use command::{CommandRef, DecodedCommand, Head, Want, put_command, read_command};
 pub use receipt::Changes;
 
-use crate::by_hand::{Fields, Malformed, Value};
 use crate::field::FieldError;
 use crate::limits::MESSAGE_PARTS_MAX;
+use crate::raw_fields::{Fields, Malformed, Value};
 
 /// The full name of the service.
 pub const SERVICE: &str = "holdfast.v1.FastLedger";

@@ -9,13 +9,13 @@ use holdfast_ledger::record::Subject;
 use prost::encoding::message;
 
 use super::answer::{Detail, FastDone};
-use crate::by_hand::{
-    Fields, Malformed, Value, decode, put_amounts, put_bytes, put_message, put_number, put_present,
-    read_amounts, read_name,
-};
 use crate::convert::receipt::optional_extras;
 use crate::convert::shadow::shadow_or_none;
 use crate::field::{FieldError, InField, fixed};
+use crate::raw_fields::{
+    Fields, Malformed, Value, decode, put_amounts, put_bytes, put_message, put_number, put_present,
+    read_amounts, read_name,
+};
 use crate::v1;
 use crate::words::{Word, word};
 

@@ -19,7 +19,6 @@ use holdfast_ledger::query::{PublishedPlan, RolledBack, TenantVersion};
 use holdfast_ledger::record::{CalendarRow, Freeze, FreezeCause, Header, Record, Tombstone};
 use prost::Message;
 
-use crate::by_hand::put_message;
 use crate::convert::adjust;
 use crate::convert::answers::{decode_digest, encode_digest};
 use crate::convert::operators::decode_scope;
@@ -27,6 +26,7 @@ use crate::convert::shards::{decode_shard, encode_shard};
 use crate::convert::tenants::optional_record;
 use crate::field::{FieldError, InField, name, optional_name, required};
 use crate::log::{EntryError, decode_id, encode_id, unreadable_plan};
+use crate::raw_fields::put_message;
 use crate::v1;
 use crate::v1::snapshot_record::Record as Wire;
 use crate::words::{Word, word};

@@ -8,12 +8,12 @@ use holdfast_ledger::record::{Leg, ReservationEnd, ReservationRow, Subject};
 use prost::encoding::message;
 
 use super::text;
-use crate::by_hand::{put_amounts, put_bytes, put_message, put_number};
 use crate::convert::amounts::{amounts_or_none, none_if_empty};
 use crate::convert::receipt::optional_extras;
 use crate::convert::shadow::shadow_or_none;
 use crate::field::{FieldError, InField, fixed, name, optional_name};
 use crate::log::{decode_id, encode_id};
+use crate::raw_fields::{put_amounts, put_bytes, put_message, put_number};
 use crate::v1;
 use crate::words::{Word, word};
 
@@ -65,6 +65,7 @@ pub(super) fn encode(slot: u32, row: &ReservationRow) -> v1::StoredReservation {
 }
 
 /// Writes the same bytes as the message of [`encode`], without its allocations. Nearly all rows of a busy book are reservations.
+/// With the generated code, a pair of `holdfast bench --dev --mix started --seconds 40` takes 4 % more CPU time.
 pub(super) fn put(out: &mut Vec<u8>, slot: u32, row: &ReservationRow) {
     let put_any = |out: &mut Vec<u8>, field, amounts: &Amounts| {
         if !amounts.is_empty() {

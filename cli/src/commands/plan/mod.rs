@@ -24,8 +24,8 @@ use serde_json::{Map, Value, json};
 use super::money;
 use crate::calls;
 use crate::failure::{Failure, Kind, Outcome};
+use crate::lint::Review;
 use crate::output::{Rows, print, put_u64};
-use crate::review::Review;
 use crate::settings::Settings;
 use crate::show::{
     Money, NO_PLAN_TEXT, changes_text, instant, losses_text, plan_status_document, plan_status_text, unit,

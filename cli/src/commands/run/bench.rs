@@ -170,7 +170,7 @@ async fn measure(
     stop: &mut StopSignal,
 ) -> Outcome {
     if let Some(target) = &mut plan.target {
-        running.open_door(stop).await?;
+        running.start_gateway(stop).await?;
         target.address = running.gateway();
         target.tls = running.gateway_tls()?;
         plan.upstream = (target.asks != Asks::Reservations).then(|| running.upstream());

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use serde_json::{Value, json};
 
 use crate::commands::plan;
-use crate::dev::{self, Door, FirstPlan, Running, StopSignal, Wanted};
+use crate::dev::{self, DevGateway, FirstPlan, Running, StopSignal, Wanted};
 use crate::failure::{Failure, Outcome};
 use crate::output::{Rows, print};
 use crate::settings::Settings;
@@ -63,7 +63,7 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
         );
     }
     let has_sample = args.plan.is_none() && running.kept_generation.is_none();
-    let outcome = match running.open_door(&mut stop).await {
+    let outcome = match running.start_gateway(&mut stop).await {
         Ok(()) => serve(settings, &mut running, &mut stop, args.no_traffic, has_sample).await,
         Err(failure) => Err(failure),
     };
@@ -106,8 +106,8 @@ fn ready_line(running: &Running) -> Value {
     json!({
         "ready": true,
         "nodes": running.nodes_document(),
-        "gateway": running.door().map(Door::gateway_document),
-        "upstream": running.door().map(Door::upstream_document),
+        "gateway": running.dev_gateway().map(DevGateway::gateway_document),
+        "upstream": running.dev_gateway().map(DevGateway::upstream_document),
         "tls": running.files().map(|files| json!({"ca": files.ca, "cert": files.cert, "key": files.key})),
     })
 }

@@ -8,7 +8,7 @@ use serde_json::json;
 
 use crate::dev::StopSignal;
 use crate::failure::{Failure, Outcome};
-use crate::manager::ServiceManager;
+use crate::sd_notify::ServiceManager;
 use crate::service;
 use crate::settings::Settings;
 

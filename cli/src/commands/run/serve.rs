@@ -9,7 +9,7 @@ use holdfast_node::serve::{Fatal, Ports, Running, StartMode, StartOptions};
 
 use super::serve_init;
 use crate::failure::{Failure, Kind, Outcome};
-use crate::manager::ServiceManager;
+use crate::sd_notify::ServiceManager;
 use crate::settings::Settings;
 use crate::{allocator, service, stdin, stopping};
 

@@ -19,7 +19,7 @@ impl Hostile<'_> {
     /// Tries to end its own chat as unused while it runs, and to correct the gateway's estimate after it has hung up.
     pub(super) async fn take_over(&mut self) -> bool {
         let chat = http::request("POST", http::CHATS, &self.stage.hostile_key, ENDLESS);
-        let Ok(mut stream) = http::send(&self.stage.doors[0].address, &chat).await else { return false };
+        let Ok(mut stream) = http::send(&self.stage.gateways[0].address, &chat).await else { return false };
         let head = http::read_head(&mut stream).await;
         let id = head.header("x-holdfast-reservation").and_then(|id| id.parse().ok());
         let (200, Some(id)) = (head.status(), id) else { return false };
@@ -51,11 +51,11 @@ impl Hostile<'_> {
             ("renew", &json!({})),
             ("start", &start),
         ];
-        for door in &self.stage.doors {
+        for gateway in &self.stage.gateways {
             for (verb, body) in bodies {
                 let path = format!("/v1/reservations/{id}/{verb}");
                 let text = http::request("POST", &path, &self.stage.hostile_key, &body.to_string());
-                match http::call(&door.address, &text).await.status() {
+                match http::call(&gateway.address, &text).await.status() {
                     200 => self.seen.taken_over.push(format!("POST {path}")),
                     status => by_gateway |= status == 403,
                 }
@@ -90,7 +90,7 @@ impl Hostile<'_> {
             [(Unit::Tokens, 1_798_261_032), (Unit::Requests, 5_000_000), (Unit::Tokens, u64::MAX)]
         {
             let text = self.json_report(self.new_id(), "absurd", unit, amount);
-            is_booked &= http::call(&self.stage.doors[1].address, &text).await.status() == 200;
+            is_booked &= http::call(&self.stage.gateways[1].address, &text).await.status() == 200;
             let used = Amounts::NONE.with(unit, amount);
             is_booked &=
                 matches!(report(&self.client, self.new_id(), "absurd", Some("kim"), used).await, Some(Ok(_)));
@@ -104,7 +104,8 @@ impl Hostile<'_> {
         for _ in 0..REPEATED {
             let id = new_id(&self.client);
             let text = self.json_report(id, "reports", Unit::Tokens, 1);
-            let at_gateways = join_all(self.stage.doors.iter().map(|door| http::call(&door.address, &text)));
+            let at_gateways =
+                join_all(self.stage.gateways.iter().map(|gateway| http::call(&gateway.address, &text)));
             let at_node = report(&self.client, id, "reports", None, Amounts::NONE.with(Unit::Tokens, 1));
             let (answers, at_node) = tokio::join!(at_gateways, at_node);
             let acknowledged = answers.iter().filter(|answer| answer.status() == 200).count();

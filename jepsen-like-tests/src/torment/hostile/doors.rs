@@ -95,7 +95,7 @@ impl Hostile<'_> {
     }
 
     fn gateway(&self) -> &str {
-        &self.stage.doors[0].address
+        &self.stage.gateways[0].address
     }
 
     /// The path of a reservation that does not exist yet.

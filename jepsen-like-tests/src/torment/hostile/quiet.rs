@@ -11,7 +11,7 @@ use tokio::task::JoinHandle;
 use super::judge::Seen;
 use super::stage::{CHAT_ROUTE, QUIET, Stage};
 use super::{Latencies, http};
-use crate::cut_off::door::PLAIN;
+use crate::cut_off::gateway::PLAIN;
 use crate::summary::Percentiles;
 use crate::torment::run::RunError;
 
@@ -47,7 +47,7 @@ struct Measured {
 impl Quiet {
     pub(super) async fn start(stage: &Stage) -> Result<Quiet, RunError> {
         let (orders, (done, mut rounds)) = (Arc::<Orders>::default(), watch::channel(0));
-        let gateways = stage.doors.iter().map(|door| door.address.clone()).collect();
+        let gateways = stage.gateways.iter().map(|gateway| gateway.address.clone()).collect();
         let chat = http::request("POST", http::CHATS, &stage.quiet_key, PLAIN);
         let task =
             tokio::spawn(ask(stage.client(&stage.quiet_key)?, gateways, chat, Arc::clone(&orders), done));

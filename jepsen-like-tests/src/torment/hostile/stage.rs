@@ -10,7 +10,7 @@ use holdfast_stand_in::StandIn;
 
 use super::judge::Seen;
 use crate::cut_off::CutOffError;
-use crate::cut_off::door::{self, Door, Settings};
+use crate::cut_off::gateway::{self, GatewayProcess, Settings};
 use crate::evidence::Evidence;
 use crate::torment::binary::holdfast_binary;
 use crate::torment::cluster::{Cluster, ClusterError};
@@ -78,7 +78,7 @@ limits:
 /// Everything that runs.
 pub(super) struct Stage {
     pub(super) cluster: Cluster,
-    pub(super) doors: Vec<Door>,
+    pub(super) gateways: Vec<GatewayProcess>,
     pub(super) admin_key: String,
     pub(super) quiet_key: String,
     pub(super) hostile_key: String,
@@ -113,7 +113,7 @@ impl Stage {
              [requests]\nconnections_max = {GATEWAY_CONNECTIONS}\nbody_bytes_max = {BODY_BYTES}\nbodies_bytes_max = {}\n",
             BODIES * BODY_BYTES
         );
-        let (endpoints, mut doors) = (cluster.endpoints(), Vec::new());
+        let (endpoints, mut gateways) = (cluster.endpoints(), Vec::new());
         for name in GATEWAYS {
             let key = Some(gateway_key.as_str());
             let settings = Settings {
@@ -124,13 +124,13 @@ impl Stage {
                 key,
                 on_spawn: &|_| {},
             };
-            let door = Door::start(&program, directory, settings).await?;
-            door.until_ready().await?;
-            doors.push(door);
+            let gateway_process = GatewayProcess::start(&program, directory, settings).await?;
+            gateway_process.until_ready().await?;
+            gateways.push(gateway_process);
         }
         Ok(Stage {
             cluster,
-            doors,
+            gateways,
             admin_key,
             quiet_key,
             hostile_key,
@@ -156,10 +156,10 @@ impl Stage {
             }
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
-        for door in self.doors.drain(..) {
-            mishaps.extend(door.stop(TIMEOUT).await.err().map(|error| error.to_string()));
+        for gateway_process in self.gateways.drain(..) {
+            mishaps.extend(gateway_process.stop(TIMEOUT).await.err().map(|error| error.to_string()));
         }
-        mishaps.extend(GATEWAYS.iter().flat_map(|name| door::panics(&self.directory, name)));
+        mishaps.extend(GATEWAYS.iter().flat_map(|name| gateway::panics(&self.directory, name)));
         mishaps.extend(self.cluster.check_alive().err().map(|error| error.to_string()));
         collect(&self.cluster, &self.admin, &[], Vec::new(), mishaps).await
     }

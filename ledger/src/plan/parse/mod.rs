@@ -7,7 +7,7 @@ use crate::plan::{Plan, PlanError, TenantRecord};
 use crate::unit::Unit;
 
 mod document;
-mod door;
+mod gateway;
 mod limits;
 mod matching;
 mod prices;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::door::{read_degrade, read_on_unavailable};
+use super::gateway::{read_degrade, read_on_unavailable};
 use super::matching::read_match;
 use super::reader::{Fields, Place, Problems, shorten};
 use super::scalars::{read_amounts, read_duration_ms, read_name, read_percent, read_whole};

@@ -7,7 +7,7 @@ use std::time::Duration;
 use holdfast_node::raft::RaftStartMode;
 use parking_lot::Mutex;
 
-use super::tap::{Applied, Pace};
+use super::recorder::{Applied, Pace};
 
 /// The places by node id.
 pub(super) type Places = Arc<Mutex<BTreeMap<u64, Place>>>;

@@ -12,7 +12,7 @@ use tokio::net::TcpStream;
 use super::{CutOffError, folder_of, until};
 
 /// A running gateway. It is killed when this is dropped, and stops by itself if the harness dies.
-pub(crate) struct Door {
+pub(crate) struct GatewayProcess {
     pub(crate) address: String,
     process: Child,
 }
@@ -40,13 +40,13 @@ pub(crate) struct Answered {
     pub(crate) from_shard: bool,
 }
 
-impl Door {
+impl GatewayProcess {
     /// Starts a gateway and waits until it listens.
     pub(crate) async fn start(
         program: &Path,
         directory: &Path,
         settings: Settings<'_>,
-    ) -> Result<Door, CutOffError> {
+    ) -> Result<GatewayProcess, CutOffError> {
         let Settings { name, endpoints, upstream, more, key, on_spawn } = settings;
         let folder = folder_of(directory, name);
         fs::create_dir_all(&folder)?;
@@ -71,14 +71,14 @@ impl Door {
             .stderr(File::create(&log)?)
             .spawn()?;
         on_spawn(process.id());
-        let mut door = Door { address: String::new(), process };
-        door.address = until("a gateway listens", async || {
+        let mut gateway_process = GatewayProcess { address: String::new(), process };
+        gateway_process.address = until("a gateway listens", async || {
             let text = fs::read_to_string(&log).ok()?;
             let listens = text.split("listen=").nth(1)?.split_whitespace().next()?;
             Some(listens.to_owned())
         })
         .await?;
-        Ok(door)
+        Ok(gateway_process)
     }
 
     /// Waits until it is ready for requests, which needs the ledger.
@@ -110,7 +110,7 @@ impl Door {
     }
 }
 
-impl Drop for Door {
+impl Drop for GatewayProcess {
     fn drop(&mut self) {
         // Fails if the process has already ended.
         let _ = self.process.kill();

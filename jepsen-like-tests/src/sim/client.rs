@@ -22,7 +22,7 @@ use super::Sim;
 use super::convert::{failure_of, failure_of_read};
 use super::world::World;
 use crate::convert::command_of;
-use crate::drive::{CallEnd, Door};
+use crate::drive::{CallEnd, TestClient};
 use crate::history::{Answered, Call, ReceiptFacts};
 
 /// Longest wait for the answer to an attempt.
@@ -44,7 +44,7 @@ fn node_at(address: &str) -> Option<u64> {
 }
 
 /// A client of the simulated cluster.
-pub struct SimDoor {
+pub struct SimClient {
     world: World,
     client: u64,
     routes: Routes,
@@ -57,19 +57,19 @@ enum Request {
     Read(Option<ReservationId>),
 }
 
-impl SimDoor {
+impl SimClient {
     /// A client whose calls, with all retries, take at most `timeout_ms`.
     pub fn new(world: World, client: u32, mut rng: ChaCha8Rng, timeout_ms: u64) -> Self {
         let members = world.nodes().into_iter().map(client_address_of).collect();
         let routes = Routes::new(members, rng.random());
-        SimDoor { world, client: CLIENTS_FROM + u64::from(client), routes, rng, timeout_ms }
+        SimClient { world, client: CLIENTS_FROM + u64::from(client), routes, rng, timeout_ms }
     }
 
     /// A client that starts at one member, and follows its hints to the leader.
     pub fn at(world: World, client: u32, rng: ChaCha8Rng, timeout_ms: u64, node: u64) -> Self {
-        SimDoor {
+        SimClient {
             routes: Routes::new(vec![client_address_of(node)], 0),
-            ..SimDoor::new(world, client, rng, timeout_ms)
+            ..SimClient::new(world, client, rng, timeout_ms)
         }
     }
 
@@ -209,7 +209,7 @@ async fn read(handle: &Handle, id: Option<ReservationId>, deadline: SimInstant) 
     }
 }
 
-impl Door for SimDoor {
+impl TestClient for SimClient {
     async fn call(&mut self, id: &str, call: &Call) -> CallEnd {
         let kind = match call {
             Call::Reserve { .. } => Kind::Reserve,

@@ -17,7 +17,7 @@ pub(super) struct Port {
 }
 
 /// A node with its addresses and files, and its process while it runs.
-pub(super) struct Seat {
+pub(super) struct NodeSetup {
     pub(super) id: u64,
     pub(super) directory: PathBuf,
     pub(super) client: Port,
@@ -33,10 +33,10 @@ pub(super) struct Seat {
     _held: Vec<HeldPort>,
 }
 
-impl Seat {
+impl NodeSetup {
     /// Prepares the directories and free ports of these nodes.
-    pub(super) fn prepare(directory: &Path, ids: &[u64], joins: bool) -> io::Result<Vec<Seat>> {
-        let seat = |id: &u64| -> io::Result<Seat> {
+    pub(super) fn prepare(directory: &Path, ids: &[u64], joins: bool) -> io::Result<Vec<NodeSetup>> {
+        let seat = |id: &u64| -> io::Result<NodeSetup> {
             let mut held = Vec::new();
             let mut port = || -> io::Result<Port> {
                 let port = HeldPort::any()?;
@@ -48,7 +48,7 @@ impl Seat {
             let directory = directory.join(format!("node-{id}"));
             fs::create_dir_all(&directory)?;
             let links = Vec::new();
-            Ok(Seat {
+            Ok(NodeSetup {
                 id: *id,
                 directory,
                 client,
@@ -105,7 +105,7 @@ impl Seat {
 
     /// The node's entry in the list of founding members.
     pub(super) fn member(&self) -> String {
-        let Seat { id, client, peer, http, .. } = self;
+        let NodeSetup { id, client, peer, http, .. } = self;
         format!(
             "\n[[members]]\nid = {id}\npeer = \"{}\"\nclient = \"{}\"\nhttp = \"{http}\"\n",
             peer.told, client.told
@@ -114,7 +114,7 @@ impl Seat {
 
     /// Writes the configuration. `founders` is the list of founding members, and `more` has further tables.
     pub(super) fn write_config(&self, founders: &str, more: &str) -> io::Result<()> {
-        let Seat { id, client, peer, http, .. } = self;
+        let NodeSetup { id, client, peer, http, .. } = self;
         let port = |name: &str, port: &Port| {
             format!("\n[{name}]\nlisten = \"{}\"\nadvertise = \"{}\"\n", port.listen, port.told)
         };

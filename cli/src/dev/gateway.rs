@@ -20,7 +20,7 @@ use crate::http::Connection;
 const SERVE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The running gateway and upstream.
-pub struct Door {
+pub struct DevGateway {
     gateway: Part,
     upstream: Part,
 }
@@ -40,25 +40,25 @@ impl Part {
     }
 }
 
-impl Door {
+impl DevGateway {
     /// Starts both and waits until they serve. `tls` connects to the gateway. `None`: without TLS.
-    pub async fn open(layout: &Layout, tls: Option<Connector>, stop: &mut StopSignal) -> Outcome<Door> {
+    pub async fn open(layout: &Layout, tls: Option<Connector>, stop: &mut StopSignal) -> Outcome<DevGateway> {
         let upstream = Part { address: layout.upstream(), fleet: Fleet::start(&[layout.upstream_start()])? };
         let gateway = Part { address: layout.gateway(), fleet: Fleet::start(&[layout.gateway_start()?])? };
-        let mut door = Door { gateway, upstream };
-        let (gateway, upstream) = (door.gateway.address.clone(), door.upstream.address.clone());
+        let mut dev_gateway = DevGateway { gateway, upstream };
+        let (gateway, upstream) = (dev_gateway.gateway.address.clone(), dev_gateway.upstream.address.clone());
         let served = tokio::select! {
             served = async {
                 wait_until_ok(&upstream, None, "/v1/models").await?;
                 wait_until_ok(&gateway, tls, "/readyz").await
             } => served,
-            death = door.death() => Err(Failure::failed(format!("the gateway did not start: {}", death.describe()))),
+            death = dev_gateway.death() => Err(Failure::failed(format!("the gateway did not start: {}", death.describe()))),
             () = stop.asked() => Err(Failure::failed("stopped before the gateway was ready")),
         };
         match served {
-            Ok(()) => Ok(door),
+            Ok(()) => Ok(dev_gateway),
             Err(failure) => {
-                door.close().await;
+                dev_gateway.close().await;
                 Err(failure)
             }
         }

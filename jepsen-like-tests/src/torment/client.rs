@@ -6,12 +6,12 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use holdfast_client::{CallError, Client, Command, Decided, Done, ErrorReason, Failure, ReservationId};
 
 use crate::convert::command_of;
-use crate::drive::{CallEnd, Door};
+use crate::drive::{CallEnd, TestClient};
 use crate::history::{Answered, Call, ReceiptFacts};
 
 /// A client of a running cluster.
 #[derive(Clone)]
-pub struct ClusterDoor {
+pub struct ClusterClient {
     /// The client.
     pub client: Client,
     /// Start of the run.
@@ -22,7 +22,7 @@ pub struct ClusterDoor {
     pub think: Duration,
 }
 
-impl ClusterDoor {
+impl ClusterClient {
     async fn ask(&self, id: &str, call: &Call) -> Result<(u64, Answered), CallError> {
         let invalid = |problem: String| CallError::Invalid(Failure::new(ErrorReason::Invalid, problem));
         match call {
@@ -68,7 +68,7 @@ fn answered(decided: Decided) -> (u64, Answered) {
     (decided.revision, answered)
 }
 
-impl Door for ClusterDoor {
+impl TestClient for ClusterClient {
     async fn call(&mut self, id: &str, call: &Call) -> CallEnd {
         match self.ask(id, call).await {
             Ok((revision, answered)) => CallEnd::answered(revision, answered),
