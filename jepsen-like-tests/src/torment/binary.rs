@@ -43,8 +43,17 @@ pub fn holdfast_binary() -> Result<PathBuf, BinaryError> {
     if program.is_file() { Ok(program) } else { Err(BinaryError::Missing(program)) }
 }
 
-/// The program's packages.
-const SOURCES: [&str; 6] = ["ledger", "proto", "client", "node", "gateway", "cli"];
+/// The folders with the program's sources.
+const SOURCES: [&str; 8] = [
+    "ledger/src",
+    "proto/src",
+    "client/src",
+    "node/src",
+    "gateway/src",
+    "gateway/stand-in/src",
+    "cli/src",
+    "support",
+];
 
 fn workspace() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
@@ -54,9 +63,7 @@ fn workspace() -> PathBuf {
 /// features of shared dependencies than a build of the workspace, and would compile them again.
 fn is_up_to_date(program: &Path) -> bool {
     let Ok(built) = program.metadata().and_then(|data| data.modified()) else { return false };
-    SOURCES
-        .iter()
-        .all(|package| newest(&workspace().join(package).join("src")).is_none_or(|newest| newest <= built))
+    SOURCES.iter().all(|folder| newest(&workspace().join(folder)).is_none_or(|newest| newest <= built))
 }
 
 fn newest(directory: &Path) -> Option<SystemTime> {
