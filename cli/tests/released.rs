@@ -1,6 +1,8 @@
 //! Compatibility with earlier releases: their data, programs written for them, and their commands, flags and routes still work.
 //! `scripts/record-data` records the data of a release.
 
+#[path = "released/0.2.0/paths.rs"]
+mod paths_of_0_2_0;
 mod surface;
 
 use std::path::{Path, PathBuf};

@@ -12,4 +12,11 @@ pub(crate) mod limits {
         REFUSAL_TIMEOUT as REFUSAL_PATIENCE, RESPONSE_TIMEOUT as RESPONSE_PATIENCE,
         SETTLE_TIMEOUT as SETTLE_PATIENCE, TRAFFIC_LAST_TIMEOUT as TRAFFIC_LAST_PATIENCE,
     };
+
+    /// Not used by the gateway.
+    pub const BODY_BLOCK_BYTES: u64 = 1 << 10;
+    /// Not used by the gateway.
+    pub const ENVOY_REPORT_DEADLINE: std::time::Duration = std::time::Duration::from_secs(3);
+    /// Not used by the gateway.
+    pub const TRAFFIC_PART_ROWS: usize = 500;
 }
