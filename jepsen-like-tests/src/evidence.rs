@@ -36,6 +36,8 @@ pub struct FinalUsage {
     pub unit: String,
     /// Usage in its only epoch.
     pub used: u64,
+    /// Usage that is not part of `used`: what a frozen user has used beyond its holds.
+    pub disputed: u64,
     /// Held by open reservations.
     pub held: u64,
 }

@@ -47,6 +47,16 @@ fn clients_go_on_after_all_founding_members_were_replaced() {
 }
 
 #[test]
+fn disputed_usage_counts_in_the_totals() {
+    let run = simulate(&SimOptions::of(109));
+    assert!(
+        run.evidence.usage.iter().any(|usage| usage.disputed > 0),
+        "this seed no longer has disputed usage"
+    );
+    assert_passes(&run);
+}
+
+#[test]
 fn a_cluster_of_five_outlives_a_fault_of_each_kind() {
     let findings = one_fault_of_each_kind(1, 5);
     assert!(findings.is_empty(), "{findings:#?}");

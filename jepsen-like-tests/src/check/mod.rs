@@ -175,7 +175,7 @@ mod tests {
         let mut audit = fixture::audit(1, 9);
         audit.violations.push("C1 does not hold".to_owned());
         let (tenant, limit, unit) = ("acme".to_owned(), "tenant-tokens".to_owned(), "tokens".to_owned());
-        let usage = vec![FinalUsage { tenant, limit, unit, used: 1, held: 0 }];
+        let usage = vec![FinalUsage { tenant, limit, unit, used: 1, disputed: 0, held: 0 }];
         let operations = vec![fixture::reserve(1, 0, 10, 7)];
         let mut lost = Story::of_one_reservation();
         lost.entries.pop();

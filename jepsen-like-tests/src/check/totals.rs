@@ -1,5 +1,5 @@
-//! The ledger's totals match the clients' answers. For a limit on all reservations of a tenant, `used` is the sum of the settled
-//! amounts and `held` the sum of the open ones, with each id counted once.
+//! The ledger's totals match the clients' answers. For a limit on all reservations of a tenant, `used` and `disputed` add up to the
+//! settled amounts, and `held` is the sum of the open ones, with each id counted once.
 //!
 //! This does not use the ledger's code. An id with an unknown outcome makes the sum a range. A run resolves these ids before its
 //! end, so the range is then a single value.
@@ -34,7 +34,8 @@ pub fn check(operations: &[Operation], usage: &[FinalUsage]) -> Vec<Finding> {
                 _ => held += amount_of(&receipt.reserved),
             }
         }
-        for (name, expected, found) in [("used", used, read.used), ("held", held, read.held)] {
+        for (name, expected, found) in [("used", used, read.used + read.disputed), ("held", held, read.held)]
+        {
             let found = u128::from(found);
             if found > expected + slack || expected > found + slack {
                 findings.violation(format!(
@@ -121,6 +122,7 @@ mod tests {
             limit: "tenant-tokens".into(),
             unit: "tokens".into(),
             used,
+            disputed: 0,
             held,
         }]
     }

@@ -234,6 +234,7 @@ fn usage(world: &World) -> Vec<FinalUsage> {
                         limit: line.limit.to_string(),
                         unit: line.unit.to_string(),
                         used: line.used,
+                        disputed: line.disputed,
                         held: line.held,
                     });
                 }

@@ -41,6 +41,7 @@ pub(super) async fn collect(
                         limit: line.limit_id.clone(),
                         unit: Unit::Tokens.to_string(),
                         used: line.used,
+                        disputed: line.disputed,
                         held: line.held,
                     }
                 }),
