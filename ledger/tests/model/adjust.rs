@@ -1,13 +1,14 @@
 //! Operators' adjustments in the model.
 
 use holdfast_ledger::limits::ID_AHEAD_MS;
-use holdfast_ledger::plan::{Level, Rule, Shape};
-use holdfast_ledger::record::{Lane, LineageKey};
+use holdfast_ledger::plan::{Rule, Shape};
+use holdfast_ledger::record::Lane;
 use holdfast_ledger::{Adjust, Adjustment, Unit};
 
 use crate::lineage::{Balance, Fact};
 use crate::naive::Model;
 use crate::rows::Happening;
+use crate::subject::{Dimension, Key};
 use crate::verdict::{Booked, Verdict, figures_of};
 
 impl Model {
@@ -22,8 +23,8 @@ impl Model {
         if time > now + ID_AHEAD_MS {
             return Verdict::IdInFuture(now + ID_AHEAD_MS);
         }
-        let Some(unit) = self.unit_of(&adjust.lineage) else { return Verdict::Invalid };
-        let key = adjust.lineage.as_ref().clone();
+        let key = Key::from(&*adjust.lineage);
+        let Some(unit) = self.unit_of(&key) else { return Verdict::Invalid };
         let before = self.balance(&key, now);
         let epoch_start_ms = before.epoch.map(|(start, _)| start);
         if adjust.epoch_start_ms.is_some_and(|meant| Some(meant) != epoch_start_ms) {
@@ -31,6 +32,10 @@ impl Model {
         }
         let Some(facts) = self.facts_of(adjust, unit, &before) else { return Verdict::Invalid };
         self.units.insert(key.clone(), unit);
+        self.meet([
+            ("money: adjusted", unit == Unit::Micros),
+            ("model: adjusted", key.subject.has(Dimension::Model)),
+        ]);
         self.log.extend(facts.into_iter().map(|fact| (now, Happening::Leg(key.clone(), fact))));
         let after = self.balance(&key, now);
         let booked = Booked {
@@ -46,16 +51,9 @@ impl Model {
     }
 
     /// The unit of a lineage that the plan in force has.
-    fn unit_of(&self, key: &LineageKey) -> Option<Unit> {
+    fn unit_of(&self, key: &Key) -> Option<Unit> {
         let limit = self.plan()?.limit(&key.limit)?;
-        let scope = limit.scope;
-        let keyed = key.tenant.is_some() == (scope.level != Level::Global)
-            && key.user.is_some() == (scope.level == Level::User)
-            && key.route.is_some() == scope.route
-            && (scope.model || key.model.is_none())
-            && (scope.region || key.region.is_none())
-            && key.lane == Lane::Enforced;
-        keyed.then_some(limit.unit)
+        (key.subject.suits(limit) && key.lane == Lane::Enforced).then_some(limit.unit)
     }
 
     /// The facts that an adjustment adds; `None`: it is invalid.

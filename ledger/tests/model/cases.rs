@@ -1,15 +1,16 @@
 //! Field cases as fixed scripts. Checks the expected result, and that book and model agree after every step.
 
 use holdfast_ledger::answer::{Reason, State};
-use holdfast_ledger::record::{Lane, LineageKey};
+use holdfast_ledger::record::Lane;
 use holdfast_ledger::{Amounts, Answer, Refusal, Rejection, Unit};
 
 use crate::drive::{Outcome, run};
 use crate::epochs::BEGIN_MS;
 use crate::lineage::Balance;
 use crate::plans::Scale;
-use crate::script::{Act, Id, Script, Step, Subject};
+use crate::script::{Act, Asker, Id, Script, Step};
 use crate::shrink::report;
+use crate::subject::{Key, Subject};
 
 /// Builds a script step by step.
 struct Writer {
@@ -18,7 +19,7 @@ struct Writer {
     last: u64,
 }
 
-const SUBJECT: Subject = Subject { tenant: 0, user: Some(0), route: 0, model: None };
+const SUBJECT: Asker = Asker { tenant: 0, user: Some(0), route: 0, model: None, region: None };
 
 impl Writer {
     fn new(limits: &str) -> Writer {
@@ -66,10 +67,7 @@ fn tokens(amount: u64) -> Amounts {
 
 fn global(outcome: &Outcome, limit: &str, at_ms: u64) -> Balance {
     let limit = limit.parse().unwrap();
-    let (tenant, user, route, model, region) = (None, None, None, None, None);
-    outcome
-        .model
-        .balance(&LineageKey { limit, tenant, user, route, model, region, lane: Lane::Enforced }, at_ms)
+    outcome.model.balance(&Key { limit, lane: Lane::Enforced, subject: Subject::default() }, at_ms)
 }
 
 fn reasons(outcome: &Outcome) -> Vec<Option<Reason>> {

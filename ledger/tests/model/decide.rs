@@ -2,29 +2,29 @@
 
 use holdfast_ledger::answer::{Reason, Tier};
 use holdfast_ledger::command::Request;
-use holdfast_ledger::plan::{Level, Limit, Plan, Rollout, RolloutBy, Route, Rule};
-use holdfast_ledger::record::{Lane, LineageKey};
+use holdfast_ledger::plan::{Limit, Plan, Rollout, RolloutBy, Route, Rule};
+use holdfast_ledger::record::Lane;
 use holdfast_ledger::{Amounts, Unit};
 
 use crate::lineage::Balance;
+use crate::subject::{Dimension, Key, Subject};
 
-/// The limits that a request counts on, with the amounts, by id.
-pub fn legs_of<'a>(plan: &'a Plan, request: &'a Request, asked: Amounts) -> Vec<(&'a Limit, u64)> {
-    plan.limits_for(request).filter_map(|limit| asked.get(limit.unit).map(|amount| (limit, amount))).collect()
+/// The first route of the plan that fits a request.
+pub fn route_of<'a>(plan: &'a Plan, request: &Request) -> Option<&'a Route> {
+    let subject = Subject::of_request(request);
+    plan.routes.iter().find(|route| subject.fits(&route.matches))
 }
 
-/// The lineage of a limit for a request.
-pub fn key_of(limit: &Limit, route: &Route, request: &Request) -> LineageKey {
-    let scope = limit.scope;
-    LineageKey {
-        limit: limit.id.clone(),
-        tenant: (scope.level != Level::Global).then(|| request.tenant.clone()),
-        user: if scope.level == Level::User { request.user.clone() } else { None },
-        route: scope.route.then(|| route.name.clone()),
-        model: if scope.model { request.model.clone() } else { None },
-        region: if scope.region { request.region.clone() } else { None },
-        lane: lane_of(route, request),
-    }
+/// The subject of a request in lineages and freezes. They have the plan's route, while a `match` has the request's.
+pub fn subject_of(route: &Route, request: &Request) -> Subject {
+    Subject::of_request(request).with(Dimension::Route, route.name.as_str())
+}
+
+/// The limits that apply to a request, by id, each with the lineage that counts it.
+pub fn lineages_of<'a>(plan: &'a Plan, route: &Route, request: &Request) -> Vec<(&'a Limit, Key)> {
+    let (asked, subject) = (Subject::of_request(request), subject_of(route, request));
+    let limits = plan.limits.iter().filter(|limit| asked.fits(&limit.matches));
+    limits.filter_map(|limit| Some((limit, Key::of(limit, &subject, lane_of(route, request))?))).collect()
 }
 
 /// The lane of a request. Its subject is hashed, and the range of the hash is divided into 100 equal parts.

@@ -7,17 +7,19 @@ use std::sync::Arc;
 
 use holdfast_ledger::command::{Command, EntryHeader, EpochBounds};
 use holdfast_ledger::event::EventKind;
-use holdfast_ledger::ids::{TenantId, UserId};
 use holdfast_ledger::plan::Calendar;
 use holdfast_ledger::record::Lane;
 use holdfast_ledger::rules::RULES_VERSION_MAX;
 use holdfast_ledger::{Answer, Book, Effect, QuotaLine, Receipt, Refusal, ReservationId};
 
-use crate::compare::{compare_answer, compare_drains, compare_quotas, compare_shadow, sketch_of};
+use crate::compare::{
+    compare_answer, compare_drains, compare_freezes, compare_quotas, compare_shadow, compare_statements,
+    sketch_of,
+};
 use crate::epochs::{BEGIN_MS, bounds_until};
 use crate::naive::Model;
 use crate::script::{Act, Script, Step};
-use crate::statements::compare_statements;
+use crate::subject::Key;
 use crate::traffic::compare_traffic;
 
 /// A difference between book and model.
@@ -251,17 +253,12 @@ impl<'s> Run<'s> {
         for at_ms in [now, now + 9_000] {
             compare_drains(&self.book, &self.model, at_ms)?;
         }
-        for tenant in ["t0", "t1"] {
-            for user in [None, Some("u0"), Some("u1")] {
-                let tenant = TenantId::new(tenant).map_err(|error| error.to_string())?;
-                let user = user.map(UserId::new).transpose().map_err(|error| error.to_string())?;
-                for at_ms in [now, now + 4_321, now + 150_000] {
-                    compare_quotas(&self.book, &self.model, &tenant, user.as_ref(), at_ms)?;
-                }
-                for at_ms in [now, now + 150_000] {
-                    compare_statements(&self.book, &mut self.model, &tenant, user.as_ref(), at_ms)?;
-                }
-            }
+        compare_freezes(&self.book, &self.model)?;
+        for at_ms in [now, now + 4_321, now + 150_000] {
+            compare_quotas(&self.book, &self.model, at_ms)?;
+        }
+        for at_ms in [now, now + 150_000] {
+            compare_statements(&self.book, &mut self.model, at_ms)?;
         }
         for step in steps {
             if let Act::Reserve { id, .. }
@@ -369,7 +366,7 @@ fn enforced_events(book: &Book, left_out: &BTreeSet<ReservationId>) -> Vec<(u64,
         | EventKind::Indebted { lineage, .. }
         | EventKind::Repaid { lineage }
         | EventKind::BoostEnded { lineage, .. }
-        | EventKind::Forgiven { lineage, .. } => lineage.lane == Lane::Enforced,
+        | EventKind::Forgiven { lineage, .. } => Key::from(&**lineage).lane == Lane::Enforced,
         EventKind::Breached { lane, .. } => *lane == Lane::Enforced,
         EventKind::UnknownResolved { reservation, .. } => !left_out.contains(reservation),
         _ => true,

@@ -2,19 +2,19 @@
 
 use holdfast_ledger::dispute::{ResolveDispute, Verdict as Decision};
 use holdfast_ledger::plan::Level;
-use holdfast_ledger::record::{FreezeScope, LineageKey};
 use holdfast_ledger::{Amounts, ReservationId, Unit};
 
 use crate::lineage::Fact;
 use crate::naive::Model;
 use crate::rows::{Happening, Reservation};
+use crate::subject::{Dimension, Key};
 use crate::verdict::Verdict;
 
 /// What a shared limit has disputed of a reservation.
 #[derive(Clone, Debug)]
 pub struct Disputed {
     pub id: ReservationId,
-    pub key: LineageKey,
+    pub key: Key,
     pub amount: u64,
     /// An operator has voided it. It still counts as the first part that a correction takes back.
     pub is_void: bool,
@@ -26,7 +26,9 @@ impl Model {
     pub fn book(&mut self, at: usize, used: Amounts, before: Option<Amounts>) -> Amounts {
         let (now, known) = (self.clock_ms, self.reservations[at].clone());
         let breached = self.is_breach(&known, used, before);
-        let excess = |(key, _): &(LineageKey, u64)| self.excess(&known, key, used, before);
+        let is_for_money = breached && !self.is_breach(&known, used.with(Unit::Micros, 0), before);
+        self.meet([("money: breach", is_for_money)]);
+        let excess = |(key, _): &(Key, u64)| self.excess(&known, key, used, before);
         let excess: Vec<u64> = known.legs.iter().map(excess).collect();
         let mut debt = Amounts::NONE;
         for ((key, _), more) in known.legs.iter().zip(excess) {
@@ -41,6 +43,9 @@ impl Model {
             let owed = u64::try_from(self.balance(key, now).debt).unwrap_or(u64::MAX);
             debt.set(unit, debt.get(unit).max(Some(owed)).filter(|owed| *owed > 0));
         }
+        let spends =
+            |unit| known.legs.iter().any(|(key, _)| self.units[key] == unit) && used.get(unit) > Some(0);
+        self.meet([("money: spent with tokens", spends(Unit::Micros) && spends(Unit::Tokens))]);
         if breached {
             self.freeze_subject(&known);
         }
@@ -48,7 +53,7 @@ impl Model {
     }
 
     /// Takes back `less` of what a leg has disputed, and adds `more`. Returns the sum before and after.
-    fn dispute(&mut self, id: ReservationId, key: &LineageKey, mut less: u64, more: u64) -> (u64, u64) {
+    fn dispute(&mut self, id: ReservationId, key: &Key, mut less: u64, more: u64) -> (u64, u64) {
         let (mut old, mut new) = (0, more);
         for part in self.disputed.iter_mut().filter(|part| part.id == id && part.key == *key) {
             let back = less.min(part.amount);
@@ -58,12 +63,12 @@ impl Model {
         }
         self.disputed.push(Disputed { id, key: key.clone(), amount: more, is_void: false });
         self.disputed.retain(|part| part.amount > 0);
-        self.seen.extend((more > 0).then_some("disputed"));
+        self.meet([("disputed", more > 0), ("money: disputed", more > 0 && self.units[key] == Unit::Micros)]);
         (old, new)
     }
 
     /// The disputed usage of a lineage that waits for an operator.
-    pub fn disputed_on(&self, key: &LineageKey) -> u128 {
+    pub fn disputed_on(&self, key: &Key) -> u128 {
         let open = self.disputed.iter().filter(|part| part.key == *key && !part.is_void);
         open.map(|part| u128::from(part.amount)).sum()
     }
@@ -91,12 +96,12 @@ impl Model {
     }
 
     /// What a lineage can book until its debt is over `most`.
-    fn room(&self, key: &LineageKey, most: i128) -> Option<i128> {
+    fn room(&self, key: &Key, most: i128) -> Option<i128> {
         let balance = self.balance(key, self.clock_ms);
         (!balance.is_unlimited()).then(|| (balance.available + most - balance.debt).max(0))
     }
 
-    fn room_until_breach(&self, known: &Reservation, key: &LineageKey) -> Option<i128> {
+    fn room_until_breach(&self, known: &Reservation, key: &Key) -> Option<i128> {
         let own = self.plan().and_then(|plan| plan.limit(&key.limit)?.overdraft_max);
         self.room(key, own.or(known.route.debt_max.get(self.units[key]))?.into())
     }
@@ -112,7 +117,7 @@ impl Model {
             let over = i128::from(used.get(unit).unwrap_or(0)) - booked;
             // The debt of a global limit may be that of other tenants.
             let is_innocent =
-                key.tenant.is_none() && self.balance(key, self.clock_ms).debt > 0 && over <= booked;
+                key.level() == Level::Global && self.balance(key, self.clock_ms).debt > 0 && over <= booked;
             !is_innocent && self.room_until_breach(known, key).is_some_and(|room| over > room)
         });
         // The shadow lane freezes nobody.
@@ -120,7 +125,7 @@ impl Model {
     }
 
     /// The part of the usage that the limit of one leg disputes.
-    fn excess(&self, known: &Reservation, on: &LineageKey, used: Amounts, before: Option<Amounts>) -> u64 {
+    fn excess(&self, known: &Reservation, on: &Key, used: Amounts, before: Option<Amounts>) -> u64 {
         let is_shared = match on.level() {
             Level::Global => true,
             Level::Tenant => known.request.user.is_some() && !known.receipt.resolved,
@@ -149,27 +154,25 @@ impl Model {
 
     /// A freeze of a model counts if a limit of the reservation is keyed by the model.
     fn is_frozen(&self, known: &Reservation) -> bool {
-        self.frozen.iter().any(|scope| {
-            (&scope.tenant, &scope.route) == (&known.request.tenant, &known.route.name)
-                && (scope.user.is_none() || scope.user == known.request.user)
-                && (scope.model.is_none() || known.legs.iter().any(|(key, _)| key.model == scope.model))
-        })
+        let is_on_leg = |dimension| known.legs.iter().any(|(key, _)| key.subject.has(dimension));
+        let subject = known.subject.only(|dimension| is_kept(dimension) || is_on_leg(dimension));
+        self.frozen.iter().any(|frozen| frozen.covers(&subject))
     }
 
     /// A breach freezes the narrowest lineage of the reservation, and only its user if it has one. It never freezes the global
     /// level.
     fn freeze_subject(&mut self, known: &Reservation) {
-        let keys = known.legs.iter().map(|(key, _)| key).filter(|key| key.tenant.is_some());
-        let narrow = |key: &&LineageKey| {
-            let more = [key.route.is_some(), key.model.is_some(), key.region.is_some()];
-            (key.level(), more.iter().filter(|keyed| **keyed).count(), std::cmp::Reverse(key.limit.clone()))
-        };
-        self.frozen.extend(keys.max_by_key(narrow).map(|narrowest| FreezeScope {
-            tenant: known.request.tenant.clone(),
-            user: known.request.user.clone(),
-            route: known.route.name.clone(),
-            model: narrowest.model.clone(),
-            region: narrowest.region.clone(),
-        }));
+        let keys = known.legs.iter().map(|(key, _)| key).filter(|key| key.level() > Level::Global);
+        let narrow =
+            |key: &&Key| (key.level(), key.subject.narrowness(), std::cmp::Reverse(key.limit.clone()));
+        let Some(narrowest) = keys.max_by_key(narrow) else { return };
+        let frozen = known.subject.only(|dimension| is_kept(dimension) || narrowest.subject.has(dimension));
+        self.meet([("model: frozen by a breach", frozen.has(Dimension::Model))]);
+        self.frozen.insert(frozen);
     }
+}
+
+/// Whether every reservation keeps its value of a dimension. It keeps the others only in the lineages of its legs.
+fn is_kept(dimension: Dimension) -> bool {
+    matches!(dimension, Dimension::Tenant | Dimension::User | Dimension::Route)
 }

@@ -4,44 +4,33 @@ use std::sync::Arc;
 
 use holdfast_ledger::ReservationId;
 use holdfast_ledger::ids::{TenantId, UserId};
-use holdfast_ledger::plan::{Level, Limit, Rule, Shape};
-use holdfast_ledger::record::{Lane, LineageKey};
+use holdfast_ledger::plan::{Rule, Shape};
 
 use crate::decide::hit;
 use crate::lineage::{Balance, Fact};
 use crate::naive::Model;
 use crate::rows::{Era, Happening};
+use crate::subject::{Dimension, Key};
 use crate::verdict::{Sketch, Verdict};
-
-/// Whether a lineage has exactly the values that a limit's scope asks for.
-pub fn suits(limit: Option<&Limit>, key: &LineageKey) -> bool {
-    let Some(scope) = limit.map(|limit| limit.scope) else { return false };
-    let level = match (key.tenant.is_some(), key.user.is_some()) {
-        (false, _) => Level::Global,
-        (true, false) => Level::Tenant,
-        (true, true) => Level::User,
-    };
-    // A request may have no model and no region, but it always has a route.
-    let extra = (key.model.is_some() && !scope.model) || (key.region.is_some() && !scope.region);
-    scope.level == level && scope.route == key.route.is_some() && !extra
-}
 
 impl Model {
     /// Whether amounts that did not fit would fit at a later time, if nothing else happened until then.
-    pub fn fits(&self, asks: &[(LineageKey, u64)], at_ms: u64) -> bool {
+    pub fn fits(&self, asks: &[(Key, u64)], at_ms: u64) -> bool {
         asks.iter().all(|(key, amount)| hit(&self.balance(key, at_ms), *amount).is_none())
     }
 
     /// The rule of a lineage in an era.
-    fn rule_in(&self, era: &Era, key: &LineageKey) -> Option<Rule> {
-        let limit = era.plan.limit(&key.limit).filter(|limit| suits(Some(limit), key))?;
-        let set = key.tenant.as_ref().and_then(|tenant| era.records.get(tenant)).map(Arc::as_ref);
-        let record = key.tenant.as_ref().and_then(|tenant| era.plan.record_for(tenant, set));
-        Some(era.plan.effective_rule(limit, record, key.user.as_ref()))
+    fn rule_in(&self, era: &Era, key: &Key) -> Option<Rule> {
+        let limit = era.plan.limit(&key.limit).filter(|limit| key.subject.suits(limit))?;
+        let tenant: Option<TenantId> = key.subject.get(Dimension::Tenant).map(|name| name.parse().unwrap());
+        let user: Option<UserId> = key.subject.get(Dimension::User).map(|name| name.parse().unwrap());
+        let set = tenant.as_ref().and_then(|tenant| era.records.get(tenant)).map(Arc::as_ref);
+        let record = tenant.as_ref().and_then(|tenant| era.plan.record_for(tenant, set));
+        Some(era.plan.effective_rule(limit, record, user.as_ref()))
     }
 
     /// The generation in which a lineage's rule last changed.
-    pub fn rule_generation(&self, key: &LineageKey) -> u64 {
+    pub fn rule_generation(&self, key: &Key) -> u64 {
         let mut last = (0, None);
         for era in &self.eras {
             let rule = self.rule_in(era, key);
@@ -53,17 +42,17 @@ impl Model {
     }
 
     /// A lineage at an instant, from everything that ever happened to it.
-    pub fn balance(&self, key: &LineageKey, at_ms: u64) -> Balance {
+    pub fn balance(&self, key: &Key, at_ms: u64) -> Balance {
         Balance::of(&self.facts(key), at_ms)
     }
 
     /// Every lineage that anything happened to.
-    pub fn keys(&self) -> Vec<LineageKey> {
+    pub fn keys(&self) -> Vec<Key> {
         self.units.keys().cloned().collect()
     }
 
     /// The legs of reservations that hold: lineage and amount.
-    pub fn open_legs(&self) -> Vec<(LineageKey, u64)> {
+    pub fn open_legs(&self) -> Vec<(Key, u64)> {
         self.reservations.iter().flat_map(|reservation| reservation.held_legs(&self.units).cloned()).collect()
     }
 
@@ -77,7 +66,7 @@ impl Model {
     }
 
     /// Everything that happened to a lineage, changes of its rule included.
-    pub fn facts(&self, key: &LineageKey) -> Vec<(u64, Fact)> {
+    pub fn facts(&self, key: &Key) -> Vec<(u64, Fact)> {
         let mut facts = Vec::new();
         let mut last = None;
         for (when, happening) in &self.log {
@@ -97,36 +86,5 @@ impl Model {
             }
         }
         facts
-    }
-
-    /// The lineages of a tenant and a user under the plan in force, without those keyed by route, model or region. For
-    /// comparing quotas.
-    pub fn lineages_of(&self, tenant: &TenantId, user: Option<&UserId>) -> Vec<(Limit, LineageKey)> {
-        let Some(plan) = self.plan() else { return Vec::new() };
-        let plain = |limit: &&Limit| !limit.scope.route && !limit.scope.model && !limit.scope.region;
-        let mut found = Vec::new();
-        for limit in plan.limits.iter().filter(plain) {
-            let (tenant, user) = match (limit.scope.level, user) {
-                (Level::Global, _) => (None, None),
-                (Level::Tenant, _) => (Some(tenant.clone()), None),
-                (Level::User, Some(user)) => (Some(tenant.clone()), Some(user.clone())),
-                (Level::User, None) => continue,
-            };
-            for lane in [Lane::Enforced, Lane::Shadow] {
-                let (tenant, user) = (tenant.clone(), user.clone());
-                let limit_id = limit.id.clone();
-                let key = LineageKey {
-                    limit: limit_id,
-                    tenant,
-                    user,
-                    route: None,
-                    model: None,
-                    region: None,
-                    lane,
-                };
-                found.push((limit.clone(), key));
-            }
-        }
-        found
     }
 }

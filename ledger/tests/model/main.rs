@@ -14,13 +14,14 @@ mod equation;
 mod excess;
 mod history;
 mod lineage;
+mod met;
 mod naive;
 mod plans;
 mod publish;
 mod rows;
 mod script;
 mod shrink;
-mod statements;
+mod subject;
 mod traffic;
 mod verdict;
 mod windows;
@@ -70,6 +71,25 @@ fn book_and_model_agree() {
         "conflict",
         "corrected",
         "disputed",
+        "money: 0 held",
+        "money: 0 held on nothing",
+        "money: adjusted",
+        "money: breach",
+        "money: disputed",
+        "money: refused",
+        "money: spent with tokens",
+        "model: absent",
+        "model: admitted beside a frozen one",
+        "model: adjusted",
+        "model: frozen by a breach",
+        "model: refused by a freeze",
+        "model: refused for all tenants",
+        "model: refused for a tenant",
+        "model: refused for a user",
+        "match: refused",
+        "match: does not fit",
+        "region: refused",
+        "route: refused",
         "reported",
         "settled as held",
         "slots returned",

@@ -11,15 +11,16 @@ use holdfast_ledger::credential::Credential;
 use holdfast_ledger::ids::{CredentialId, LimitId, RouteName, TenantId};
 use holdfast_ledger::limits::{ID_AHEAD_MS, ID_WINDOW_MS};
 use holdfast_ledger::plan::{Level, Plan, Route, Rule};
-use holdfast_ledger::record::{FreezeScope, Lane, LineageKey};
+use holdfast_ledger::record::Lane;
 use holdfast_ledger::traffic::ReportTraffic;
 use holdfast_ledger::webhook::Webhook;
 use holdfast_ledger::{Adjust, Amounts, ReservationId, Unit};
 
-use crate::decide::{actual_of, hit, key_of, lane_of, legs_of, reason_rank, tier_of};
+use crate::decide::{actual_of, hit, lane_of, lineages_of, reason_rank, route_of, subject_of, tier_of};
 use crate::excess::Disputed;
 use crate::lineage::Fact;
 use crate::rows::{Era, Happening, Reservation};
+use crate::subject::{Key, Subject};
 use crate::verdict::{Leg, No, Shadow, Sketch, Verdict, words_for};
 
 /// The model.
@@ -34,7 +35,7 @@ pub struct Model {
     tombstones: Vec<(ReservationId, u64)>,
     /// The command, its answer, and when it is forgotten.
     pub adjustments: Vec<(Adjust, Verdict, u64)>,
-    pub frozen: BTreeSet<FreezeScope>,
+    pub frozen: BTreeSet<Subject>,
     pub disputed: Vec<Disputed>,
     pub webhooks: BTreeMap<TenantId, Webhook>,
     pub credentials: Vec<(CredentialId, Credential)>,
@@ -42,7 +43,7 @@ pub struct Model {
     pub traffic: Vec<(u64, ReportTraffic)>,
     /// Everything that ever happened to any lineage, in order.
     pub log: Vec<(u64, Happening)>,
-    pub units: BTreeMap<LineageKey, Unit>,
+    pub units: BTreeMap<Key, Unit>,
     /// Counts of the shadow lane's decisions, by route.
     pub shadow: BTreeMap<(RouteName, Shadow), u64>,
     /// The rules that this run has met.
@@ -254,7 +255,7 @@ impl Model {
             return verdict;
         }
         let Some(plan) = self.plan().cloned() else { return Verdict::Invalid };
-        let Some(route) = plan.route_for(&reserve.request) else { return Verdict::Invalid };
+        let Some(route) = route_of(&plan, &reserve.request) else { return Verdict::Invalid };
         let used = report.used();
         let nothing = used.iter().fold(Amounts::NONE, |nothing, (unit, _)| nothing.with(unit, 0));
         let mut row = self.hold(&plan, route, &reserve, nothing);
@@ -274,7 +275,7 @@ impl Model {
             return verdict;
         }
         let Some(plan) = self.plan().cloned() else { return Verdict::Invalid };
-        let Some(route) = plan.route_for(&reserve.request) else { return Verdict::Invalid };
+        let Some(route) = route_of(&plan, &reserve.request) else { return Verdict::Invalid };
         let asked = reserve.request.amounts_asked();
         let ttl = reserve.request.hold_ttl_ms.unwrap_or(route.hold_ttl_ms);
         let too_large = |(unit, amount)| route.reservation_max.get(unit).is_some_and(|most| amount > most);
@@ -294,7 +295,10 @@ impl Model {
         let rejection = self.reject(&plan, route, &reserve.request, needed);
         let refused = match (in_shadow, too_large, rejection) {
             (false, true, _) => return Verdict::Invalid,
-            (false, false, Some(no)) => return Verdict::Rejected(Box::new(no)),
+            (false, false, Some(no)) => {
+                self.meet_refusal(&plan, &subject_of(route, &reserve.request), &no);
+                return Verdict::Rejected(Box::new(no));
+            }
             (true, true, _) => Some(Shadow::Undecided),
             (true, false, Some(no)) => Some(Shadow::of(&no)),
             (_, false, None) => None,
@@ -317,6 +321,9 @@ impl Model {
             (row.receipt.tier, row.receipt.reserved, row.receipt.shadow) =
                 (Tier::Normal, asked, Some(decision));
         }
+        if !in_shadow {
+            self.meet_admission(&plan, &row);
+        }
         let verdict = row.sketch(now);
         self.reservations.push(row);
         verdict
@@ -326,8 +333,8 @@ impl Model {
     fn hold(&mut self, plan: &Plan, route: &Route, reserve: &Reserve, granted: Amounts) -> Reservation {
         let (now, mut tier) = (self.clock_ms, Tier::Normal);
         let (mut legs, mut keys) = (Vec::new(), Vec::new());
-        for (limit, amount) in legs_of(plan, &reserve.request, granted) {
-            let key = key_of(limit, route, &reserve.request);
+        for (limit, key) in lineages_of(plan, route, &reserve.request) {
+            let Some(amount) = granted.get(limit.unit) else { continue };
             self.units.insert(key.clone(), limit.unit);
             self.log.push((now, Happening::Leg(key.clone(), Fact::Hold(reserve.id, amount))));
             let balance = self.balance(&key, now);
@@ -346,6 +353,7 @@ impl Model {
             digest: reserve.request_digest,
             key: reserve.key.clone(),
             request: reserve.request.clone(),
+            subject: subject_of(route, &reserve.request),
             route: route.clone(),
             grace_ms: plan.expiring_grace_ms,
             legs: keys,
@@ -388,8 +396,8 @@ impl Model {
     /// what it has.
     fn grant(&self, plan: &Plan, route: &Route, request: &Request, asked: Amounts) -> (Amounts, Amounts) {
         let (mut granted, mut cut) = (asked, Amounts::NONE);
-        for (limit, _) in legs_of(plan, request, asked) {
-            let balance = self.balance(&key_of(limit, route, request), self.clock_ms);
+        for (limit, key) in lineages_of(plan, route, request) {
+            let balance = self.balance(&key, self.clock_ms);
             let bounded = !matches!(balance.rule, Some(Rule::Unlimited { .. }));
             let over = i128::from(granted.get(limit.unit).unwrap_or(0)) - balance.available;
             if request.minimum.get(limit.unit).is_some() && bounded && over > 0 {
@@ -404,22 +412,24 @@ impl Model {
     fn reject(&self, plan: &Plan, route: &Route, request: &Request, asked: Amounts) -> Option<No> {
         let now = self.clock_ms;
         let generation = self.generation();
-        let meets = |scope: &&FreezeScope| {
-            scope.tenant == request.tenant
-                && scope.route == route.name
-                && scope.user.as_ref().is_none_or(|user| request.user.as_ref() == Some(user))
-                && scope.model.as_ref().is_none_or(|model| request.model.as_ref() == Some(model))
-                && scope.region.as_ref().is_none_or(|region| request.region.as_ref() == Some(region))
-        };
-        if self.frozen.iter().any(|scope| meets(&scope)) {
+        let subject = subject_of(route, request);
+        if self.frozen.iter().any(|frozen| frozen.covers(&subject)) {
             // The specification leaves open which limit the rejection by a freeze names.
             let limit = LimitId::new("frozen").ok()?;
             let (level, unit, reason) = (Level::Tenant, Unit::Requests, Reason::Frozen);
-            return Some(No { generation, limit, level, unit, reason, asks: Vec::new(), hint: false });
+            return Some(No {
+                generation,
+                limit,
+                level,
+                unit,
+                reason,
+                by: None,
+                asks: Vec::new(),
+                hint: false,
+            });
         }
         let (mut hits, mut asks, mut hint) = (Vec::new(), Vec::new(), false);
-        for limit in plan.limits_for(request) {
-            let key = key_of(limit, route, request);
+        for (limit, key) in lineages_of(plan, route, request) {
             let balance = self.balance(&key, now);
             // A limit in debt suspends the subject, also for requests of other units.
             let amount = asked.get(limit.unit);
@@ -437,7 +447,7 @@ impl Model {
             hint |= kind == 1 && reason.is_some();
             if let Some(reason) = reason {
                 let rank = reason_rank(reason);
-                hits.push((rank, kind, limit.scope.level, limit.id.clone(), limit.unit, reason));
+                hits.push((rank, kind, key.level(), limit.id.clone(), limit.unit, reason, key.clone()));
             }
             // Limits that fit now are included, because they may no longer fit later. Slots are not, because the time at which
             // they come back is unknown.
@@ -446,8 +456,8 @@ impl Model {
             }
         }
         hits.sort_by(|a, b| (a.0, a.1, a.2, &a.3).cmp(&(b.0, b.1, b.2, &b.3)));
-        let (_, _, level, limit, unit, reason) = hits.into_iter().next()?;
-        Some(No { generation, limit, level, unit, reason, asks, hint })
+        let (_, _, level, limit, unit, reason, key) = hits.into_iter().next()?;
+        Some(No { generation, limit, level, unit, reason, by: Some(key), asks, hint })
     }
 
     fn start(&mut self, start: &Start) -> Verdict {

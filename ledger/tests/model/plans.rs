@@ -100,7 +100,8 @@ pub const LIMITS: [(&str, &str, &str, &str); 12] = [
     ("l-user-slots", "slots", "tenant+user", "concurrency"),
 ];
 
-fn rule(kind: &str, kinds: &mut ChaCha8Rng, amounts: &mut ChaCha8Rng, scale: Scale) -> String {
+/// The rule of a limit of this kind, as a part of a document.
+pub fn rule(kind: &str, kinds: &mut ChaCha8Rng, amounts: &mut ChaCha8Rng, scale: Scale) -> String {
     let unlimited = amounts.random_ratio(1, 12);
     match kind {
         "bucket" => {

@@ -10,11 +10,11 @@ use holdfast_ledger::credential::Credential;
 use holdfast_ledger::ids::{CredentialId, LimitId, RouteName, TenantId};
 use holdfast_ledger::loss::LossyChange;
 use holdfast_ledger::plan::{Limit, Plan, Rollout, Shape, TenantRecord};
-use holdfast_ledger::record::{Lane, LineageKey};
+use holdfast_ledger::record::Lane;
 
-use crate::history::suits;
 use crate::naive::Model;
 use crate::rows::{Era, Happening};
+use crate::subject::{Key, Subject};
 use crate::verdict::Verdict;
 
 impl Model {
@@ -53,9 +53,11 @@ impl Model {
             if !in_force && !matches!(change, LossyChange::UnitChanged { .. }) {
                 continue;
             }
-            let stays = |key: &LineageKey| change == LossyChange::Rescoped && suits(next.limit(&id), key);
+            let stays = |key: &Key| {
+                change == LossyChange::Rescoped && next.limit(&id).is_some_and(|next| key.subject.suits(next))
+            };
             // Losses in the shadow lane do not count.
-            let lost = |key: &LineageKey| key.limit == id && key.lane == Lane::Enforced && !stays(key);
+            let lost = |key: &Key| key.limit == id && key.lane == Lane::Enforced && !stays(key);
             let (mut reservations, mut held) = (0, 0);
             for reservation in &self.reservations {
                 let on_it = reservation.held_legs(&self.units).filter(|(key, _)| lost(key));
@@ -148,7 +150,7 @@ impl Model {
         if self.plan().is_none_or(|plan| plan.routes.iter().all(|route| route.name != freeze.scope.route)) {
             return Verdict::Invalid;
         }
-        Verdict::Frozen { changed: self.frozen.insert(freeze.scope.clone()) }
+        Verdict::Frozen { changed: self.frozen.insert(Subject::of_freeze(&freeze.scope)) }
     }
 
     pub fn set_webhook(&mut self, set: &SetWebhook) -> Verdict {
@@ -183,7 +185,7 @@ impl Model {
     }
 
     pub fn unfreeze(&mut self, unfreeze: &Unfreeze) -> Verdict {
-        Verdict::Unfrozen { changed: self.frozen.remove(&unfreeze.scope) }
+        Verdict::Unfrozen { changed: self.frozen.remove(&Subject::of_freeze(&unfreeze.scope)) }
     }
 }
 

@@ -7,10 +7,10 @@ use holdfast_ledger::answer::State;
 use holdfast_ledger::command::Request;
 use holdfast_ledger::ids::{IdempotencyKey, TenantId};
 use holdfast_ledger::plan::{Plan, Route, TenantRecord};
-use holdfast_ledger::record::LineageKey;
 use holdfast_ledger::{ReservationId, Unit};
 
 use crate::lineage::Fact;
+use crate::subject::{Key, Subject};
 use crate::verdict::{Sketch, Verdict};
 
 /// A reservation, open or remembered.
@@ -20,9 +20,11 @@ pub struct Reservation {
     pub digest: [u8; 32],
     pub key: Option<IdempotencyKey>,
     pub request: Request,
+    /// With the plan's route.
+    pub subject: Subject,
     pub route: Route,
     pub grace_ms: u64,
-    pub legs: Vec<(LineageKey, u64)>,
+    pub legs: Vec<(Key, u64)>,
     /// Has the stored state. `state_at` computes the state at an instant.
     pub receipt: Sketch,
     pub forget_at_ms: Option<u64>,
@@ -34,10 +36,7 @@ pub struct Reservation {
 
 impl Reservation {
     /// The legs that still hold their amounts.
-    pub fn held_legs<'a>(
-        &'a self,
-        units: &'a BTreeMap<LineageKey, Unit>,
-    ) -> impl Iterator<Item = &'a (LineageKey, u64)> {
+    pub fn held_legs<'a>(&'a self, units: &'a BTreeMap<Key, Unit>) -> impl Iterator<Item = &'a (Key, u64)> {
         self.legs.iter().filter(|(key, _)| {
             self.receipt.ended_at_ms.is_none() && !(self.slots_returned && units[key] == Unit::Slots)
         })
@@ -68,7 +67,7 @@ pub enum Happening {
     /// An era begins. With its place in the list.
     Era(usize),
     /// Something happened to a lineage.
-    Leg(LineageKey, Fact),
+    Leg(Key, Fact),
 }
 
 /// The plan and records in force from one publish to the next.

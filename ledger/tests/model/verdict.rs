@@ -4,10 +4,10 @@ use holdfast_ledger::answer::{Reason, State, Tier};
 use holdfast_ledger::ids::{LimitId, OperationId, RouteName};
 use holdfast_ledger::loss::LossyChange;
 use holdfast_ledger::plan::{Level, Rule};
-use holdfast_ledger::record::LineageKey;
 use holdfast_ledger::{Amounts, Unit};
 
 use crate::lineage::Balance;
+use crate::subject::Key;
 
 /// The model's answer to a command: the parts that the specification defines.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,8 +54,10 @@ pub struct No {
     pub level: Level,
     pub unit: Unit,
     pub reason: Reason,
+    /// The lineage that refuses; `None`: a freeze does.
+    pub by: Option<Key>,
     /// What must fit for an admission. The test uses these to check the suggested wait.
-    pub asks: Vec<(LineageKey, u64)>,
+    pub asks: Vec<(Key, u64)>,
     /// The wait is only a hint, because the time at which a slot comes back is unknown.
     pub hint: bool,
 }

@@ -1,6 +1,9 @@
 //! Compares book and model. A difference is a text with the values of both.
 
-use std::collections::BTreeMap;
+mod quotas;
+mod statements;
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_ledger::adjust::{AdjustmentReceipt, Standing};
 use holdfast_ledger::answer::{LegReceipt, Reason, Receipt, Rejection, State, Tier};
@@ -8,11 +11,14 @@ use holdfast_ledger::ids::{LimitId, RouteName, TenantId, UserId};
 use holdfast_ledger::query::{Drain, RolledBack};
 use holdfast_ledger::record::Lane;
 use holdfast_ledger::shadow::ShadowDecision;
-use holdfast_ledger::{Amounts, Answer, Book, QuotaLine, Refusal, Unit};
+use holdfast_ledger::{Amounts, Answer, Book, Refusal, Unit};
 
-use crate::lineage::Balance;
+pub use quotas::compare_quotas;
+pub use statements::compare_statements;
+
 use crate::naive::Model;
-use crate::verdict::{Booked, Figures, Leg, No, Shadow, Sketch, Verdict, figures_of};
+use crate::subject::{Dimension, Key, Subject};
+use crate::verdict::{Booked, Leg, No, Shadow, Sketch, Verdict};
 
 /// The parts of a receipt that the model also has.
 pub fn sketch_of(receipt: &Receipt) -> Sketch {
@@ -228,57 +234,30 @@ fn check_wait(found: &Rejection, no: &No, model: &Model) -> Result<(), String> {
     Err(format!("the Retry-After {problem}: {found:#?}\nof {no:#?}"))
 }
 
-/// Compares every quota of a tenant and user at an instant.
-pub fn compare_quotas(
-    book: &Book,
-    model: &Model,
-    tenant: &TenantId,
-    user: Option<&UserId>,
-    at_ms: u64,
-) -> Result<(), String> {
-    let mut lines = book.quota(tenant, user, at_ms);
-    lines.extend(book.quota_in_shadow(tenant, user, at_ms));
-    lines.extend([Lane::Enforced, Lane::Shadow].into_iter().flat_map(|lane| book.quota_global(lane, at_ms)));
-    for (limit, key) in model.lineages_of(tenant, user) {
-        let of_key =
-            |line: &&QuotaLine| line.limit == limit.id && line.user == key.user && line.lane == key.lane;
-        let found = lines.iter().find(of_key);
-        let balance = model.balance(&key, at_ms);
-        let used = balance.epoch.is_some() && balance.spent > 0;
-        let stands = balance.held > 0 || used || balance.debt > 0;
-        if key.lane == Lane::Shadow && found.is_none() && !stands {
-            // The shadow lane shows only quotas on which something is booked.
-            continue;
-        }
-        let Some(line) = found else { return Err(format!("the book has no quota line of {key}")) };
-        let disputed = u64::try_from(model.disputed_on(&key)).unwrap_or(u64::MAX);
-        let (shown, wanted) = ((shown(line, &balance), line.disputed), (wanted(&balance), disputed));
-        if shown != wanted {
-            return Err(format!(
-                "at {at_ms} the book shows {key} as\n{shown:?}\nand the model as\n{wanted:?}\n{line:?}\n{balance:?}"
-            ));
-        }
+/// Compares who is frozen.
+pub fn compare_freezes(book: &Book, model: &Model) -> Result<(), String> {
+    let found: BTreeSet<Subject> = book.freezes().map(|freeze| Subject::of_freeze(&freeze.scope)).collect();
+    if found == model.frozen {
+        return Ok(());
     }
-    Ok(())
+    Err(format!("the book freezes {found:?}\nand the model {:?}", model.frozen))
 }
 
-/// What is compared of a quota: figures, epoch and reset.
-type Line = (Figures, Option<u64>, Option<u64>);
-
-fn shown(line: &QuotaLine, balance: &Balance) -> Line {
-    let is_period = balance.epoch.is_some();
-    let figures = (
-        line.limit_amount.map(i128::from),
-        line.remaining.map(i128::from),
-        i128::from(line.held),
-        is_period.then_some(i128::from(line.used)),
-        i128::from(line.debt),
-    );
-    let epoch = |instant_ms: Option<u64>| instant_ms.filter(|_| is_period);
-    (figures, epoch(line.epoch_start_ms), epoch(line.reset_at_ms))
+/// Every tenant of the scripts, alone and with each of its users.
+fn readers() -> impl Iterator<Item = (TenantId, Option<UserId>)> {
+    ["t0", "t1"].into_iter().flat_map(|tenant| {
+        [None, Some("u0"), Some("u1")]
+            .map(|user| (tenant.parse().unwrap(), user.map(|user| user.parse().unwrap())))
+    })
 }
 
-fn wanted(balance: &Balance) -> Line {
-    let end = balance.epoch.map(|(_, end)| end).filter(|end| *end != u64::MAX);
-    (figures_of(balance), balance.epoch.map(|(start, _)| start), end)
+/// Checks that a reader is shown only lineages of its tenant, and none of another user.
+fn check_reader(key: &Key, tenant: &TenantId, user: Option<&UserId>) -> Result<(), String> {
+    let is_own = |name| user.is_some_and(|user| user.as_str() == name);
+    if key.subject.get(Dimension::Tenant) == Some(tenant.as_str())
+        && key.subject.get(Dimension::User).is_none_or(is_own)
+    {
+        return Ok(());
+    }
+    Err(format!("{tenant} with the user {user:?} is shown {key}"))
 }

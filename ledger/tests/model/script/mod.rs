@@ -1,5 +1,7 @@
 //! Scripts: lists of steps. Each step can be left out.
 
+mod priced;
+
 use std::sync::Arc;
 
 use holdfast_ledger::answer::{Reason, State};
@@ -10,7 +12,7 @@ use holdfast_ledger::command::{
 use holdfast_ledger::credential::{Credential, Holder, SecretHash};
 use holdfast_ledger::dispute::{ResolveDispute, Verdict};
 use holdfast_ledger::ids::{
-    ActorName, CredentialId, IdempotencyKey, ModelName, OperationId, RouteName, TenantId, UserId,
+    ActorName, CredentialId, IdempotencyKey, ModelName, OperationId, RegionName, RouteName, TenantId, UserId,
 };
 use holdfast_ledger::plan::{Level, Plan, TenantRecord};
 use holdfast_ledger::record::{FreezeScope, Lane, LineageKey};
@@ -22,7 +24,7 @@ use rand_chacha::ChaCha8Rng;
 
 use crate::epochs::BEGIN_MS;
 use crate::naive::Model;
-use crate::plans::{LIMITS, RECORDS, Scale, VARIANTS, document, record};
+use crate::plans::{self, RECORDS, Scale, VARIANTS, record};
 use crate::traffic::gateway;
 
 /// A whole script.
@@ -52,7 +54,7 @@ pub struct Step {
 pub enum Act {
     Reserve {
         id: Id,
-        subject: Subject,
+        subject: Asker,
         amounts: Amounts,
         minimum: Amounts,
         key: Option<u8>,
@@ -86,7 +88,7 @@ pub enum Act {
     },
     Report {
         id: Id,
-        subject: Subject,
+        subject: Asker,
         used: Amounts,
     },
     /// On disputed usage. `bookings`: confirm so many; `None`: void.
@@ -123,17 +125,17 @@ pub enum Act {
         actual: Amounts,
     },
     Freeze {
-        subject: Subject,
+        subject: Asker,
         of_user: bool,
     },
     Unfreeze {
-        subject: Subject,
+        subject: Asker,
         of_user: bool,
     },
     Adjust {
         id: Id,
-        limit: u8,
-        subject: Subject,
+        limit: &'static str,
+        subject: Asker,
         old_epoch: bool,
         what: Adjustment,
     },
@@ -151,13 +153,14 @@ pub struct Id {
     pub number: u32,
 }
 
-/// The subject of a request.
+/// The subject of a request, by the numbers in its names.
 #[derive(Clone, Copy, Debug)]
-pub struct Subject {
+pub struct Asker {
     pub tenant: u8,
     pub user: Option<u8>,
     pub route: u8,
     pub model: Option<u8>,
+    pub region: Option<u8>,
 }
 
 impl Id {
@@ -170,14 +173,14 @@ impl Id {
     }
 }
 
-impl Subject {
+impl Asker {
     fn request(self, amounts: Amounts) -> Request {
         Request {
             tenant: self.tenant_id(),
             user: self.user_id(),
             route: self.route_name(),
-            model: self.model.map(|model| ModelName::new(format!("m{model}")).unwrap()),
-            region: None,
+            model: self.model_name(),
+            region: self.region_name(),
             amounts,
             minimum: Amounts::NONE,
             hold_ttl_ms: None,
@@ -195,6 +198,19 @@ impl Subject {
     pub fn route_name(self) -> RouteName {
         RouteName::new(format!("r{}", self.route)).unwrap()
     }
+
+    /// The plan's route for it. Only plans with prices have the last one.
+    fn plans_route(self) -> RouteName {
+        ["r0", "other", "big"][usize::from(self.route)].parse().unwrap()
+    }
+
+    fn model_name(self) -> Option<ModelName> {
+        self.model.map(|model| ModelName::new(format!("m{model}")).unwrap())
+    }
+
+    fn region_name(self) -> Option<RegionName> {
+        self.region.map(|region| RegionName::new(format!("g{region}")).unwrap())
+    }
 }
 
 impl Script {
@@ -205,6 +221,8 @@ impl Script {
         let shape = random.random_range(0..1 << 40);
         // The long log has the same plans under earlier rules, so this key is added here.
         let ends = if random.random_bool(0.5) { "name: r0, settle_unknown_after: 20s," } else { "name: r0," };
+        let has_prices = seed % 3 == 2;
+        let document = if has_prices { priced::document } else { plans::document };
         let documents =
             (0..VARIANTS).map(|variant| document(shape, variant, scale).replace("name: r0,", ends)).collect();
         let mut script = Script { documents, shape, scale, steps: Vec::new() };
@@ -212,6 +230,7 @@ impl Script {
         let mut writer = Writer {
             random,
             scale,
+            has_prices,
             now: BEGIN_MS,
             ids: Vec::new(),
             adjustments: Vec::new(),
@@ -334,7 +353,7 @@ impl Script {
             }),
             Act::Adjust { id, limit, subject, old_epoch, what } => Command::Adjust(Box::new(Adjust {
                 id: id.adjustment(),
-                lineage: Arc::new(key_of(LIMITS[usize::from(*limit)].0, *subject, plan)),
+                lineage: Arc::new(key_of(limit, *subject, plan)),
                 epoch_start_ms: old_epoch.then_some(1),
                 what: *what,
                 actor,
@@ -359,18 +378,17 @@ impl Script {
 
 /// The lineage of a limit for a subject, keyed by the limit's scope in the plan in force. Without such a limit it is a global
 /// one.
-fn key_of(limit: &str, subject: Subject, plan: Option<&Plan>) -> LineageKey {
+fn key_of(limit: &str, subject: Asker, plan: Option<&Plan>) -> LineageKey {
     let id = limit.parse().unwrap();
     let scope = plan.and_then(|plan| plan.limit(&id)).map(|limit| limit.scope).unwrap_or_default();
-    let route = if subject.route == 0 { "r0" } else { "other" };
     LineageKey {
         limit: id,
         tenant: (scope.level != Level::Global).then(|| subject.tenant_id()),
         // Without a user in the subject, the key does not fit the limit.
         user: subject.user_id().filter(|_| scope.level == Level::User),
-        route: scope.route.then(|| route.parse().unwrap()),
-        model: subject.model.filter(|_| scope.model).map(|model| format!("m{model}").parse().unwrap()),
-        region: None,
+        route: scope.route.then(|| subject.plans_route()),
+        model: subject.model_name().filter(|_| scope.model),
+        region: subject.region_name().filter(|_| scope.region),
         lane: Lane::Enforced,
     }
 }
@@ -379,6 +397,8 @@ fn key_of(limit: &str, subject: Subject, plan: Option<&Plan>) -> LineageKey {
 struct Writer {
     random: ChaCha8Rng,
     scale: Scale,
+    /// Whether the plans are those of [`priced`]. Most requests then name money and a model.
+    has_prices: bool,
     now: u64,
     ids: Vec<Id>,
     adjustments: Vec<Id>,
@@ -489,10 +509,10 @@ impl Writer {
                 tenant: self.random.random_range(0..2),
                 number: self.random.random_range(0..RECORDS),
             },
-            94..96 => Act::Unfreeze { subject: self.subject(), of_user: self.random.random_bool(0.5) },
+            94..96 => Act::Unfreeze { subject: self.frozen(), of_user: self.random.random_bool(0.5) },
             96 => self.adjust(),
-            97 if self.random.random_ratio(1, 3) => {
-                Act::Freeze { subject: self.subject(), of_user: self.random.random_bool(0.5) }
+            97 if self.has_prices || self.random.random_ratio(1, 3) => {
+                Act::Freeze { subject: self.frozen(), of_user: self.random.random_bool(0.5) }
             }
             98 if self.random.random_ratio(1, 3) => Act::SetWebhook {
                 tenant: self.random.random_range(0..2),
@@ -614,11 +634,12 @@ impl Writer {
     }
 
     /// Usually a limit of the plan in force.
-    fn limit(&mut self) -> u8 {
-        let any = self.random.random_range(0..LIMITS.len() as u8);
+    fn limit(&mut self) -> &'static str {
+        let all = || plans::LIMITS.iter().chain(&priced::LIMITS).map(|(id, ..)| *id);
+        let any = all().nth(self.random.random_range(0..all().count())).unwrap();
         let Some(plan) = self.model.plan() else { return any };
-        let known = |at: &u8| plan.limits.iter().any(|limit| limit.id.as_str() == LIMITS[usize::from(*at)].0);
-        let known: Vec<u8> = (0..LIMITS.len() as u8).filter(known).collect();
+        let known: Vec<_> =
+            all().filter(|id| plan.limits.iter().any(|limit| limit.id.as_str() == *id)).collect();
         if known.is_empty() || self.random.random_ratio(1, 20) {
             return any;
         }
@@ -668,13 +689,29 @@ impl Writer {
         u8::from(self.random.random_ratio(1, 12))
     }
 
-    fn subject(&mut self) -> Subject {
-        Subject {
+    fn subject(&mut self) -> Asker {
+        let mut subject = Asker {
             tenant: self.random.random_range(0..2),
             user: if self.random.random_ratio(2, 3) { Some(self.random.random_range(0..2)) } else { None },
             route: self.random.random_range(0..2),
             model: if self.random.random_ratio(1, 2) { Some(self.random.random_range(0..2)) } else { None },
+            region: None,
+        };
+        if self.has_prices {
+            // Mostly one tenant and one model, so that requests meet on the many lineages.
+            subject.tenant &= self.random.random_range(0..2);
+            subject.route += subject.route * self.random.random_range(0..2);
+            subject.model =
+                priced::MODELS.get(self.random.random_range(0..6usize).saturating_sub(2)).copied();
+            subject.region = [Some(0), Some(0), Some(1), None][self.random.random_range(0..4)];
         }
+        subject
+    }
+
+    /// The subject of a freeze, or of its end. Usually it names no region.
+    fn frozen(&mut self) -> Asker {
+        let subject = self.subject();
+        Asker { region: subject.region.filter(|_| self.random.random_ratio(1, 4)), ..subject }
     }
 
     /// Usually close to what is asked, sometimes far more.
@@ -683,6 +720,9 @@ impl Writer {
         if self.random.random_ratio(1, 4) {
             actual.set(Unit::Tokens, Some(self.scale.amount(&mut self.random, 150)));
             actual.set(Unit::Requests, Some(self.random.random_range(0..15)));
+        }
+        if self.has_prices && self.random.random_ratio(1, 4) {
+            actual.set(Unit::Micros, Some(self.scale.amount(&mut self.random, 150)));
         }
         actual
     }
@@ -693,8 +733,10 @@ impl Writer {
         if self.random.random_ratio(4, 5) {
             amounts.set(Unit::Tokens, Some(self.scale.amount(&mut self.random, most).max(1)));
         }
-        if self.random.random_ratio(1, 3) {
-            amounts.set(Unit::Micros, Some(self.scale.amount(&mut self.random, most)));
+        if self.random.random_ratio(if self.has_prices { 8 } else { 3 }, 9) {
+            let is_free = self.has_prices && self.random.random_ratio(1, 6);
+            amounts
+                .set(Unit::Micros, Some(if is_free { 0 } else { self.scale.amount(&mut self.random, most) }));
         }
         if self.random.random_ratio(1, 6) {
             amounts.set(Unit::Requests, Some(self.random.random_range(1..4)));
@@ -709,13 +751,14 @@ impl Writer {
     }
 }
 
-/// The scope of an operator's freeze: the subject's user or its whole tenant, and its model if there is one.
-fn scope_of(subject: &Subject, of_user: bool) -> FreezeScope {
+/// The scope of an operator's freeze: the subject's user or its whole tenant, and its model and region if it has them.
+fn scope_of(subject: &Asker, of_user: bool) -> FreezeScope {
     FreezeScope {
         tenant: subject.tenant_id(),
         user: if of_user { subject.user_id() } else { None },
-        route: subject.route_name(),
-        model: subject.model.map(|model| ModelName::new(format!("m{model}")).unwrap()),
-        region: None,
+        // `r1` is no route of any plan.
+        route: if subject.model.is_some() { subject.plans_route() } else { subject.route_name() },
+        model: subject.model_name(),
+        region: subject.region_name(),
     }
 }

@@ -1,0 +1,99 @@
+//! Compares the quotas of book and model.
+
+use std::collections::BTreeMap;
+
+use holdfast_ledger::plan::Limit;
+use holdfast_ledger::record::Lane;
+use holdfast_ledger::{Book, QuotaLine};
+
+use super::{check_reader, readers};
+use crate::lineage::Balance;
+use crate::naive::Model;
+use crate::subject::{Dimension, Key, Subject, scope_of};
+use crate::verdict::{Figures, figures_of};
+
+/// Compares every quota at an instant: each line that the book shows, and that no line is missing.
+pub fn compare_quotas(book: &Book, model: &Model, at_ms: u64) -> Result<(), String> {
+    let mut lines = BTreeMap::new();
+    for line in [Lane::Enforced, Lane::Shadow].into_iter().flat_map(|lane| book.quota_global(lane, at_ms)) {
+        lines.insert(Key::of_line(None, &line), line);
+    }
+    check_complete(model, &Subject::default(), &lines, at_ms)?;
+    for (tenant, user) in readers() {
+        let mut own = book.quota(&tenant, user.as_ref(), at_ms);
+        own.extend(book.quota_in_shadow(&tenant, user.as_ref(), at_ms));
+        let own: BTreeMap<_, _> =
+            own.into_iter().map(|line| (Key::of_line(Some(&tenant), &line), line)).collect();
+        let reader = Subject::default().with(Dimension::Tenant, tenant.as_str());
+        let reader = user.iter().fold(reader, |reader, user| reader.with(Dimension::User, user.as_str()));
+        check_complete(model, &reader, &own, at_ms)?;
+        for (key, line) in own {
+            check_reader(&key, &tenant, user.as_ref())?;
+            if let Some(other) = lines.insert(key, line.clone()).filter(|other| *other != line) {
+                return Err(format!("at {at_ms} readers see different lines:\n{line:?}\n{other:?}"));
+            }
+        }
+    }
+    for (key, line) in &lines {
+        let balance = model.balance(key, at_ms);
+        let disputed = u64::try_from(model.disputed_on(key)).unwrap_or(u64::MAX);
+        let (shown, wanted) = ((shown(line, &balance), line.disputed), (wanted(&balance), disputed));
+        if shown != wanted {
+            return Err(format!(
+                "at {at_ms} the book shows {key} as\n{shown:?}\nand the model as\n{wanted:?}\n{line:?}\n{balance:?}"
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Checks that a reader has every line of its level. An enforced limit that is keyed by its level only always has one. Other
+/// lineages need one only while something is booked on them.
+fn check_complete(
+    model: &Model,
+    reader: &Subject,
+    lines: &BTreeMap<Key, QuotaLine>,
+    at_ms: u64,
+) -> Result<(), String> {
+    let is_level = |dimension| matches!(dimension, Dimension::Tenant | Dimension::User);
+    let limits = model.plan().into_iter().flat_map(|plan| &plan.limits);
+    let plain = limits.filter(|limit: &&Limit| scope_of(limit).into_iter().all(is_level));
+    let plain = plain.filter_map(|limit| Key::of(limit, reader, Lane::Enforced));
+    let is_missing = |key: &Key| {
+        key.subject.has(Dimension::Tenant) == reader.has(Dimension::Tenant)
+            && !lines.contains_key(key)
+            && key.subject.only(is_level).covers(reader)
+    };
+    let stands = |key: &Key| {
+        let balance = model.balance(key, at_ms);
+        let is_used = balance.epoch.is_some() && balance.spent > 0;
+        balance.rule.is_some() && (balance.held > 0 || is_used || balance.debt > 0)
+    };
+    let booked = model.units.keys().filter(|key| is_missing(key) && stands(key)).cloned();
+    match plain.filter(is_missing).chain(booked).next() {
+        Some(key) => Err(format!("at {at_ms} the book has no quota line of {key}")),
+        None => Ok(()),
+    }
+}
+
+/// What is compared of a quota: figures, epoch and reset.
+type Line = (Figures, Option<u64>, Option<u64>);
+
+fn shown(line: &QuotaLine, balance: &Balance) -> Line {
+    let is_period = balance.epoch.is_some();
+    let figures = (
+        line.limit_amount.map(i128::from),
+        line.remaining.map(i128::from),
+        i128::from(line.held),
+        is_period.then_some(i128::from(line.used)),
+        i128::from(line.debt),
+    );
+    let epoch = |instant_ms: Option<u64>| instant_ms.filter(|_| is_period);
+    (figures, epoch(line.epoch_start_ms), epoch(line.reset_at_ms))
+}
+
+fn wanted(balance: &Balance) -> Line {
+    // After a change of scope, the earlier lineage may still have a line. It has no rule, so it never resets.
+    let end = balance.epoch.map(|(_, end)| end).filter(|end| *end != u64::MAX && balance.rule.is_some());
+    (figures_of(balance), balance.epoch.map(|(start, _)| start), end)
+}

@@ -1,0 +1,44 @@
+//! Compares the statements of ended epochs in book and model.
+
+use std::collections::BTreeMap;
+
+use holdfast_ledger::Book;
+use holdfast_ledger::record::Lane;
+
+use super::{check_reader, readers};
+use crate::naive::Model;
+use crate::subject::{Dimension, Key};
+
+/// Used and held amounts by lineage and start of the epoch.
+type EpochFigures = BTreeMap<(Key, u64), (i128, i128)>;
+
+/// Compares every ended epoch of all tenants and users at an instant.
+pub fn compare_statements(book: &Book, model: &mut Model, at_ms: u64) -> Result<(), String> {
+    let mut shown = EpochFigures::new();
+    for (tenant, user) in readers() {
+        let statements = book.statements(&tenant, user.as_ref(), at_ms);
+        for of in statements.iter().filter(|of| (of.used, of.held) != (0, 0)) {
+            let (key, figures) = (Key::from(&*of.lineage), (i128::from(of.used), i128::from(of.held)));
+            check_reader(&key, &tenant, user.as_ref())?;
+            if shown.insert((key, of.epoch_start_ms), figures).is_some_and(|other| other != figures) {
+                return Err(format!("at {at_ms} readers see different figures of {of:?}"));
+            }
+        }
+    }
+    // Figures of statements have 64 bits and saturate.
+    let cut = |amount: i128| amount.min(i128::from(u64::MAX));
+    let mut wanted = EpochFigures::new();
+    for key in model.keys() {
+        if key.lane == Lane::Enforced && key.subject.has(Dimension::Tenant) {
+            let ended = model.balance(&key, at_ms).ended(at_ms).into_iter();
+            wanted.extend(ended.map(|(start, used, held)| ((key.clone(), start), (cut(used), cut(held)))));
+        }
+    }
+    if !wanted.is_empty() {
+        model.seen.insert("ended epoch");
+    }
+    if shown == wanted {
+        return Ok(());
+    }
+    Err(format!("at {at_ms} the book's ended epochs are\n{shown:#?}\nand the model's\n{wanted:#?}"))
+}
