@@ -3,10 +3,11 @@
 
 use std::fmt::Write as _;
 
-use holdfast_ledger::Unit;
 use holdfast_ledger::plan::Level;
+use holdfast_ledger::{Amounts, Unit};
 
 use super::lanes::Rollout;
+use super::subject::{Dimension, Subject, level_of};
 
 /// One rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,14 +75,33 @@ impl Every {
 pub struct Limit {
     /// Its id.
     pub id: &'static str,
-    /// Its level.
-    pub level: Level,
+    /// The dimensions that key it, in their order.
+    pub scope: &'static [Dimension],
+    /// The values that a request must have. A `*` at the end stands for anything.
+    pub matches: &'static [(Dimension, &'static str)],
     /// Its unit.
     pub unit: Unit,
     /// Its rule.
     pub rule: Rule,
     /// The limit's own maximum of debt, which overrides the route's.
     pub overdraft_max: Option<u64>,
+}
+
+impl Limit {
+    /// Its level.
+    pub fn level(&self) -> Level {
+        level_of(self.scope.iter().copied())
+    }
+
+    /// Whether a request fits its `match`.
+    pub fn takes(&self, request: &Subject) -> bool {
+        self.matches.iter().all(|(dimension, pattern)| {
+            request.get(*dimension).is_some_and(|value| match pattern.strip_suffix('*') {
+                Some(prefix) => value.starts_with(prefix),
+                None => value == *pattern,
+            })
+        })
+    }
 }
 
 /// One route.
@@ -97,10 +117,10 @@ pub struct Route {
     pub settle_unknown_after_ms: Option<u64>,
     /// Most tokens of one reservation.
     pub tokens_max: Option<u64>,
-    /// Most tokens of one execution.
-    pub execution_tokens_max: Option<u64>,
-    /// Most debt in tokens.
-    pub debt_tokens_max: Option<u64>,
+    /// Most usage of one execution.
+    pub execution_max: Amounts,
+    /// Most debt.
+    pub debt_max: Amounts,
     /// The subjects for which its limits are enforced.
     pub rollout: Rollout,
     /// The bounds of its emergency shards, if it has any.
@@ -167,10 +187,20 @@ impl Plan {
         self.routes.iter().find(|route| route.name == name)
     }
 
+    /// The route of a request.
+    pub fn route_of(&self, request: &Subject) -> Option<&Route> {
+        self.route(request.get(Dimension::Route)?)
+    }
+
+    /// A limit by its id.
+    pub fn limit(&self, id: &str) -> Option<&Limit> {
+        self.limits.iter().find(|limit| limit.id == id)
+    }
+
     /// The rule of a limit for a tenant with this record.
     pub fn rule_for(&self, limit: &str, record: Option<&Record>) -> Option<Rule> {
-        let limit = self.limits.iter().find(|known| known.id == limit)?;
-        let said = record.filter(|_| limit.level != Level::Global);
+        let limit = self.limit(limit)?;
+        let said = record.filter(|_| limit.level() != Level::Global);
         let said = said.and_then(|record| record.iter().find(|(id, _)| *id == limit.id));
         Some(match (limit.rule, said) {
             (rule, None) => rule,
@@ -191,7 +221,7 @@ impl Plan {
     /// The YAML document.
     pub fn document(&self) -> String {
         let mut text = format!(
-            "schema: admissionBudget.v1\nid_window: {}ms\nexpiring_grace: {}ms\nroutes:\n",
+            "schema: admissionBudget.v1\ncurrency: USD\nid_window: {}ms\nexpiring_grace: {}ms\nroutes:\n",
             self.id_window_ms, self.grace_ms
         );
         for route in &self.routes {
@@ -200,15 +230,14 @@ impl Plan {
                 text,
                 "  - name: {name}\n    hold_ttl: {hold_ttl_ms}ms\n    usage_deadline: {usage_deadline_ms}ms"
             );
-            let of_tokens = [
-                ("reservation_max", route.tokens_max),
-                ("execution_max", route.execution_tokens_max),
-                ("debt_max", route.debt_tokens_max),
+            let maxima = [
+                ("reservation_max", tokens(route.tokens_max)),
+                ("execution_max", route.execution_max),
+                ("debt_max", route.debt_max),
             ];
-            for (key, amount) in of_tokens {
-                if let Some(amount) = amount {
-                    let _ = writeln!(text, "    {key}: {{ tokens: {amount} }}");
-                }
+            for (key, most) in maxima.iter().filter(|(_, most)| !most.is_empty()) {
+                let most: Vec<_> = most.iter().map(|(unit, amount)| format!("{unit}: {amount}")).collect();
+                let _ = writeln!(text, "    {key}: {{ {} }}", most.join(", "));
             }
             if let Some(after_ms) = route.settle_unknown_after_ms {
                 let _ = writeln!(text, "    settle_unknown_after: {after_ms}ms");
@@ -229,12 +258,16 @@ impl Plan {
         }
         text.push_str("limits:\n");
         for limit in &self.limits {
-            let scope = match limit.level {
-                Level::Global => "global",
-                Level::Tenant => "tenant",
-                Level::User => "tenant+user",
-            };
+            let global = (limit.level() == Level::Global).then_some("global");
+            let scope = global.into_iter().chain(limit.scope.iter().map(|dimension| dimension.as_str()));
+            let scope = scope.collect::<Vec<_>>().join("+");
             let _ = writeln!(text, "  {}:\n    scope: {scope}\n    unit: {}", limit.id, limit.unit);
+            if !limit.matches.is_empty() {
+                text.push_str("    match:\n");
+            }
+            for (dimension, pattern) in limit.matches {
+                let _ = writeln!(text, "      {}: {pattern:?}", dimension.as_str());
+            }
             if let Some(most) = limit.overdraft_max {
                 let _ = writeln!(text, "    overdraft_max: {most}");
             }
@@ -252,6 +285,11 @@ impl Emergency {
              per_gateway_max: {{ tokens: {gateway_tokens} }}, total_max: {{ tokens: {all_tokens} }} }}\n"
         )
     }
+}
+
+/// An amount of tokens, or nothing.
+pub fn tokens(amount: Option<u64>) -> Amounts {
+    amount.map_or(Amounts::NONE, |amount| Amounts::NONE.with(Unit::Tokens, amount))
 }
 
 fn rule_text(rule: &Rule) -> String {

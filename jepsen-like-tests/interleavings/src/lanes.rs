@@ -1,6 +1,6 @@
 //! Roll-outs in the harness's own types: the subjects for which a route's limits are enforced. All others are in its shadow lane.
 
-use super::plans::ROUTES;
+use super::subject::{Dimension, Subject};
 
 /// Roll-out of a route.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -21,14 +21,16 @@ pub enum Rollout {
 const PLACES: [[[u8; 3]; 2]; 2] = [[[55, 15, 64], [29, 84, 35]], [[44, 38, 31], [78, 4, 12]]];
 
 impl Rollout {
-    /// Whether a subject is in the enforced lane. Tenant and user are indexes of the harness's lists.
-    pub fn enforces(self, route: &str, tenant: usize, user: Option<usize>) -> bool {
-        let of_route = ROUTES.iter().position(|name| *name == route).map_or([[0; 3]; 2], |at| PLACES[at]);
+    /// Whether a request is in the enforced lane.
+    pub fn enforces(self, request: &Subject) -> bool {
+        let index = |dimension| request.index(dimension).unwrap_or(0);
+        let places = PLACES[index(Dimension::Route)][index(Dimension::Tenant)];
+        let user = request.index(Dimension::User);
         match self {
             Rollout::Everybody => true,
             Rollout::Nobody => false,
-            Rollout::Tenants(percent) => of_route[tenant][0] < percent,
-            Rollout::Users(percent) => of_route[tenant][user.map_or(0, |user| user + 1)] < percent,
+            Rollout::Tenants(percent) => places[0] < percent,
+            Rollout::Users(percent) => places[user.map_or(0, |user| user + 1)] < percent,
         }
     }
 
@@ -48,7 +50,7 @@ mod tests {
     use holdfast_ledger::plan;
     use holdfast_ledger::record::Lane;
 
-    use super::super::plans::{TENANT_IDS, USER_IDS, named};
+    use super::super::plans::{ROUTES, TENANT_IDS, TENANTS, USER_IDS, USERS, named};
     use super::*;
 
     #[test]
@@ -64,7 +66,11 @@ mod tests {
                     ] {
                         let theirs = plan::Rollout::Percent { percent, by };
                         let lane = theirs.lane(&named(route), id, user.map(|user| &USER_IDS[user]));
-                        let enforced = ours.enforces(route, tenant, user);
+                        let request = Subject::default()
+                            .with(Dimension::Tenant, Some(TENANTS[tenant]))
+                            .with(Dimension::User, user.map(|user| USERS[user]))
+                            .with(Dimension::Route, Some(route));
+                        let enforced = ours.enforces(&request);
                         assert_eq!(lane == Lane::Enforced, enforced, "{route} {id} {user:?} {ours:?}");
                     }
                 }

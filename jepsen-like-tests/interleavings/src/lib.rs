@@ -19,10 +19,12 @@ pub mod lanes;
 pub mod mutants;
 pub mod parked;
 pub mod plans;
+pub mod priced;
 pub mod report;
 pub mod run;
 pub mod seed;
 pub mod shrink;
+pub mod subject;
 pub mod tally;
 pub mod world;
 

@@ -4,12 +4,14 @@ use std::sync::{Arc, LazyLock};
 
 use holdfast_ledger::ids::{TenantId, UserId};
 use holdfast_ledger::plan::{Level, TenantRecord};
-use holdfast_ledger::{Plan, Unit};
+use holdfast_ledger::{Amounts, Plan, Unit};
 
 use super::facts::{
-    Ceilings, Emergency, Every, Limit, Override, Plan as Facts, Record, Route, Rule, record_document,
+    Ceilings, Emergency, Every, Limit, Override, Plan as Facts, Record, Route, Rule, record_document, tokens,
 };
 use super::lanes::Rollout;
+use super::priced;
+use super::subject::{Dimension, Subject};
 
 /// A plan that can be published.
 pub struct Publishable {
@@ -35,8 +37,12 @@ pub struct Family {
     pub plans: Vec<Publishable>,
     /// Records for any tenant.
     pub records: Vec<Settable>,
-    /// All limit ids of the plans, with their levels.
-    pub limits: Vec<(&'static str, Level)>,
+    /// All limits of the plans, each as its first plan has it. Scope and unit are the same in all plans.
+    pub limits: Vec<Limit>,
+    /// The subjects of the lineages of each of these limits.
+    pub subjects: Vec<Vec<Subject>>,
+    /// Whether requests name money and models.
+    pub has_prices: bool,
     /// Whether a plan has a route that is not fully enforced.
     pub has_shadow: bool,
     /// Whether the limits are so small that most requests need an operator's grant.
@@ -51,6 +57,8 @@ pub const TENANTS: [&str; 2] = ["acme", "bravo"];
 pub const USERS: [&str; 2] = ["u1", "u2"];
 /// The routes of every plan.
 pub const ROUTES: [&str; 2] = ["chat", "batch"];
+/// The models of requests. The name of one begins with that of another.
+pub const MODELS: [&str; 3] = ["large", "small", "large-2"];
 
 /// [`TENANTS`] as ids.
 pub static TENANT_IDS: LazyLock<Vec<TenantId>> =
@@ -67,14 +75,22 @@ pub enum Variant {
     Settling,
     /// The same, and the ceilings are so small that a flood reaches them.
     Small,
+    /// As `Settling`, with limits on money, and limits by route and by model.
+    Priced,
 }
 
 /// Every family, in each [`Variant`].
-pub static FAMILIES: LazyLock<[Vec<Family>; 3]> = LazyLock::new(|| {
-    [Variant::Plain, Variant::Settling, Variant::Small].map(|variant| {
-        let of = |(plans, records)| Family::of((variant.of(plans), records));
+pub static FAMILIES: LazyLock<[Vec<Family>; 4]> = LazyLock::new(|| {
+    [Variant::Plain, Variant::Settling, Variant::Small, Variant::Priced].map(|variant| {
+        let of = |(number, (mut plans, mut records)): (usize, (Vec<Facts>, Vec<Record>))| {
+            if variant == Variant::Priced {
+                priced::add_to(number, &mut plans, &mut records);
+            }
+            Family::of((variant.of(plans), records))
+        };
         let plain = [three_levels(), buckets(), debts(), windows(), days(), rollouts(), emergencies()];
-        plain.into_iter().map(of).chain([Family { lives_on_grants: true, ..of(grants()) }]).collect()
+        let on_grants = Family { lives_on_grants: true, ..of((plain.len(), grants())) };
+        plain.into_iter().enumerate().map(of).chain([on_grants]).collect()
     })
 });
 
@@ -109,17 +125,28 @@ impl Family {
     /// The family of these plans and records. The records are parsed with the first plan.
     pub fn of((plans, records): (Vec<Facts>, Vec<Record>)) -> Family {
         let plans: Vec<_> = plans.into_iter().map(publishable).collect();
-        let mut limits: Vec<(&'static str, Level)> = Vec::new();
+        let mut limits: Vec<Limit> = Vec::new();
         for limit in plans.iter().flat_map(|plan| &plan.facts.limits) {
-            if !limits.iter().any(|(known, _)| *known == limit.id) {
-                limits.push((limit.id, limit.level));
+            if !limits.iter().any(|known| known.id == limit.id) {
+                limits.push(*limit);
             }
         }
+        let subjects = limits.iter().map(|limit| Subject::all_of(limit.scope)).collect();
+        let has_prices = limits.iter().any(|limit| limit.unit == Unit::Micros);
         let records = records.into_iter().map(|record| settable(record, &plans[0].plan)).collect();
         let routes = || plans.iter().flat_map(|plan| &plan.facts.routes);
         let has_shadow = routes().any(|route| route.rollout != Rollout::Everybody);
         let gives_shards = routes().any(|route| route.emergency.is_some());
-        Family { plans, records, limits, has_shadow, lives_on_grants: false, gives_shards }
+        Family {
+            plans,
+            records,
+            limits,
+            subjects,
+            has_prices,
+            has_shadow,
+            lives_on_grants: false,
+            gives_shards,
+        }
     }
 }
 
@@ -146,8 +173,8 @@ pub(crate) fn route(name: &'static str) -> Route {
         usage_deadline_ms: 30_000,
         settle_unknown_after_ms: None,
         tokens_max: None,
-        execution_tokens_max: None,
-        debt_tokens_max: None,
+        execution_max: Amounts::NONE,
+        debt_max: Amounts::NONE,
         rollout: Rollout::Everybody,
         emergency: None,
     }
@@ -164,16 +191,21 @@ fn plan(limits: Vec<Limit>) -> Facts {
     }
 }
 
-/// A limit without its own maximum of debt.
+/// A limit on all requests, keyed by its level only, without its own maximum of debt.
 pub(crate) fn limit(id: &'static str, level: Level, unit: Unit, rule: Rule) -> Limit {
-    Limit { id, level, unit, rule, overdraft_max: None }
+    let scope: &[Dimension] = match level {
+        Level::Global => &[],
+        Level::Tenant => &[Dimension::Tenant],
+        Level::User => &[Dimension::Tenant, Dimension::User],
+    };
+    Limit { id, scope, matches: &[], unit, rule, overdraft_max: None }
 }
 
-fn bucket(amount: u64, per_ms: u64, burst: u64) -> Rule {
+pub(crate) fn bucket(amount: u64, per_ms: u64, burst: u64) -> Rule {
     Rule::Bucket { amount, per_ms, burst }
 }
 
-fn period(limit: u64, every: Every) -> Rule {
+pub(crate) fn period(limit: u64, every: Every) -> Rule {
     Rule::Period { limit, every, carry_over: 0, carry_debt: true }
 }
 
@@ -239,8 +271,8 @@ fn debts() -> (Vec<Facts>, Vec<Record>) {
             },
             limit("user-tokens", Level::User, Unit::Tokens, period(user, Every::Window(30_000))),
         ]);
-        facts.routes[0].execution_tokens_max = execution;
-        facts.routes[1].debt_tokens_max = debt;
+        facts.routes[0].execution_max = tokens(execution);
+        facts.routes[1].debt_max = tokens(debt);
         facts.routes[0].tokens_max = Some(550);
         facts
     };
@@ -317,9 +349,9 @@ fn rollouts() -> (Vec<Facts>, Vec<Record>) {
             limit("user-rate", Level::User, Unit::Requests, bucket(2, 1_000, 3)),
         ]);
         facts.routes[0].rollout = chat;
-        facts.routes[0].execution_tokens_max = Some(900);
+        facts.routes[0].execution_max = tokens(Some(900));
         facts.routes[1].rollout = batch;
-        facts.routes[1].debt_tokens_max = Some(100);
+        facts.routes[1].debt_max = tokens(Some(100));
         facts.routes[1].tokens_max = Some(550);
         facts
     };
@@ -391,7 +423,6 @@ fn grants() -> (Vec<Facts>, Vec<Record>) {
 
 /// The unit of a limit by its id, which is the same in all plans here.
 pub fn unit_of_limit(id: &str) -> Unit {
-    let mut limits =
-        Variant::Plain.families().iter().flat_map(|family| &family.plans).flat_map(|plan| &plan.facts.limits);
+    let mut limits = Variant::Priced.families().iter().flat_map(|family| &family.limits);
     limits.find(|limit| limit.id == id).map_or(Unit::Requests, |limit| limit.unit)
 }

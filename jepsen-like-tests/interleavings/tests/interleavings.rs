@@ -24,6 +24,12 @@ fn a_thousand_worlds() {
     for (what, count) in protections {
         assert!(count.as_u64() >= Some(5), "too few cheats to see the rule at work: {what} is {count}");
     }
+    let Ok(serde_json::Value::Object(cases)) = serde_json::to_value(report.counts.cases) else {
+        panic!("the counts are not an object")
+    };
+    for (what, count) in cases {
+        assert!(count.as_u64() >= Some(5), "too few cases of money, routes and models: {what} is {count}");
+    }
 }
 
 #[test]

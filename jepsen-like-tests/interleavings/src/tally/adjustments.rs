@@ -35,7 +35,7 @@ impl Tally {
                 "a refusal, since the id is too old or in the future",
             );
         }
-        let place = self.lineages.find(&adjust.lineage);
+        let place = self.lineages.find(&*adjust.lineage);
         let booked = place.is_some_and(|place| self.book_adjustment(place, adjust));
         if booked {
             self.owe(News::Adjusted(adjust.id));

@@ -8,14 +8,16 @@ use holdfast_ledger::shadow::{ShadowDecision, Undecided};
 use holdfast_ledger::{Amounts, ReservationId};
 
 use super::neighbours::Ceiling;
-use super::refusals::{Decision, Expected, Subject};
+use super::refusals::{Decision, Expected};
 use super::{KnownId, Leg, Life, Tally, receipt};
 use crate::found::Kind;
+use crate::subject::{Dimension, Subject};
 
 impl Tally {
     pub(super) fn on_reserve(&mut self, reserve: &Reserve, by_gateway: bool, answer: &Answer, revision: u64) {
         let found = self.find_known(reserve.id, &reserve.request.tenant, reserve.key.as_ref());
-        let tenant = Subject::of_reserve(reserve).map(|subject| subject.tenant);
+        let tenant =
+            Subject::of_request(&reserve.request).and_then(|subject| subject.index(Dimension::Tenant));
         if found.is_none()
             && self.judge_ceilings(&[Ceiling::Open, Ceiling::Remembered], reserve.id, tenant, answer)
         {
@@ -54,7 +56,9 @@ impl Tally {
     pub(super) fn made_with(&self, tenant: &TenantId, key: &IdempotencyKey) -> Option<ReservationId> {
         let with_key = |known: &KnownId| {
             let life = known.life.as_ref().filter(|_| !self.is_forgotten(known));
-            life.is_some_and(|life| life.key.as_ref() == Some(key) && life.tenant_id() == tenant.as_str())
+            life.is_some_and(|life| {
+                life.key.as_ref() == Some(key) && life.subject.get(Dimension::Tenant) == Some(tenant.as_str())
+            })
         };
         self.known.iter().find(|(_, known)| with_key(known)).map(|(id, _)| *id)
     }
@@ -110,10 +114,13 @@ impl Tally {
                 lane = Lane::Enforced;
             }
         }
-        let (Some(subject), Some(facts)) = (Subject::of_reserve(reserve), self.plan.clone()) else { return };
+        let (Some(subject), Some(facts)) = (Subject::of_request(&reserve.request), self.plan.clone()) else {
+            return;
+        };
         let legs = self.hold(&subject, lane, &held);
         self.judge_legs(receipt, &legs);
-        let terms = facts.route(subject.route);
+        self.count_admission(&subject, &legs);
+        let terms = facts.route_of(&subject);
         let ttl_ms = reserve.request.hold_ttl_ms.or(terms.map(|terms| terms.hold_ttl_ms)).unwrap_or(0);
         let life = Life {
             key: reserve.key.clone(),
@@ -126,7 +133,7 @@ impl Tally {
     }
 
     pub(super) fn admit(&mut self, id: ReservationId, life: Life) {
-        let tenant = Some(life.tenant);
+        let tenant = life.tenant();
         self.known.insert(id, KnownId { life: Some(life), tenant, ended_at_ms: None, forget_at_ms: None });
     }
 

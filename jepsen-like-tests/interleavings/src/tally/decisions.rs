@@ -28,7 +28,11 @@ impl Balance {
             return Err(Reason::Debt);
         }
         if asked <= available {
-            return Ok(amount.map_or(Tier::Normal, |_| self.tier_with(asked)));
+            // A total that gives nothing admits only an amount of 0, and counts as used up.
+            let gives_nothing =
+                matches!(self.given(), Some(Rule::Period { limit, .. }) if self.allowance(limit) <= 0);
+            let tier = if gives_nothing { Tier::DegradedHeavy } else { self.tier_with(asked) };
+            return Ok(amount.map_or(Tier::Normal, |_| tier));
         }
         Err(if asked <= available + self.held + self.in_shards() { Reason::Held } else { Reason::Spent })
     }

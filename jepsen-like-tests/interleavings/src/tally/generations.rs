@@ -6,10 +6,10 @@ use holdfast_ledger::answer::{Answer, Refusal};
 use holdfast_ledger::command::{Freeze, PublishPlan, RollBack, SetTenant, Unfreeze};
 
 use super::news::News;
-use super::refusals::Subject;
 use super::{Facts, Tally, refusal};
 use crate::found::Kind;
 use crate::plans::TENANTS;
+use crate::subject::Subject;
 
 impl Tally {
     pub(super) fn on_publish(&mut self, publish: &PublishPlan, answer: &Answer) {
@@ -103,11 +103,10 @@ impl Tally {
     }
 
     pub(super) fn on_freeze(&mut self, freeze: &Freeze, answer: &Answer) {
-        let subject = Subject::of_freeze(&freeze.scope);
-        let Some(key) = subject.map(|subject| subject.key()) else { return };
+        let Some(key) = Subject::of_freeze(&freeze.scope) else { return };
         let changed = !self.frozen.contains(&key);
         if changed {
-            self.frozen.push(key);
+            self.frozen.push(key.clone());
             self.owe(News::Frozen(key));
         }
         if *answer != (Answer::Frozen { changed }) {
@@ -116,8 +115,7 @@ impl Tally {
     }
 
     pub(super) fn on_unfreeze(&mut self, unfreeze: &Unfreeze, answer: &Answer) {
-        let subject = Subject::of_freeze(&unfreeze.scope);
-        let Some(key) = subject.map(|subject| subject.key()) else { return };
+        let Some(key) = Subject::of_freeze(&unfreeze.scope) else { return };
         let changed = self.frozen.contains(&key);
         self.frozen.retain(|frozen| *frozen != key);
         if changed {

@@ -1,12 +1,13 @@
-//! All lineages that a world can have, by limit, lane, tenant and user.
+//! All lineages that a world can have, by limit, lane and subject.
 
 use holdfast_ledger::plan::Level;
-use holdfast_ledger::record::{Lane, LineageKey};
+use holdfast_ledger::record::Lane;
 
 use super::Balance;
 use super::news::Announced;
 use crate::facts::{Plan, Record};
-use crate::plans::{Family, TENANTS, USERS};
+use crate::plans::Family;
+use crate::subject::{Dimension, Named, Subject};
 
 /// The index of a lineage.
 pub type Place = usize;
@@ -18,10 +19,10 @@ pub struct Lineage {
     pub limit: &'static str,
     /// Its lane.
     pub lane: Lane,
-    /// Its tenant; `None`: the lineage is global.
-    pub tenant: Option<usize>,
-    /// Its user; `None`: the lineage is the tenant's.
-    pub user: Option<usize>,
+    /// The dimensions that key its limit.
+    pub scope: &'static [Dimension],
+    /// Its values of them.
+    pub subject: &'static Subject,
     /// Its balance; `None`: no plan had its limit yet.
     pub balance: Option<Balance>,
     /// Whether there was a booking since the last check.
@@ -32,11 +33,12 @@ pub struct Lineage {
 impl Lineage {
     /// Its level.
     pub fn level(&self) -> Level {
-        match (self.tenant, self.user) {
-            (_, Some(_)) => Level::User,
-            (Some(_), None) => Level::Tenant,
-            (None, None) => Level::Global,
-        }
+        self.subject.level()
+    }
+
+    /// Whether it has the request's values of its scope, and lacks those that the request lacks.
+    fn counts(&self, request: &Subject) -> bool {
+        self.scope.iter().all(|dimension| self.subject.get(*dimension) == request.get(*dimension))
     }
 }
 
@@ -48,26 +50,16 @@ pub struct Lineages {
 
 impl Lineages {
     /// The lineages of a family's limits, none of them in force.
-    pub fn new(family: &Family) -> Self {
+    pub fn new(family: &'static Family) -> Self {
         let mut rows = Vec::new();
         let lanes = if family.has_shadow { &[Lane::Enforced, Lane::Shadow][..] } else { &[Lane::Enforced] };
-        for ((limit, level), lane) in
-            family.limits.iter().flat_map(|limit| lanes.iter().map(move |lane| (limit, *lane)))
-        {
-            let tenants: Vec<_> = match level {
-                Level::Global => vec![None],
-                _ => (0..TENANTS.len()).map(Some).collect(),
-            };
-            for tenant in tenants {
-                let users: Vec<_> = match level {
-                    Level::User => (0..USERS.len()).map(Some).collect(),
-                    _ => vec![None],
-                };
-                rows.extend(users.into_iter().map(|user| Lineage {
-                    limit,
-                    lane,
-                    tenant,
-                    user,
+        for (limit, subjects) in family.limits.iter().zip(&family.subjects) {
+            for lane in lanes {
+                rows.extend(subjects.iter().map(|subject| Lineage {
+                    limit: limit.id,
+                    lane: *lane,
+                    scope: limit.scope,
+                    subject,
                     balance: None,
                     touched: false,
                     announced: Announced::default(),
@@ -98,18 +90,11 @@ impl Lineages {
         &self.rows[place]
     }
 
-    /// The place of a lineage by its key.
-    pub fn find(&self, key: &LineageKey) -> Option<Place> {
-        let named = |names: &[&str], name: Option<&str>| {
-            name.map(|name| names.iter().position(|known| *known == name))
-        };
-        let tenant = named(&TENANTS, key.tenant.as_ref().map(|tenant| tenant.as_str()));
-        let user = named(&USERS, key.user.as_ref().map(|user| user.as_str()));
-        self.rows.iter().position(|row| {
-            (row.limit, row.lane) == (key.limit.as_str(), key.lane)
-                && row.tenant.map(Some) == tenant
-                && row.user.map(Some) == user
-        })
+    /// The place of a lineage that the ledger names.
+    pub fn find<'a>(&self, named: impl Into<Named<'a>>) -> Option<Place> {
+        let Named { limit, lane, subject } = named.into();
+        let subject = subject?;
+        self.rows.iter().position(|row| row.limit == limit && row.lane == lane && *row.subject == subject)
     }
 
     /// Advances the time of all lineages.
@@ -121,8 +106,8 @@ impl Lineages {
 
     /// Sets the rules of a tenant's lineages (`None`: of the global ones) from a plan and a record.
     pub fn apply_rules(&mut self, tenant: Option<usize>, plan: &Plan, record: Option<&Record>, at_ms: u64) {
-        for row in self.rows.iter_mut().filter(|row| row.tenant == tenant) {
-            let limit = plan.limits.iter().find(|limit| limit.id == row.limit);
+        for row in self.rows.iter_mut().filter(|row| row.subject.index(Dimension::Tenant) == tenant) {
+            let limit = plan.limit(row.limit);
             let rule = plan.rule_for(row.limit, record);
             match (&mut row.balance, limit.zip(rule)) {
                 (Some(balance), found) => balance.change(found.map(|(_, rule)| rule), at_ms),
@@ -132,17 +117,11 @@ impl Lineages {
         }
     }
 
-    /// The lineages of a lane that apply to a subject's request.
-    pub fn of_subject(
-        &self,
-        lane: Lane,
-        tenant: usize,
-        user: Option<usize>,
-    ) -> impl Iterator<Item = (Place, &Lineage)> {
+    /// The lineages of a lane that count a request, if their limits match it.
+    pub fn of_request(&self, lane: Lane, request: &Subject) -> impl Iterator<Item = (Place, &Lineage)> {
         self.iter().filter(move |(_, row)| {
             row.lane == lane
-                && (row.tenant.is_none() || row.tenant == Some(tenant))
-                && (row.user.is_none() || (row.user.is_some() && row.user == user))
+                && row.counts(request)
                 && row.balance.as_ref().is_some_and(|balance| balance.rule.is_some())
         })
     }

@@ -9,15 +9,10 @@ use super::news::Why;
 use super::{AHEAD_MS, CORRECTION_MS, Estimate, KnownId, Life, Tally, receipt, refusal};
 use crate::facts::Route;
 use crate::found::Kind;
-use crate::plans::TENANTS;
 
 impl Life {
     pub(super) fn terms(&self) -> Option<&Route> {
-        self.facts.route(self.route)
-    }
-
-    pub(super) fn tenant_id(&self) -> &'static str {
-        TENANTS[self.tenant]
+        self.facts.route_of(&self.subject)
     }
 
     /// The state at a time.
@@ -82,8 +77,7 @@ impl Tally {
     ) -> bool {
         let (clock_ms, forget_at_ms) = (self.clock_ms, self.forget_at_ms(id.time_ms()));
         let stays = self.life(id).is_some_and(|life| {
-            life.estimate == Estimate::Open
-                && self.refusal_at(Ceiling::Estimates, Some(life.tenant)).is_none()
+            life.estimate == Estimate::Open && self.refusal_at(Ceiling::Estimates, life.tenant()).is_none()
         });
         let Some(known) = self.known.get_mut(&id) else { return false };
         known.ended_at_ms = Some(clock_ms);
@@ -295,5 +289,5 @@ impl Tally {
 
 /// The unit of a limit in a plan.
 pub(super) fn unit_of(facts: &crate::facts::Plan, limit: &str) -> Unit {
-    facts.limits.iter().find(|known| known.id == limit).map_or(Unit::Requests, |known| known.unit)
+    facts.limit(limit).map_or(Unit::Requests, |known| known.unit)
 }

@@ -5,6 +5,7 @@ mod adjustments;
 mod admissions;
 mod balance;
 mod bookings;
+mod cases;
 mod decisions;
 mod generations;
 mod lineages;
@@ -32,6 +33,7 @@ use holdfast_ledger::record::Lane;
 use holdfast_ledger::{Amounts, ReservationId, Unit};
 
 pub use balance::Balance;
+pub use cases::Cases;
 pub use lineages::{Lineages, Place};
 pub use neighbours::Protections;
 use news::Why;
@@ -39,6 +41,7 @@ use news::Why;
 use super::facts::{Plan as Facts, Record};
 use super::found::{Found, Kind};
 use super::plans::{Family, TENANTS};
+use super::subject::{Dimension, Subject};
 
 /// How far an id's time may be ahead of the ledger's clock, ms.
 const AHEAD_MS: u64 = 5_000;
@@ -61,9 +64,7 @@ pub(super) struct KnownId {
 /// An admission.
 #[derive(Clone, Debug)]
 struct Life {
-    tenant: usize,
-    user: Option<usize>,
-    route: &'static str,
+    subject: Subject,
     lane: Lane,
     facts: Arc<Facts>,
     digest: [u8; 32],
@@ -84,9 +85,13 @@ struct Life {
 }
 
 impl Life {
+    fn tenant(&self) -> Option<usize> {
+        self.subject.index(Dimension::Tenant)
+    }
+
     /// A reservation without legs and without an end of its hold.
     fn new(
-        subject: &refusals::Subject,
+        subject: &Subject,
         lane: Lane,
         facts: Arc<Facts>,
         digest: [u8; 32],
@@ -94,9 +99,7 @@ impl Life {
         revision: u64,
     ) -> Life {
         Life {
-            tenant: subject.tenant,
-            user: subject.user,
-            route: subject.route,
+            subject: subject.clone(),
             lane,
             facts,
             digest,
@@ -156,8 +159,8 @@ pub struct Tally {
     records: [Option<Record>; TENANTS.len()],
     lineages: Lineages,
     known: BTreeMap<ReservationId, KnownId>,
-    /// The frozen subjects: tenant, user or all users, and route.
-    frozen: Vec<refusals::Frozen>,
+    /// The frozen subjects. Each has a tenant and a route.
+    frozen: Vec<Subject>,
     /// The shadow lane's decisions, by route.
     shadows: BTreeMap<&'static str, shadow::Decisions>,
     told: news::Told,
@@ -170,8 +173,9 @@ pub struct Tally {
     shards: shards::Shards,
     disputes: BTreeMap<ReservationId, neighbours::Dispute>,
     /// The subjects that went past their bounds since the ledger was last asked for their neighbours.
-    past_bounds: Vec<refusals::Frozen>,
+    past_bounds: Vec<Subject>,
     protections: Protections,
+    cases: Cases,
     found: Vec<Found>,
 }
 
@@ -197,6 +201,7 @@ impl Tally {
             disputes: BTreeMap::new(),
             past_bounds: Vec::new(),
             protections: Protections::default(),
+            cases: Cases::default(),
             found: Vec::new(),
         }
     }
@@ -309,10 +314,9 @@ impl Tally {
         self.known.get(&id).filter(|known| known.life.is_some())?.ended_at_ms
     }
 
-    /// Tokens that the reservation held.
-    pub fn held_tokens(&self, id: ReservationId) -> u64 {
-        let life = self.known.get(&id).and_then(|known| known.life.as_ref());
-        life.and_then(|life| life.amounts.get(Unit::Tokens)).unwrap_or(0)
+    /// What the reservation held of a unit.
+    pub fn held(&self, id: ReservationId, unit: Unit) -> Option<u64> {
+        self.life(id)?.amounts.get(unit)
     }
 
     /// The usage of a settled reservation.
@@ -334,8 +338,8 @@ impl Tally {
         self.known.iter().filter(move |(_, known)| open(known)).map(|(id, _)| *id)
     }
 
-    /// All freezes: the indexes of tenant and user, and the route.
-    pub fn frozen(&self) -> &[refusals::Frozen] {
+    /// All freezes.
+    pub fn frozen(&self) -> &[Subject] {
         &self.frozen
     }
 

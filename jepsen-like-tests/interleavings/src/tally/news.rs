@@ -4,15 +4,14 @@ use holdfast_ledger::answer::Tier;
 use holdfast_ledger::dispute::DisputeStep;
 use holdfast_ledger::event::{Event, EventKind};
 use holdfast_ledger::ids::{AdjustmentId, ShardId};
-use holdfast_ledger::record::LineageKey;
 use holdfast_ledger::shard::{ShardKeyId, ShardStep};
 use holdfast_ledger::{Amounts, ReservationId};
 
 use super::balance::Passed;
 use super::decisions::LADDER;
-use super::refusals::{Frozen, Subject};
 use super::{Place, Tally};
 use crate::found::Kind;
+use crate::subject::{Named, Subject};
 
 /// The contents of an event.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,8 +23,8 @@ pub(super) enum News {
     Breached(ReservationId),
     /// With the largest amount of each unit on one lineage.
     Dispute(ReservationId, DisputeStep, Amounts),
-    Frozen(Frozen),
-    Unfrozen(Frozen),
+    Frozen(Subject),
+    Unfrozen(Subject),
     Resolved(ReservationId),
     Adjusted(AdjustmentId),
     Published(u64),
@@ -132,7 +131,7 @@ impl Tally {
             self.told.last_sequence = event.sequence;
             let right = match &event.kind {
                 EventKind::Crossed { lineage, percent, tier, .. } => {
-                    self.hear_crossing(lineage, *percent, *tier)
+                    self.hear_crossing(lineage.as_ref().into(), *percent, *tier)
                 }
                 kind => self.news_of(kind).is_some_and(|news| self.hear_news(&news)),
             };
@@ -156,7 +155,7 @@ impl Tally {
             row.announced.owed = 0;
         }
         if let Some(row) = silent.map(|place| self.lineages.at(place)) {
-            let what = format!("{} of {:?} {:?}: a threshold", row.limit, row.tenant, row.user);
+            let what = format!("{} of {:?}: a threshold", row.limit, row.subject);
             self.find(Kind::Events, || format!("missing event: {what}"));
         }
     }
@@ -172,7 +171,7 @@ impl Tally {
     }
 
     /// Checks a threshold event, which occurs at most once in an epoch and only if the threshold was reached.
-    fn hear_crossing(&mut self, lineage: &LineageKey, percent: u8, tier: Tier) -> bool {
+    fn hear_crossing(&mut self, lineage: Named<'_>, percent: u8, tier: Tier) -> bool {
         let Some(place) = self.lineages.find(lineage) else { return false };
         let Some(at) = LADDER.iter().position(|step| *step == (percent, tier)) else { return false };
         let bit = 1 << at;
@@ -185,16 +184,20 @@ impl Tally {
 
     /// The contents of an event; `None`: an event that worlds never cause.
     fn news_of(&self, kind: &EventKind) -> Option<News> {
-        let place = |lineage: &LineageKey| self.lineages.find(lineage);
+        let place = |lineage: Named<'_>| self.lineages.find(lineage);
         Some(match kind {
-            EventKind::Indebted { lineage, .. } => News::Indebted(place(lineage)?),
-            EventKind::Repaid { lineage } => News::Repaid(place(lineage)?),
-            EventKind::Forgiven { lineage, amount } => News::Forgiven(place(lineage)?, *amount),
-            EventKind::BoostEnded { lineage, boost } => News::BoostEnded(place(lineage)?, *boost),
+            EventKind::Indebted { lineage, .. } => News::Indebted(place(lineage.as_ref().into())?),
+            EventKind::Repaid { lineage } => News::Repaid(place(lineage.as_ref().into())?),
+            EventKind::Forgiven { lineage, amount } => {
+                News::Forgiven(place(lineage.as_ref().into())?, *amount)
+            }
+            EventKind::BoostEnded { lineage, boost } => {
+                News::BoostEnded(place(lineage.as_ref().into())?, *boost)
+            }
             EventKind::Breached { reservation, .. } => News::Breached(*reservation),
             EventKind::Dispute(event) => News::Dispute(event.id, event.step, event.amounts),
-            EventKind::Frozen { scope, .. } => News::Frozen(Subject::of_freeze(scope)?.key()),
-            EventKind::Unfrozen { scope, .. } => News::Unfrozen(Subject::of_freeze(scope)?.key()),
+            EventKind::Frozen { scope, .. } => News::Frozen(Subject::of_freeze(scope)?),
+            EventKind::Unfrozen { scope, .. } => News::Unfrozen(Subject::of_freeze(scope)?),
             EventKind::UnknownResolved { reservation, .. } => News::Resolved(*reservation),
             EventKind::Adjusted(receipt) => News::Adjusted(receipt.command.id),
             EventKind::PlanPublished { generation, .. } => News::Published(*generation),

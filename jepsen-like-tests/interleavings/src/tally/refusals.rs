@@ -1,13 +1,13 @@
 //! Predicts admissions with their tier and amounts, and checks refusals.
 
 use holdfast_ledger::answer::{Answer, Reason, Refusal, Rejection, Tier};
-use holdfast_ledger::command::{Request, Reserve};
-use holdfast_ledger::record::{FreezeScope, Lane};
+use holdfast_ledger::command::Reserve;
+use holdfast_ledger::record::Lane;
 use holdfast_ledger::{Amounts, ReservationId, Unit};
 
 use super::{AHEAD_MS, Place, Tally};
 use crate::found::Kind;
-use crate::plans::{ROUTES, TENANTS, USERS};
+use crate::subject::Subject;
 
 /// The expected answer to a reserve with a new id.
 pub(super) enum Expected {
@@ -28,62 +28,22 @@ pub(super) enum Decision {
     Undecided,
 }
 
-/// A frozen subject: tenant, user or all users, and route.
-pub(super) type Frozen = (usize, Option<usize>, &'static str);
-
-/// A request's subject, as indexes of the harness's lists.
-pub(super) struct Subject {
-    pub(super) tenant: usize,
-    pub(super) user: Option<usize>,
-    pub(super) route: &'static str,
-}
-
-impl Subject {
-    /// The subject with these names; `None`: the harness does not have them.
-    pub(super) fn of(tenant: &str, user: Option<&str>, route: &str) -> Option<Subject> {
-        let tenant = TENANTS.iter().position(|name| *name == tenant)?;
-        let user = match user {
-            Some(user) => Some(USERS.iter().position(|name| *name == user)?),
-            None => None,
-        };
-        let route = ROUTES.iter().copied().find(|name| *name == route)?;
-        Some(Subject { tenant, user, route })
-    }
-
-    /// The subject of a freeze. The harness never freezes a model or region.
-    pub(super) fn of_freeze(scope: &FreezeScope) -> Option<Subject> {
-        let FreezeScope { tenant, user, route, model: None, region: None } = scope else { return None };
-        Subject::of(tenant.as_str(), user.as_ref().map(|user| user.as_str()), route.as_str())
-    }
-
-    pub(super) fn of_reserve(reserve: &Reserve) -> Option<Subject> {
-        Subject::of_request(&reserve.request)
-    }
-
-    pub(super) fn of_request(request: &Request) -> Option<Subject> {
-        let user = request.user.as_ref().map(|user| user.as_str());
-        Subject::of(request.tenant.as_str(), user, request.route.as_str())
-    }
-
-    /// The key in the list of freezes.
-    pub(super) fn key(&self) -> Frozen {
-        (self.tenant, self.user, self.route)
-    }
-}
-
 impl Tally {
     /// The lineages of a lane that apply to a request, each with the requested amount.
     pub(super) fn asks<'a>(
         &'a self,
-        subject: &Subject,
+        subject: &'a Subject,
         lane: Lane,
         amounts: &'a Amounts,
     ) -> impl Iterator<Item = (Place, Option<u64>)> + 'a {
-        let limits = self.plan.as_ref().map_or(&[][..], |plan| &plan.limits);
-        self.lineages.of_subject(lane, subject.tenant, subject.user).filter_map(|(place, row)| {
-            let limit = limits.iter().find(|limit| limit.id == row.limit)?;
+        self.lineages.of_request(lane, subject).filter_map(|(place, row)| {
+            let limit = self.plan.as_ref()?.limit(row.limit).filter(|limit| limit.takes(subject))?;
             Some((place, amounts.get(limit.unit)))
         })
+    }
+
+    pub(super) fn is_frozen(&self, subject: &Subject) -> bool {
+        self.frozen.iter().any(|frozen| frozen.covers(subject))
     }
 
     /// The refusal of a new id that is too old or in the future.
@@ -101,8 +61,8 @@ impl Tally {
             Some(_) => return Expected::InFuture,
             None => {}
         }
-        let Some(subject) = Subject::of_reserve(reserve) else { return Expected::Invalid };
-        let Some(route) = self.plan.as_ref().and_then(|plan| plan.route(subject.route)) else {
+        let Some(subject) = Subject::of_request(&reserve.request) else { return Expected::Invalid };
+        let Some(route) = self.plan.as_ref().and_then(|plan| plan.route_of(&subject)) else {
             return Expected::Invalid;
         };
         let amounts = reserve.request.amounts_asked();
@@ -112,7 +72,7 @@ impl Tally {
         }
         let tokens = amounts.get(Unit::Tokens);
         let is_large = route.tokens_max.is_some_and(|most| tokens.is_some_and(|tokens| tokens > most));
-        let lane = match route.rollout.enforces(subject.route, subject.tenant, subject.user) {
+        let lane = match route.rollout.enforces(&subject) {
             true if is_large => return Expected::Invalid,
             true => Lane::Enforced,
             false if is_large => return Expected::Decided(Lane::Shadow, Decision::Undecided),
@@ -128,8 +88,7 @@ impl Tally {
         lane: Lane,
         asked: Amounts,
     ) -> Decision {
-        let frozen = |user| self.frozen.contains(&(subject.tenant, user, subject.route));
-        if frozen(None) || frozen(subject.user) {
+        if self.is_frozen(subject) {
             return Decision::Frozen;
         }
         let mut no = Vec::new();
@@ -172,7 +131,10 @@ impl Tally {
             (Answer::Refused(Refusal::Rejected(said)), Expected::Decided(Lane::Enforced, decision)) => {
                 match decision {
                     Decision::Refused(no) => return self.judge_rejection(reserve, said, no, Lane::Enforced),
-                    Decision::Frozen => self.is_frozen_by(said),
+                    Decision::Frozen => {
+                        self.count_frozen(&Subject::of_request(&reserve.request).unwrap_or_default());
+                        self.is_frozen_by(said)
+                    }
                     Decision::Admitted(..) | Decision::Undecided => false,
                 }
             }

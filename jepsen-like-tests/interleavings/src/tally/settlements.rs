@@ -71,6 +71,7 @@ impl Tally {
         is_stated: bool,
         revision: u64,
     ) -> State {
+        self.count_usage(&actual);
         let overrun = self.judge_overrun(id, &actual, None, is_stated);
         let in_debt = self.end(id, State::Settled, actual, &overrun.excess, revision);
         self.follow_overrun(id, &overrun);
@@ -160,8 +161,8 @@ impl Tally {
         if life.operation.is_none() {
             return self.expect_wrong_state("resolve", id, answer, state);
         }
-        let silent = life.amounts.get(Unit::Tokens).is_some() && resolve.actual.get(Unit::Tokens).is_none();
-        if silent || is_foreign(&life.amounts, &resolve.actual) {
+        let is_silent = |unit| life.amounts.get(unit).is_some() && resolve.actual.get(unit).is_none();
+        if is_silent(Unit::Tokens) || is_silent(Unit::Micros) || is_foreign(&life.amounts, &resolve.actual) {
             return self.expect_invalid("resolve", id, answer);
         }
         let actual = booked(&life.amounts, &resolve.actual, false);

@@ -13,11 +13,11 @@ use holdfast_ledger::shard::{
 use holdfast_ledger::{Amounts, Unit};
 
 use super::news::{News, Why};
-use super::refusals::Subject;
 use super::{AHEAD_MS, CORRECTION_MS, Leg, Tally};
 use crate::facts::{DAY_MS, Emergency, SHARD_GRACE_MS};
 use crate::found::Kind;
 use crate::plans::unit_of_limit;
+use crate::subject::Subject;
 
 /// The tally's data about shards.
 #[derive(Clone, Debug, Default)]
@@ -191,10 +191,9 @@ impl Tally {
             None if issue.id.time_ms() > self.clock_ms + AHEAD_MS => return Err(No::InFuture),
             None => {}
         }
-        let subject = Subject::of(issue.subject.tenant.as_str(), None, issue.subject.route.as_str());
-        let subject = subject.ok_or(No::Invalid)?;
-        let route = self.plan.as_ref().and_then(|plan| plan.route(subject.route)).ok_or(No::Invalid)?;
-        let is_enforced = route.rollout.enforces(subject.route, subject.tenant, None);
+        let subject = Subject::of_shard(&issue.subject).ok_or(No::Invalid)?;
+        let route = self.plan.as_ref().and_then(|plan| plan.route_of(&subject)).ok_or(No::Invalid)?;
+        let is_enforced = route.rollout.enforces(&subject);
         let emergency = route.emergency.filter(|_| is_enforced).ok_or(No::Invalid)?;
         self.check_subject(&subject)?;
         if let Some(known) = known {
@@ -209,8 +208,7 @@ impl Tally {
             let balance = self.lineages.at(place).balance.as_ref();
             balance.is_some_and(|balance| balance.judge(None).is_err())
         };
-        let frozen = self.frozen.contains(&subject.key());
-        match frozen || self.asks(subject, Lane::Enforced, &Amounts::NONE).any(refuses) {
+        match self.is_frozen(subject) || self.asks(subject, Lane::Enforced, &Amounts::NONE).any(refuses) {
             true => Err(No::Rejected),
             false => Ok(()),
         }
@@ -287,9 +285,8 @@ impl Tally {
     }
 
     fn lend(&mut self, issue: &IssueShard, more: &Amounts, row: &Shard) {
-        let subject = Subject::of(issue.subject.tenant.as_str(), None, issue.subject.route.as_str());
-        let Some(subject) = subject else { return };
-        let route = self.plan.as_ref().and_then(|plan| plan.route(subject.route));
+        let Some(subject) = Subject::of_shard(&issue.subject) else { return };
+        let route = self.plan.as_ref().and_then(|plan| plan.route_of(&subject));
         let ttl_ms = route.and_then(|route| route.emergency).map_or(0, |emergency| emergency.ttl_ms);
         let places: Vec<_> = self.asks(&subject, Lane::Enforced, more).collect();
         let mut legs = Vec::new();
@@ -299,6 +296,7 @@ impl Tally {
             legs.push(Leg::new(place, unit, amount, balance.stretch()));
             balance.lend(amount);
         }
+        self.count_shard(&legs);
         let expires_at_ms = self.clock_ms + ttl_ms;
         let known = self.shards.rows.entry(issue.id).or_insert_with(|| TalliedShard {
             holder: issue.holder.clone(),

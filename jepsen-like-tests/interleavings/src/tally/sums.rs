@@ -1,56 +1,59 @@
 //! Compares the tally's balances with the ledger's quotas, and its sums with the ledger's columns.
 
-use holdfast_ledger::plan::Level;
 use holdfast_ledger::query::{AuditReport, QuotaLine};
 use holdfast_ledger::record::Lane;
 use holdfast_ledger::{Book, Unit};
 
+use super::balance::Shape;
 use super::lineages::Lineage;
 use super::{Balance, Tally};
 use crate::facts::Rule;
 use crate::found::Kind;
 use crate::plans::{TENANT_IDS, USER_IDS};
+use crate::subject::{Named, Subject};
 
 impl Tally {
     /// Compares every balance with the quotas of a ledger at the same revision.
     pub fn compare_quotas(&mut self, book: &Book) {
         let clock_ms = self.clock_ms;
         let mut differences = Vec::new();
-        let mut compare = |lines: &[QuotaLine], tenant: Option<usize>, user: Option<usize>| {
+        let mut unseen: Vec<_> = self.lineages.iter().filter(|(_, row)| must_be_shown(row)).collect();
+        let mut compare = |lines: &[QuotaLine], tenant: Option<&str>| {
             for line in lines {
-                let of_user = user.filter(|_| line.level == Level::User);
-                let place = (line.limit.as_str(), line.lane, tenant, of_user);
-                let row = self
-                    .lineages
-                    .iter()
-                    .find(|(_, row)| (row.limit, row.lane, row.tenant, row.user) == place);
-                if let Some((at, row)) = row
-                    && let Some(balance) = &row.balance
-                {
-                    differences.extend(differ(row, balance, self.disputed_on(at), line));
-                }
+                let place = self.lineages.find(Named::of_line(tenant, line));
+                let known = place.and_then(|at| Some((at, self.lineages.at(at).balance.as_ref()?)));
+                let Some((at, balance)) = known else {
+                    differences
+                        .push((Kind::Conservation, format!("{tenant:?} has no such lineage: {line:?}")));
+                    continue;
+                };
+                unseen.retain(|(place, _)| *place != at);
+                differences.extend(differ(self.lineages.at(at), balance, self.disputed_on(at), line));
             }
         };
-        compare(&book.quota_global(Lane::Enforced, clock_ms), None, None);
+        compare(&book.quota_global(Lane::Enforced, clock_ms), None);
         if self.family.has_shadow {
-            compare(&book.quota_global(Lane::Shadow, clock_ms), None, None);
+            compare(&book.quota_global(Lane::Shadow, clock_ms), None);
         }
-        for (tenant, tenant_id) in TENANT_IDS.iter().enumerate() {
-            for (user, user_id) in USER_IDS.iter().enumerate() {
-                compare(&book.quota(tenant_id, Some(user_id), clock_ms), Some(tenant), Some(user));
+        for tenant in TENANT_IDS.iter() {
+            for user in USER_IDS.iter() {
+                compare(&book.quota(tenant, Some(user), clock_ms), Some(tenant.as_str()));
                 if self.family.has_shadow {
-                    let lines = book.quota_in_shadow(tenant_id, Some(user_id), clock_ms);
-                    compare(&lines, Some(tenant), Some(user));
+                    compare(&book.quota_in_shadow(tenant, Some(user), clock_ms), Some(tenant.as_str()));
                 }
             }
+        }
+        for (_, Lineage { limit, subject, lane, .. }) in unseen {
+            differences
+                .push((Kind::Conservation, format!("{limit} of {subject:?} ({lane:?}) has no quota line")));
+        }
+        let shown: Vec<_> = book.freezes().map(|freeze| Subject::of_freeze(&freeze.scope)).collect();
+        let frozen = &self.frozen;
+        if shown.len() != frozen.len() || frozen.iter().any(|one| !shown.contains(&Some(one.clone()))) {
+            differences.push((Kind::Lifecycle, format!("the ledger freezes {shown:?}, expected {frozen:?}")));
         }
         for (kind, detail) in differences {
             self.find(kind, || detail);
-        }
-        let frozen = book.freezes().count();
-        if frozen != self.frozen.len() {
-            let counted = self.frozen.len();
-            self.find(Kind::Lifecycle, || format!("the ledger has {frozen} freezes, expected {counted}"));
         }
         self.compare_shadows(book);
     }
@@ -95,6 +98,14 @@ impl Tally {
     }
 }
 
+/// Whether the quotas must have a line for a lineage. They may leave out one on which nothing is booked.
+fn must_be_shown(row: &Lineage) -> bool {
+    row.balance.as_ref().filter(|balance| balance.rule.is_some()).is_some_and(|balance| {
+        let is_total = balance.shape == Shape::Total && !balance.is_unlimited();
+        balance.debt > 0 || balance.held > 0 || (is_total && balance.used > 0)
+    })
+}
+
 /// The difference between a quota line and the balance.
 fn differ(row: &Lineage, balance: &Balance, disputed: i128, line: &QuotaLine) -> Option<(Kind, String)> {
     let unlimited = balance.is_unlimited();
@@ -112,8 +123,8 @@ fn differ(row: &Lineage, balance: &Balance, disputed: i128, line: &QuotaLine) ->
     }
     let kind = if shown.2 < counted.2 { Kind::ForgottenDebt } else { Kind::Conservation };
     let detail = format!(
-        "{} of tenant {:?} user {:?} ({:?}): the ledger shows (remaining, held, debt, in shards, disputed) {shown:?}, expected {counted:?}",
-        row.limit, row.tenant, row.user, row.lane
+        "{} of {:?} ({:?}): the ledger shows (remaining, held, debt, in shards, disputed) {shown:?}, expected {counted:?}",
+        row.limit, row.subject, row.lane
     );
     Some((kind, detail))
 }

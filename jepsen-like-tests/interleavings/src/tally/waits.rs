@@ -7,10 +7,10 @@ use holdfast_ledger::plan::Level;
 use holdfast_ledger::record::Lane;
 
 use super::balance::Shape;
-use super::refusals::Subject;
 use super::{Balance, Place, Tally};
 use crate::facts::Rule;
 use crate::found::Kind;
+use crate::subject::Subject;
 
 /// The time to wait that a concurrency limit suggests, ms. It is a guess, since no one knows when a slot is released.
 const SLOT_HINT_MS: u64 = 1_000;
@@ -26,6 +26,7 @@ impl Tally {
         no: &[(Place, Reason)],
         lane: Lane,
     ) {
+        self.count_refusal(no);
         let least = reserve.request.amounts_least();
         let wrong = self.wrong_limit(said, no, &least).or_else(|| self.wrong_wait(reserve, said, no, lane));
         if let Some(wrong) = wrong {
@@ -77,7 +78,7 @@ impl Tally {
         no: &[(Place, Reason)],
         lane: Lane,
     ) -> Option<String> {
-        let (subject, least) = (Subject::of_reserve(reserve)?, reserve.request.amounts_least());
+        let (subject, least) = (Subject::of_request(&reserve.request)?, reserve.request.amounts_least());
         let asks: Vec<_> = self
             .asks(&subject, lane, &least)
             .filter_map(|(place, amount)| {

@@ -44,7 +44,8 @@ impl World<'_> {
             _ => {
                 let request = self.draw_request();
                 let route = self.family.plans[0].facts.route(request.route.as_str());
-                let most = route.and_then(|route| route.execution_tokens_max).unwrap_or(LARGE_TOKENS);
+                let most =
+                    route.and_then(|route| route.execution_max.get(Unit::Tokens)).unwrap_or(LARGE_TOKENS);
                 let times = 3 + self.choices.below(3);
                 self.claim(request, Amounts::NONE.with(Unit::Tokens, most - 1), times);
             }
@@ -84,7 +85,8 @@ impl World<'_> {
     }
 
     /// Claims this usage several times: in reports, or at the end of reservations that held one token.
-    fn claim(&mut self, request: Request, used: Amounts, times: u32) {
+    fn claim(&mut self, request: Request, mut used: Amounts, times: u32) {
+        used.set(Unit::Micros, request.amounts.get(Unit::Micros).and_then(|_| self.draw_price(&used)));
         let (settles, is_measured) = (self.choices.chance(35), self.choices.chance(20));
         let mut commands = Vec::new();
         for _ in 0..times {
@@ -205,9 +207,10 @@ fn report(id: ReservationId, request: Request, key: Option<&str>) -> Command {
     Command::Report(Box::new(Report { id, request, key: key.map(named) }))
 }
 
-/// A reserve of one token for the subject of a request.
+/// A reserve of one token for the subject of a request, and of 0 micros if the request has a price.
 fn small_reserve(id: ReservationId, request: &Request) -> Command {
-    let amounts = Amounts::NONE.with(Unit::Tokens, 1);
+    let mut amounts = Amounts::NONE.with(Unit::Tokens, 1);
+    amounts.set(Unit::Micros, request.amounts.get(Unit::Micros).map(|_| 0));
     let request = Request { amounts, minimum: Amounts::NONE, ..request.clone() };
     let request_digest = request.digest();
     Command::Reserve(Reserve { id, attempt: 1, key: None, request, request_digest })

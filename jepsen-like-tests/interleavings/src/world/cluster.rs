@@ -12,6 +12,7 @@ use holdfast_ledger::{Book, Command, ReservationId};
 
 use crate::facts::DAY_MS;
 use crate::found::{Found, Kind};
+use crate::subject::Named;
 use crate::tally::Tally;
 
 /// An entry brings new epoch bounds if the known ones end sooner than this, ms.
@@ -318,7 +319,7 @@ fn step_down(member: &mut Member, kept: usize) -> (Vec<Origin>, Vec<Origin>) {
 fn add_archived(spent: &mut [u128; 4], effects: &[Effect]) {
     for effect in effects {
         if let Effect::Statement(statement) = effect {
-            let unit = crate::plans::unit_of_limit(statement.lineage.limit.as_str());
+            let unit = crate::plans::unit_of_limit(Named::from(&*statement.lineage).limit);
             spent[unit as usize] += statement.columns.spent;
         }
     }

@@ -204,6 +204,7 @@ impl World<'_> {
                 0 => Amounts::NONE,
                 tokens => Amounts::NONE.with(Unit::Tokens, tokens),
             };
+            let actual = self.with_cost(id, actual);
             self.report.counts.receipts += 1;
             let settle = Settle { id, operation: named(&operation), actual, estimated: false };
             self.call(0, holdfast_client::Command::Settle(settle), 0);

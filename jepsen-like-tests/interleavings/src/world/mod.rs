@@ -10,6 +10,7 @@ mod cluster;
 mod converge;
 mod network;
 mod operators;
+mod prices;
 mod program;
 mod proxied;
 mod reconciling;
@@ -28,8 +29,8 @@ use parking_lot::Mutex;
 
 use super::choices::Choices;
 use super::found::{Found, Kind};
-use super::plans::{Family, Variant, unit_of_limit};
-use super::tally::{Protections, Tally};
+use super::plans::{Family, Variant};
+use super::tally::{Cases, Protections, Tally};
 use actors::Actor;
 use cluster::Cluster;
 use network::Message;
@@ -126,6 +127,8 @@ pub struct Counts {
     pub cheats: u64,
     /// What the ledger did to protect neighbours.
     pub protections: Protections,
+    /// The cases of money, routes and models.
+    pub cases: Cases,
 }
 
 impl Counts {
@@ -159,6 +162,7 @@ impl Counts {
         self.offline += other.offline;
         self.cheats += other.cheats;
         self.protections.add(&other.protections);
+        self.cases.add(&other.cases);
     }
 }
 
@@ -241,6 +245,9 @@ pub fn play_with(families: Families, choices: &mut Choices, script: Option<Scrip
     if world.family.lives_on_grants {
         world.adjust_first();
     }
+    if world.family.has_prices && world.choices.chance(15) {
+        world.freeze_first();
+    }
     while world.report.counts.steps < u64::from(STEPS_MAX) && world.has_work() && !world.has_found() {
         world.step();
     }
@@ -266,6 +273,7 @@ impl<'a> World<'a> {
         };
         let variant = match choices.below(20) {
             19 => Variant::Small,
+            12..17 => Variant::Priced,
             // A gateway that dies may lose its journal.
             drawn if drawn >= 17 || trouble.deaths => Variant::Settling,
             _ => Variant::Plain,
@@ -276,8 +284,7 @@ impl<'a> World<'a> {
         let routes = (0..gateways).map(|_| Routes::new(names().collect(), choices.spread())).collect();
         let requests_left = 2 + choices.below(6);
         // Enforced limits on slots would refuse most requests of a rush.
-        let may_rush =
-            family.has_shadow || family.limits.iter().all(|(id, _)| unit_of_limit(id) != Unit::Slots);
+        let may_rush = family.has_shadow || family.limits.iter().all(|limit| limit.unit != Unit::Slots);
         let rushes_left = u32::from(may_rush && choices.chance(12));
         let shares = Shares {
             weights: [[1, 1], [3, 1], [1, 4], [3, 2]][choices.index(4)],
@@ -350,6 +357,7 @@ impl<'a> World<'a> {
 
     fn end(mut self) -> WorldReport {
         self.report.counts.protections = self.cluster.tally.protections();
+        self.report.counts.cases = self.cluster.tally.cases();
         for (since_ms, until_ms) in self.cluster.tally.unknown_spans_ms() {
             let within =
                 |(from_ms, to_ms): &(u64, u64)| until_ms.min(*to_ms).saturating_sub(since_ms.max(*from_ms));

@@ -301,7 +301,8 @@ fn brought(answer: Answer, revision: u64) -> Option<Brought> {
 fn asked(request: &Request) -> String {
     let user = request.user.as_ref().map_or("nobody", |user| user.as_str());
     let amounts: Vec<_> = request.amounts.iter().map(|(unit, amount)| format!("{amount} {unit}")).collect();
-    format!("{}/{user} on {}: {}", request.tenant, request.route, amounts.join(", "))
+    let model = request.model.as_ref().map_or(String::new(), |model| format!(" with {model}"));
+    format!("{}/{user} on {}{model}: {}", request.tenant, request.route, amounts.join(", "))
 }
 
 /// A short description of a command.

@@ -9,14 +9,16 @@ use holdfast_ledger::answer::State;
 use holdfast_ledger::command::{Correct, Freeze, PublishPlan, ResolveUnknown, RollBack, SetTenant, Unfreeze};
 use holdfast_ledger::ids::AdjustmentId;
 use holdfast_ledger::plan::Level;
-use holdfast_ledger::record::{FreezeScope, Lane, LineageKey};
+use holdfast_ledger::record::FreezeScope;
 use holdfast_ledger::{Amounts, Unit};
 
 use super::World;
 use super::cluster::Proposal;
 use super::network::words;
 use super::program::operation_of;
-use crate::plans::{ROUTES, TENANT_IDS, USER_IDS, named};
+use crate::facts::Limit;
+use crate::plans::{MODELS, ROUTES, TENANT_IDS, TENANTS, USER_IDS, USERS, named};
+use crate::subject::{Dimension, Subject};
 
 /// The amounts of adjustments.
 const ADJUSTED: [u64; 6] = [1, 100, 250, 400, 900, 3];
@@ -59,13 +61,8 @@ impl World<'_> {
     }
 
     pub fn unfreeze_command(&mut self) -> Option<Command> {
-        let (tenant, user, route) = self.cluster.tally.frozen().first().copied()?;
         Some(Command::Unfreeze(Unfreeze {
-            scope: FreezeScope::of_route(
-                TENANT_IDS[tenant].clone(),
-                user.map(|user| USER_IDS[user].clone()),
-                named(route),
-            ),
+            scope: self.cluster.tally.frozen().first()?.freeze_scope()?,
             actor: named("operator"),
             reason: "for a test".to_owned(),
         }))
@@ -75,15 +72,19 @@ impl World<'_> {
         let tenant = self.choices.index(TENANT_IDS.len());
         let user = self.choices.index(USER_IDS.len() + 1);
         let route = self.choices.index(ROUTES.len());
-        Command::Freeze(Freeze {
-            scope: FreezeScope::of_route(
-                TENANT_IDS[tenant].clone(),
-                USER_IDS.get(user).cloned(),
-                named(ROUTES[route]),
-            ),
-            actor: named("operator"),
-            reason: "for a test".to_owned(),
-        })
+        let whole = FreezeScope::of_route(
+            TENANT_IDS[tenant].clone(),
+            USER_IDS.get(user).cloned(),
+            named(ROUTES[route]),
+        );
+        freeze(FreezeScope { model: self.draw_model().map(named), ..whole })
+    }
+
+    /// An operator begins by freezing one model. Other freezes come too late for most requests.
+    pub fn freeze_first(&mut self) {
+        let whole = FreezeScope::of_route(TENANT_IDS[0].clone(), None, named(ROUTES[0]));
+        let model = Some(named(MODELS[self.choices.index(2)]));
+        self.propose_own(freeze(FreezeScope { model, ..whole }));
     }
 
     /// Resolves the unknown usage of an operation. The executor may report another amount later.
@@ -101,7 +102,11 @@ impl World<'_> {
         let id = unknown[self.choices.index(unknown.len())];
         self.shared.push(id);
         let tokens = self.truths.iter().find(|truth| truth.id == id).map_or(0, |truth| truth.tokens);
-        let actual = Amounts::NONE.with(Unit::Tokens, tokens);
+        let mut actual = Amounts::NONE.with(Unit::Tokens, tokens);
+        // An operator who forgets the money is refused.
+        if self.family.has_prices && !self.choices.chance(15) {
+            actual = self.with_cost(id, actual);
+        }
         let (actor, reason) = (named("operator"), "for a test".to_owned());
         Some(Command::ResolveUnknown(ResolveUnknown { id, actual, actor, reason }))
     }
@@ -166,7 +171,7 @@ impl World<'_> {
             _ => Adjustment::Boost { amount: GRANTED_FIRST, until_ms },
         };
         let limits = &self.family.limits;
-        let Some(limit) = limits.iter().find(|(_, level)| *level == Level::Tenant) else { return };
+        let Some(limit) = limits.iter().find(|limit| limit.level() == Level::Tenant) else { return };
         let adjust = self.adjustment_of(*limit, 0, 0, what);
         self.adjustments.push(adjust.clone());
         self.propose_own(Command::Adjust(Box::new(adjust)));
@@ -179,22 +184,18 @@ impl World<'_> {
         self.adjustment_of(limit, tenant, user, what)
     }
 
-    fn adjustment_of(
-        &self,
-        (limit, level): (&str, Level),
-        tenant: usize,
-        user: usize,
-        what: Adjustment,
-    ) -> Adjust {
-        let lineage = LineageKey {
-            limit: named(limit),
-            tenant: Some(TENANT_IDS[tenant].clone()).filter(|_| level > Level::Global),
-            user: Some(USER_IDS[user].clone()).filter(|_| level == Level::User),
-            route: None,
-            model: None,
-            region: None,
-            lane: Lane::Enforced,
-        };
+    fn adjustment_of(&mut self, limit: Limit, tenant: usize, user: usize, what: Adjustment) -> Adjust {
+        let mut subject = Subject::default();
+        for dimension in limit.scope {
+            let value = match dimension {
+                Dimension::Tenant => Some(TENANTS[tenant]),
+                Dimension::User => Some(USERS[user]),
+                Dimension::Route => Some(ROUTES[usize::from(self.choices.chance(25))]),
+                Dimension::Model => self.draw_model(),
+            };
+            subject = subject.with(*dimension, value);
+        }
+        let lineage = subject.lineage_key(limit.id);
         let number = self.report.counts.adjustments;
         let id = AdjustmentId::from_parts(self.now_ms, u128::from(number));
         let (lineage, actor) = (Arc::new(lineage), named("operator"));
@@ -216,7 +217,8 @@ impl World<'_> {
         let tokens = [0, 50, 250, 400, 700, 1_500][self.choices.index(6)];
         let actual = match self.choices.below(4) {
             0 => Amounts::NONE,
-            _ => Amounts::NONE.with(Unit::Tokens, tokens),
+            1 => Amounts::NONE.with(Unit::Tokens, tokens),
+            _ => self.with_cost(id, Amounts::NONE.with(Unit::Tokens, tokens)),
         };
         let gateway = self.choices.index(self.routes.len());
         let correct = Correct { id, operation: operation_of(id), actual };
@@ -250,4 +252,8 @@ impl World<'_> {
             self.cluster.members[member].queue.push(Proposal { command, origin: None });
         }
     }
+}
+
+fn freeze(scope: FreezeScope) -> Command {
+    Command::Freeze(Freeze { scope, actor: named("operator"), reason: "for a test".to_owned() })
 }

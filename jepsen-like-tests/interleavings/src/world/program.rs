@@ -66,7 +66,7 @@ impl World<'_> {
         };
         let tokens = self.draw_usage(held);
         let actual = Amounts::NONE.with(Unit::Tokens, tokens);
-        let actual = if held == 0 { Amounts::NONE } else { actual };
+        let actual = self.with_cost(id, if held == 0 { Amounts::NONE } else { actual });
         self.truths.push(Truth { id, tokens: if held == 0 { 0 } else { tokens } });
         if (90..93).contains(&drawn) {
             return self.lose(place);
@@ -86,7 +86,7 @@ impl World<'_> {
             let settle = Settle {
                 id,
                 operation: operation_of(id),
-                actual: if held == 0 { Amounts::NONE } else { other },
+                actual: self.with_cost(id, if held == 0 { Amounts::NONE } else { other }),
                 estimated: false,
             };
             let gateway = self.choices.index(self.routes.len());

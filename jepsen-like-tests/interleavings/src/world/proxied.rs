@@ -186,7 +186,7 @@ impl World<'_> {
                         self.report.counts.estimates += 1;
                         OperationEnd::guessed(Amounts::NONE)
                     }
-                    _ => OperationEnd::used(actual),
+                    _ => OperationEnd::used(self.with_cost(id, actual)),
                 };
                 let Driver::Proxied(proxied) = &mut self.actors[place].driver else { return };
                 let Stage::Operating { operation, .. } = &mut proxied.stage else { return };
@@ -244,7 +244,9 @@ impl World<'_> {
             true => spent.is_some(),
             // The gateway lost its journal, or was cut off until the ledger had forgotten the reservation.
             false if tally.stands_as_held(id) => true,
-            false => spent.is_none_or(|spent| spent.get(Unit::Tokens).unwrap_or(0) == 0),
+            false => spent.is_none_or(|spent| {
+                [Unit::Tokens, Unit::Micros].iter().all(|unit| spent.get(*unit).unwrap_or(0) == 0)
+            }),
         };
         if !right && !self.shared.contains(&id) {
             let detail = format!("{id}: its gateway concluded {conclusion:?}, the book has {spent:?}");

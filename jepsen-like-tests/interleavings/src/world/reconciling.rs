@@ -98,7 +98,7 @@ impl World<'_> {
     /// Starts to end an operation of the gateway's previous process.
     pub fn reconcile(&mut self, gateway: usize, id: ReservationId, ended: Option<OperationEnd>) {
         self.report.counts.reconciled += 1;
-        let held = self.cluster.tally.held_tokens(id);
+        let held = self.cluster.tally.held(id, Unit::Tokens).unwrap_or(0);
         if !self.truths.iter().any(|truth| truth.id == id) {
             let tokens = if held == 0 { 0 } else { self.draw_usage(held) };
             self.truths.push(Truth { id, tokens });
@@ -109,6 +109,7 @@ impl World<'_> {
             0 => Amounts::NONE,
             _ => Amounts::NONE.with(Unit::Tokens, truth.tokens),
         });
+        let receipt = receipt.map(|used| self.with_cost(id, used));
         let reconcile = Reconcile::new(id, operation_of(id), ended, known);
         let mut reconciling = Reconciling { id, reconcile, call: None, receipt, end: None };
         let due = reconciling.resume(self.now_ms);

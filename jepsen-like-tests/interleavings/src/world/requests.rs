@@ -94,12 +94,17 @@ impl World<'_> {
         if choices.chance(10) {
             amounts.set(Unit::Slots, Some(2));
         }
-        let minimum = match amounts.get(Unit::Tokens).filter(|_| choices.chance(15)) {
+        let mut minimum = match amounts.get(Unit::Tokens).filter(|_| choices.chance(15)) {
             Some(tokens) => Amounts::NONE.with(Unit::Tokens, tokens.div_ceil(4)),
             None => Amounts::NONE,
         };
         let hold_ttl_ms = choices.chance(15).then_some(2_000);
-        Request { tenant, user, route, model: None, region: None, amounts, minimum, hold_ttl_ms }
+        let model = self.draw_model().map(named);
+        amounts.set(Unit::Micros, self.draw_price(&amounts));
+        if !minimum.is_empty() {
+            minimum.set(Unit::Micros, amounts.get(Unit::Micros).map(|micros| micros / 4));
+        }
+        Request { tenant, user, route, model, region: None, amounts, minimum, hold_ttl_ms }
     }
 
     /// Usually a new id. Sometimes the id of another request, a very old one, or one from the future.

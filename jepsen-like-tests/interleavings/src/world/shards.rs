@@ -20,10 +20,12 @@ use holdfast_proto::ErrorReason;
 
 use super::World;
 use super::actors::{Driver, LedgerCall};
+use super::prices::with_cost;
 use super::program::CALL_MS;
 use super::requests::KEYS;
 use crate::found::Kind;
 use crate::plans::{Family, ROUTES, TENANT_IDS, USER_IDS, named};
+use crate::priced::MICROS_PER_TOKEN;
 
 /// Most steps with shards in the part with faults.
 const STEPS: u32 = 60;
@@ -200,7 +202,7 @@ impl World<'_> {
     fn draw_shard_subject(&mut self) -> ShardSubject {
         let tenant = TENANT_IDS[usize::from(self.choices.chance(25))].clone();
         let route = named(ROUTES[usize::from(self.choices.chance(15))]);
-        ShardSubject { tenant, route, model: None, region: None }
+        ShardSubject { tenant, route, model: self.draw_model().map(named), region: None }
     }
 
     /// Asks for a new shard, or for a longer life or more capacity of an existing one.
@@ -210,7 +212,9 @@ impl World<'_> {
         let slots = 1 + u64::from(self.choices.below(2));
         let process = &mut self.emergencies.processes[which];
         let Some((subject, amounts)) = process.asked.get_mut(&id) else { return };
-        for (unit, amount) in [(Unit::Tokens, tokens), (Unit::Requests, requests), (Unit::Slots, slots)] {
+        let money = self.family.has_prices.then_some((Unit::Micros, tokens * MICROS_PER_TOKEN));
+        let asked = [(Unit::Tokens, tokens), (Unit::Requests, requests), (Unit::Slots, slots)];
+        for (unit, amount) in asked.into_iter().chain(money) {
             amounts.set(unit, Some(amounts.get(unit).unwrap_or(0).max(amount)));
         }
         let (subject, amounts) = (subject.clone(), *amounts);
@@ -295,7 +299,8 @@ impl World<'_> {
         };
         let user = [Some(&USER_IDS[0]), Some(&USER_IDS[1]), None][self.choices.index(3)];
         let tokens = [100, 50, 250, 1][self.choices.index(4)];
-        let amounts = Amounts::NONE.with(Unit::Tokens, tokens);
+        let mut amounts = Amounts::NONE.with(Unit::Tokens, tokens);
+        amounts.set(Unit::Micros, self.draw_price(&amounts));
         self.run_on_shard(which, &subject, user, amounts);
     }
 
@@ -303,9 +308,9 @@ impl World<'_> {
     pub fn run_without_ledger(&mut self, gateway: usize, request: &Request) {
         let runs = |process: &Process| process.gateway == gateway && !process.is_gone;
         let Some(which) = self.emergencies.processes.iter().position(runs) else { return };
-        let Request { tenant, user, route, amounts, .. } = request;
+        let Request { tenant, user, route, model, amounts, .. } = request;
         let subject =
-            ShardSubject { tenant: tenant.clone(), route: route.clone(), model: None, region: None };
+            ShardSubject { tenant: tenant.clone(), route: route.clone(), model: model.clone(), region: None };
         self.run_on_shard(which, &subject, user.as_ref(), *amounts);
     }
 
@@ -356,6 +361,7 @@ impl World<'_> {
             6 => Amounts::NONE.with(Unit::Tokens, tokens + 40),
             _ => Amounts::NONE,
         };
+        let actual = if actual.is_empty() { actual } else { with_cost(|unit| held.get(unit), actual) };
         let Some(wallet) = &mut self.emergencies.processes[which].wallet else { return };
         if drawn == 9 {
             // The request may have used all that it held.

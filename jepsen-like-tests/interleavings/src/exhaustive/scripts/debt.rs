@@ -7,8 +7,8 @@ use crate::facts::{Limit, Plan};
 
 fn capped(debt_max: Option<u64>, execution_max: Option<u64>, limits: Vec<Limit>) -> Plan {
     let mut plan = plan(limits);
-    plan.routes[0].debt_tokens_max = debt_max;
-    plan.routes[0].execution_tokens_max = execution_max;
+    plan.routes[0].debt_max = crate::facts::tokens(debt_max);
+    plan.routes[0].execution_max = crate::facts::tokens(execution_max);
     plan
 }
 

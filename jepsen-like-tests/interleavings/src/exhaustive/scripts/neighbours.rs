@@ -9,7 +9,7 @@ const ABSURD: u64 = 1_798_261_032;
 
 fn capped() -> Plan {
     let mut plan = plan(vec![all_total(5_000), total(3_000), user_total(400)]);
-    plan.routes[0].execution_tokens_max = Some(500);
+    plan.routes[0].execution_max = crate::facts::tokens(Some(500));
     plan
 }
 

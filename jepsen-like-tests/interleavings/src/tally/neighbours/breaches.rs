@@ -1,10 +1,13 @@
 //! Judges usage beyond a hold before it is booked: whether it is a breach, and how much of it shared limits dispute.
 
+use std::cmp::Reverse;
+
 use holdfast_ledger::plan::Level;
 use holdfast_ledger::record::Lane;
 use holdfast_ledger::{Amounts, ReservationId, Unit};
 
 use crate::facts::{Route, Rule};
+use crate::subject::{Dimension, Subject};
 use crate::tally::news::News;
 use crate::tally::{Balance, Leg, Life, Tally};
 
@@ -35,9 +38,9 @@ impl Balance {
     }
 }
 
-/// A route's `execution_max` and `debt_max` of a unit.
-fn maxima(route: &Route, unit: Unit) -> (Option<u64>, Option<u64>) {
-    if unit == Unit::Tokens { (route.execution_tokens_max, route.debt_tokens_max) } else { (None, None) }
+/// Whether every reservation keeps its value of a dimension. It keeps the others only in the lineages of its legs.
+fn is_kept(dimension: Dimension) -> bool {
+    matches!(dimension, Dimension::Tenant | Dimension::User | Dimension::Route)
 }
 
 impl Tally {
@@ -56,9 +59,8 @@ impl Tally {
         };
         let booked = |unit| estimate.unwrap_or(&life.amounts).get(unit).unwrap_or(0);
         let used = |unit| actual.get(unit).unwrap_or(0);
-        let over = |unit| used(unit).saturating_sub(booked(unit));
-        let is_new = estimate.is_none() || over(Unit::Tokens) > 0;
-        if is_new && route.execution_tokens_max.is_some_and(|most| used(Unit::Tokens) > most) {
+        let is_new = |unit| estimate.is_none() || used(unit) > booked(unit);
+        if route.execution_max.iter().any(|(unit, most)| is_new(unit) && used(unit) > most) {
             (overrun.is_breach, overrun.is_guilty) = (true, true);
         }
         // With a minimum, a leg in the shadow lane may hold less than the caller was granted.
@@ -74,7 +76,7 @@ impl Tally {
             let is_shared = match row.level() {
                 Level::Global => true,
                 // What a gateway has measured or an operator has stated is real, so its own tenant pays for it.
-                Level::Tenant => life.user.is_some() && !life.by_gateway && !is_stated,
+                Level::Tenant => life.subject.level() == Level::User && !life.by_gateway && !is_stated,
                 Level::User => false,
             };
             if is_shared && life.lane == Lane::Enforced {
@@ -91,17 +93,19 @@ impl Tally {
     /// How much a leg's lineage can book within the plan's maximum of debt. `None`: any amount.
     fn room_until_breach(&self, leg: &Leg, route: &Route) -> Option<i128> {
         let row = self.lineages.at(leg.place);
-        let limit = self.plan.as_ref()?.limits.iter().find(|limit| limit.id == row.limit);
-        let most = limit.and_then(|limit| limit.overdraft_max).or(maxima(route, leg.unit).1)?;
+        let limit = self.plan.as_ref()?.limit(row.limit);
+        let most = limit.and_then(|limit| limit.overdraft_max).or(route.debt_max.get(leg.unit))?;
         row.balance.as_ref()?.room_until(most)
     }
 
     /// The most that a shared limit books beyond `booked`. `None`: nothing protects it.
     fn allowed_on(&self, shared: &Leg, life: &Life, route: &Route, booked: u64) -> Option<i128> {
-        if [None, life.user].iter().any(|user| self.frozen.contains(&(life.tenant, *user, life.route))) {
+        let is_on_leg = |of| life.legs.iter().any(|leg| self.lineages.at(leg.place).scope.contains(&of));
+        if self.is_frozen(&life.subject.only(|dimension| is_kept(dimension) || is_on_leg(dimension))) {
             return Some(0);
         }
-        let (execution_max, debt_max) = maxima(route, shared.unit);
+        let (execution_max, debt_max) =
+            (route.execution_max.get(shared.unit), route.debt_max.get(shared.unit));
         let legs = || life.legs.iter().filter(|leg| leg.unit == shared.unit);
         let by_execution = execution_max.map(|most| i128::from(most.saturating_sub(booked)));
         let by_debt = legs().filter_map(|leg| self.room_until_breach(leg, route));
@@ -119,18 +123,31 @@ impl Tally {
         by_debt.chain(by_own_amount).chain(by_execution).min()
     }
 
+    /// The request's tenant, user and route, and the further values of its narrowest lineage. `None`: all its lineages are global.
+    fn subject_to_freeze(&self, life: &Life) -> Option<Subject> {
+        let rows = life.legs.iter().map(|leg| self.lineages.at(leg.place));
+        let own = rows.filter(|row| row.level() > Level::Global);
+        let narrowest =
+            own.max_by_key(|row| (row.level(), row.subject.dimensions().count(), Reverse(row.limit)))?;
+        Some(life.subject.only(|dimension| is_kept(dimension) || narrowest.scope.contains(&dimension)))
+    }
+
     /// Opens the dispute of a booking, and freezes its subject after a breach. Nobody is frozen in the shadow lane, or if only
     /// global limits apply.
     pub(in crate::tally) fn follow_overrun(&mut self, id: ReservationId, overrun: &Overrun) {
         self.dispute(id, &overrun.excess);
         let Some(life) = self.life(id) else { return };
-        let (key, is_enforced) = ((life.tenant, life.user, life.route), life.lane == Lane::Enforced);
-        let has_own = life.legs.iter().any(|leg| self.lineages.at(leg.place).level() > Level::Global);
+        let (subject, is_enforced) = (life.subject.clone(), life.lane == Lane::Enforced);
+        let frozen = self.subject_to_freeze(life).filter(|_| overrun.is_guilty && is_enforced);
+        let mut by_leg = life.legs.iter().zip(&overrun.excess);
+        self.cases.money_disputed +=
+            u64::from(by_leg.any(|(leg, excess)| leg.unit == Unit::Micros && *excess > 0));
         if is_enforced && (overrun.is_breach || !overrun.excess.is_empty()) {
-            self.past_bounds.push(key);
+            self.past_bounds.push(subject);
         }
-        if overrun.is_guilty && is_enforced && has_own && !self.frozen.contains(&key) {
-            self.frozen.push(key);
+        if let Some(frozen) = frozen.filter(|frozen| !self.frozen.contains(frozen)) {
+            self.cases.model_breached += u64::from(frozen.get(Dimension::Model).is_some());
+            self.frozen.push(frozen);
         }
         if overrun.is_breach {
             self.protections.breaches += 1;

@@ -6,17 +6,18 @@ mod disputes;
 mod reports;
 
 use holdfast_ledger::answer::{Answer, Reason, Refusal};
-use holdfast_ledger::command::{Command, Request, Reserve, Sender};
+use holdfast_ledger::command::{Command, Reserve, Sender};
 use holdfast_ledger::record::Lane;
-use holdfast_ledger::{Amounts, Book, ReservationId, Unit};
+use holdfast_ledger::{Book, ReservationId};
 
 pub(super) use ceilings::Ceiling;
 pub(super) use disputes::Dispute;
 
-use super::refusals::{Decision, Subject};
+use super::refusals::Decision;
 use super::{Tally, refusal};
 use crate::found::{Found, Kind};
-use crate::plans::{TENANT_IDS, TENANTS, USER_IDS, named};
+use crate::plans::TENANTS;
+use crate::subject::{Dimension, Subject};
 
 /// How often the ledger has applied each of these rules.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize)]
@@ -96,20 +97,20 @@ impl Tally {
     pub fn run_by_gateways(&self) -> impl Iterator<Item = (ReservationId, usize)> {
         self.known.iter().filter_map(|(id, known)| {
             let life = known.life.as_ref().filter(|life| life.by_gateway)?;
-            (life.state.is_open() || life.estimate == super::Estimate::Open).then_some((*id, life.tenant))
+            (life.state.is_open() || life.estimate == super::Estimate::Open).then_some((*id, life.tenant()?))
         })
     }
 
     /// Asks a ledger at the tally's revision whether it still admits the neighbours of those who have just gone past their bounds.
     /// A world ends at its first violation, so it would be over before a neighbour's own request came.
     pub fn ask_for_neighbours(&mut self, book: &Book) -> Option<Found> {
-        std::mem::take(&mut self.past_bounds).into_iter().find_map(|(tenant, user, route)| {
-            let other_tenant = Subject { tenant: (tenant + 1) % TENANTS.len(), user: None, route };
-            let other_user =
-                user.map(|user| Subject { tenant, user: Some((user + 1) % USER_IDS.len()), route });
-            [other_tenant].into_iter().chain(other_user).find_map(|neighbour| {
+        std::mem::take(&mut self.past_bounds).into_iter().find_map(|culprit| {
+            // A neighbour differs from the culprit in one value.
+            [Dimension::Tenant, Dimension::User, Dimension::Model].into_iter().find_map(|dimension| {
+                let values = dimension.values();
+                let other = values[(culprit.index(dimension)? + 1) % values.len()];
+                let neighbour = culprit.clone().with(dimension, Some(other));
                 let said = self.wrongly_refused(book, &neighbour)?;
-                let (neighbour, culprit) = (neighbour.key(), (tenant, user, route));
                 let detail =
                     format!("{neighbour:?} is refused since {culprit:?} went past its bounds: {said}");
                 Some(Found::new(Kind::Neighbour, detail))
@@ -119,16 +120,7 @@ impl Tally {
 
     /// The ledger's refusal of the smallest request, if the limit or the freeze that it names has no reason to refuse.
     fn wrongly_refused(&self, book: &Book, subject: &Subject) -> Option<String> {
-        let request = Request {
-            tenant: TENANT_IDS[subject.tenant].clone(),
-            user: subject.user.map(|user| USER_IDS[user].clone()),
-            route: named(subject.route),
-            model: None,
-            region: None,
-            amounts: Amounts::NONE.with(Unit::Tokens, 1),
-            minimum: Amounts::NONE,
-            hold_ttl_ms: None,
-        };
+        let request = subject.request()?;
         // No world uses this id.
         let (id, request_digest) = (ReservationId::from_parts(self.clock_ms, 0), request.digest());
         let reserve = Reserve { id, attempt: 1, key: None, request, request_digest };

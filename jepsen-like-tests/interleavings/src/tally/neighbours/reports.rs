@@ -7,7 +7,7 @@ use holdfast_ledger::{Amounts, ReservationId, Unit};
 
 use super::Ceiling;
 use crate::found::Kind;
-use crate::tally::refusals::Subject;
+use crate::subject::{Dimension, Subject};
 use crate::tally::{Life, Tally, receipt, refusal};
 
 impl Tally {
@@ -30,14 +30,14 @@ impl Tally {
             }
             return;
         }
-        if self.judge_ceilings(&[Ceiling::Remembered], id, Some(subject.tenant), answer) {
+        if self.judge_ceilings(&[Ceiling::Remembered], id, subject.index(Dimension::Tenant), answer) {
             return;
         }
-        let Some(route) = facts.route(subject.route) else { return };
-        let is_enforced = route.rollout.enforces(subject.route, subject.tenant, subject.user);
+        let Some(route) = facts.route_of(&subject) else { return };
+        let is_enforced = route.rollout.enforces(&subject);
         let lane = if is_enforced { Lane::Enforced } else { Lane::Shadow };
         let (mut held, mut used) = (Amounts::NONE, Amounts::NONE);
-        for (unit, default) in [(Unit::Requests, 1), (Unit::Tokens, 0)] {
+        for (unit, default) in [(Unit::Requests, 1), (Unit::Tokens, 0), (Unit::Micros, 0)] {
             let amount = Some(request.amounts.get(unit).unwrap_or(default)).filter(|amount| *amount > 0);
             used.set(unit, amount);
             held.set(unit, amount.map(|_| 0));

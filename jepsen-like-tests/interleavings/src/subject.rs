@@ -1,0 +1,221 @@
+//! Whom a request, a lineage, a freeze or a shard is for, in the harness's own types. Only this file reads the ledger's types
+//! for them.
+
+use std::fmt;
+
+use holdfast_ledger::command::Request;
+use holdfast_ledger::plan::Level;
+use holdfast_ledger::query::QuotaLine;
+use holdfast_ledger::record::{FreezeScope, Lane, LineageKey};
+use holdfast_ledger::shard::ShardSubject;
+use holdfast_ledger::{Amounts, Unit};
+
+use crate::plans::{MODELS, ROUTES, TENANTS, USERS, named};
+
+/// An optional name of the ledger as text.
+macro_rules! text {
+    ($name:expr) => {
+        $name.as_ref().map(|name| name.as_str())
+    };
+}
+
+/// Something in which requests differ, and by which a limit can be keyed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Dimension {
+    /// The tenant.
+    Tenant,
+    /// The user of a tenant.
+    User,
+    /// The route.
+    Route,
+    /// The model.
+    Model,
+}
+
+impl Dimension {
+    /// Its word in plans.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Dimension::Tenant => "tenant",
+            Dimension::User => "user",
+            Dimension::Route => "route",
+            Dimension::Model => "model",
+        }
+    }
+
+    /// The values that worlds use.
+    pub fn values(self) -> &'static [&'static str] {
+        match self {
+            Dimension::Tenant => &TENANTS,
+            Dimension::User => &USERS,
+            Dimension::Route => &ROUTES,
+            Dimension::Model => &MODELS,
+        }
+    }
+
+    /// Whether the requests without a value share a lineage. Otherwise a limit that is keyed by it does not apply to them.
+    fn counts_absent(self) -> bool {
+        self == Dimension::Model
+    }
+}
+
+/// The level of what is keyed by these dimensions.
+pub fn level_of(dimensions: impl Iterator<Item = Dimension>) -> Level {
+    let level = |dimension| match dimension {
+        Dimension::Tenant => Level::Tenant,
+        Dimension::User => Level::User,
+        Dimension::Route | Dimension::Model => Level::Global,
+    };
+    dimensions.map(level).max().unwrap_or(Level::Global)
+}
+
+/// A value for some of the dimensions, sorted by dimension. The empty subject is everybody.
+#[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Subject(Vec<(Dimension, &'static str)>);
+
+impl Subject {
+    /// The subject of every lineage that a limit with this scope can have.
+    pub fn all_of(scope: &[Dimension]) -> Vec<Subject> {
+        scope.iter().fold(vec![Subject::default()], |wider, dimension| {
+            let values = dimension.values().iter().copied().map(Some);
+            let values = values.chain(dimension.counts_absent().then_some(None));
+            let narrower = |of: Subject| values.clone().map(move |value| of.clone().with(*dimension, value));
+            wider.into_iter().flat_map(narrower).collect()
+        })
+    }
+
+    /// Sets or removes a value.
+    #[must_use]
+    pub fn with(mut self, dimension: Dimension, value: Option<&'static str>) -> Subject {
+        self.0.retain(|(known, _)| *known != dimension);
+        self.0.extend(value.map(|value| (dimension, value)));
+        self.0.sort_unstable();
+        self
+    }
+
+    /// Keeps the values of some dimensions.
+    #[must_use]
+    pub fn only(&self, keeps: impl Fn(Dimension) -> bool) -> Subject {
+        Subject(self.0.iter().copied().filter(|(dimension, _)| keeps(*dimension)).collect())
+    }
+
+    /// The value of a dimension.
+    pub fn get(&self, dimension: Dimension) -> Option<&'static str> {
+        self.0.iter().find(|(known, _)| *known == dimension).map(|(_, value)| *value)
+    }
+
+    /// The place of a value in [`Dimension::values`].
+    pub fn index(&self, dimension: Dimension) -> Option<usize> {
+        let value = self.get(dimension)?;
+        dimension.values().iter().position(|known| *known == value)
+    }
+
+    /// The dimensions that have a value.
+    pub fn dimensions(&self) -> impl Iterator<Item = Dimension> {
+        self.0.iter().map(|(dimension, _)| *dimension)
+    }
+
+    /// Its level.
+    pub fn level(&self) -> Level {
+        level_of(self.dimensions())
+    }
+
+    /// Whether `other` has all of its values.
+    pub fn covers(&self, other: &Subject) -> bool {
+        self.0.iter().all(|value| other.0.contains(value))
+    }
+
+    /// `None`: worlds do not have one of the names, or there is a region.
+    fn of(names: [Option<&str>; 5]) -> Option<Subject> {
+        let [names @ .., None] = names else { return None };
+        let dimensions = [Dimension::Tenant, Dimension::User, Dimension::Route, Dimension::Model];
+        let known = dimensions.into_iter().zip(names).filter_map(|(dimension, name)| {
+            let name = name?;
+            Some(dimension.values().iter().find(|value| **value == name).map(|value| (dimension, *value)))
+        });
+        known.collect::<Option<_>>().map(Subject)
+    }
+
+    /// The subject of a request.
+    pub fn of_request(request: &Request) -> Option<Subject> {
+        let Request { tenant, user, route, model, region, .. } = request;
+        Subject::of([Some(tenant.as_str()), text!(user), Some(route.as_str()), text!(model), text!(region)])
+    }
+
+    /// The subject of a freeze.
+    pub fn of_freeze(scope: &FreezeScope) -> Option<Subject> {
+        let FreezeScope { tenant, user, route, model, region } = scope;
+        Subject::of([Some(tenant.as_str()), text!(user), Some(route.as_str()), text!(model), text!(region)])
+    }
+
+    /// The subject of a shard.
+    pub fn of_shard(subject: &ShardSubject) -> Option<Subject> {
+        let ShardSubject { tenant, route, model, region } = subject;
+        Subject::of([Some(tenant.as_str()), None, Some(route.as_str()), text!(model), text!(region)])
+    }
+
+    /// The smallest request of a subject with a tenant and a route.
+    pub fn request(&self) -> Option<Request> {
+        let FreezeScope { tenant, user, route, model, region } = self.freeze_scope()?;
+        let (amounts, minimum) = (Amounts::NONE.with(Unit::Tokens, 1), Amounts::NONE);
+        Some(Request { tenant, user, route, model, region, amounts, minimum, hold_ttl_ms: None })
+    }
+
+    /// The freeze of a subject with a tenant and a route.
+    pub fn freeze_scope(&self) -> Option<FreezeScope> {
+        Some(FreezeScope {
+            tenant: named(self.get(Dimension::Tenant)?),
+            user: self.get(Dimension::User).map(named),
+            route: named(self.get(Dimension::Route)?),
+            model: self.get(Dimension::Model).map(named),
+            region: None,
+        })
+    }
+
+    /// The ledger's name for the subject's enforced lineage of a limit, for adjustments.
+    pub fn lineage_key(&self, limit: &str) -> LineageKey {
+        LineageKey {
+            limit: named(limit),
+            tenant: self.get(Dimension::Tenant).map(named),
+            user: self.get(Dimension::User).map(named),
+            route: self.get(Dimension::Route).map(named),
+            model: self.get(Dimension::Model).map(named),
+            region: None,
+            lane: Lane::Enforced,
+        }
+    }
+}
+
+impl fmt::Debug for Subject {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_map().entries(self.0.iter().map(|(dimension, value)| (dimension.as_str(), value))).finish()
+    }
+}
+
+/// A lineage that the ledger names.
+#[derive(Debug)]
+pub struct Named<'a> {
+    /// Its limit.
+    pub limit: &'a str,
+    /// Its lane.
+    pub lane: Lane,
+    /// Its subject; `None`: worlds have no such subject.
+    pub subject: Option<Subject>,
+}
+
+impl<'a> From<&'a LineageKey> for Named<'a> {
+    fn from(key: &'a LineageKey) -> Self {
+        let LineageKey { limit, tenant, user, route, model, region, lane } = key;
+        let subject = Subject::of([text!(tenant), text!(user), text!(route), text!(model), text!(region)]);
+        Named { limit: limit.as_str(), lane: *lane, subject }
+    }
+}
+
+impl<'a> Named<'a> {
+    /// The lineage of a line in the quotas of a tenant; `None`: in the global ones.
+    pub fn of_line(tenant: Option<&str>, line: &'a QuotaLine) -> Self {
+        let QuotaLine { limit, user, route, model, region, lane, .. } = line;
+        let subject = Subject::of([tenant, text!(user), text!(route), text!(model), text!(region)]);
+        Named { limit: limit.as_str(), lane: *lane, subject }
+    }
+}
