@@ -18,6 +18,10 @@ const fn mutant(name: &'static str, breaks: &'static str) -> Mutant {
 pub const MUTANTS: &[Mutant] = &[
     mutant("skip-user-level", "limits of the user level are not checked"),
     mutant("users-share", "all users of a tenant have one balance"),
+    mutant("models-share", "all models have one balance, although the limit is keyed by the model"),
+    mutant("no-model-matches", "a request without a model fits every `match` of models"),
+    mutant("all-models-freeze", "a breach on the limit of one model freezes all models"),
+    mutant("money-is-not-spent", "a settlement names its cost in the receipt, and books none"),
     mutant("settle-twice", "a repeated settlement returns the unused units to a bucket again"),
     mutant("settle-any-content", "a second settlement with other content is accepted as a repetition"),
     mutant("overrun-is-free", "usage beyond the hold is not booked"),
