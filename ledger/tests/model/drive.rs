@@ -183,8 +183,16 @@ impl<'s> Run<'s> {
             .map(|(calendar, known)| bounds_until(&calendar, known, now))
             .collect();
         for command in commands {
-            if let Command::PublishPlan(publish) = command {
-                let calendars = publish.plan.calendars();
+            let plan = match command {
+                Command::PublishPlan(publish) => Some(&publish.plan),
+                // A leader sends these bounds in its next entry, but the quotas are compared before that.
+                Command::RollBack(back) => {
+                    self.model.eras.iter().find(|era| era.generation == back.to).map(|era| &era.plan)
+                }
+                _ => None,
+            };
+            if let Some(plan) = plan {
+                let calendars = plan.calendars();
                 let wanted =
                     calendars.iter().filter(|calendar: &&Arc<Calendar>| calendar.period.wants_bounds());
                 bounds.extend(wanted.map(|calendar| bounds_until(calendar, None, now)));
