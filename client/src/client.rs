@@ -7,10 +7,10 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use holdfast_proto::convert::answers::{Decided, Done};
 use holdfast_proto::fast::Want;
-use holdfast_proto::ledger::ReservationId;
 use holdfast_proto::ledger::cache::prefetch;
 use holdfast_proto::ledger::command::{Release, Sender};
 use holdfast_proto::ledger::ids::{OperationId, TenantId};
+use holdfast_proto::ledger::{ReservationId, SentLabels};
 use holdfast_proto::{Failure, FieldError};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -24,6 +24,7 @@ use crate::reserve::abandoned::{Abandoned, Undo};
 use crate::reserve::brief::Brief;
 use crate::reserve::guard::Reservation;
 use crate::reserve::selection::Ask;
+use crate::reserve::unresolved::Unresolved;
 use crate::transport::dial::Connecting;
 use crate::transport::link::{Ending, Submission, Time};
 use crate::transport::peer::{Peer, closed};
@@ -41,6 +42,8 @@ pub struct Client {
     pub(crate) token: Option<MetadataValue<Ascii>>,
     /// If set, commands on reservations say who sends them.
     pub(crate) sender: Option<Sender>,
+    /// See [`Client::with_labels`].
+    pub(crate) labels: SentLabels,
 }
 
 /// The state that the handles of a client share. The background task holds only the [`Core`], so the task ends when the last
@@ -57,6 +60,7 @@ pub(crate) struct Core {
     pub(crate) clock: LedgerClock,
     /// Deadlines of calls count from here.
     started: Instant,
+    unresolved: Unresolved,
 }
 
 impl Client {
@@ -79,10 +83,15 @@ impl Client {
         let members_interval = connecting.members_interval;
         let router = Router::new(endpoints, connecting);
         drop(tokio::spawn(follow_members(Arc::downgrade(&router), members_interval)));
-        let core = Arc::new(Core { router, clock: LedgerClock::default(), started: Instant::now() });
+        let core = Arc::new(Core {
+            router,
+            clock: LedgerClock::default(),
+            started: Instant::now(),
+            unresolved: Unresolved::default(),
+        });
         let abandoned = Abandoned::spawn(Arc::clone(&core), options);
         let shared = Arc::new(SharedClient { core, abandoned: Mutex::new(Some(abandoned)) });
-        Client { shared, options, pinned: None, token: None, sender: None }
+        Client { shared, options, pinned: None, token: None, sender: None, labels: SentLabels::NONE }
     }
 
     /// Returns a handle whose calls have another deadline, retries included.
@@ -156,6 +165,15 @@ impl Client {
     #[must_use]
     pub fn for_caller(&self, tenant: &TenantId) -> Client {
         Client { sender: Some(Sender::Caller(tenant.clone())), ..self.clone() }
+    }
+
+    /// Returns a handle whose calls have these labels: reserves and reports, and the subjects of quotas, statements, top lists,
+    /// adjustments and freezes. The labels of a [`Request`](crate::Request) are added to them.
+    ///
+    /// Pass [`Labels`](crate::Labels) for those of a caller. Only a gateway or an operator may state those of a credential.
+    #[must_use]
+    pub fn with_labels(&self, labels: impl Into<SentLabels>) -> Client {
+        Client { labels: labels.into(), ..self.clone() }
     }
 
     /// Returns a handle that asks only the member at `address` and follows no redirection to the leader. For stale reads,
@@ -259,7 +277,7 @@ impl Client {
             Command::Reserve(reserve) => Some(Undo::new(self, reserve.id, ask.start.clone())),
             _ => None,
         };
-        let ask = ask.by(self.sender.as_ref());
+        let ask = ask.by(self);
         let mut call = pin!(self.core().run(&self.options, self.pinned(), command, attempts, ask));
         // Thousands of other calls may have run since the last poll, so the state of this one has left the processor's cache.
         let ended = poll_fn(move |context| {
@@ -341,11 +359,12 @@ impl Core {
         &self,
         options: &CallOptions,
         pinned: Option<&Arc<Peer>>,
-        command: Arc<Command>,
+        mut command: Arc<Command>,
         attempts: u32,
-        ask: Ask<T>,
+        mut ask: Ask<T>,
     ) -> Result<T, CallError> {
         let id = command.by_ref().and(command.reservation()).ok_or_else(not_batched)?;
+        self.unresolved.complete(&mut command, &mut ask.labels)?;
         let mut at = Instant::now();
         let deadline_ms = self.ms_at(at).saturating_add(as_ms(options.deadline));
         let deadline = self.started + Duration::from_millis(deadline_ms);
@@ -390,7 +409,12 @@ impl Core {
                         continue;
                     }
                     NextOf::Pause { ms } => ms,
-                    NextOf::End(ended) => return ended,
+                    NextOf::End(ended) => {
+                        if matches!(ended, Err(CallError::Unknown(_))) {
+                            self.unresolved.keep(id, &ask.labels);
+                        }
+                        return ended;
+                    }
                 }
             };
             sent = None;
@@ -418,7 +442,8 @@ impl Core {
             digest: options.want_digest && ask.receipt,
         };
         let (start, by) = (ask.start.clone(), ask.by.clone());
-        let queued = asked.peer.submit(Submission { command, want, start, by, time, reply });
+        let labels = if is_release { SentLabels::NONE } else { ask.labels.clone() };
+        let queued = asked.peer.submit(Submission { command, want, start, by, labels, time, reply });
         SentAttempt::To { asked, ending: queued.map(|()| ending), is_release }
     }
 

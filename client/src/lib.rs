@@ -79,7 +79,7 @@ pub use error::{CallError, Unknown};
 pub use holdfast_proto::convert::answers::{Decided, DigestAt, Done};
 pub use holdfast_proto::ledger::answer::{Receipt, Rejection, State, Tier};
 pub use holdfast_proto::ledger::ids::TenantId;
-pub use holdfast_proto::ledger::{Amounts, ReservationId, Unit};
+pub use holdfast_proto::ledger::{Amounts, Labels, ReservationId, SentLabels, Unit};
 pub use holdfast_proto::{ErrorReason, Failure, FieldError, LeaderHint, v1};
 pub use holdfast_tls::{Certificates, Mode as TlsMode, Settings as TlsSettings, TlsError};
 pub use layer::{ReserveLayer, Reserving, Used};

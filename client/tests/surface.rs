@@ -10,7 +10,8 @@ use holdfast_client::{
     ReservationId, ReserveLayer, Reserving, Scheduler, Slot, State, TenantId, Tier, Turn, Unit, Unknown,
     Used, Waited, Waiting, operation_of, v1,
 };
-use holdfast_proto::ledger::command::{Report, Reserve, SetCredential};
+use holdfast_proto::ledger::command::SetKey;
+use holdfast_proto::ledger::command::{Report, Reserve};
 use holdfast_proto::ledger::dispute::ResolveDispute;
 use holdfast_proto::ledger::ids::OperationId;
 use tower::Layer;
@@ -114,11 +115,11 @@ async fn calls_by_id(client: Client, reserve: Reserve) -> Result<(), CallError> 
 async fn neighbours(
     client: Client,
     tenant: &TenantId,
-    commands: (&Report, &ResolveDispute, &SetCredential),
+    commands: (&Report, &ResolveDispute, &SetKey),
 ) -> Result<(), CallError> {
     let _: Decided = client.as_gateway().for_caller(tenant).report(commands.0).await?;
     let _: v1::ResolveDisputeResponse = client.resolve_dispute(commands.1).await?;
-    let _: v1::SetCredentialResponse = client.set_forwarding_credential(commands.2).await?;
+    let _: v1::SetCredentialResponse = client.set_key(commands.2).await?;
     let _: v1::ListDisputesResponse = client.disputes_page("").await?;
     let _: v1::ListOpenResponse = client.open_reservations_page(None, "").await?;
     Ok(())

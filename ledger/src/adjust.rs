@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use crate::ids::{ActorName, AdjustmentId};
+use crate::labels::{Labels, LineageId};
 use crate::record::LineageKey;
 use crate::unit::Unit;
 
@@ -56,6 +57,8 @@ pub enum Adjustment {
 pub struct AdjustmentReceipt {
     /// What was asked.
     pub command: Adjust,
+    /// The labels that were sent with it.
+    pub labels: Labels,
     /// The limit's unit.
     pub unit: Unit,
     /// Book time, ms.
@@ -70,6 +73,13 @@ pub struct AdjustmentReceipt {
     pub before: Standing,
     /// The lineage's figures after the adjustment.
     pub after: Standing,
+}
+
+impl AdjustmentReceipt {
+    /// The lineage that was adjusted.
+    pub fn lineage(&self) -> LineageId {
+        LineageId::new(&self.command.lineage, &self.labels)
+    }
 }
 
 /// A lineage's figures in the running epoch; those over 64 bits saturate.

@@ -7,6 +7,7 @@ use smallvec::SmallVec;
 use crate::adjust::AdjustmentReceipt;
 use crate::dispute::Excess;
 use crate::ids::{ActorName, IdempotencyKey, LimitId, OperationId, ReservationId};
+use crate::labels::{Labels, LineageId};
 use crate::loss::LimitLoss;
 use crate::plan::Level;
 use crate::record::{Lane, Leg, Subject};
@@ -201,6 +202,8 @@ impl Receipt {
 pub struct Hold {
     /// Who and what it is for.
     pub subject: Arc<Subject>,
+    /// The labels that it was admitted with, those of its credential and its tenant included.
+    pub labels: Labels,
     /// The amounts, by account.
     pub legs: Box<[LegReceipt]>,
     /// The same amounts by the slots of the accounts in the book; empty outside of a book. It is here so that a reservation and
@@ -211,14 +214,20 @@ pub struct Hold {
 impl Hold {
     /// The hold of a receipt outside of a book.
     pub fn new(subject: Subject, legs: Box<[LegReceipt]>) -> Hold {
-        Hold { subject: Arc::new(subject), legs, places: SmallVec::new() }
+        Hold { subject: Arc::new(subject), labels: Labels::NONE, legs, places: SmallVec::new() }
+    }
+
+    /// The same hold with labels.
+    #[must_use]
+    pub fn with_labels(self, labels: Labels) -> Hold {
+        Hold { labels, ..self }
     }
 }
 
 /// Compares what receipts show; `places` does not count.
 impl PartialEq for Hold {
     fn eq(&self, other: &Hold) -> bool {
-        self.subject == other.subject && self.legs == other.legs
+        self.subject == other.subject && self.labels == other.labels && self.legs == other.legs
     }
 }
 
@@ -399,8 +408,32 @@ pub enum Refusal {
         /// The ceiling's name in docs/reference/limits.md.
         ceiling: &'static str,
     },
+    /// The request has a new value of a label, and its tenant has as many as the plan allows.
+    TooManyValues {
+        /// The name of the label.
+        label: String,
+        /// Its `values_max`.
+        most: usize,
+    },
     /// A limit refused.
     Rejected(Rejection),
+    /// A limit that is keyed by labels refused.
+    RejectedFor {
+        /// The refusal.
+        rejection: Rejection,
+        /// The balance that refused.
+        lineage: Arc<LineageId>,
+    },
+}
+
+impl Refusal {
+    /// The refusal by a limit, if it is one.
+    pub fn rejection(&self) -> Option<&Rejection> {
+        match self {
+            Refusal::Rejected(rejection) | Refusal::RejectedFor { rejection, .. } => Some(rejection),
+            _ => None,
+        }
+    }
 }
 
 /// A refusal by a limit. Carries no amounts, so it can never show another tenant's numbers.

@@ -6,14 +6,17 @@ use ring::digest::{SHA256, digest};
 use smallvec::SmallVec;
 
 use crate::adjust::Adjust;
-use crate::credential::Credential;
+use crate::credential::{Credential, KeyOptions};
 use crate::dispute::ResolveDispute;
+use crate::exact::Exact;
 use crate::ids::{
-    ActorName, CredentialId, IdempotencyKey, ModelName, OperationId, RegionName, ReservationId, RouteName,
-    TenantId, UserId,
+    ActorName, CredentialId, IdempotencyKey, LimitId, ModelName, OperationId, RegionName, ReservationId,
+    RouteName, TenantId, UserId,
 };
+use crate::labels::{SentLabels, SetAmount, SetTenantLabels};
+use crate::limits::LABEL_BYTES_PER_COST;
 use crate::member::RetireMember;
-use crate::plan::{Calendar, Plan, TenantRecord};
+use crate::plan::{Calendar, Override, Plan, TenantRecord};
 use crate::record::FreezeScope;
 use crate::shard::{CloseShard, IssueShard, RegisterGateway, SetShardKey};
 use crate::traffic::ReportTraffic;
@@ -70,11 +73,13 @@ pub enum Command {
     Report(Box<Report>),
     /// An operator confirms or voids disputed usage.
     ResolveDispute(ResolveDispute),
-    /// A command on a reservation, with who sends it: see [`Command::sent_by`]. Before [`crate::rules::NEIGHBOURS`], the sender has
-    /// no effect.
+    /// A command with who sends it, and with its labels: see [`Command::sent_by`] and [`Command::with_labels`]. Before
+    /// [`crate::rules::NEIGHBOURS`], the sender and the labels of its credential have no effect.
     Sent {
         /// Who sends it.
-        by: Sender,
+        by: Option<Sender>,
+        /// Its labels.
+        labels: SentLabels,
         /// The command.
         command: Box<Command>,
     },
@@ -86,6 +91,10 @@ pub enum Command {
     RollBack(RollBack),
     /// Set or remove a tenant's record.
     SetTenant(SetTenant),
+    /// Set or remove labels of a tenant.
+    SetTenantLabels(Box<SetTenantLabels>),
+    /// Set or remove the amount of a limit for one subject.
+    SetAmount(SetAmount),
     /// An operator stops admissions for a subject and route.
     Freeze(Freeze),
     /// Lift a freeze.
@@ -98,8 +107,8 @@ pub enum Command {
     AdvanceWebhook(AdvanceWebhook),
     /// Set a credential, or give it another secret.
     SetCredential(SetCredential),
-    /// As [`Command::SetCredential`], for a tenant's key that can neither reserve nor report by itself.
-    SetForwardingCredential(SetCredential),
+    /// As [`Command::SetCredential`], for a tenant's key with its options and its own amounts.
+    SetKey(Box<SetKey>),
     /// Remove a credential. Its secret no longer works.
     RemoveCredential(RemoveCredential),
     /// A gateway has started and may take shards.
@@ -130,18 +139,41 @@ impl Command {
     #[inline]
     #[must_use]
     pub fn sent_by(self, sender: Option<&Sender>) -> Command {
-        let makes_a_row = matches!(self, Command::Reserve(_) | Command::Report(_));
+        let makes_a_row = matches!(self.plain(), Command::Reserve(_) | Command::Report(_));
         let matters = |sender: &&Sender| match sender {
             Sender::Gateway => makes_a_row,
             Sender::Caller(_) => !makes_a_row && self.reservation().is_some(),
         };
-        match sender.filter(matters) {
-            Some(by) => Command::Sent { by: by.clone(), command: Box::new(self) },
-            None => self,
+        match (sender.filter(matters).cloned(), self) {
+            (None, command) => command,
+            (by, Command::Sent { labels, command, .. }) => Command::Sent { by, labels, command },
+            (by, command) => Command::Sent { by, labels: SentLabels::NONE, command: Box::new(command) },
         }
     }
 
-    /// The command without its sender.
+    /// The command with these labels in place of its own. They count for a reserve, a report, an adjustment, a freeze and its end.
+    #[inline]
+    #[must_use]
+    pub fn with_labels(self, labels: SentLabels) -> Command {
+        match self {
+            Command::Sent { by, command, .. } => Command::Sent { by, labels, command },
+            command if labels.is_empty() => command,
+            command => Command::Sent { by: None, labels, command: Box::new(command) },
+        }
+    }
+
+    /// The labels that are sent with the command.
+    #[inline]
+    pub fn labels(&self) -> &SentLabels {
+        if let Command::Sent { labels, .. } = self { labels } else { SentLabels::none() }
+    }
+
+    /// As [`Command::plain`], for changes.
+    pub fn plain_mut(&mut self) -> &mut Command {
+        if let Command::Sent { command, .. } = self { command } else { self }
+    }
+
+    /// The command without its sender and its labels.
     pub fn plain(&self) -> &Command {
         match self {
             Command::Sent { command, .. } => command,
@@ -151,12 +183,13 @@ impl Command {
 
     /// The work of applying the command, roughly. A reserve may have to open lineages, and a start uses none.
     pub fn cost(&self) -> usize {
-        match self.plain() {
+        let plain: usize = match self.plain() {
             Command::Start(_) => 0,
             Command::Reserve(_) => 2,
             Command::Report(_) => 3,
             _ => 1,
-        }
+        };
+        plain.plus(self.labels().bytes() / LABEL_BYTES_PER_COST)
     }
 
     /// The reservation that the command refers to; `None` if it does not refer to a single reservation.
@@ -173,7 +206,9 @@ impl Command {
             Command::Report(report) => Some(report.id),
             Command::Sent { command, .. } => command.reservation(),
             Command::ResolveDispute(_)
-            | Command::SetForwardingCredential(_)
+            | Command::SetKey(_)
+            | Command::SetAmount(_)
+            | Command::SetTenantLabels(_)
             | Command::PublishPlan(_)
             | Command::UnreadablePlan(_)
             | Command::RollBack(_)
@@ -526,6 +561,17 @@ pub struct SetCredential {
     pub credential: Credential,
     /// Who asked for it.
     pub actor: ActorName,
+}
+
+/// See [`Command::SetKey`]. All of it is set, or nothing.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SetKey {
+    /// The credential, which must be a tenant's.
+    pub set: SetCredential,
+    /// They replace the options that the key has.
+    pub options: KeyOptions,
+    /// Amounts for this key, on limits that are keyed by [`KEY`](crate::labels::KEY). Other amounts of the key stay.
+    pub amounts: Vec<(LimitId, Override)>,
 }
 
 /// See [`Command::RemoveCredential`].

@@ -7,6 +7,7 @@ use std::fmt;
 use sha2::{Digest, Sha256};
 
 use crate::ids::{ActorName, CredentialId, TenantId, UserId};
+use crate::labels::{KEY, Labels};
 
 /// The SHA-256 of a secret.
 ///
@@ -72,6 +73,24 @@ pub struct Credential {
     pub expires_at_ms: Option<u64>,
 }
 
+/// What only a tenant's key can have. Needs [`NEIGHBOURS`](crate::rules::NEIGHBOURS).
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct KeyOptions {
+    /// Whether it is for forwarded requests only: its holder can neither reserve nor report.
+    pub forward_only: bool,
+    /// Whether its holder is a front end that may name the user of each forwarded request. Only for a key without a user.
+    pub names_users: bool,
+    /// The labels of every request that is made with it, besides [`KEY`].
+    pub labels: Labels,
+}
+
+impl KeyOptions {
+    /// All labels of a key with these options and this name.
+    pub fn labels_of(&self, id: &CredentialId) -> Labels {
+        self.labels.joined(&Labels::of_sorted([(KEY, id.as_str())]))
+    }
+}
+
 /// A credential as the book stores it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CredentialRow {
@@ -79,8 +98,8 @@ pub struct CredentialRow {
     pub id: CredentialId,
     /// What was set.
     pub credential: Credential,
-    /// Whether it is for forwarded requests only: its holder can neither reserve nor report. A new secret keeps this.
-    pub forward_only: bool,
+    /// A new secret keeps them.
+    pub options: KeyOptions,
     /// Book time at which the id was first set, ms.
     pub created_at_ms: u64,
     /// Book time of the last change, ms: of a new secret, for example.

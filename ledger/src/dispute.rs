@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use crate::exact::Exact;
 use crate::ids::{ActorName, ReservationId, RouteName, TenantId, UserId};
+use crate::labels::LineageId;
 use crate::plan::Level;
-use crate::record::LineageKey;
 use crate::unit::{Amounts, Unit};
 
 /// The part of a reservation's usage that its shared limits have booked as disputed.
@@ -86,7 +86,7 @@ pub struct DisputedLeg {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DisputedAmount {
     /// The limit with its scope values.
-    pub lineage: Arc<LineageKey>,
+    pub lineage: Arc<LineageId>,
     /// Its unit.
     pub unit: Unit,
     /// Start of the account's epoch, ms; `None` = `continuous`.

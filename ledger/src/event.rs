@@ -8,8 +8,9 @@ use crate::dispute::DisputeEvent;
 use crate::ids::{
     ActorName, AdjustmentId, CredentialId, GatewayName, LimitId, ReservationId, RouteName, TenantId, UserId,
 };
+use crate::labels::{AmountVersion, Labels, LineageId};
 use crate::plan::Level;
-use crate::record::{Columns, FreezeScope, Lane, LineageKey};
+use crate::record::{Columns, FreezeScope, Lane};
 use crate::shard::{RunTwice, ShardEvent, ShardKeyId};
 use crate::unit::Unit;
 
@@ -32,7 +33,7 @@ pub enum EventKind {
     /// A lineage crossed a threshold of its ladder; once per lineage, epoch and threshold.
     Crossed {
         /// The lineage.
-        lineage: Arc<LineageKey>,
+        lineage: Arc<LineageId>,
         /// Start of its accounting epoch, ms; `None` = `continuous`.
         epoch_start_ms: Option<u64>,
         /// The threshold, percent.
@@ -43,26 +44,26 @@ pub enum EventKind {
     /// A lineage went into debt: its subjects are suspended until it is repaid.
     Indebted {
         /// The lineage.
-        lineage: Arc<LineageKey>,
+        lineage: Arc<LineageId>,
         /// The reservation whose settlement made the debt; `None`: an operator's charge did.
         reservation: Option<ReservationId>,
     },
     /// A lineage's debt was repaid in full.
     Repaid {
         /// The lineage.
-        lineage: Arc<LineageKey>,
+        lineage: Arc<LineageId>,
     },
     /// A lineage's debt ended with its accounting epoch (`carry_debt: false`).
     Forgiven {
         /// The lineage.
-        lineage: Arc<LineageKey>,
+        lineage: Arc<LineageId>,
         /// The amount.
         amount: u128,
     },
     /// A boost ended at its time. If an operator ends one, the event is [`EventKind::Adjusted`].
     BoostEnded {
         /// The lineage.
-        lineage: Arc<LineageKey>,
+        lineage: Arc<LineageId>,
         /// The adjustment that had begun it.
         boost: AdjustmentId,
     },
@@ -72,6 +73,8 @@ pub enum EventKind {
         reservation: ReservationId,
         /// The scope of the freeze, if there is one: the reservation's narrowest scope, on its route.
         scope: FreezeScope,
+        /// The label of the freeze, if it has one.
+        labels: Labels,
         /// Its lane. In the shadow lane nothing is ever frozen.
         lane: Lane,
         /// The unit.
@@ -87,6 +90,8 @@ pub enum EventKind {
     Unfrozen {
         /// The scope of the freeze.
         scope: FreezeScope,
+        /// The label of the freeze, if it has one.
+        labels: Labels,
         /// Who did it.
         actor: ActorName,
         /// Why.
@@ -111,6 +116,8 @@ pub enum EventKind {
     Frozen {
         /// The scope of the freeze.
         scope: FreezeScope,
+        /// The label of the freeze, if it has one.
+        labels: Labels,
         /// Who did it.
         actor: ActorName,
         /// Why.
@@ -185,6 +192,19 @@ pub enum EventKind {
         /// Who did it.
         actor: ActorName,
     },
+    /// An amount for one subject was set or removed.
+    AmountSet(Box<AmountVersion>),
+    /// Labels of a tenant were set or removed.
+    TenantLabelsSet {
+        /// The new generation.
+        generation: u64,
+        /// The tenant.
+        tenant: TenantId,
+        /// All its labels from then on.
+        labels: Labels,
+        /// Who did it.
+        actor: ActorName,
+    },
     /// A tenant's record was set or removed, and that changed something.
     TenantSet {
         /// The new generation.
@@ -211,7 +231,9 @@ impl EventKind {
             | EventKind::Frozen { scope, .. } => Some(&scope.tenant),
             EventKind::UnknownResolved { tenant, .. }
             | EventKind::WebhookSet { tenant, .. }
+            | EventKind::TenantLabelsSet { tenant, .. }
             | EventKind::TenantSet { tenant, .. } => Some(tenant),
+            EventKind::AmountSet(version) => version.subject.tenant.as_ref(),
             EventKind::CredentialSet { tenant, .. } => tenant.as_ref(),
             EventKind::Dispute(event) => Some(&event.tenant),
             EventKind::Shard(event) => Some(&event.tenant),
@@ -240,7 +262,7 @@ pub enum Effect {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Statement {
     /// The lineage.
-    pub lineage: Arc<LineageKey>,
+    pub lineage: Arc<LineageId>,
     /// The lineage's unit.
     pub unit: Unit,
     /// The account's generation.

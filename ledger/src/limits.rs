@@ -181,9 +181,30 @@ pub const WEBHOOK_SECRET_BYTES_MIN: usize = 24;
 /// See [`WEBHOOK_SECRET_BYTES_MIN`].
 pub const WEBHOOK_SECRET_BYTES_MAX: usize = 64;
 
-/// Most credentials: some for each tenant of a large platform. At 300 bytes each this is 20 MiB, which the first change after a
-/// snapshot copies.
-pub const CREDENTIALS_MAX: usize = 65_536;
+/// Most credentials: a million keys, and some more.
+pub const CREDENTIALS_MAX: usize = 1 << 20;
+/// The same before [`crate::rules::NEIGHBOURS`].
+pub const CREDENTIALS_MAX_EARLIER: usize = 65_536;
+/// Most labels of one plan, besides the built-in one.
+pub const LABELS_PER_PLAN_MAX: usize = 16;
+/// Longest name of a label.
+pub const LABEL_NAME_BYTES_MAX: usize = 63;
+/// Most headers that a gateway reads for one label.
+pub const HEADERS_PER_LABEL_MAX: usize = 8;
+/// Default of the most values of one label that have accounts in one tenant.
+pub const LABEL_VALUES_MAX: usize = 100_000;
+/// Shortest time after which an unused value ends.
+pub const IDLE_MS_MIN: u64 = 1_000;
+/// The time after which an unused value ends if the plan no longer has its label. A roll-back within a month finds it as it was.
+pub const IDLE_MS_UNDECLARED: u64 = 31 * 24 * 3_600_000;
+/// Most lineages of an ended value that are dropped in one step. A value with more ends in parts.
+pub const VALUE_LINEAGES_PER_STEP_MAX: usize = 256;
+/// Most amounts for one subject: four for each of a million keys.
+pub const AMOUNTS_MAX: usize = 4 * CREDENTIALS_MAX;
+/// Most hidden changes of each kind that a comparison of plans names.
+pub const HIDDEN_SHOWN_MAX: usize = 1_000;
+/// Labels of this length add 1 to the [cost](crate::Command::cost) of a command, so that an entry stays small.
+pub const LABEL_BYTES_PER_COST: usize = 256;
 
 /// Longest label of a credential: a sentence.
 pub const CREDENTIAL_LABEL_BYTES_MAX: usize = 256;

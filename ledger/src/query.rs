@@ -8,8 +8,9 @@ use crate::adjust::Boost;
 use crate::answer::{Receipt, Tier};
 use crate::exact::Exact;
 use crate::ids::{ActorName, LimitId, ModelName, RegionName, RouteName, TenantId, UserId};
+use crate::labels::{Labels, LineageId};
 use crate::plan::{Level, Plan, TenantRecord};
-use crate::record::{Columns, Lane, LineageKey};
+use crate::record::{Columns, Lane};
 use crate::unit::Unit;
 
 /// A plan as it was published.
@@ -110,6 +111,8 @@ pub struct QuotaLine {
     pub model: Option<ModelName>,
     /// The region, if the limit is keyed by it.
     pub region: Option<RegionName>,
+    /// The labels that the limit is keyed by.
+    pub labels: Labels,
     /// The lane. Suspension, freeze and tier have no effect in the shadow lane.
     pub lane: Lane,
     /// What was spent in this epoch, minus corrections; 0 for concurrency. For a bucket: what is missing from a full burst and
@@ -145,6 +148,24 @@ pub struct QuotaLine {
     pub boosts: Vec<Boost>,
 }
 
+/// Whose quotas or statements a query asks for.
+#[derive(Clone, Copy, Debug)]
+pub struct QuerySubject<'a> {
+    /// `None`: the global level and the groups.
+    pub tenant: Option<&'a TenantId>,
+    /// Adds the limits of the user.
+    pub user: Option<&'a UserId>,
+    /// With a tenant: adds the limits that are keyed by these labels. Without: selects groups.
+    pub labels: &'a Labels,
+}
+
+impl<'a> QuerySubject<'a> {
+    /// A subject without labels.
+    pub fn new(tenant: Option<&'a TenantId>, user: Option<&'a UserId>) -> Self {
+        QuerySubject { tenant, user, labels: Labels::none() }
+    }
+}
+
 /// A reservation with unknown usage.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnknownUsage {
@@ -158,7 +179,7 @@ pub struct UnknownUsage {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EpochStatement {
     /// The limit with its scope values.
-    pub lineage: Arc<LineageKey>,
+    pub lineage: Arc<LineageId>,
     /// Its unit.
     pub unit: Unit,
     /// Start of the accounting epoch, ms.

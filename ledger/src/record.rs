@@ -1,6 +1,7 @@
 //! Everything the book stores, as plain rows: what a snapshot is made of.
 //!
-//! The order in a snapshot is: one header, then plans, tenants, calendars, lineages, closed accounts, reservations, tombstones,
+//! The order in a snapshot is: one header, then plans, tenants, labels of tenants, amounts, calendars, values,
+//! lineages, closed accounts, reservations, tombstones,
 //! freezes, disputes, shadow counts, adjustments, webhooks, credentials, gateways, shard keys, shards, hours of traffic, traffic reporters,
 //! removed members, statements, events. Within a kind, records are ordered by slot, generation, time, name, disk or sequence.
 
@@ -13,7 +14,8 @@ use crate::command::Request;
 use crate::credential::CredentialRow;
 use crate::dispute::Dispute;
 use crate::event::{Event, Statement};
-use crate::exact::Exact;
+use crate::labels::{AmountVersion, Labels, LineageId, LiveValue, TenantLabels};
+
 use crate::ids::{
     ActorName, LimitId, ModelName, OperationId, Quoted, RegionName, ReservationId, RouteName, TenantId,
     UserId,
@@ -36,6 +38,12 @@ pub enum Record {
     Plan(PublishedPlan),
     /// A tenant's record, one per generation that set it.
     Tenant(TenantVersion),
+    /// The labels that commands have set for a tenant.
+    TenantLabels(TenantLabels),
+    /// An amount for one subject, one per generation that set it.
+    Amount(AmountVersion),
+    /// A value of a label that is in use.
+    Value(u32, LiveValue),
     /// The known bounds of a calendar.
     Calendar(CalendarRow),
     /// A lineage with its current account.
@@ -122,7 +130,7 @@ pub enum Lane {
     Shadow,
 }
 
-/// The identity of a lineage: a limit and the values of its scope.
+/// A limit and the values of its scope, without labels. [`LineageId`] has these too.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LineageKey {
     /// The limit.
@@ -154,13 +162,6 @@ impl LineageKey {
             region: request.region.clone().filter(|_| scope.region),
             lane,
         }
-    }
-
-    /// How many of route, model and region it is keyed by, besides its level.
-    pub(crate) fn narrowings(&self) -> usize {
-        usize::from(self.route.is_some())
-            .plus(usize::from(self.model.is_some()))
-            .plus(usize::from(self.region.is_some()))
     }
 
     /// The level that the key's values give.
@@ -270,7 +271,7 @@ pub struct Account {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Lineage {
     /// Its identity.
-    pub key: Arc<LineageKey>,
+    pub key: Arc<LineageId>,
     /// Its unit.
     pub unit: Unit,
     /// Its kind. An unlimited rule does not change it.
@@ -364,6 +365,8 @@ pub struct ReservationRow {
     pub request_digest: [u8; 32],
     /// Who and what it is for.
     pub subject: Arc<Subject>,
+    /// The labels that it was admitted with.
+    pub labels: Labels,
     /// The generation it was admitted under.
     pub generation: u64,
     /// The tier at admission.
@@ -472,6 +475,8 @@ impl fmt::Display for FreezeScope {
 pub struct Freeze {
     /// The scope of the freeze.
     pub scope: FreezeScope,
+    /// Only requests with this label are frozen. There is at most one.
+    pub labels: Labels,
     /// Book time, ms.
     pub at_ms: u64,
     /// Who or what did it.

@@ -19,7 +19,8 @@
 //! | 7 | an entry does less timer work, and more only for the rows that its commands add |
 //! | 8 | an entry serves half as many timers, and checks half as many unused lineages |
 //! | 9 | an entry replays half as many old plans; its first timer work counts toward the work for its new rows |
-//! | 10 | reports; disputed usage; a gateway's own reservations; a tenant's share of each ceiling; unknown usage ends |
+//! | 10 | reports; disputed usage; a gateway's own reservations; a tenant's share of each ceiling; unknown usage ends;
+//! |   | labels; amounts for one subject; options of keys, and a million of them |
 
 use std::borrow::Cow;
 use std::fmt;
@@ -27,6 +28,7 @@ use std::fmt;
 use crate::command::{Command, Request};
 use crate::credential::Holder;
 use crate::ids::{ModelName, RegionName, RouteName, TenantId, UserId, is_id};
+use crate::labels::SentLabels;
 use crate::record::{FreezeScope, LineageKey};
 use crate::shard::ShardSubject;
 
@@ -73,6 +75,7 @@ pub const SHORTER_ENTRIES: u32 = 8;
 pub const PACED_ENTRIES: u32 = 9;
 
 /// The version that keeps tenants apart: reports, disputed usage, a share of each ceiling, and an end for unknown usage.
+/// It also brought labels.
 pub const NEIGHBOURS: u32 = 10;
 
 /// The version that the commands of emergency shards need.
@@ -94,8 +97,16 @@ static USAGE_REPORTS_NEED: Need =
 
 static DISPUTES_NEED: Need = Need { rules_version: NEIGHBOURS, what: Cow::Borrowed("disputed usage") };
 
-static FORWARDING_NEED: Need =
-    Need { rules_version: NEIGHBOURS, what: Cow::Borrowed("a key for forwarded requests only") };
+static KEY_NEED: Need =
+    Need { rules_version: NEIGHBOURS, what: Cow::Borrowed("a key with options or amounts") };
+static LABELS_NEED: Need = Need { rules_version: NEIGHBOURS, what: Cow::Borrowed("a label") };
+static AMOUNTS_NEED: Need =
+    Need { rules_version: NEIGHBOURS, what: Cow::Borrowed("an amount for one subject") };
+
+/// As [`Command::need_beyond`], for the labels of a request.
+pub fn need_of_labels(labels: &SentLabels, in_force: u32) -> Option<Need> {
+    (in_force < NEIGHBOURS && !labels.named.is_empty()).then(|| LABELS_NEED.clone())
+}
 
 /// A feature, with the rules version that it needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -227,7 +238,7 @@ impl Command {
             // These kinds of command need a later version than any of their names does.
             | Command::Report(_)
             | Command::ResolveDispute(_)
-            | Command::SetForwardingCredential(_)
+            | Command::SetKey(_) | Command::SetAmount(_) | Command::SetTenantLabels(_)
             | Command::ReportTraffic(_)
             | Command::RetireMember(_)
             | Command::Tick
@@ -246,10 +257,13 @@ impl Command {
             | Command::CloseShard(_)
             | Command::SetShardKey(_) => Some(&SHARDS_NEED),
             Command::ReportTraffic(_) => Some(&REPORTS_NEED),
+            Command::Sent { labels, .. } if !labels.named.is_empty() => Some(&LABELS_NEED),
             Command::Sent { command, .. } => command.need_for_kind(),
             Command::Report(_) => Some(&USAGE_REPORTS_NEED),
             Command::ResolveDispute(_) => Some(&DISPUTES_NEED),
-            Command::SetForwardingCredential(_) => Some(&FORWARDING_NEED),
+            Command::SetKey(_) => Some(&KEY_NEED),
+            Command::SetAmount(_) => Some(&AMOUNTS_NEED),
+            Command::SetTenantLabels(_) => Some(&LABELS_NEED),
             Command::RetireMember(_) => Some(&RETIREMENTS_NEED),
             Command::SetCredential(set) => match set.credential.holder {
                 Holder::Tenant { .. } | Holder::Operator => None,

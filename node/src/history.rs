@@ -264,7 +264,7 @@ mod tests {
         };
         let columns = Columns { granted: 100, spent: 70, forfeited: 30, ..Columns::default() };
         let statement = Statement {
-            lineage: Arc::new(lineage),
+            lineage: Arc::new(lineage.into()),
             unit: Unit::Tokens,
             generation: 3,
             epoch_start_ms: Some(4_000),

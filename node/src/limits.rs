@@ -283,3 +283,6 @@ pub const CLOCK_UNKNOWN_MAX: Duration = Duration::from_secs(366 * 86_400);
 
 /// Largest difference between the members' clocks and an operator's when the operator confirms them, ms.
 pub const CLOCK_CONFIRM_MS_MAX: u64 = 60_000;
+
+/// Most amounts that one page of their list looks at: about a millisecond under the lock of the book.
+pub(crate) const AMOUNTS_PER_LOOK: usize = 8_192;

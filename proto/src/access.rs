@@ -148,10 +148,22 @@ const RPCS: &[(&str, &[(&str, May)])] = &[
             // The address of a webhook can be a secret.
             ("ListWebhooks", Only(&[Operator])),
             ("SetCredential", Only(&[Operator])),
-            ("SetForwardingCredential", Only(&[Operator])),
+            ("SetKey", Only(&[Operator])),
             ("RemoveCredential", Only(&[Operator])),
+            ("GetCredential", Only(&[Observer])),
             ("ListCredentials", Only(&[Observer])),
             ("FindCredential", Only(&[Gateway])),
+        ],
+    ),
+    (
+        "holdfast.v1.Limits",
+        &[
+            ("SetAmount", Only(&[Operator])),
+            ("ListAmounts", Only(&[Gateway, Observer])),
+            ("SetTenantLabels", Only(&[Operator])),
+            ("ListTenantLabels", Only(&[Gateway, Observer])),
+            // It shows the figures of limits that tenants share.
+            ("Explain", Only(&[Gateway, Observer])),
         ],
     ),
     (

@@ -12,6 +12,11 @@ pub fn line_order(line: &v1::QuotaLine) -> (&str, [Option<&str>; 3]) {
     (&line.limit_id, [line.route.as_deref(), line.model.as_deref(), line.region.as_deref()])
 }
 
+/// Compares quota lines by [`line_order`], then by their labels.
+pub fn compare_lines(one: &v1::QuotaLine, other: &v1::QuotaLine) -> std::cmp::Ordering {
+    (line_order(one), &one.labels).cmp(&(line_order(other), &other.labels))
+}
+
 /// The unit of a main limit: its total of tokens, else of money, else of requests.
 pub const MAIN_UNITS: [Unit; 3] = [Unit::Tokens, Unit::Micros, Unit::Requests];
 
@@ -22,6 +27,7 @@ pub fn main_limit(plan: &Plan, level: Level) -> Option<&Limit> {
         let totals = plan.limits.iter().filter(|limit| {
             limit.unit == unit
                 && limit.scope.level == level
+                && limit.labels.is_empty()
                 && limit.shape.calendar().is_some()
                 && (!only_limited || is_limited(plan, limit))
         });

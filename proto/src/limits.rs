@@ -8,7 +8,7 @@ pub const BATCH_COMMANDS_MAX: usize = 1_024;
 pub const MESSAGE_PARTS_MAX: usize = 4 * BATCH_COMMANDS_MAX;
 
 /// Largest message that clients and members accept. A full batch of the largest reserves (five names of 256 bytes, ids, amounts,
-/// digest: under 1.8 KiB each) has 1.8 MiB, and a plan document with its envelope 1 MiB. The rest is spare.
+/// digest: under 1.8 KiB each) has 1.8 MiB, and a plan document with its envelope 1 MiB. Labels make a batch shorter.
 pub const MESSAGE_BYTES_MAX: usize = 4 << 20;
 
 /// Longest reason of an operator: some sentences.

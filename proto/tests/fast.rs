@@ -5,6 +5,7 @@ use holdfast_ledger::answer::{Answer, Receipt, State};
 use holdfast_ledger::command::{Correct, Reserve, Sender, Settle};
 use holdfast_ledger::{Amounts, Command, ReservationId};
 use holdfast_proto::convert::answers::DigestAt;
+use holdfast_proto::convert::labels::encode_labels;
 use holdfast_proto::fast::{
     CommandRef, Decision, DecodedCommand, Detail, FastAnswer, FastDone, Head, Heard, Reply, Want,
     put_command, read_answer, read_command, split, write_answers,
@@ -22,7 +23,10 @@ fn head(random: &mut Random, command: &Command) -> Head {
         Command::Reserve(_) => random.maybe(Random::name),
         _ => None,
     };
+    let labels =
+        if matches!(command, Command::Reserve(_)) { random.sent_labels() } else { Default::default() };
     Head {
+        labels,
         correlation: random.number(),
         deadline_ms: random.number(),
         want,
@@ -63,9 +67,19 @@ fn generated(head: &Head, command: &Command) -> v1::FastCommand {
         ..Default::default()
     };
     match batched(command) {
-        Wire::Reserve(v1::ReserveRequest { id: _, attempt, request, idempotency_key }) => {
+        Wire::Reserve(v1::ReserveRequest { id: _, attempt, request, idempotency_key, .. }) => {
             let operation = head.start.as_ref().map_or(String::new(), ToString::to_string);
-            v1::FastCommand { operation, attempt, request, idempotency_key, ..of(Kind::Reserve) }
+            let (labels, credential_labels) =
+                (encode_labels(&head.labels.named), encode_labels(&head.labels.of_credential));
+            v1::FastCommand {
+                operation,
+                attempt,
+                request,
+                idempotency_key,
+                labels,
+                credential_labels,
+                ..of(Kind::Reserve)
+            }
         }
         Wire::Start(v1::StartRequest { id: _, operation }) => {
             v1::FastCommand { operation, ..of(Kind::Start) }
@@ -133,11 +147,27 @@ fn by_generated_code(wire: v1::FastCommand) -> Option<Command> {
     use v1::FastKind as Kind;
     let id = ReservationId(u128::from_be_bytes(wire.id.as_ref().try_into().ok()?)).to_string();
     let v1::FastCommand {
-        operation, actual, request, attempt, idempotency_key, estimated, extend_ms, ..
+        operation,
+        actual,
+        request,
+        attempt,
+        idempotency_key,
+        estimated,
+        extend_ms,
+        labels,
+        credential_labels,
+        ..
     } = wire;
     let command = match Kind::try_from(wire.kind).ok()? {
         Kind::Unspecified => return None,
-        Kind::Reserve => Wire::Reserve(v1::ReserveRequest { id, attempt, request, idempotency_key }),
+        Kind::Reserve => Wire::Reserve(v1::ReserveRequest {
+            id,
+            attempt,
+            request,
+            idempotency_key,
+            labels,
+            credential_labels,
+        }),
         Kind::Start => Wire::Start(v1::StartRequest { id, operation }),
         Kind::Settle => Wire::Settle(v1::SettleRequest { id, operation, actual, estimated }),
         Kind::Release => Wire::Release(v1::ReleaseRequest { id }),
@@ -145,7 +175,8 @@ fn by_generated_code(wire: v1::FastCommand) -> Option<Command> {
         Kind::Renew => Wire::Renew(v1::RenewRequest { id, extend_ms }),
         Kind::ReportUnknown => Wire::ReportUnknown(v1::ReportUnknownRequest { id, operation }),
     };
-    Command::try_from(&command).ok()
+    // The labels of the fast reader are in the head.
+    Command::try_from(&command).ok().map(|command| command.plain().clone())
 }
 
 #[test]

@@ -10,6 +10,7 @@ use holdfast_ledger::credential::{Credential, CredentialRow, Holder, SecretHash}
 use holdfast_ledger::dispute::{Dispute, DisputedLeg};
 use holdfast_ledger::event::{Event, EventKind, Statement};
 use holdfast_ledger::ids::TenantId;
+use holdfast_ledger::labels::LineageId;
 use holdfast_ledger::member::RetiredMember;
 use holdfast_ledger::plan::{Calendar, Ladder, Level, Period, Plan, Rule};
 use holdfast_ledger::query::{PublishedPlan, TenantVersion};
@@ -88,7 +89,7 @@ fn account() -> Account {
 
 fn lineage(rule: Rule) -> Record {
     let lineage = Lineage {
-        key: Arc::new(key()),
+        key: Arc::new(key().into()),
         unit: Unit::Tokens,
         kind: LimitKind::Total,
         rule: Some(rule),
@@ -211,6 +212,7 @@ fn closed_account() {
 #[test]
 fn reservation() {
     let row = ReservationRow {
+        labels: Default::default(),
         id: ID,
         request_digest: [0xab; 32],
         subject: Arc::new(Subject {
@@ -250,6 +252,7 @@ fn reservation() {
 #[test]
 fn reservation_with_extras() {
     let row = ReservationRow {
+        labels: Default::default(),
         id: ID,
         request_digest: [0xab; 32],
         subject: Arc::new(Subject {
@@ -311,6 +314,7 @@ fn scope() -> FreezeScope {
 #[test]
 fn freeze() {
     let freeze = Freeze {
+        labels: Default::default(),
         scope: scope(),
         at_ms: 1,
         cause: FreezeCause::Breach {
@@ -381,7 +385,7 @@ fn credential() {
             created_at_ms: 1,
             set_at_ms: 2,
             actor,
-            forward_only: false,
+            options: Default::default(),
         }),
         "f201410a0367773112310a200707070707070707070707070707070707070707070707070707070707070707120461636d652a046368617430ac02180120022a036f7073",
     );
@@ -398,6 +402,7 @@ fn adjusted() -> Arc<AdjustmentReceipt> {
         reason: "why".into(),
     };
     Arc::new(AdjustmentReceipt {
+        labels: Default::default(),
         command,
         unit: Unit::Tokens,
         at_ms: 6,
@@ -420,7 +425,7 @@ fn adjustment() {
 #[test]
 fn statement() {
     let statement = Statement {
-        lineage: Arc::new(key()),
+        lineage: Arc::new(key().into()),
         unit: Unit::Tokens,
         generation: 1,
         epoch_start_ms: Some(2),
@@ -487,7 +492,7 @@ fn removed_members() {
 
 #[test]
 fn events() {
-    let lineage = Arc::new(LineageKey { lane: Lane::Enforced, ..key() });
+    let lineage: Arc<LineageId> = Arc::new(LineageKey { lane: Lane::Enforced, ..key() }.into());
     let event = |kind| Record::Event(Arc::new(Event { sequence: 1, at_ms: 2, revision: 3, kind }));
     let crossed = EventKind::Crossed {
         lineage: lineage.clone(),
@@ -520,6 +525,7 @@ fn events() {
         "52310801100218033a290a230a06746f6b656e73120461636d651a0275312204636861742a056c617267653202657512020805",
     );
     let breached = EventKind::Breached {
+        labels: Default::default(),
         reservation: ID,
         scope: scope(),
         lane: Lane::Enforced,
@@ -531,8 +537,12 @@ fn events() {
         event(breached),
         "5242080110021803423a0a100123456789abcdef0011223344556677121b0a0461636d65120275311a046368617422056c617267652a026575180422056d6f6e65792802",
     );
-    let unfrozen =
-        EventKind::Unfrozen { scope: scope(), actor: "ops".parse().unwrap(), reason: "why".into() };
+    let unfrozen = EventKind::Unfrozen {
+        labels: Default::default(),
+        scope: scope(),
+        actor: "ops".parse().unwrap(),
+        reason: "why".into(),
+    };
     check(
         event(unfrozen),
         "522f0801100218034a270a1b0a0461636d65120275311a046368617422056c617267652a02657512036f70731a03776879",
@@ -560,8 +570,13 @@ fn events() {
         event(resolved),
         "52340801100218036a2c0a100123456789abcdef0011223344556677120461636d651a0275312204636861742a036f70733203776879",
     );
-    let frozen = EventKind::Frozen { scope: scope(), actor: "ops".parse().unwrap(), reason: "why".into() };
-    let ended = EventKind::BoostEnded { lineage: Arc::new(key()), boost: AdjustmentId(ID.0) };
+    let frozen = EventKind::Frozen {
+        labels: Default::default(),
+        scope: scope(),
+        actor: "ops".parse().unwrap(),
+        reason: "why".into(),
+    };
+    let ended = EventKind::BoostEnded { lineage: Arc::new(key().into()), boost: AdjustmentId(ID.0) };
     check(
         event(ended),
         "52410801100218037a390a250a06746f6b656e73120461636d651a0275312204636861742a056c6172676532026575380112100123456789abcdef0011223344556677",

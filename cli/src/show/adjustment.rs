@@ -77,7 +77,8 @@ fn standing_document(standing: Option<&v1::Standing>) -> Value {
 /// As text.
 pub fn adjustment_text(adjustment: &v1::Adjustment, money: &Money) -> String {
     let request = adjustment.request.clone().unwrap_or_default();
-    let v1::LimitSubject { limit, tenant, user, route, model, region } = request.subject.unwrap_or_default();
+    let v1::LimitSubject { limit, tenant, user, route, model, region, labels: _ } =
+        request.subject.unwrap_or_default();
     let keys = [tenant, user, route, model, region].into_iter().flatten().map(|key| name(&key));
     let whose = keys.collect::<Vec<_>>().join(" ");
     let mut text = format!(

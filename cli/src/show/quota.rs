@@ -60,7 +60,8 @@ fn boosts_text(lines: &[v1::QuotaLine], money: &Money) -> String {
 fn freezes_text(freezes: &[v1::FreezeInForce], money: &Money) -> String {
     let mut rows = Rows::new(["frozen", "on route", "since", "by", "why"]);
     for freeze in freezes {
-        let v1::FreezeScope { tenant, user, route, model, region } = freeze.scope.clone().unwrap_or_default();
+        let v1::FreezeScope { tenant, user, route, model, region, labels: _ } =
+            freeze.scope.clone().unwrap_or_default();
         let who = [Some(tenant), user].into_iter().flatten().map(|part| name(&part)).collect::<Vec<_>>();
         let on = [Some(route), model, region].into_iter().flatten().map(|part| name(&part));
         let mut why = match (&freeze.limit, freeze.reason.is_empty()) {

@@ -5,7 +5,7 @@
 //! revision and the generation are those of the first page.
 
 use holdfast_proto::ErrorReason;
-use holdfast_proto::figures::line_order;
+use holdfast_proto::figures::compare_lines;
 use holdfast_proto::ledger::ReservationId;
 use holdfast_proto::v1::{self, methods};
 
@@ -69,7 +69,12 @@ impl Client {
         after: &str,
     ) -> Result<v1::ListStatementsResponse, CallError> {
         request.stale |= self.options.stale;
-        let paged = v1::ListStatementsPageRequest { list: Some(request.clone()), page: page(after) };
+        let paged = v1::ListStatementsPageRequest {
+            list: Some(request.clone()),
+            page: page(after),
+            labels: self.subject_labels(),
+            global: false,
+        };
         match self.later_unary(Kind::Read, paged, methods::QUOTAS_LIST_STATEMENTS_PAGE).await {
             // A member of the first release only has the call for the whole list.
             Err(error) if error.reason() == Some(ErrorReason::Unsupported) => {
@@ -77,6 +82,24 @@ impl Client {
             }
             answered => answered,
         }
+    }
+
+    /// As [`Client::statements`], for the limits of the global level and of groups. `tenant` and `user` of the request must be empty.
+    pub async fn statements_global(
+        &self,
+        mut request: v1::ListStatementsRequest,
+    ) -> Result<v1::ListStatementsResponse, CallError> {
+        request.stale |= self.options.stale;
+        let ask = |after: String| {
+            let paged = v1::ListStatementsPageRequest {
+                list: Some(request.clone()),
+                page: page(&after),
+                labels: self.subject_labels(),
+                global: true,
+            };
+            self.later_unary(Kind::Read, paged, methods::QUOTAS_LIST_STATEMENTS_PAGE)
+        };
+        all_pages(ask).await
     }
 
     /// A page of [`Client::quota`]. `after`: `next` of the page before; empty: the first page. It has all limits that are not
@@ -106,7 +129,13 @@ impl Client {
 
     pub(crate) fn quota_request(&self, tenant: &str, user: Option<&str>) -> v1::GetQuotaRequest {
         let (tenant, user) = (tenant.to_owned(), user.map(str::to_owned));
-        v1::GetQuotaRequest { tenant, user, stale: self.options.stale, ..Default::default() }
+        v1::GetQuotaRequest {
+            tenant,
+            user,
+            stale: self.options.stale,
+            labels: self.subject_labels(),
+            ..Default::default()
+        }
     }
 
     pub(crate) async fn whole_quota(
@@ -119,8 +148,8 @@ impl Client {
         };
         let mut all: v1::GetQuotaResponse = all_pages(ask).await?;
         // Each page is sorted only within itself.
-        all.lines.sort_by(|one, other| line_order(one).cmp(&line_order(other)));
-        all.lines.dedup_by(|one, other| line_order(one) == line_order(other));
+        all.lines.sort_by(compare_lines);
+        all.lines.dedup_by(|one, other| compare_lines(one, other).is_eq());
         Ok(all)
     }
 
@@ -190,10 +219,10 @@ impl Paged for v1::GetQuotaResponse {
 }
 
 /// What the statements of a tenant are sorted by: the limit, what it counts besides the tenant, and the start of the epoch.
-fn place_of(statement: &v1::EpochStatement) -> (Option<[Option<&str>; 5]>, u64) {
-    let names = statement.subject.as_ref().map(|subject| {
-        let v1::LimitSubject { limit, tenant: _, user, route, model, region } = subject;
-        [Some(limit.as_str()), user.as_deref(), route.as_deref(), model.as_deref(), region.as_deref()]
+fn place_of(statement: &v1::EpochStatement) -> (Option<impl Ord + use<>>, u64) {
+    let names = statement.subject.clone().map(|subject| {
+        let v1::LimitSubject { limit, tenant: _, user, route, model, region, labels } = subject;
+        (limit, [user, route, model, region], labels)
     });
     (names, statement.epoch_start_ms)
 }

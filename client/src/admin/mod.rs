@@ -5,6 +5,7 @@ pub(crate) mod backup;
 mod clocks;
 mod emergency;
 pub(crate) mod events;
+mod limits;
 mod lists;
 mod members;
 mod tenants;
@@ -164,15 +165,6 @@ impl Client {
         self.unary(Kind::Once, request, methods::PLANS_SET_CREDENTIAL).await
     }
 
-    /// As [`Client::set_credential`], for a tenant's key that is for forwarded requests only: its holder can neither reserve nor
-    /// report. [`Client::set_credential`] keeps this restriction.
-    pub async fn set_forwarding_credential(
-        &self,
-        set: &SetCredential,
-    ) -> Result<v1::SetCredentialResponse, CallError> {
-        self.later_unary(Kind::Once, set.into(), methods::PLANS_SET_FORWARDING_CREDENTIAL).await
-    }
-
     /// Removes a credential. Its secret no longer works.
     pub async fn remove_credential(
         &self,
@@ -267,19 +259,20 @@ impl Client {
 
     /// Stops admissions for a subject and route. The client does not repeat a call that may have been done.
     pub async fn freeze(&self, freeze: &Freeze) -> Result<v1::FreezeResponse, CallError> {
-        let request = v1::FreezeRequest::from(freeze);
+        let request = v1::FreezeRequest { labels: self.labels_to_change().await?, ..freeze.into() };
         self.unary(Kind::Once, request, methods::OPERATIONS_FREEZE).await
     }
 
     /// Lifts a freeze. The client does not repeat a call that may have been done.
     pub async fn unfreeze(&self, unfreeze: &Unfreeze) -> Result<v1::UnfreezeResponse, CallError> {
-        let request = v1::UnfreezeRequest::from(unfreeze);
+        let request = v1::UnfreezeRequest { labels: self.labels_to_change().await?, ..unfreeze.into() };
         self.unary(Kind::Once, request, methods::OPERATIONS_UNFREEZE).await
     }
 
     /// Books an adjustment. Repeating the call books nothing twice: the same id gives the same receipt.
     pub async fn adjust(&self, adjust: &Adjust) -> Result<v1::AdjustResponse, CallError> {
-        let request = v1::AdjustRequest::from(adjust);
+        let mut request = v1::AdjustRequest::from(adjust);
+        request.subject.get_or_insert_default().labels = self.labels_to_change().await?;
         self.unary(Kind::Repeatable, request, methods::OPERATIONS_ADJUST).await
     }
 

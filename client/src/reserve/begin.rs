@@ -139,7 +139,8 @@ impl Client {
             let reserve = request.to_reserve(clock.at(sent_ms), rand::random())?;
             (reserve.id, Arc::new(Command::Reserve(reserve)))
         };
-        let answer = self.run(command, 0, Ask::whole(start)).await;
+        let answer =
+            self.run(command, 0, Ask::whole(start).with_labels(request.labels_beside(&self.labels)?)).await;
         match &answer {
             _ if request.has_id() => {}
             Ok(Decided { done: Done::Receipt(receipt), .. }) if receipt.id == id => {

@@ -39,7 +39,7 @@ impl Client {
     ) -> Result<Decided, CallError> {
         let began = Instant::now();
         let (id, command) = (reserve.id, Command::Reserve(reserve));
-        let ask = Ask::whole(start).by(self.sender.as_ref());
+        let ask = Ask::whole(start).by(self);
         let decided = self.core().run(&self.options, self.pinned(), command.into(), 0, ask).await?;
         let (Some(operation), Done::Receipt(receipt)) = (start, &decided.done) else { return Ok(decided) };
         // An earlier request may have used the same idempotency key. The receipt then has that request's id and operation.

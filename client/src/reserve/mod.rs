@@ -7,3 +7,5 @@ pub(crate) mod by_id;
 pub(crate) mod guard;
 pub(crate) mod request;
 pub(crate) mod selection;
+
+pub(crate) mod unresolved;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use holdfast_proto::FieldError;
 use holdfast_proto::ledger::ids::IdError;
-use holdfast_proto::ledger::{Amounts, ReservationId, Unit, command};
+use holdfast_proto::ledger::{Amounts, Labels, ReservationId, SentLabels, Unit, command};
 
 /// A request for capacity: who, what, and how much of each unit.
 ///
@@ -21,6 +21,8 @@ pub struct Request {
     minimum: Amounts,
     idempotency_key: Option<String>,
     hold_ttl: Option<Duration>,
+    labels: Vec<(String, String)>,
+    credential_labels: Vec<(String, String)>,
 }
 
 impl Request {
@@ -54,6 +56,21 @@ impl Request {
     #[must_use]
     pub fn region(mut self, region: impl Into<String>) -> Self {
         self.region = Some(region.into());
+        self
+    }
+
+    /// Adds a label that the plan declares with `from: caller`, for example the id of a run.
+    #[must_use]
+    pub fn label(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
+        self.labels.push((name.into(), value.into()));
+        self
+    }
+
+    /// Adds a label of the caller's credential: `key`, or one that the plan declares with `from: credential`. Only a gateway or an
+    /// operator may state them. A tenant's key has its own without this call.
+    #[must_use]
+    pub fn credential_label(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
+        self.credential_labels.push((name.into(), value.into()));
         self
     }
 
@@ -105,6 +122,21 @@ impl Request {
         self.id.is_some()
     }
 
+    /// The labels of the request and those of a handle.
+    pub(crate) fn labels_beside(&self, of_handle: &SentLabels) -> Result<SentLabels, FieldError> {
+        let join = |field: &str, own: &[(String, String)], others: &Labels| {
+            if own.is_empty() {
+                return Ok(others.clone());
+            }
+            let own = own.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+            Labels::new(own.chain(others.iter())).map_err(|error| FieldError::new(field, error.to_string()))
+        };
+        Ok(SentLabels {
+            named: join("labels", &self.labels, &of_handle.named)?,
+            of_credential: join("credential_labels", &self.credential_labels, &of_handle.of_credential)?,
+        })
+    }
+
     /// The reserve command. `now_ms` and `random` make up the id if none is set.
     pub(crate) fn to_reserve(&self, now_ms: u64, random: u128) -> Result<command::Reserve, FieldError> {
         let request = command::Request {
@@ -137,6 +169,8 @@ impl From<command::Request> for Request {
             minimum: request.minimum,
             idempotency_key: None,
             hold_ttl: request.hold_ttl_ms.map(Duration::from_millis),
+            labels: Vec::new(),
+            credential_labels: Vec::new(),
         }
     }
 }

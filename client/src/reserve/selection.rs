@@ -2,11 +2,12 @@
 
 use holdfast_proto::convert::answers::Decided;
 use holdfast_proto::fast::{FastAnswer, FastDone, Heard, read_answer};
-use holdfast_proto::ledger::ReservationId;
 use holdfast_proto::ledger::command::Sender;
 use holdfast_proto::ledger::ids::OperationId;
+use holdfast_proto::ledger::{ReservationId, SentLabels};
 use tokio::sync::oneshot::error::RecvError;
 
+use crate::client::Client;
 use crate::core::Reply;
 use crate::reserve::brief::Brief;
 use crate::transport::link::{Ending, unreadable};
@@ -19,6 +20,8 @@ pub(crate) struct Ask<T> {
     pub(crate) start: Option<OperationId>,
     /// Who sends the command.
     pub(crate) by: Option<Sender>,
+    /// For a reserve: its labels.
+    pub(crate) labels: SentLabels,
     /// Reads an answer about the reservation. `None` if the answer lacks something.
     take: fn(FastAnswer, ReservationId) -> Option<T>,
 }
@@ -26,27 +29,51 @@ pub(crate) struct Ask<T> {
 impl Ask<Decided> {
     /// Asks for the whole receipt.
     pub(crate) fn whole(start: Option<&OperationId>) -> Self {
-        Ask { receipt: true, start: start.cloned(), by: None, take: FastAnswer::into_decided }
+        Ask {
+            receipt: true,
+            start: start.cloned(),
+            by: None,
+            labels: SentLabels::NONE,
+            take: FastAnswer::into_decided,
+        }
     }
 }
 
 impl Ask<FastAnswer> {
     /// Asks only for the fields that the caller cannot know. A member of an earlier release still sends the whole receipt.
     pub(crate) fn changes() -> Self {
-        Ask { receipt: false, start: None, by: None, take: |answer, _| Some(answer) }
+        Ask {
+            receipt: false,
+            start: None,
+            by: None,
+            labels: SentLabels::NONE,
+            take: |answer, _| Some(answer),
+        }
     }
 }
 
 impl Ask<Brief> {
     /// As [`Ask::changes`], for callers without an earlier receipt.
     pub(crate) fn brief(start: Option<OperationId>) -> Self {
-        Ask { receipt: false, start, by: None, take: |answer, id| Some(Brief::new(id, answer)) }
+        Ask {
+            receipt: false,
+            start,
+            by: None,
+            labels: SentLabels::NONE,
+            take: |answer, id| Some(Brief::new(id, answer)),
+        }
     }
 }
 
 impl<T> Ask<T> {
-    pub(crate) fn by(self, sender: Option<&Sender>) -> Self {
-        Ask { by: sender.cloned(), ..self }
+    /// Adds the sender of a handle, and its labels unless there are some already.
+    pub(crate) fn by(self, client: &Client) -> Self {
+        let labels = if self.labels.is_empty() { client.labels.clone() } else { self.labels };
+        Ask { by: client.sender.clone(), labels, ..self }
+    }
+
+    pub(crate) fn with_labels(self, labels: SentLabels) -> Self {
+        Ask { labels, ..self }
     }
 
     /// The reply to an attempt, with the payload of [`Reply::Done`].

@@ -45,7 +45,14 @@ fn batched(command: v1::FastCommand) -> (v1::BatchCommand, String) {
     let start = if kind == Kind::Reserve { operation.clone() } else { String::new() };
     let content = match kind {
         Kind::Unspecified => panic!("a command without a kind"),
-        Kind::Reserve => Wire::Reserve(v1::ReserveRequest { id, attempt, request, idempotency_key }),
+        Kind::Reserve => Wire::Reserve(v1::ReserveRequest {
+            credential_labels: Default::default(),
+            labels: Default::default(),
+            id,
+            attempt,
+            request,
+            idempotency_key,
+        }),
         Kind::Start => Wire::Start(v1::StartRequest { id, operation }),
         Kind::Settle => Wire::Settle(v1::SettleRequest { id, operation, actual, estimated }),
         Kind::Release => Wire::Release(v1::ReleaseRequest { id }),

@@ -462,9 +462,15 @@ impl Plans for Member {
     ) -> Result<Response<v1::SetCredentialResponse>, Status> {
         Err(unscripted())
     }
-    async fn set_forwarding_credential(
+    async fn get_credential(
         &self,
-        _: Request<v1::SetCredentialRequest>,
+        _: Request<v1::GetCredentialRequest>,
+    ) -> Result<Response<v1::FindCredentialResponse>, Status> {
+        Err(unscripted())
+    }
+    async fn set_key(
+        &self,
+        _: Request<v1::SetKeyRequest>,
     ) -> Result<Response<v1::SetCredentialResponse>, Status> {
         Err(unscripted())
     }

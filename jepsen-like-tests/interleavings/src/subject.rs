@@ -4,6 +4,7 @@
 use std::fmt;
 
 use holdfast_ledger::command::Request;
+use holdfast_ledger::labels::LineageId;
 use holdfast_ledger::plan::Level;
 use holdfast_ledger::query::QuotaLine;
 use holdfast_ledger::record::{FreezeScope, Lane, LineageKey};
@@ -208,6 +209,17 @@ impl<'a> From<&'a LineageKey> for Named<'a> {
         let LineageKey { limit, tenant, user, route, model, region, lane } = key;
         let subject = Subject::of([text!(tenant), text!(user), text!(route), text!(model), text!(region)]);
         Named { limit: limit.as_str(), lane: *lane, subject }
+    }
+}
+
+impl<'a> From<&'a LineageId> for Named<'a> {
+    fn from(id: &'a LineageId) -> Self {
+        let (LineageId { limit, tenant, user, lane, .. }, [route, model, region]) = (id, id.built_in());
+        Named {
+            limit: limit.as_str(),
+            lane: *lane,
+            subject: Subject::of([text!(tenant), text!(user), route, model, region]),
+        }
     }
 }
 

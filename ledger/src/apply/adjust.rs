@@ -9,13 +9,14 @@ use crate::apply::reserve::no_plan;
 use crate::book::accounts::lineage::Sink;
 use crate::book::{Book, Counted, fits};
 use crate::event::EventKind;
+use crate::labels::{Labels, LineageId};
 use crate::limits::ADJUSTMENTS_KEPT_MAX;
 use crate::record::{Lane, Lineage};
 
 impl Book {
-    pub(super) fn apply_adjust(&mut self, adjust: &Adjust) -> Result<Answer, Refusal> {
+    pub(super) fn apply_adjust(&mut self, adjust: &Adjust, labels: &Labels) -> Result<Answer, Refusal> {
         if let Some(known) = self.adjustments.get(&adjust.id) {
-            return match known.receipt.command == *adjust {
+            return match known.receipt.command == *adjust && known.receipt.labels == *labels {
                 true => Ok(Answer::Adjusted(Arc::clone(&known.receipt))),
                 false => Err(Refusal::AdjustmentConflict),
             };
@@ -24,8 +25,9 @@ impl Book {
         if self.adjustments.len() >= ADJUSTMENTS_KEPT_MAX {
             return Err(Refusal::Overloaded { ceiling: "adjustments" });
         }
-        self.check_place(adjust)?;
-        let (slot, mut lineage) = self.lineage_to_adjust(adjust)?;
+        let key = Arc::new(LineageId::new(&adjust.lineage, labels));
+        self.check_place(&key)?;
+        let (slot, mut lineage) = self.lineage_to_adjust(&key)?;
         self.check_epoch(adjust, &lineage)?;
         let held_before = slot.map_or(0, |slot| self.held_before(slot, &lineage));
         let before = lineage.standing(held_before);
@@ -35,6 +37,7 @@ impl Book {
         lineage.note_debt(debt_before, self.header.generation);
         let receipt = Arc::new(AdjustmentReceipt {
             command: adjust.clone(),
+            labels: labels.clone(),
             unit: lineage.unit,
             at_ms: self.header.clock_ms,
             revision: self.header.revision,
@@ -44,21 +47,24 @@ impl Book {
             after: lineage.standing(held_before),
         });
         self.push_event(EventKind::Adjusted(Arc::clone(&receipt)));
+        if let Some(tenant) = &key.tenant {
+            self.use_values(tenant, labels, Lane::Enforced);
+        }
         self.keep_adjusted(slot, lineage, sink);
         self.remember_adjustment(Arc::clone(&receipt));
         Ok(Answer::Adjusted(receipt))
     }
 
     /// Checks that the plan in force has the limit, and that the limit is keyed by exactly the values that are given.
-    fn check_place(&self, adjust: &Adjust) -> Result<(), Refusal> {
+    fn check_place(&self, key: &LineageId) -> Result<(), Refusal> {
         let plan = &self.generations.plan().ok_or_else(no_plan)?.published.plan;
-        let key = &adjust.lineage;
+
         let limit = plan
             .limit(&key.limit)
             .ok_or_else(|| invalid("limit", format!("the plan in force has no limit {}", key.limit)))?;
         if key.lane != Lane::Enforced || !fits(limit, key) {
             let problem =
-                format!("limit {} is keyed by {}: give exactly these values", limit.id, limit.scope);
+                format!("limit {} is keyed by {}: give exactly these values", limit.id, limit.scope_text());
             return Err(invalid("limit", problem));
         }
         Ok(())
@@ -66,15 +72,16 @@ impl Book {
 
     /// A copy of the lineage as it is now, with its slot if the book has it. A copy, because a refused adjustment changes
     /// nothing.
-    fn lineage_to_adjust(&mut self, adjust: &Adjust) -> Result<(Option<u32>, Lineage), Refusal> {
-        if let Some(slot) = self.derived.find_lineage(&self.lineages, adjust.lineage.as_ref().into()) {
+    fn lineage_to_adjust(&mut self, key: &Arc<LineageId>) -> Result<(Option<u32>, Lineage), Refusal> {
+        if let Some(slot) = self.derived.find_lineage(&self.lineages, key.as_ref().into()) {
             self.touch(slot)?;
             return Ok((Some(slot), self.lineages.get(slot).clone()));
         }
-        self.check_new_account(Lane::Enforced, adjust.lineage.tenant.as_ref())?;
+        self.check_new_account(Lane::Enforced, key.tenant.as_ref())?;
+        self.check_new_values(key)?;
         let plan = &self.generations.plan().ok_or_else(no_plan)?.published.plan;
-        let unit = plan.limit(&adjust.lineage.limit).ok_or_else(no_plan)?.unit;
-        let opened = self.open_lineage(&adjust.lineage, unit, self.header.clock_ms)?;
+        let unit = plan.limit(&key.limit).ok_or_else(no_plan)?.unit;
+        let opened = self.open_lineage(key, unit, self.header.clock_ms)?;
         let lineage = opened.ok_or_else(|| invalid("limit", "does not exist yet"))?;
         Ok((None, lineage))
     }

@@ -1,16 +1,17 @@
-//! Issue shard: moves capacity of a subject to a gateway, from all its global and tenant limits at once or from none. The same
+//! Issue shard: moves capacity of a subject to a gateway, from all its global, group and tenant limits or from none. The same
 //! command extends a shard and fills it up, so a gateway that lost the answer repeats the command.
 
 use std::sync::Arc;
 
 use crate::answer::{Answer, Reason, Refusal, Rejection, Tier};
 use crate::apply::invalid;
-use crate::apply::reserve::{Unopened, no_plan, no_route};
+use crate::apply::reserve::{Unopened, no_plan};
 use crate::book::{Book, Path, tier_with};
 use crate::command::Request;
 use crate::event::EventKind;
 use crate::exact::Exact;
 use crate::ids::{GatewayName, LimitId, RouteName};
+use crate::labels::SentLabels;
 use crate::limits::{DURATION_MS_MAX, GATEWAY_KEPT_MS, SHARDS_MAX};
 use crate::plan::{Emergency, Level, OnUnavailable};
 use crate::record::{Lane, Leg, Lineage};
@@ -37,7 +38,7 @@ struct Start {
 }
 
 impl ShardSubject {
-    /// A request of this subject, without a user: user limits give nothing to shards.
+    /// A request of this subject, without a user: limits below the tenant give nothing to shards.
     fn request(&self, amounts: Amounts) -> Request {
         Request {
             tenant: self.tenant.clone(),
@@ -69,9 +70,7 @@ impl Book {
             }
         }
         let request = issue.subject.request(issue.amounts);
-        let plan = self.generations.plan().ok_or_else(no_plan)?;
-        let lent = self.derived.paths.lend(plan, &request);
-        let (place, mut path) = lent.ok_or_else(|| no_route(&request))?;
+        let (place, mut path) = self.derived.paths.lend(&self.generations, &request, SentLabels::none())?;
         let answer = self.issue_on(&mut path, issue, start, known);
         self.derived.paths.give_back(place, path);
         answer
@@ -123,7 +122,7 @@ impl Book {
         self.check_legs(path)?;
         let unopened = self.touch_path(path, &issue.amounts)?;
         // A subject that is frozen or in debt gets no shard.
-        self.judge_path(path, &Amounts::NONE, &unopened).map_err(Refusal::Rejected)?;
+        self.judge_path(path, &Amounts::NONE, &unopened)?;
         let has = known.map_or(Amounts::NONE, |slot| self.shards.get(slot).amounts);
         if let Some(slot) = known {
             self.check_extension(path, slot, issue, &terms)?;

@@ -4,6 +4,7 @@ use crate::answer::{Answer, Refusal, State};
 use crate::book::{Book, BookReservation, Found, Uncovered};
 use crate::command::Command;
 use crate::ids::{OperationId, ReservationId};
+use crate::labels::{Labels, SentLabels};
 use crate::limits::ID_AHEAD_MS;
 
 mod adjust;
@@ -26,9 +27,11 @@ mod resolve_unknown;
 mod retire_member;
 mod roll_back;
 mod sent;
+mod set_amount;
 mod set_credential;
 mod set_shard_key;
 mod set_tenant;
+mod set_tenant_labels;
 mod set_webhook;
 mod settle;
 mod shadow;
@@ -63,9 +66,9 @@ impl Book {
 
     fn dispatch(&mut self, command: &Command) -> Result<Applied, Refusal> {
         let answer = match command {
-            Command::Reserve(reserve) => return self.apply_reserve(reserve, false),
-            Command::Report(report) => return self.apply_report(report, false),
-            Command::Sent { by, command } => return self.apply_sent(by, command),
+            Command::Reserve(reserve) => return self.apply_reserve(reserve, SentLabels::none(), false),
+            Command::Report(report) => return self.apply_report(report, SentLabels::none(), false),
+            Command::Sent { by, labels, command } => return self.apply_sent(by.as_ref(), labels, command),
             Command::Start(start) => return self.apply_start(start),
             Command::Settle(settle) => return self.apply_settle(settle),
             Command::Correct(correct) => return self.apply_correct(correct),
@@ -77,13 +80,15 @@ impl Book {
             Command::UnreadablePlan(unreadable) => Err(invalid("document", unreadable.problem.clone())),
             Command::RollBack(roll_back) => self.apply_roll_back(roll_back),
             Command::SetTenant(set) => self.apply_set_tenant(set),
-            Command::Freeze(freeze) => self.apply_freeze(freeze),
-            Command::Unfreeze(unfreeze) => Ok(self.apply_unfreeze(unfreeze)),
-            Command::Adjust(adjust) => self.apply_adjust(adjust),
+            Command::Freeze(freeze) => self.apply_freeze(freeze, Labels::NONE),
+            Command::Unfreeze(unfreeze) => Ok(self.apply_unfreeze(unfreeze, Labels::NONE)),
+            Command::Adjust(adjust) => self.apply_adjust(adjust, Labels::none()),
             Command::SetWebhook(set) => self.apply_set_webhook(set),
             Command::AdvanceWebhook(advance) => Ok(self.apply_advance_webhook(advance)),
-            Command::SetCredential(set) => self.apply_set_credential(set, false),
-            Command::SetForwardingCredential(set) => self.apply_set_credential(set, true),
+            Command::SetCredential(set) => self.apply_set_credential(set),
+            Command::SetKey(set) => self.apply_set_key(set),
+            Command::SetAmount(set) => self.apply_set_amount(set),
+            Command::SetTenantLabels(set) => self.apply_set_tenant_labels(set),
             Command::ResolveDispute(resolve) => self.apply_resolve_dispute(resolve),
             Command::RemoveCredential(remove) => Ok(self.apply_remove_credential(remove)),
             Command::RegisterGateway(register) => self.apply_register_gateway(register),

@@ -48,11 +48,17 @@ impl Book {
         }
     }
 
+    /// Begins the next generation, and returns it.
+    pub(super) fn next_generation(&mut self) -> u64 {
+        self.header.generation.increase(1);
+        self.derived.wakes.begin_generation(self.header.generation);
+        self.header.generation
+    }
+
     /// Puts a plan in force as the next generation.
     pub(super) fn open_generation(&mut self, successor: Successor) -> Answer {
         let Successor { document, plan, actor, forced, roll_back } = successor;
-        let generation = self.header.generation.plus(1);
-        self.header.generation = generation;
+        let generation = self.next_generation();
         self.trim_shadows(&plan);
         let published_at_ms = self.header.clock_ms;
         let published =
@@ -63,7 +69,7 @@ impl Book {
         if let Some(RolledBack { restored, first }) = roll_back {
             self.push_event(EventKind::RolledBack { generation, restored, first, actor });
         }
-        self.derived.wakes.begin_generation(generation);
+        self.derived.paths.outdate();
         self.raise_floor();
         self.trim_generations();
         self.find_formative_plans();

@@ -6,20 +6,32 @@
 use std::sync::Arc;
 
 use crate::answer::{Refusal, Tier};
-use crate::apply::reserve::{Admission, no_plan, no_route};
+use crate::apply::reserve::Admission;
 use crate::apply::{Applied, invalid};
 use crate::book::{Book, Ceiling, Legs, Path};
 use crate::command::{Report, Reserve};
 use crate::ids::OperationId;
+use crate::labels::SentLabels;
 use crate::record::Lane;
 use crate::shadow::{ShadowDecision, Undecided};
 use crate::unit::Amounts;
 
 impl Book {
     /// `by_gateway`: a gateway has measured the usage itself.
-    pub(super) fn apply_report(&mut self, report: &Report, by_gateway: bool) -> Result<Applied, Refusal> {
+    pub(super) fn apply_report(
+        &mut self,
+        report: &Report,
+        labels: &SentLabels,
+        by_gateway: bool,
+    ) -> Result<Applied, Refusal> {
         let (id, request, key) = (report.id, report.request.clone(), report.key.clone());
-        let reserve = Reserve { id, attempt: 1, request, request_digest: report.digest(), key };
+        let reserve = Reserve {
+            id,
+            attempt: 1,
+            request,
+            request_digest: labels.named.digest_with(report.digest()),
+            key,
+        };
         if let Some(found) = self.find_reserved(&reserve) {
             return self.repeat_reserve(found, &reserve, false);
         }
@@ -30,9 +42,7 @@ impl Book {
             self.check_events(&report.request.tenant)?;
         }
         let operation = id.to_string().parse().map_err(|error| invalid("id", format!("{error}")))?;
-        let plan = self.generations.plan().ok_or_else(no_plan)?;
-        let (place, mut path) =
-            self.derived.paths.lend(plan, &report.request).ok_or_else(|| no_route(&report.request))?;
+        let (place, mut path) = self.derived.paths.lend(&self.generations, &report.request, labels)?;
         let answer = self.report_on(&mut path, &reserve, report.used(), operation, by_gateway);
         self.derived.paths.give_back(place, path);
         answer
@@ -46,6 +56,9 @@ impl Book {
         operation: OperationId,
         by_gateway: bool,
     ) -> Result<Applied, Refusal> {
+        if path.lane == Lane::Enforced {
+            path.check_labels()?;
+        }
         let amounts = used.iter().fold(Amounts::NONE, |nothing, (unit, _)| nothing.with(unit, 0));
         let unopened = self.touch_path(path, &amounts)?;
         let (legs, shadow) = match (self.check_new_accounts(&unopened), path.lane) {

@@ -4,15 +4,16 @@ use smallvec::SmallVec;
 
 use std::sync::Arc;
 
-use crate::answer::{Extras, Hold, Refusal, Rejection, State, Tier};
+use crate::answer::{Extras, Hold, Refusal, State, Tier};
 use crate::apply::{Applied, invalid};
 use crate::book::judge;
 use crate::book::{
-    Ask, Book, BookReservation, Ceiling, Counted, Found, Legs, Path, PathLeg, Uncovered, can_share,
+    Ask, Book, BookReservation, Ceiling, Counted, Found, Kept, Legs, Path, PathLeg, Uncovered, can_share,
 };
 use crate::command::{Request, Reserve};
 use crate::exact::Exact;
 use crate::ids::TenantId;
+use crate::labels::{Labels, SentLabels};
 use crate::limits::LEGS_MAX;
 use crate::plan::Route;
 use crate::record::{Freeze, FreezeScope, Lane, Leg, Lineage};
@@ -39,16 +40,29 @@ pub(super) struct Admission {
 
 impl Book {
     /// `by_gateway`: a gateway runs the request itself.
-    pub(super) fn apply_reserve(&mut self, reserve: &Reserve, by_gateway: bool) -> Result<Applied, Refusal> {
+    pub(super) fn apply_reserve(
+        &mut self,
+        reserve: &Reserve,
+        labels: &SentLabels,
+        by_gateway: bool,
+    ) -> Result<Applied, Refusal> {
+        let labelled;
+        let reserve = if labels.named.is_empty() {
+            reserve
+        } else {
+            labelled = Reserve {
+                request_digest: labels.named.digest_with(reserve.request_digest),
+                ..reserve.clone()
+            };
+            &labelled
+        };
         if let Some(found) = self.find_reserved(reserve) {
             return self.repeat_reserve(found, reserve, by_gateway);
         }
         self.check_fresh(reserve.id)?;
         self.check_ceiling(Ceiling::OpenReservations, Some(&reserve.request.tenant))?;
         self.check_ceiling(Ceiling::Reservations, Some(&reserve.request.tenant))?;
-        let plan = self.generations.plan().ok_or_else(no_plan)?;
-        let lent = self.derived.paths.lend(plan, &reserve.request);
-        let (place, mut path) = lent.ok_or_else(|| no_route(&reserve.request))?;
+        let (place, mut path) = self.derived.paths.lend(&self.generations, &reserve.request, labels)?;
         let answer = match path.lane {
             Lane::Enforced => self.reserve_on(&mut path, reserve, by_gateway),
             Lane::Shadow => self.reserve_in_shadow(&mut path, reserve, by_gateway),
@@ -95,12 +109,15 @@ impl Book {
         }
     }
 
-    /// Refuses to open these lineages if their lane or their tenant has too many accounts.
+    /// Refuses to open these lineages if their lane or their tenant has too many accounts, or too many values of a label.
     pub(super) fn check_new_accounts(&self, unopened: &Unopened) -> Result<(), Refusal> {
         if self.header.rules_version < NEIGHBOURS {
             return Ok(());
         }
-        unopened.iter().try_for_each(|(_, new)| self.check_new_account(new.key.lane, new.key.tenant.as_ref()))
+        unopened.iter().try_for_each(|(_, new)| {
+            self.check_new_values(&new.key)?;
+            self.check_new_account(new.key.lane, new.key.tenant.as_ref())
+        })
     }
 
     /// Each lane has its own ceiling, so that accounts of the shadow lane never cause a refusal.
@@ -128,13 +145,13 @@ impl Book {
         let plan = &self.generations.plan().ok_or_else(no_plan)?.published.plan;
         let route = &plan.routes[path.route];
         let asked = check_request(&reserve.request, route)?;
+        path.check_labels()?;
         let hold_ttl_ms = reserve.request.hold_ttl_ms.unwrap_or(route.hold_ttl_ms);
         let grace_ms = plan.expiring_grace_ms;
         self.check_accounts_earlier(Lane::Enforced)?;
         self.check_legs(path)?;
         let unopened = self.touch_path(path, &asked)?;
-        let (amounts, tier) =
-            self.grant(path, &asked, &reserve.request, &unopened).map_err(Refusal::Rejected)?;
+        let (amounts, tier) = self.grant(path, &asked, &reserve.request, &unopened)?;
         self.check_new_accounts(&unopened)?;
         let legs = self.hold_path(path, &amounts, unopened);
         let admission =
@@ -194,6 +211,7 @@ impl Book {
     /// Adds a reservation to its table, and to all indexes and sums. Returns its slot.
     pub(super) fn store_new(&mut self, row: &BookReservation) -> u32 {
         self.derived.shares.count_reservation(row, Counted::In);
+        self.use_values(&row.hold.subject.tenant, &row.hold.labels, row.lane());
         self.derived.sums.enter(row);
         let slot = self.reservations.insert(row);
         self.derived.add_id(row.id, Found::Reservation(slot));
@@ -275,7 +293,7 @@ impl Book {
         asked: &Amounts,
         request: &Request,
         unopened: &Unopened,
-    ) -> Result<(Amounts, Tier), Rejection> {
+    ) -> Result<(Amounts, Tier), Refusal> {
         if request.minimum.is_empty() {
             return Ok((*asked, self.judge_path(path, asked, unopened)?));
         }
@@ -306,7 +324,7 @@ impl Book {
         path: &Path,
         amounts: &Amounts,
         unopened: &Unopened,
-    ) -> Result<Tier, Rejection> {
+    ) -> Result<Tier, Refusal> {
         let asks = self.asks(path, amounts, unopened);
         let freeze = self.freeze_on(path);
         judge(asks, freeze, self.header.clock_ms, self.header.generation, &self.calendars)
@@ -320,23 +338,30 @@ impl Book {
         let subject = &path.subject;
         let of_route =
             FreezeScope::of_route(subject.tenant.clone(), subject.user.clone(), subject.route.clone());
-        self.freeze_covering(&FreezeScope {
-            model: path.model.clone(),
-            region: path.region.clone(),
-            ..of_route
-        })
+        self.freeze_covering(
+            &FreezeScope { model: path.model.clone(), region: path.region.clone(), ..of_route },
+            &path.labels,
+        )
     }
 
-    /// The widest freeze that covers requests with exactly these names.
-    pub(crate) fn freeze_covering(&self, request: &FreezeScope) -> Option<&Freeze> {
-        let mut scope = request.clone();
+    /// The widest freeze that covers requests with exactly these names and labels.
+    pub(crate) fn freeze_covering(&self, request: &FreezeScope, labels: &Labels) -> Option<&Freeze> {
+        if self.derived.shares.of(Some(&request.tenant), Kept::Freeze) == 0 {
+            return None;
+        }
+        [Labels::NONE].into_iter().chain(labels.each()).find_map(|label| self.freeze_with(request, label))
+    }
+
+    /// As [`Book::freeze_covering`], among the freezes with exactly this label.
+    fn freeze_with(&self, request: &FreezeScope, label: Labels) -> Option<&Freeze> {
+        let mut key = (request.clone(), label);
         for user in choices(&request.user) {
-            scope.user = user;
+            key.0.user = user;
             for model in choices(&request.model) {
-                scope.model = model;
+                key.0.model = model;
                 for region in choices(&request.region) {
-                    scope.region = region;
-                    if let Some(freeze) = self.freezes.get(&scope) {
+                    key.0.region = region;
+                    if let Some(freeze) = self.freezes.get(&key) {
                         return Some(freeze);
                     }
                 }
@@ -351,7 +376,7 @@ impl Book {
         if let Some(same) = path.last.as_ref().filter(|known| can_share(known, in_shadow, places)) {
             return Arc::clone(same);
         }
-        let hold = self.hold(&path.subject, Legs::from_slice(places));
+        let hold = self.hold(&path.subject, &path.labels, Legs::from_slice(places));
         Arc::clone(path.last.insert(Arc::new(hold)))
     }
 

@@ -1,22 +1,35 @@
-//! A command with its sender: a gateway marks what it runs itself, and a caller cannot change that.
+//! A command with its sender and its labels. A gateway marks what it runs itself, and a caller cannot change that.
 
 use crate::answer::Refusal;
 use crate::apply::Applied;
 use crate::book::{Book, Found};
 use crate::command::{Command, Sender};
+use crate::labels::SentLabels;
 use crate::rules::NEIGHBOURS;
 
 impl Book {
-    pub(super) fn apply_sent(&mut self, by: &Sender, command: &Command) -> Result<Applied, Refusal> {
-        // Members of an earlier release do not read the sender. So the leader can propose it under every rules version.
+    pub(super) fn apply_sent(
+        &mut self,
+        by: Option<&Sender>,
+        labels: &SentLabels,
+        command: &Command,
+    ) -> Result<Applied, Refusal> {
+        // Members of an earlier release read neither the sender nor the labels of a credential. So the leader can propose them under
+        // every rules version.
         if self.header.rules_version < NEIGHBOURS {
             return self.dispatch(command);
         }
+        let by_gateway = by == Some(&Sender::Gateway);
         match (by, command) {
-            (Sender::Gateway, Command::Reserve(reserve)) => self.apply_reserve(reserve, true),
-            (Sender::Gateway, Command::Report(report)) => self.apply_report(report, true),
-            (Sender::Caller(_), _) if self.names_a_gateways(command) => Err(Refusal::RunByGateway),
-            (Sender::Caller(tenant), Command::Release(release)) => self.apply_release(release, Some(tenant)),
+            (_, Command::Reserve(reserve)) => self.apply_reserve(reserve, labels, by_gateway),
+            (_, Command::Report(report)) => self.apply_report(report, labels, by_gateway),
+            (Some(Sender::Caller(_)), _) if self.names_a_gateways(command) => Err(Refusal::RunByGateway),
+            (Some(Sender::Caller(tenant)), Command::Release(release)) => {
+                self.apply_release(release, Some(tenant))
+            }
+            (_, Command::Adjust(adjust)) => self.apply_adjust(adjust, &labels.all()).map(Applied::from),
+            (_, Command::Freeze(freeze)) => self.apply_freeze(freeze, labels.all()).map(Applied::from),
+            (_, Command::Unfreeze(unfreeze)) => Ok(self.apply_unfreeze(unfreeze, labels.all()).into()),
             _ => self.dispatch(command),
         }
     }

@@ -1,33 +1,75 @@
 //! Set or remove a credential. Accounts do not change: a holder with a new secret has the same balances.
 
+use std::sync::Arc;
+
 use super::invalid;
+use super::reserve::no_plan;
 use crate::answer::{Answer, Refusal};
 use crate::book::Book;
-use crate::command::{RemoveCredential, SetCredential};
-use crate::credential::CredentialRow;
+use crate::command::{RemoveCredential, SetCredential, SetKey};
+use crate::credential::{CredentialRow, Holder, KeyOptions};
 use crate::event::EventKind;
-use crate::ids::CredentialId;
-use crate::limits::CREDENTIALS_MAX;
+use crate::ids::{CredentialId, LimitId};
+use crate::labels::{LineageId, SetAmount};
+use crate::limits::{CREDENTIALS_MAX, CREDENTIALS_MAX_EARLIER};
+use crate::plan::{LabelSource, Override};
+use crate::record::Lane;
+use crate::rules::NEIGHBOURS;
 
 impl Book {
-    pub(super) fn apply_set_credential(
-        &mut self,
-        set: &SetCredential,
-        forward_only: bool,
-    ) -> Result<Answer, Refusal> {
-        let SetCredential { id, credential, actor } = set;
-        let standing = self.credentials.get(id);
-        let is_tenants = credential.holder.tenant().is_some();
-        if forward_only && !is_tenants {
+    pub(super) fn apply_set_key(&mut self, key: &SetKey) -> Result<Answer, Refusal> {
+        let SetKey { set, options, amounts } = key;
+        let Holder::Tenant { tenant, user } = &set.credential.holder else {
             return Err(invalid(
                 "credential.tenant",
-                "is missing: only a tenant's key can be for forwarded requests only",
+                "is missing: only a tenant's key can have options and amounts",
             ));
+        };
+        if options.names_users && user.is_some() {
+            return Err(invalid("names_users", "is not possible for a key that belongs to one user"));
         }
-        // A program that does not know the restriction must not lift it when it replaces the secret.
-        let forward_only = forward_only || (is_tenants && standing.is_some_and(|row| row.forward_only));
-        if standing.is_some_and(|row| row.credential == *credential && row.forward_only == forward_only) {
-            return Ok(Answer::Credential { changed: false });
+        if !options.labels.is_empty() {
+            let plan = &self.plan().ok_or_else(no_plan)?.plan;
+            plan.check_labels(&options.labels, LabelSource::Credential)
+                .map_err(|problem| invalid("labels", problem))?;
+        }
+        let of_key = |(limit, amount): &(LimitId, Override)| {
+            let (tenant, dimensions) = (Some(tenant.clone()), KeyOptions::default().labels_of(&set.id));
+            let subject =
+                LineageId { limit: limit.clone(), tenant, user: None, dimensions, lane: Lane::Enforced };
+            SetAmount { subject: Arc::new(subject), amount: Some(*amount), actor: set.actor.clone() }
+        };
+        let amounts: Vec<SetAmount> = amounts.iter().map(of_key).collect();
+        amounts.iter().try_for_each(|amount| self.check_amount(amount))?;
+        let mut changed = self.set_credential(set, options.clone())?;
+        for amount in &amounts {
+            changed |= self.set_amount(amount);
+        }
+        Ok(Answer::Credential { changed })
+    }
+
+    pub(super) fn apply_set_credential(&mut self, set: &SetCredential) -> Result<Answer, Refusal> {
+        // A program that does not know the options must not remove them when it replaces the secret.
+        let options = match (self.credentials.get(&set.id), &set.credential.holder) {
+            (Some(CredentialRow { options, .. }), Holder::Tenant { user, .. }) => {
+                KeyOptions { names_users: options.names_users && user.is_none(), ..options.clone() }
+            }
+            _ => KeyOptions::default(),
+        };
+        Ok(Answer::Credential { changed: self.set_credential(set, options)? })
+    }
+
+    /// Most credentials under the rules in force.
+    pub(crate) fn credentials_max(&self) -> usize {
+        if self.header.rules_version >= NEIGHBOURS { CREDENTIALS_MAX } else { CREDENTIALS_MAX_EARLIER }
+    }
+
+    /// False: it is set already.
+    fn set_credential(&mut self, set: &SetCredential, options: KeyOptions) -> Result<bool, Refusal> {
+        let SetCredential { id, credential, actor } = set;
+        let standing = self.credentials.get(id);
+        if standing.is_some_and(|row| row.credential == *credential && row.options == options) {
+            return Ok(false);
         }
         // If two credentials had the same secret, nobody could tell which caller sent it.
         if self.derived.secrets.get(&credential.secret_hash).is_some_and(|other| other != id) {
@@ -36,14 +78,14 @@ impl Book {
         if credential.expires_at_ms.is_some_and(|end_ms| end_ms <= self.header.clock_ms) {
             return Err(invalid("credential.expires_at_ms", "has passed"));
         }
-        if standing.is_none() && self.credentials.len() >= CREDENTIALS_MAX {
+        if standing.is_none() && self.credentials.len() >= self.credentials_max() {
             return Err(Refusal::Overloaded { ceiling: "credentials" });
         }
         let set_at_ms = self.header.clock_ms;
         let row = CredentialRow {
             id: id.clone(),
             credential: credential.clone(),
-            forward_only,
+            options,
             created_at_ms: standing.map_or(set_at_ms, |row| row.created_at_ms),
             set_at_ms,
             actor: actor.clone(),
@@ -58,7 +100,7 @@ impl Book {
             removed: false,
             actor: actor.clone(),
         });
-        Ok(Answer::Credential { changed: true })
+        Ok(true)
     }
 
     pub(super) fn apply_remove_credential(&mut self, remove: &RemoveCredential) -> Answer {

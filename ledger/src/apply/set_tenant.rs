@@ -8,7 +8,7 @@ use crate::apply::reserve::no_plan;
 use crate::book::{Book, hash_tenant};
 use crate::command::SetTenant;
 use crate::event::EventKind;
-use crate::exact::Exact;
+
 use crate::limits::TENANTS_MAX;
 use crate::plan::{Plan, TenantRecord};
 use crate::query::TenantVersion;
@@ -26,12 +26,11 @@ impl Book {
         if let Some(record) = &set.record {
             check_record(record, &plan.plan)?;
         }
-        let known = self.generations.tenants.contains_key(&set.tenant);
-        if !known && self.generations.tenants.len() >= TENANTS_MAX {
+        let known = self.generations.tenants.rows.contains_key(&set.tenant);
+        if !known && self.generations.tenants.rows.len() >= TENANTS_MAX {
             return Err(Refusal::Overloaded { ceiling: "tenant_records" });
         }
-        let generation = generation.plus(1);
-        self.header.generation = generation;
+        let generation = self.next_generation();
         let version = TenantVersion {
             tenant: set.tenant.clone(),
             generation,
@@ -40,10 +39,15 @@ impl Book {
             actor: set.actor.clone(),
         };
         self.small_sum = self.small_sum.wrapping_add(hash_tenant(&version));
-        self.generations.push_tenant(version);
+        self.generations.tenants.push(version);
+        if self.plan().is_some_and(|published| {
+            published.plan.limits.iter().any(|limit| !limit.audience.tier.is_empty())
+        }) {
+            self.derived.paths.outdate();
+        }
         let (tenant, actor) = (set.tenant.clone(), set.actor.clone());
         self.push_event(EventKind::TenantSet { generation, tenant, actor });
-        self.derived.wakes.begin_generation(generation);
+
         self.trim_generations();
         Ok(Answer::Published { generation, changed: true })
     }

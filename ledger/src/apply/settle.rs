@@ -6,9 +6,11 @@ use crate::book::{Book, BookReservation, Breach, Kept, raise};
 use crate::command::Settle;
 use crate::dispute::Excess;
 use crate::event::EventKind;
+use crate::exact::Exact;
 use crate::ids::LimitId;
+use crate::labels::{KEY, Labels, LineageId};
 use crate::limits::FREEZES_PER_TENANT_MAX;
-use crate::plan::{Level, Route};
+use crate::plan::{LabelSource, Level, Route};
 use crate::record::{Freeze, FreezeCause, FreezeScope, Lane, Leg};
 use crate::rules::NEIGHBOURS;
 use crate::unit::{Amounts, Unit};
@@ -68,7 +70,8 @@ impl Book {
         applied
     }
 
-    /// Books each leg by itself, with its level. `book` and this function return the largest remaining debt of each unit.
+    /// Books each leg by itself, with the level of its owner.
+    /// `book` and this function return the largest remaining debt of each unit.
     pub(super) fn book_by_level(
         &mut self,
         legs: &[Leg],
@@ -76,7 +79,7 @@ impl Book {
     ) -> Amounts {
         let mut debts = Amounts::NONE;
         for leg in legs {
-            let level = self.level_of(leg);
+            let level = self.owner_of(leg);
             book(self, std::slice::from_ref(leg), level)
                 .iter()
                 .for_each(|(unit, debt)| raise(&mut debts, unit, debt.into()));
@@ -91,18 +94,26 @@ impl Book {
 
     /// What a breach freezes, and its level: the scope of the narrowest lineage, on the reservation's route. If the reservation is
     /// held on global limits only, the level is global and nothing is frozen.
-    fn scope_to_freeze(&self, row: &BookReservation, breach: &Breach) -> (FreezeScope, Level) {
+    fn scope_to_freeze(&self, row: &BookReservation, breach: &Breach) -> (FreezeScope, Labels, Level) {
         let subject = &row.hold.subject;
         // A booking in the shadow lane never causes a freeze.
         let legs = row.each_leg().filter(|_| row.lane() == Lane::Enforced && breach.freezes);
         let keys = legs.map(|leg| &self.lineages.get(leg.lineage).key);
         // Among equally narrow lineages, the smallest limit id wins.
-        let narrowest = keys.max_by_key(|key| (key.level(), key.narrowings(), std::cmp::Reverse(&key.limit)));
-        let mut frozen = narrowest.map_or(Level::Global, |key| key.level());
+        let narrowest = keys.max_by_key(|key| {
+            let label = self.label_to_freeze(row, key);
+            (
+                key.owner(),
+                !label.is_empty(),
+                key.dimensions.iter().count().minus(key.each_label().count()),
+                std::cmp::Reverse(&key.limit),
+            )
+        });
+        let mut frozen = narrowest.map_or(Level::Global, |key| key.owner());
         let whole_tenant = FreezeScope::of_route(subject.tenant.clone(), None, subject.route.clone());
         if frozen > Level::Global && self.header.rules_version >= NEIGHBOURS {
             if self.derived.shares.of(Some(&subject.tenant), Kept::Freeze) >= FREEZES_PER_TENANT_MAX {
-                return (whole_tenant, Level::Tenant);
+                return (whole_tenant, Labels::NONE, Level::Tenant);
             }
             if subject.user.is_some() {
                 // A user's breach must not stop the other users, also if no limit counts users.
@@ -111,21 +122,36 @@ impl Book {
         }
         let scope = FreezeScope {
             user: subject.user.clone().filter(|_| frozen == Level::User),
-            model: narrowest.and_then(|key| key.model.clone()),
-            region: narrowest.and_then(|key| key.region.clone()),
+            model: narrowest.and_then(|key| key.model()),
+            region: narrowest.and_then(|key| key.region()),
             ..whole_tenant
         };
-        (scope, frozen)
+        let label = narrowest.map_or(Labels::NONE, |key| self.label_to_freeze(row, key));
+        let frozen = if label.is_empty() { frozen } else { Level::User };
+        (scope, label, frozen)
+    }
+
+    /// The label of a lineage that narrows the freeze of a tenant. Only one of the credential does: a caller could go on with another
+    /// value of its own. A user is frozen with all keys.
+    fn label_to_freeze(&self, row: &BookReservation, key: &LineageId) -> Labels {
+        let Some(published) = self.plan().filter(|_| row.hold.subject.user.is_none()) else {
+            return Labels::NONE;
+        };
+        let proven = key
+            .each_label()
+            .filter(|(name, _)| published.plan.source_of(name) == Some(LabelSource::Credential));
+        Labels::of_sorted(proven.min_by_key(|(name, _)| *name != KEY))
     }
 
     /// Freezes the subject of a breach, and writes its event. `actual`: the whole usage of the booking.
     pub(super) fn freeze(&mut self, row: &BookReservation, breach: &Breach, actual: &Amounts) {
-        let (id, lane, (scope, frozen)) = (row.id, row.lane(), self.scope_to_freeze(row, breach));
+        let (id, lane, (scope, labels, frozen)) = (row.id, row.lane(), self.scope_to_freeze(row, breach));
         let used = actual.get(breach.unit).filter(|_| self.header.rules_version >= NEIGHBOURS).unwrap_or(0);
         let named = breach.leg.or_else(|| self.narrowest_leg(row, breach.unit));
         if let Some(named) = named.filter(|_| frozen > Level::Global) {
             let freeze = Freeze {
                 scope: scope.clone(),
+                labels: labels.clone(),
                 at_ms: self.header.clock_ms,
                 cause: FreezeCause::Breach {
                     reservation: id,
@@ -140,6 +166,7 @@ impl Book {
         self.push_event(EventKind::Breached {
             reservation: id,
             scope,
+            labels,
             lane,
             unit: breach.unit,
             limit: breach.leg.map(|leg| self.limit_of(&leg)),
@@ -156,6 +183,11 @@ impl Book {
         };
         let legs = row.legs();
         narrow(&mut legs.iter().filter(of_unit)).or_else(|| narrow(&mut legs.iter()))
+    }
+
+    /// Whose account a leg is on.
+    pub(crate) fn owner_of(&self, leg: &Leg) -> Level {
+        self.lineages.get(leg.lineage).key.owner()
     }
 
     fn level_of(&self, leg: &Leg) -> Level {

@@ -54,8 +54,12 @@ impl Book {
         self.check_legs(path).map_err(|_| ShadowDecision::Undecided(Undecided::LegsMax))?;
         let unopened =
             self.touch_path(path, asked).map_err(|_| ShadowDecision::Undecided(Undecided::EpochBounds))?;
-        let (amounts, tier) =
-            self.grant(path, asked, request, &unopened).map_err(ShadowDecision::Rejected)?;
+        let (amounts, tier) = self.grant(path, asked, request, &unopened).map_err(|refusal| {
+            refusal
+                .rejection()
+                .cloned()
+                .map_or(ShadowDecision::Undecided(Undecided::AccountsMax), ShadowDecision::Rejected)
+        })?;
         self.check_new_accounts(&unopened).map_err(is_full)?;
         Ok((tier, self.hold_path(path, &amounts, unopened)))
     }

@@ -12,7 +12,7 @@ impl Book {
         if self.header.rules_version >= BOUNDED_WORK {
             return;
         }
-        let superseded = self.generations.versions.minus(self.generations.tenants.len());
+        let superseded = self.generations.tenants.count.minus(self.generations.tenants.rows.len());
         if superseded <= TENANT_VERSIONS_KEPT_MAX && !self.has_too_many_plans() {
             return;
         }
@@ -49,7 +49,7 @@ impl Book {
     fn drop_tenant_versions(&mut self) {
         let mut dropped: u128 = 0;
         let mut standing = SharedMap::default();
-        for (tenant, versions) in self.generations.tenants.iter() {
+        for (tenant, versions) in self.generations.tenants.rows.iter() {
             for (place, version) in versions.iter().enumerate() {
                 match place.plus(1) == versions.len() && version.record.is_some() {
                     true => drop(standing.insert(tenant.clone(), vec![version.clone()])),
@@ -57,9 +57,9 @@ impl Book {
                 }
             }
         }
-        self.generations.superseded.clear();
-        self.generations.versions = standing.len();
-        self.generations.tenants = standing;
+        let tenants = &mut self.generations.tenants;
+        tenants.superseded.clear();
+        (tenants.count, tenants.rows) = (standing.len(), standing);
         self.small_sum = self.small_sum.wrapping_sub(dropped);
     }
 }

@@ -4,18 +4,18 @@ use crate::answer::Answer;
 use crate::book::{Book, Counted, Kept, hash_freeze};
 use crate::command::Unfreeze;
 use crate::event::EventKind;
+use crate::labels::Labels;
 
 impl Book {
-    pub(super) fn apply_unfreeze(&mut self, unfreeze: &Unfreeze) -> Answer {
-        if !self.freezes.contains_key(&unfreeze.scope) {
+    pub(super) fn apply_unfreeze(&mut self, unfreeze: &Unfreeze, labels: Labels) -> Answer {
+        let Some(freeze) = self.freezes.remove(&(unfreeze.scope.clone(), labels)) else {
             return Answer::Unfrozen { changed: false };
-        }
-        if let Some(freeze) = self.freezes.remove(&unfreeze.scope) {
-            self.small_sum = self.small_sum.wrapping_sub(hash_freeze(&freeze));
-            self.derived.shares.count(Some(&freeze.scope.tenant), Kept::Freeze, Counted::Out);
-        }
+        };
+        self.small_sum = self.small_sum.wrapping_sub(hash_freeze(&freeze));
+        self.derived.shares.count(Some(&freeze.scope.tenant), Kept::Freeze, Counted::Out);
         self.push_event(EventKind::Unfrozen {
-            scope: unfreeze.scope.clone(),
+            scope: freeze.scope,
+            labels: freeze.labels,
             actor: unfreeze.actor.clone(),
             reason: unfreeze.reason.clone(),
         });

@@ -4,7 +4,7 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use crate::book::Book;
 use crate::book::store::bytes::RowBytes;
-use crate::credential::{Credential, CredentialRow, Holder, SecretHash};
+use crate::credential::{Credential, CredentialRow, Holder, KeyOptions, SecretHash};
 use crate::ids::{CredentialId, UserId};
 
 impl Book {
@@ -31,7 +31,7 @@ impl Book {
 
 impl CredentialRow {
     pub(crate) fn hash(&self) -> u128 {
-        let CredentialRow { id, credential, forward_only, created_at_ms, set_at_ms, actor } = self;
+        let CredentialRow { id, credential, options, created_at_ms, set_at_ms, actor } = self;
         let Credential { secret_hash, holder, label, expires_at_ms } = credential;
         let mut out = RowBytes::default();
         out.put_u8(30);
@@ -53,8 +53,11 @@ impl CredentialRow {
         out.put_u64(*created_at_ms);
         out.put_u64(*set_at_ms);
         out.put_text(actor.as_str());
-        if *forward_only {
-            out.put_u8(1);
+        let KeyOptions { forward_only, names_users, labels } = options;
+        // Nothing is written without options, as under earlier rules versions.
+        if *options != KeyOptions::default() {
+            out.put_raw(&[*forward_only, *names_users].map(u8::from));
+            out.put_text(labels.as_text());
         }
         xxh3_128(out.as_slice())
     }

@@ -9,6 +9,7 @@ use crate::answer::Tier;
 use crate::book::accounts::adjustments::write_receipt;
 use crate::book::accounts::lineage::write_key;
 use crate::book::neighbours::NEWER_EVENTS;
+use crate::book::plans::amounts::write_amount;
 use crate::book::reservations::judge::{ratio, tier_of};
 use crate::book::store::bytes::RowBytes;
 use crate::book::store::hashing::write_scope;
@@ -157,10 +158,10 @@ fn write_kind(kind: &EventKind, out: &mut RowBytes) {
             write_key(lineage, out);
             out.put_u128(boost.0);
         }
-        EventKind::Breached { reservation, scope, lane, unit, limit, frozen } => {
+        EventKind::Breached { reservation, scope, labels, lane, unit, limit, frozen } => {
             out.put_u8(5);
             out.put_u128(reservation.0);
-            write_scope(scope, out);
+            write_scope(scope, labels, out);
             out.put_u8(*unit as u8);
             out.put_optional_text(limit.as_ref().map(|limit| limit.as_str()));
             write_level(*frozen, out);
@@ -178,9 +179,9 @@ fn write_kind(kind: &EventKind, out: &mut RowBytes) {
             out.put_optional_text(actor.as_ref().map(|actor| actor.as_str()));
             out.put_text(reason);
         }
-        EventKind::Unfrozen { scope, actor, reason } => {
+        EventKind::Unfrozen { scope, labels, actor, reason } => {
             out.put_u8(6);
-            write_scope(scope, out);
+            write_scope(scope, labels, out);
             out.put_text(actor.as_str());
             out.put_text(reason);
         }
@@ -193,9 +194,9 @@ fn write_kind(kind: &EventKind, out: &mut RowBytes) {
             out.put_text(actor.as_str());
             out.put_text(reason);
         }
-        EventKind::Frozen { scope, actor, reason } => {
+        EventKind::Frozen { scope, labels, actor, reason } => {
             out.put_u8(11);
-            write_scope(scope, out);
+            write_scope(scope, labels, out);
             out.put_text(actor.as_str());
             out.put_text(reason);
         }
@@ -266,6 +267,17 @@ fn write_kind(kind: &EventKind, out: &mut RowBytes) {
             out.put_u8(43);
             out.put_raw(&id.0);
             out.put_u8(u8::from(*removed));
+            out.put_text(actor.as_str());
+        }
+        EventKind::AmountSet(version) => {
+            out.put_u8(70);
+            write_amount(version, out);
+        }
+        EventKind::TenantLabelsSet { generation, tenant, labels, actor } => {
+            out.put_u8(71);
+            out.put_u64(*generation);
+            out.put_text(tenant.as_str());
+            out.put_text(labels.as_text());
             out.put_text(actor.as_str());
         }
         EventKind::TenantSet { generation, tenant, actor } => {

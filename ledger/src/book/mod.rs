@@ -71,6 +71,7 @@ use crate::dispute::Dispute;
 use crate::event::{Effect, Event};
 use crate::exact::Exact;
 use crate::ids::{AdjustmentId, CredentialId, GatewayName, ReservationId, TenantId};
+use crate::labels::{Labels, LiveValue};
 use crate::limits::ID_WINDOW_MS;
 use crate::member::RetiredMember;
 use crate::plan::Calendar;
@@ -87,6 +88,7 @@ mod check;
 mod credentials;
 mod events;
 mod expiry;
+mod labels;
 mod members;
 mod neighbours;
 mod plans;
@@ -101,6 +103,7 @@ mod webhooks;
 #[cfg(test)]
 mod tests;
 
+pub use labels::SetByCommands;
 pub use query::top::Top;
 pub use snapshot::BookSnapshot;
 pub use snapshot::retained::Retained;
@@ -109,6 +112,7 @@ pub(crate) use accounts::touch::raise;
 pub(crate) use neighbours::{Breach, Ceiling, Kept};
 pub(crate) use plans::calendars::Uncovered;
 pub(crate) use plans::generations::fits;
+pub(crate) use plans::versions::Version;
 pub(crate) use reservations::judge::{Ask, judge, tier_with};
 pub(crate) use reservations::paths::{Path, PathLeg};
 pub(crate) use reservations::row::{BookReservation, Legs, can_share};
@@ -122,6 +126,9 @@ pub(crate) const LINEAGES_PER_LEAF: usize = 1;
 
 pub(crate) type Lineages = store::table::Table<Lineage, LINEAGES_PER_LEAF>;
 
+/// Freezes by scope and label.
+pub(crate) type Freezes = SharedMap<(FreezeScope, Labels), Freeze>;
+
 /// The whole state: a pure function of the commands applied so far.
 #[derive(Debug)]
 pub struct Book {
@@ -132,7 +139,9 @@ pub struct Book {
     pub(crate) closed: store::table::Table<ClosedAccount>,
     pub(crate) reservations: reservations::Reservations,
     pub(crate) tombstones: store::table::Table<Tombstone>,
-    pub(crate) freezes: SharedMap<FreezeScope, Freeze>,
+    /// The values of labels that lineages are keyed by.
+    pub(crate) values: store::table::Table<LiveValue>,
+    pub(crate) freezes: Freezes,
     /// Disputed usage that waits for an operator.
     pub(crate) disputes: SharedMap<ReservationId, Dispute>,
     pub(crate) shadows: Arc<reservations::shadow::Shadows>,
@@ -153,7 +162,8 @@ pub struct Book {
     pub(crate) events: VecDeque<Arc<Event>>,
     /// Statements of archived accounts.
     pub(crate) statements: accounts::statement_rows::Statements,
-    /// The part of the digest that covers everything outside the tables: plans, tenants, calendars, freezes, disputes, shadow counts,
+    /// The part of the digest that covers everything outside the tables: plans, tenants, amounts, calendars,
+    /// freezes, disputes, shadow counts,
     /// adjustments, webhooks, credentials, gateways, shard keys, traffic, removed members, statements and events.
     pub(crate) small_sum: u128,
     pub(crate) derived: store::derived::Derived,
@@ -169,6 +179,7 @@ impl Default for Book {
             closed: store::table::Table::default(),
             reservations: reservations::Reservations::default(),
             tombstones: store::table::Table::default(),
+            values: store::table::Table::default(),
             freezes: SharedMap::default(),
             disputes: SharedMap::default(),
             shadows: Arc::default(),
@@ -236,6 +247,7 @@ impl Book {
         self.closed.hash_dirty(bytes);
         self.tombstones.hash_dirty(bytes);
         self.shards.hash_dirty(bytes);
+        self.values.hash_dirty(bytes);
         self.reservations.rejoin();
     }
 
@@ -292,7 +304,7 @@ impl Book {
     pub fn digest(&self) -> u128 {
         let sums = [self.lineages.sum(), self.closed.sum(), self.reservations.sum(), self.tombstones.sum()];
         sums.into_iter()
-            .chain([self.shards.sum()])
+            .chain([self.shards.sum(), self.values.sum()])
             .fold(self.small_sum.wrapping_add(store::hashing::hash_header(&self.header)), u128::wrapping_add)
     }
 
@@ -333,7 +345,7 @@ impl Book {
 
     /// The tenant's record in force, if a command set one.
     pub fn tenant(&self, tenant: &TenantId) -> Option<&TenantVersion> {
-        self.generations.tenants.get(tenant)?.last().filter(|version| version.record.is_some())
+        self.generations.tenants.in_force(tenant)
     }
 
     /// The last version of a tenant's record up to a generation. A removal is a version too. `None`: no version is kept.

@@ -7,8 +7,8 @@ use std::fmt;
 
 use crate::ids::{Quoted, is_within_id};
 use crate::plan::{
-    Ceilings, Ladder, Limit, Match, Override, Overrides, Plan, Price, PriceBook, Rewrite, Rollout, RolloutBy,
-    Route, Rule, Shape, TenantRecord, UnknownPrice,
+    Ceilings, Label, LabelSource, Ladder, Limit, Match, Override, Overrides, Plan, Price, PriceBook, Rewrite,
+    Rollout, RolloutBy, Route, Rule, Shape, TenantRecord, UnknownPrice,
 };
 use crate::unit::Amounts;
 
@@ -87,9 +87,14 @@ impl Plan {
             put(&mut facts, "weight", self.weights.get(tier));
             things.insert(format!("tiers.{tier}"), facts);
         }
-        things.extend(
-            self.tenants.iter().map(|(id, record)| (format!("tenants.{id:?}"), record_facts(record))),
-        );
+        things.extend(self.labels.iter().map(|(name, label)| (format!("labels.{name}"), label_facts(label))));
+        for (tenant, record) in &self.tenants {
+            let mut facts = record_facts(record);
+            for (label, value) in self.tenant_labels.get(tenant).iter().flat_map(|labels| labels.iter()) {
+                put(&mut facts, &format!("labels.{label}"), Some(Quoted(value)));
+            }
+            things.insert(format!("tenants.{tenant:?}"), facts);
+        }
         things
     }
 }
@@ -149,9 +154,26 @@ fn show_pattern(pattern: &str) -> String {
 fn put_match(facts: &mut Facts, matches: &Match) {
     let Match { route, model, region } = matches;
     for (key, patterns) in [("match.route", route), ("match.model", model), ("match.region", region)] {
-        let patterns: Vec<_> = patterns.iter().map(|pattern| show_pattern(pattern)).collect();
-        put(facts, key, (!patterns.is_empty()).then(|| patterns.join(", ")));
+        put_patterns(facts, key, patterns);
     }
+}
+
+fn put_patterns(facts: &mut Facts, key: &str, patterns: &[String]) {
+    let patterns: Vec<_> = patterns.iter().map(|pattern| show_pattern(pattern)).collect();
+    put(facts, key, (!patterns.is_empty()).then(|| patterns.join(", ")));
+}
+
+fn label_facts(label: &Label) -> Facts {
+    let Label { source, headers, required, values, idle_ms, values_max } = label;
+    let mut facts = Facts::new();
+    put(&mut facts, "from", Some(source.as_str()));
+    put(&mut facts, "header", (!headers.is_empty()).then(|| headers.join(", ")));
+    put(&mut facts, "required", required.then_some(true));
+    let values: Vec<_> = values.iter().map(|value| Quoted(value).to_string()).collect();
+    put(&mut facts, "values", (!values.is_empty()).then(|| values.join(", ")));
+    put(&mut facts, "idle", idle_ms.map(|ms| format!("{ms} ms")));
+    put(&mut facts, "values_max", (*source != LabelSource::Tenant).then_some(values_max));
+    facts
 }
 
 fn put_amounts(facts: &mut Facts, path: &str, amounts: &Amounts) {
@@ -246,8 +268,13 @@ fn write_price(price: &Price) -> String {
 fn limit_facts(limit: &Limit) -> Facts {
     let mut facts = Facts::new();
     put(&mut facts, "unit", Some(limit.unit));
-    put(&mut facts, "scope", Some(limit.scope));
+    put(&mut facts, "scope", Some(limit.scope_text()));
     put_match(&mut facts, &limit.matches);
+    put_patterns(&mut facts, "match.tenant", &limit.audience.tenant);
+    put_patterns(&mut facts, "match.tier", &limit.audience.tier);
+    for (label, patterns) in &limit.audience.labels {
+        put_patterns(&mut facts, &format!("match.labels.{label}"), patterns);
+    }
     match &limit.shape {
         Shape::Bucket { per_ms } => put(&mut facts, "bucket.per", Some(format!("{per_ms} ms"))),
         Shape::Period { calendar, carry_over, carry_debt } => {

@@ -3,11 +3,33 @@
 use std::sync::Arc;
 
 use crate::command::Request;
-use crate::ids::{LimitId, RouteName, TenantId, UserId};
+use crate::ids::{LimitId, RouteName, TenantId, TierId, UserId};
+use crate::labels::{Labels, Narrowness};
 use crate::plan::{
-    Calendar, Emergency, Level, Limit, OnUnavailable, Override, Plan, Route, Rule, Shape, TenantRecord,
+    Calendar, Emergency, Level, Limit, OnUnavailable, Override, Overrides, Plan, Route, Rule, Shape,
+    TenantRecord,
 };
 use crate::shard::ShardSubject;
+
+/// Where an override stands.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Origin<'a> {
+    User,
+    Tenant,
+    Tier(&'a TierId),
+    DefaultUser,
+}
+
+impl Origin<'_> {
+    /// How narrow the subject of such an override is.
+    pub(crate) fn narrowness(self) -> Narrowness {
+        match self {
+            Origin::User => (2, 0, true, true),
+            Origin::Tenant => (1, 0, false, true),
+            Origin::Tier(_) | Origin::DefaultUser => Narrowness::default(),
+        }
+    }
+}
 
 impl Plan {
     /// One limit by its id.
@@ -40,7 +62,7 @@ impl Plan {
 
     /// Whether each model needs its own shards, and whether each region does.
     pub fn shards_look_at(&self) -> (bool, bool) {
-        let limits = || self.limits.iter().filter(|limit| limit.scope.level != Level::User);
+        let limits = || self.limits.iter().filter(|limit| limit.level() != Level::User);
         let by_model = self.routes.iter().any(|route| !route.matches.model.is_empty())
             || limits().any(|limit| limit.scope.model || !limit.matches.model.is_empty());
         let by_region = self.routes.iter().any(|route| !route.matches.region.is_empty())
@@ -56,7 +78,7 @@ impl Plan {
         self.routes.iter().filter(gives).find_map(|known| known.emergency.as_ref())
     }
 
-    /// The limits that apply to a request, sorted by id, whatever its amounts are.
+    /// The limits that [may apply](Limit::applies_to) to a request, sorted by id.
     pub fn limits_for<'a>(&'a self, request: &'a Request) -> impl Iterator<Item = &'a Limit> + 'a {
         self.limits.iter().filter(|limit| limit.applies_to(request))
     }
@@ -83,37 +105,36 @@ impl Plan {
         user: Option<&UserId>,
     ) -> Rule {
         match self.find_override(limit, record, user) {
-            Some(found) => limit.with_override(found),
+            Some((found, _)) => limit.with_override(found),
             None => limit.rule.clone(),
         }
     }
 
-    fn find_override(
-        &self,
+    /// The tier of a tenant with this record.
+    pub fn tier_of<'a>(&'a self, record: Option<&'a TenantRecord>) -> Option<&'a TierId> {
+        let named =
+            record.and_then(|record| record.tier.as_ref()).filter(|tier| self.tiers.contains_key(*tier));
+        named.or(self.default_tier.as_ref())
+    }
+
+    pub(crate) fn find_override<'a>(
+        &'a self,
         limit: &Limit,
-        record: Option<&TenantRecord>,
+        record: Option<&'a TenantRecord>,
         user: Option<&UserId>,
-    ) -> Option<Override> {
+    ) -> Option<(Override, Origin<'a>)> {
         if limit.scope.level == Level::Global {
             return None;
         }
-        let of_tier = || {
-            let named = record.and_then(|record| record.tier.as_ref()).and_then(|tier| self.tiers.get(tier));
-            let tier = named.or_else(|| self.default_tier.as_ref().and_then(|tier| self.tiers.get(tier)));
-            tier.and_then(|overrides| overrides.get(&limit.id))
-        };
-        let of_tenant = record.and_then(|record| record.overrides.get(&limit.id));
-        let found = if limit.scope.level == Level::User {
-            let of_user = record.zip(user).and_then(|(record, user)| record.users.get(user));
-            of_user
-                .and_then(|overrides| overrides.get(&limit.id))
-                .or(of_tenant)
-                .or_else(of_tier)
-                .or_else(|| self.default_user.get(&limit.id))
-        } else {
-            of_tenant.or_else(of_tier)
-        };
-        found.copied()
+        let find =
+            |overrides: Option<&Overrides>, origin: Origin<'a>| Some((*overrides?.get(&limit.id)?, origin));
+        let has_users = limit.scope.level == Level::User;
+        let of_user =
+            record.zip(user).filter(|_| has_users).and_then(|(record, user)| record.users.get(user));
+        find(of_user, Origin::User)
+            .or_else(|| find(record.map(|record| &record.overrides), Origin::Tenant))
+            .or_else(|| self.tier_of(record).and_then(|tier| find(self.tiers.get(tier), Origin::Tier(tier))))
+            .or_else(|| find(has_users.then_some(&self.default_user), Origin::DefaultUser))
     }
 
     /// The calendars of the plan's limits, without repeats, in order.
@@ -128,9 +149,17 @@ impl Plan {
 
 impl Limit {
     /// Whether the limit applies to a request, whatever its amounts are. A limit of the user level applies only to requests
-    /// with a user.
+    /// with a user. This does not look at tenants, tiers and labels, which may still rule it out.
     pub fn applies_to(&self, request: &Request) -> bool {
         (self.scope.level != Level::User || request.user.is_some()) && self.matches.matches(request)
+    }
+
+    /// Whether the limit applies to a request with these labels, whose tenant has this tier.
+    #[inline]
+    pub fn applies_with(&self, request: &Request, labels: &Labels, tier: Option<&TierId>) -> bool {
+        self.applies_to(request)
+            && self.labels.iter().all(|name| labels.get(name).is_some())
+            && self.audience.mismatch(&request.tenant, tier, labels, |_| true).is_none()
     }
 
     /// The limit's rule with the amounts of an override.
@@ -138,6 +167,21 @@ impl Limit {
         match found {
             Override::Unlimited => self.shape.unlimited(),
             Override::Amount { amount, burst } => self.shape.with_amount(amount, burst),
+        }
+    }
+}
+
+impl Rule {
+    /// Its amounts.
+    pub fn amount(&self) -> Override {
+        match *self {
+            Rule::Bucket { amount, burst, .. } => {
+                Override::Amount { amount, burst: (burst != amount).then_some(burst) }
+            }
+            Rule::Period { limit, .. } | Rule::Concurrency { limit } => {
+                Override::Amount { amount: limit, burst: None }
+            }
+            Rule::Unlimited { .. } => Override::Unlimited,
         }
     }
 }

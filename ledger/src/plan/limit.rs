@@ -4,7 +4,8 @@ use std::fmt;
 use std::sync::Arc;
 
 use crate::ids::LimitId;
-use crate::plan::{Calendar, Match};
+use crate::labels::{MODEL, REGION, ROUTE};
+use crate::plan::{Audience, Calendar, Match};
 use crate::unit::Unit;
 
 /// One rule on one unit at one scope.
@@ -18,6 +19,10 @@ pub struct Limit {
     pub scope: Scope,
     /// Which requests it applies to.
     pub matches: Match,
+    /// The labels that key it too, sorted. It applies only to requests that have all of them.
+    pub labels: Vec<String>,
+    /// Which tenants, tiers and labels it applies to.
+    pub audience: Audience,
     /// The rule without its amounts. It is the same for every subject.
     pub shape: Shape,
     /// The rule of subjects without an override. It has this `shape` or is unlimited.
@@ -27,6 +32,42 @@ pub struct Limit {
     /// The largest debt of a lineage of this limit. A settlement past it is booked, and freezes the route for the subject.
     /// `None`: the route's `debt_max`.
     pub overdraft_max: Option<u64>,
+}
+
+impl Limit {
+    /// The level that answers name. A limit of groups is of the global level, and one below the tenant is of the user level.
+    pub fn level(&self) -> Level {
+        match self.scope.level {
+            Level::Tenant if !self.labels.is_empty() => Level::User,
+            level => level,
+        }
+    }
+
+    /// Its whole scope, as a plan writes it.
+    pub fn scope_text(&self) -> String {
+        let scope = self.scope.to_string();
+        let (level, others) =
+            scope.split_at(Scope { level: self.scope.level, ..Scope::default() }.to_string().len());
+        let level = (self.scope.level > Level::Global || self.labels.is_empty()).then_some(level);
+        let words: Vec<&str> = level.into_iter().chain(self.labels.iter().map(String::as_str)).collect();
+        [&words.join("+"), others].concat()
+    }
+
+    /// Whether it is keyed by more than tenant and user.
+    pub(crate) fn has_dimensions(&self) -> bool {
+        self.scope.route || self.scope.model || self.scope.region || !self.labels.is_empty()
+    }
+
+    /// Whether it is keyed by one of the dimensions of a lineage.
+    #[inline]
+    pub(crate) fn is_keyed_by(&self, name: &str) -> bool {
+        match name {
+            ROUTE => self.scope.route,
+            MODEL => self.scope.model,
+            REGION => self.scope.region,
+            _ => self.labels.iter().any(|label| label == name),
+        }
+    }
 }
 
 /// Which request attributes key a limit.

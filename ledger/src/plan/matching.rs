@@ -45,7 +45,7 @@ impl Match {
     }
 }
 
-fn part_matches(patterns: &[String], value: Option<&str>) -> bool {
+pub(super) fn part_matches(patterns: &[String], value: Option<&str>) -> bool {
     match value {
         _ if patterns.is_empty() => true,
         Some(value) => patterns.iter().any(|pattern| pattern_matches(pattern, value)),

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use crate::ids::{TenantId, TierId};
+use crate::labels::Labels;
 use crate::rules::Needs;
 
 mod calendar;
@@ -13,6 +14,7 @@ mod diff;
 mod effective;
 mod error;
 mod gateway;
+mod label;
 mod limit;
 mod matching;
 mod parse;
@@ -24,8 +26,10 @@ mod tenant;
 pub use calendar::{Calendar, Period};
 pub use ceilings::Ceilings;
 pub use diff::Change;
+pub(crate) use effective::Origin;
 pub use error::PlanError;
 pub use gateway::{Degrade, OnUnavailable, Rewrite};
+pub use label::{Audience, LABELS_HEADER, Label, LabelSource};
 pub use limit::{Ladder, Level, Limit, Rule, Scope, Shape};
 pub use matching::{Match, pattern_matches, pattern_of};
 pub use parse::{PLAN_SCHEMA, RECORD_SCHEMA};
@@ -43,6 +47,12 @@ pub struct Plan {
     pub prices: Option<PriceBook>,
     /// The first route that matches a request admits it.
     pub routes: Vec<Route>,
+    /// The labels that it declares, by name.
+    pub labels: BTreeMap<String, Label>,
+    /// Whether it declares a label, or a limit uses the built-in one.
+    pub has_labels: bool,
+    /// The labels of the tenants that it lists. A record that a command sets does not replace them.
+    pub tenant_labels: BTreeMap<TenantId, Labels>,
     /// Sorted by id.
     pub limits: Vec<Limit>,
     /// Rules that replace a limit's default for the tenants of the tier.

@@ -1,5 +1,6 @@
 //! Runs golden scripts.
 
+mod labels;
 pub mod run;
 mod script;
 mod shards;

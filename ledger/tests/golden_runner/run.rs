@@ -13,12 +13,15 @@ use holdfast_ledger::command::{
 use holdfast_ledger::credential::{Credential, Holder, SecretHash};
 use holdfast_ledger::dispute::{ResolveDispute, Verdict};
 use holdfast_ledger::plan::{Calendar, Period, Plan, TenantRecord};
-use holdfast_ledger::record::{FreezeScope, Lane, LineageKey};
+use holdfast_ledger::query::QuerySubject;
+use holdfast_ledger::record::{FreezeScope, Lane};
 use holdfast_ledger::webhook::{Webhook, WebhookSecret, WebhookUrl};
-use holdfast_ledger::{Adjust, Adjustment, AdjustmentId, Book, Effect, ReservationId, ShardId, UnknownUsage};
+use holdfast_ledger::{
+    Adjust, Adjustment, AdjustmentId, Book, Effect, ReservationId, SentLabels, ShardId, UnknownUsage,
+};
 
 use super::script::{Line, Words, read};
-use super::{shards, show, time, traffic};
+use super::{labels, shards, show, time, traffic};
 
 /// A change of a reservation's state.
 pub type Transition = (String, String);
@@ -105,13 +108,11 @@ impl Run {
             "quota" => {
                 let tenant = words.plain[0].parse().unwrap();
                 let user = words.plain.get(1).map(|user| user.parse().unwrap());
-                let shadow = words.option("lane") == Some("shadow");
-                let lines = match (words.plain[0].as_str(), shadow) {
-                    ("global", false) => self.book.quota_global(Lane::Enforced, self.now_ms),
-                    ("global", true) => self.book.quota_global(Lane::Shadow, self.now_ms),
-                    (_, false) => self.book.quota(&tenant, user.as_ref(), self.now_ms),
-                    (_, true) => self.book.quota_in_shadow(&tenant, user.as_ref(), self.now_ms),
-                };
+                let lane = if words.option("lane") == Some("shadow") { Lane::Shadow } else { Lane::Enforced };
+                let (tenant, named) =
+                    (Some(&tenant).filter(|_| words.plain[0] != "global"), labels::named(&words));
+                let subject = QuerySubject { tenant, user: user.as_ref(), labels: &named };
+                let lines = self.book.quota_part_of(subject, lane, self.now_ms, None, usize::MAX).0;
                 lines.iter().map(show::quota).collect()
             }
             "drains" => {
@@ -155,7 +156,11 @@ impl Run {
             "statements" => {
                 let tenant = words.plain[0].parse().unwrap();
                 let user = words.plain.get(1).map(|user| user.parse().unwrap());
-                let found = self.book.statements(&tenant, user.as_ref(), self.now_ms);
+                let (tenant, named) =
+                    (Some(&tenant).filter(|_| words.plain[0] != "global"), labels::named(&words));
+                let found = self
+                    .book
+                    .statements_of(QuerySubject { tenant, user: user.as_ref(), labels: &named }, self.now_ms);
                 let mut lines: Vec<String> = found.iter().map(show::statement).collect();
                 if self.book.statements_from_ms() > 0 {
                     let from = time::show(self.book.statements_from_ms());
@@ -197,10 +202,19 @@ impl Run {
                 )]
             }
             "preview" => {
-                let command = Words::of(&text.replacen("preview", "reserve", 1));
-                let Command::Reserve(reserve) = self.command(&command, document) else { unreachable!() };
-                let refusal = self.book.preview(&reserve, self.now_ms);
+                let refusal = self.described(text, Book::preview_with);
                 vec![refusal.as_ref().map_or("would be admitted".to_owned(), show::refusal)]
+            }
+            "explain" => match self.described(text, |book, reserve, labels, now_ms| {
+                book.explain(&reserve.request, labels, now_ms)
+            }) {
+                Ok(found) => labels::explanation(&found),
+                Err(refusal) => vec![show::refusal(&refusal)],
+            },
+            "amounts" => self.book.amounts_after(None, None).map(labels::amount).collect(),
+            "hidden" => {
+                let plan = Plan::parse(&document.join("\n")).unwrap();
+                labels::hidden(&self.book.set_by_commands().hide(&self.book.plan().unwrap().plan, &plan))
             }
             "repeat" => self.repeat(&words, text),
             _ => {
@@ -212,6 +226,13 @@ impl Run {
                 lines
             }
         }
+    }
+
+    /// Asks the book about the reserve that a line would be with that verb.
+    fn described<T>(&mut self, text: &str, ask: impl Fn(&Book, &Reserve, &SentLabels, u64) -> T) -> T {
+        let command = self.command(&Words::of(&format!("reserve {}", text.split_once(' ').unwrap().1)), &[]);
+        let Command::Reserve(reserve) = command.plain() else { unreachable!() };
+        ask(&self.book, reserve, command.labels(), self.now_ms)
     }
 
     /// `repeat 50 reserve r{i} …`: runs a command several times and counts equal answers.
@@ -240,9 +261,12 @@ impl Run {
             rules_version: None,
         };
         // The other replica previews the command first. The preview must match the answer and change nothing.
-        let previewed = match command {
-            Command::Reserve(reserve) if header.epoch_bounds.is_empty() && !self.timers_due() => {
-                Some(self.twin.preview(reserve, self.now_ms))
+        let is_previewed = !matches!(command, Command::Sent { by: Some(_), .. });
+        let previewed = match command.plain() {
+            Command::Reserve(reserve)
+                if is_previewed && header.epoch_bounds.is_empty() && !self.timers_due() =>
+            {
+                Some(self.twin.preview_with(reserve, command.labels(), self.now_ms))
             }
             _ => None,
         };
@@ -259,7 +283,7 @@ impl Run {
         if let Some(previewed) = previewed {
             let refused = match &answer {
                 // Only the log decides about shares.
-                Answer::Refused(Refusal::OverShare { .. }) => None,
+                Answer::Refused(Refusal::OverShare { .. } | Refusal::TooManyValues { .. }) => None,
                 Answer::Refused(refusal) => Some(refusal.clone()),
                 _ => None,
             };
@@ -319,16 +343,7 @@ impl Run {
     fn adjust(&mut self, words: &Words) -> Adjust {
         let amount = |key: &str| words.option(key).map(|text| text.replace('_', "").parse().unwrap());
         let moment = |key: &str| words.option(key).map(|text| time::parse(text, self.now_ms));
-        let shadow = words.option("lane") == Some("shadow");
-        let lineage = LineageKey {
-            limit: words.plain[1].parse().unwrap(),
-            tenant: words.option("tenant").map(|name| name.parse().unwrap()),
-            user: words.option("user").map(|name| name.parse().unwrap()),
-            route: words.option("route").map(|name| name.parse().unwrap()),
-            model: words.option("model").map(|name| name.parse().unwrap()),
-            region: words.option("region").map(|name| name.parse().unwrap()),
-            lane: if shadow { Lane::Shadow } else { Lane::Enforced },
-        };
+        let lineage = labels::key(&words.plain[1], words);
         let boost = |amount| Adjustment::Boost { amount, until_ms: moment("until").unwrap() };
         let what = None
             .or(amount("grant").map(Adjustment::Grant))
@@ -358,7 +373,9 @@ impl Run {
             "gateway" => Sender::Gateway,
             tenant => Sender::Caller(tenant.parse().unwrap()),
         });
-        self.plain_command(words, document).sent_by(sender.as_ref())
+        labels::command(words).unwrap_or_else(|| {
+            self.plain_command(words, document).with_labels(labels::sent(words)).sent_by(sender.as_ref())
+        })
     }
 
     fn plain_command(&mut self, words: &Words, document: &[String]) -> Command {
@@ -486,11 +503,7 @@ impl Run {
                     expires_at_ms: words.option("until").map(|until| time::parse(until, self.now_ms)),
                 };
                 let id = words.plain[0].parse().unwrap();
-                let set = SetCredential { id, credential, actor: actor() };
-                match words.option("forward_only") {
-                    Some(_) => Command::SetForwardingCredential(set),
-                    None => Command::SetCredential(set),
-                }
+                labels::credential(SetCredential { id, credential, actor: actor() }, words)
             }
             "remove-credential" => Command::RemoveCredential(RemoveCredential {
                 id: words.plain[0].parse().unwrap(),

@@ -14,6 +14,7 @@ use holdfast_ledger::shadow::{ShadowCounts, ShadowDecision};
 use holdfast_ledger::webhook::WebhookRow;
 use holdfast_ledger::{Amounts, Book, Unit};
 
+use super::labels::{self, shown};
 use super::{shards, time};
 
 pub fn amounts(amounts: &Amounts) -> String {
@@ -77,7 +78,7 @@ fn adjusted(receipt: &AdjustmentReceipt) -> String {
         Adjustment::EndBoost { .. } => "ended a boost".to_owned(),
     };
     let command = &receipt.command;
-    format!("adjusted {}: {what}, by {}: {}", command.lineage, command.actor, command.reason)
+    format!("adjusted {}: {what}, by {}: {}", receipt.lineage(), command.actor, command.reason)
 }
 
 pub fn receipt(receipt: &Receipt) -> String {
@@ -88,6 +89,7 @@ pub fn receipt(receipt: &Receipt) -> String {
         text += &format!(" of {}", amounts(&extras.asked));
     }
     text += &format!(", generation {}", receipt.generation);
+    text += &shown(&receipt.hold.labels);
     if let Some(key) = &extras.key {
         text += &format!(", key {key}");
     }
@@ -182,6 +184,8 @@ pub fn refusal(refusal: &Refusal) -> String {
         Refusal::ShardConflict { state } => format!("conflict: shard {}", state.as_str()),
         Refusal::Overloaded { ceiling } => format!("overloaded: {ceiling}"),
         Refusal::Rejected(found) => rejection(found),
+        Refusal::RejectedFor { rejection: found, lineage } => rejection(found) + &shown(&lineage.labels()),
+        Refusal::TooManyValues { label, most } => format!("too many values: {most} of {label}"),
     }
 }
 
@@ -292,24 +296,28 @@ pub fn event(kind: &EventKind) -> String {
         EventKind::Repaid { lineage } => format!("repaid {lineage}"),
         EventKind::Forgiven { lineage, amount } => format!("forgiven {amount}, {lineage}"),
         EventKind::BoostEnded { lineage, .. } => format!("boost ended {lineage}"),
-        EventKind::Breached { scope, lane, unit, limit, frozen, .. } => {
+        EventKind::Breached { scope, labels, lane, unit, limit, frozen, .. } => {
             let past =
                 limit.as_ref().map_or("the execution cap".to_owned(), |limit| format!("the debt of {limit}"));
             let shadow = if *lane == Lane::Shadow { " in shadow" } else { "" };
             let frozen = frozen.as_str();
-            format!("breached {past} in {unit}{shadow}, {scope}, frozen {frozen}")
+            format!("breached {past} in {unit}{shadow}, {scope}{}, frozen {frozen}", shown(labels))
         }
         EventKind::Dispute(event) => {
             let by =
                 event.actor.as_ref().map_or(String::new(), |actor| format!(" by {actor}: {}", event.reason));
             format!("dispute {:?}, {}, {}{by}", event.step, event.tenant, amounts(&event.amounts))
         }
-        EventKind::Unfrozen { scope, actor, reason } => format!("unfrozen {scope} by {actor}: {reason}"),
+        EventKind::Unfrozen { scope, labels, actor, reason } => {
+            format!("unfrozen {scope}{} by {actor}: {reason}", shown(labels))
+        }
         EventKind::UnknownResolved { tenant, user, route, actor, reason, .. } => {
             let user = user.as_ref().map_or(String::new(), |user| format!(" {user}"));
             format!("unknown resolved, {tenant}{user} on {route} by {actor}: {reason}")
         }
-        EventKind::Frozen { scope, actor, reason } => format!("frozen {scope} by {actor}: {reason}"),
+        EventKind::Frozen { scope, labels, actor, reason } => {
+            format!("frozen {scope}{} by {actor}: {reason}", shown(labels))
+        }
         EventKind::Adjusted(receipt) => adjusted(receipt),
         EventKind::PlanPublished { generation, forced, actor } => {
             let forced = if *forced { ", forced" } else { "" };
@@ -331,6 +339,10 @@ pub fn event(kind: &EventKind) -> String {
         EventKind::TenantSet { generation, tenant, actor } => {
             format!("tenant set {tenant}, {generation} by {actor}")
         }
+        EventKind::AmountSet(version) => format!("amount {}", labels::amount(version)),
+        EventKind::TenantLabelsSet { generation, tenant, labels, .. } => {
+            format!("labels of {tenant}{}, generation {generation}", shown(labels))
+        }
         other => shards::event(other).unwrap(),
     }
 }
@@ -348,7 +360,7 @@ pub fn webhook(row: &WebhookRow) -> String {
 }
 
 pub fn credential(row: &CredentialRow) -> String {
-    let CredentialRow { id, credential, created_at_ms, set_at_ms, actor, forward_only } = row;
+    let CredentialRow { id, credential, created_at_ms, set_at_ms, actor, options } = row;
     let Credential { secret_hash: _, holder, label, expires_at_ms } = credential;
     let whose = match holder {
         Holder::Tenant { tenant, user: Some(user) } => format!("{tenant}/{user}"),
@@ -360,7 +372,9 @@ pub fn credential(row: &CredentialRow) -> String {
     };
     let (created, set) = (time::show(*created_at_ms), time::show(*set_at_ms));
     let until = expires_at_ms.map_or("ever".to_owned(), time::show);
-    let only = if *forward_only { ", forward only" } else { "" };
+    let marks = [(options.forward_only, ", forward only"), (options.names_users, ", names users")];
+    let only =
+        marks.map(|(is_set, words)| if is_set { words } else { "" }).concat() + &shown(&options.labels);
     format!("{id}: {whose}{only}, {label:?}, created {created}, set {set} by {actor}, for {until}")
 }
 
@@ -379,8 +393,9 @@ pub fn statement(found: &EpochStatement) -> String {
 pub fn quota(line: &QuotaLine) -> String {
     let number = |amount: Option<u64>| amount.map_or("null".to_owned(), |amount| amount.to_string());
     let mut text = format!(
-        "{} ({} {}): used {}, held {}, limit {}, remaining {}, ratio {}.{:04}%, {}",
+        "{}{} ({} {}): used {}, held {}, limit {}, remaining {}, ratio {}.{:04}%, {}",
         line.limit,
+        shown(&line.labels),
         line.level.as_str(),
         line.unit,
         line.used,

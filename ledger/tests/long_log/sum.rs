@@ -7,7 +7,7 @@ use xxhash_rust::xxh3::xxh3_128;
 
 /// Fields that came with a later rules version than that of the log, so they are always empty. Each is replaced by the text that
 /// the earlier ledger had in its place.
-const LATER: [(&str, &str); 8] = [
+const LATER: [(&str, &str); 11] = [
     (
         ", by_gateway: false, reported: false, slots_returned: false, settled_as_held: false, disputed: None",
         "",
@@ -15,7 +15,10 @@ const LATER: [(&str, &str); 8] = [
     (", disputed: 0, confirmed: 0, voided: 0", ""),
     (", tenant: None, at_ms:", ", at_ms:"),
     (", used: 0 } }", " } }"),
-    (", forward_only: false", ""),
+    (", options: KeyOptions { forward_only: false, names_users: false, labels: {} }", ""),
+    (", labels: {}, has_labels: false, tenant_labels: {}", ""),
+    (", labels: [], audience: Audience { tenant: [], tier: [], labels: {} }", ""),
+    (", labels: {}", ""),
     (", settle_unknown_after_ms: None", ""),
     (
         ", ceilings: Ceilings { tenant_share_percent: 10, open_reservations: 4000000, reservations: 64000000, accounts: 16000000 }",

@@ -184,7 +184,10 @@ impl Model {
             Command::ReportUnknown(report) => self.report_unknown(report),
             Command::Report(report) => self.report(report),
             Command::ResolveDispute(resolve) => self.resolve_dispute(resolve),
-            Command::Sent { .. } | Command::SetForwardingCredential(_) => {
+            Command::Sent { .. }
+            | Command::SetKey(_)
+            | Command::SetAmount(_)
+            | Command::SetTenantLabels(_) => {
                 unreachable!("golden scripts have the senders")
             }
             Command::PublishPlan(publish) => self.publish(publish),

@@ -6,6 +6,7 @@ use std::fmt;
 use holdfast_ledger::QuotaLine;
 use holdfast_ledger::command::Request;
 use holdfast_ledger::ids::{LimitId, TenantId};
+use holdfast_ledger::labels::LineageId;
 use holdfast_ledger::plan::{Level, Limit, Match};
 use holdfast_ledger::record::{FreezeScope, Lane, LineageKey};
 
@@ -151,6 +152,12 @@ impl Key {
 
     pub fn level(&self) -> Level {
         self.subject.level()
+    }
+}
+
+impl From<&LineageId> for Key {
+    fn from(id: &LineageId) -> Key {
+        Key::from(&id.key())
     }
 }
 

@@ -276,6 +276,7 @@ pub(crate) fn routes(cx: &Arc<Context>) -> Result<(Routes, HealthTeller), tonic_
         cx: Arc::clone(cx)
     }));
     serve!(v1::backups_server::BackupsServer::new(services::backup::BackupsService { cx: Arc::clone(cx) }));
+    serve!(v1::limits_server::LimitsServer::new(services::limits::LimitsService { cx: Arc::clone(cx) }));
     serve!(v1::usage_server::UsageServer::new(services::usage::UsageService::new(Arc::clone(cx))));
     serve!(v1::history_server::HistoryServer::new(services::history::HistoryService { cx: Arc::clone(cx) }));
     routes

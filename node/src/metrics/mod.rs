@@ -159,7 +159,9 @@ impl Metrics {
             Answer::Refused(refusal) => {
                 self.commands[usize::from(kind.0)][1].inc();
                 match refusal {
-                    Refusal::Rejected(rejection) => self.count_rejection(rejection),
+                    Refusal::Rejected(rejection) | Refusal::RejectedFor { rejection, .. } => {
+                        self.count_rejection(rejection)
+                    }
                     Refusal::Overloaded { ceiling } | Refusal::OverShare { ceiling } => {
                         *self.ledger_refusals.lock().entry(ceiling).or_default() += 1
                     }

@@ -116,7 +116,7 @@ impl Refuser {
             if self.under_way.lock().contains_key(&reserve.id) {
                 continue;
             }
-            match book.preview(reserve, at_ms) {
+            match book.preview_with(reserve, commands[*place].labels(), at_ms) {
                 // A log entry may carry the epoch bounds that the book lacks. A full book must show in the log.
                 Some(Refusal::Overloaded { .. } | Refusal::OverShare { .. }) => {}
                 Some(refusal) => {
@@ -180,8 +180,10 @@ fn reserve_of(command: &Command) -> Option<&Reserve> {
 fn level_of(refusal: &Refusal) -> Option<Level> {
     match refusal {
         Refusal::Rejected(rejection) => Some(rejection.level),
+        // The requests of other groups need no check.
+        Refusal::RejectedFor { rejection, .. } => Some(rejection.level.max(Level::Tenant)),
         // The whole book is full, and only log entries make room.
-        Refusal::Overloaded { .. } | Refusal::OverShare { .. } => None,
+        Refusal::Overloaded { .. } | Refusal::OverShare { .. } | Refusal::TooManyValues { .. } => None,
         // A program that sends one wrong request sends more: its clock is off, it reuses ids, or its route is not in
         // the plan. All users of a tenant probably use the same program.
         _ => Some(Level::Tenant),

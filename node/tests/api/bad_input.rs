@@ -72,7 +72,14 @@ async fn a_malformed_reserve_names_its_field() {
     for (field, change) in cases {
         assert_invalid(ledger.reserve(changed(change)).await, field);
     }
-    let nothing = v1::ReserveRequest { id: id(), attempt: 1, request: None, idempotency_key: None };
+    let nothing = v1::ReserveRequest {
+        credential_labels: Default::default(),
+        labels: Default::default(),
+        id: id(),
+        attempt: 1,
+        request: None,
+        idempotency_key: None,
+    };
     assert_invalid(ledger.reserve(nothing).await, "request");
     for unknown in [0, 99] {
         let wire = changed(|_, request| request.amounts = unit(unknown, 1));
@@ -122,7 +129,12 @@ async fn malformed_calls_of_every_other_kind_name_their_field() {
     assert_invalid(quotas.list_statements(of("acme", Some(""), None)).await, "user");
     assert_invalid(quotas.list_statements(of("acme", None, Some("no limit"))).await, "limit");
     let page = Some(v1::Page { after: "somewhere".into(), entries_max: 0 });
-    let strange = v1::ListStatementsPageRequest { list: Some(of("acme", None, None)), page };
+    let strange = v1::ListStatementsPageRequest {
+        global: Default::default(),
+        labels: Default::default(),
+        list: Some(of("acme", None, None)),
+        page,
+    };
     assert_invalid(quotas.list_statements_page(strange).await, "page.after");
     assert_invalid(quotas.list_statements_page(v1::ListStatementsPageRequest::default()).await, "tenant");
 

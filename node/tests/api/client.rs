@@ -27,6 +27,8 @@ pub fn id() -> String {
 /// A reserve of tokens for a tenant on the sample plan's first route.
 pub fn reserve(id: &str, tenant: &str, tokens: u64) -> v1::ReserveRequest {
     v1::ReserveRequest {
+        credential_labels: Default::default(),
+        labels: Default::default(),
         id: id.into(),
         attempt: 1,
         request: Some(v1::Request {

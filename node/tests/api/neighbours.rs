@@ -1,6 +1,8 @@
 //! What a tenant's key cannot do at a node: end a gateway's reservation, pay less, or close a limit of others.
 
 use holdfast_client::{CallError, Client, Command, Done, ErrorReason, Request, ReservationId, State};
+use holdfast_ledger::command::SetKey;
+use holdfast_ledger::credential::KeyOptions;
 use holdfast_proto::convert::answers::Decided;
 use holdfast_proto::ledger::command::{Correct, Release, Renew, Report, ReportUnknown, Settle};
 use holdfast_proto::ledger::credential::Holder;
@@ -129,7 +131,14 @@ async fn case_202_a_report_is_booked_once_and_its_excess_waits_for_an_operator()
 #[tokio::test(flavor = "multi_thread")]
 async fn a_key_that_only_forwards_neither_reserves_nor_reports() {
     let (cluster, [admin, ..]) = found().await;
-    admin.set_forwarding_credential(&set("app", tenant("acme"))).await.unwrap();
+    admin
+        .set_key(&SetKey {
+            set: set("app", tenant("acme")),
+            options: KeyOptions { forward_only: true, ..KeyOptions::default() },
+            amounts: Vec::new(),
+        })
+        .await
+        .unwrap();
     let app = with(&cluster, "hf_app_secret").await;
     assert_eq!(told(app.report(&report(1)).await.unwrap_err()).0, ErrorReason::Denied);
     assert_eq!(told(app.reserve(Request::new("acme", "chat")).await.unwrap_err()).0, ErrorReason::Denied);

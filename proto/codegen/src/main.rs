@@ -18,14 +18,50 @@ type Generate = fn(&Path) -> Result<(), Box<dyn Error>>;
 const PACKAGES: [(&str, Generate); 2] =
     [("proto/src/generated", holdfast), ("gateway/src/envoy/generated", envoy)];
 
+/// Messages that were released with `Eq` and `Hash`. The generator no longer derives them, since the messages have a list.
+const COMPARABLE: [&str; 31] = [
+    "AdjustRequest",
+    "AdjustResponse",
+    "Adjustment",
+    "CredentialEntry",
+    "DisputedAmount",
+    "EventBoostEnded",
+    "EventBreached",
+    "EventCrossed",
+    "EventForgiven",
+    "EventFrozen",
+    "EventIndebted",
+    "EventRepaid",
+    "EventUnfrozen",
+    "FindCredentialResponse",
+    "FreezeInForce",
+    "FreezeRequest",
+    "FreezeScope",
+    "GetQuotaRequest",
+    "LimitSubject",
+    "ListStatementsPageRequest",
+    "ListTopRequest",
+    "LogAdjust",
+    "LogFreeze",
+    "LogUnfreeze",
+    "QuotaLine",
+    "StoredAdjustment",
+    "StoredCredential",
+    "StoredFreeze",
+    "StoredLineageKey",
+    "StoredStatement",
+    "UnfreezeRequest",
+];
+
 /// All files of package `holdfast.v1`. A file that is missing here is not compiled.
-const HOLDFAST: [&str; 15] = [
+const HOLDFAST: [&str; 16] = [
     "common",
     "ledger",
     "fast",
     "quotas",
     "usage",
     "plans",
+    "limits",
     "operations",
     "members",
     "upgrades",
@@ -60,13 +96,17 @@ fn holdfast(out: &Path) -> Result<(), Box<dyn Error>> {
         file.source_code_info = None;
     }
     fs::write(out.join("descriptors.bin"), bare.encode_to_vec())?;
+    let comparable = |builder: tonic_prost_build::Builder, name: &&str| {
+        builder.type_attribute(format!("holdfast.v1.{name}"), "#[derive(Eq, Hash)]")
+    };
     // `Bytes` fields share the buffer of the received message instead of copying it.
     // A webhook contains a secret, so it gets no derived `Debug`: see proto/src/convert/webhooks.rs.
-    tonic_prost_build::configure()
+    COMPARABLE
+        .iter()
+        .fold(tonic_prost_build::configure(), comparable)
         .bytes(".")
         .skip_debug(["holdfast.v1.Webhook"])
-        // Released, and no longer derived by itself since the message has a list.
-        .type_attribute("holdfast.v1.QuotaLine", "#[derive(Eq, Hash)]")
+        .type_attribute("holdfast.v1.Label", "#[derive(PartialOrd, Ord)]")
         .out_dir(out)
         .compile_fds(descriptors)?;
     let code = out.join("holdfast.v1.rs");

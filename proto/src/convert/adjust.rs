@@ -2,11 +2,13 @@
 
 use std::sync::Arc;
 
+use holdfast_ledger::Command;
 use holdfast_ledger::adjust::{Adjust, Adjustment, AdjustmentReceipt, AdjustmentRow, Standing};
 use holdfast_ledger::answer::Answer;
 use holdfast_ledger::record::{Lane, LineageKey};
 
 use crate::convert::answers::foreign_answer;
+use crate::convert::labels::decode_labels;
 use crate::convert::operators::checked_reason;
 use crate::failure::Failure;
 use crate::field::{FieldError, InField, fixed, name, optional_name, required};
@@ -46,10 +48,12 @@ impl From<&LineageKey> for v1::LimitSubject {
             route: route.as_ref().map(ToString::to_string),
             model: model.as_ref().map(ToString::to_string),
             region: region.as_ref().map(ToString::to_string),
+            labels: Vec::new(),
         }
     }
 }
 
+/// Without the labels: see [`holdfast_ledger::labels::LineageId`].
 impl TryFrom<&v1::LimitSubject> for LineageKey {
     type Error = FieldError;
 
@@ -128,6 +132,14 @@ impl TryFrom<&v1::AdjustRequest> for Adjust {
     }
 }
 
+/// Decodes an adjustment with the labels of its subject.
+pub fn decode_adjust(wire: &v1::AdjustRequest) -> Result<Command, FieldError> {
+    let adjust = Command::Adjust(Box::new(wire.try_into()?));
+    Ok(adjust.with_labels(
+        decode_labels("subject.labels", &required("subject", wire.subject.as_ref())?.labels)?.into(),
+    ))
+}
+
 impl From<&Adjust> for v1::LogAdjust {
     fn from(Adjust { id, lineage, epoch_start_ms, what, actor, reason }: &Adjust) -> Self {
         v1::LogAdjust {
@@ -171,10 +183,19 @@ impl From<v1::Standing> for Standing {
 
 impl From<&AdjustmentReceipt> for v1::Adjustment {
     fn from(receipt: &AdjustmentReceipt) -> Self {
-        let AdjustmentReceipt { command, unit, at_ms, revision, generation, epoch_start_ms, before, after } =
-            receipt;
+        let AdjustmentReceipt {
+            command,
+            labels: _,
+            unit,
+            at_ms,
+            revision,
+            generation,
+            epoch_start_ms,
+            before,
+            after,
+        } = receipt;
         v1::Adjustment {
-            request: Some(command.into()),
+            request: Some(v1::AdjustRequest { subject: Some((&receipt.lineage()).into()), ..command.into() }),
             unit: unit.number(),
             at_ms: *at_ms,
             revision: *revision,
@@ -188,10 +209,19 @@ impl From<&AdjustmentReceipt> for v1::Adjustment {
 
 /// A receipt for storage: as a row, or in an event with `forget_at_ms` 0.
 pub(crate) fn encode_stored(receipt: &AdjustmentReceipt, forget_at_ms: u64) -> v1::StoredAdjustment {
-    let AdjustmentReceipt { command, unit, at_ms, revision, generation, epoch_start_ms, before, after } =
-        receipt;
+    let AdjustmentReceipt {
+        command,
+        labels: _,
+        unit,
+        at_ms,
+        revision,
+        generation,
+        epoch_start_ms,
+        before,
+        after,
+    } = receipt;
     v1::StoredAdjustment {
-        command: Some(command.into()),
+        command: Some(v1::LogAdjust { subject: Some((&receipt.lineage()).into()), ..command.into() }),
         unit: unit.number(),
         at_ms: *at_ms,
         revision: *revision,
@@ -204,7 +234,9 @@ pub(crate) fn encode_stored(receipt: &AdjustmentReceipt, forget_at_ms: u64) -> v
 }
 
 pub(crate) fn decode_stored(wire: v1::StoredAdjustment) -> Result<AdjustmentRow, FieldError> {
+    let subject = wire.command.as_ref().and_then(|command| command.subject.as_ref());
     let receipt = AdjustmentReceipt {
+        labels: decode_labels("command.subject.labels", subject.map_or(&[], |subject| &subject.labels))?,
         command: required("command", wire.command.as_ref())?.try_into().in_field("command")?,
         unit: word("unit", wire.unit)?,
         at_ms: wire.at_ms,

@@ -6,6 +6,7 @@ use holdfast_ledger::command::{
 };
 
 use crate::convert::amounts::{amounts_or_none, check_nonzero, none_if_empty};
+use crate::convert::labels::decode_sent;
 use crate::field::{FieldError, InField, name, optional_name, required};
 use crate::v1;
 use crate::v1::batch_command::Command as Wire;
@@ -50,6 +51,7 @@ impl From<&Reserve> for v1::ReserveRequest {
             attempt: *attempt,
             request: Some(request.into()),
             idempotency_key: key.as_ref().map(|key| key.as_str().to_owned()),
+            ..Default::default()
         }
     }
 }
@@ -97,7 +99,7 @@ impl From<&Report> for v1::ReportRequest {
             id: id.to_string(),
             request: Some(request.into()),
             idempotency_key,
-            by_gateway: false,
+            ..Default::default()
         }
     }
 }
@@ -213,7 +215,7 @@ impl TryFrom<&Wire> for Command {
 
     fn try_from(wire: &Wire) -> Result<Self, FieldError> {
         Ok(match wire {
-            Wire::Reserve(wire) => Command::Reserve(wire.try_into().in_field("reserve")?),
+            Wire::Reserve(wire) => decode_reserve(wire).in_field("reserve")?,
             Wire::Start(wire) => Command::Start(wire.try_into().in_field("start")?),
             Wire::Settle(wire) => Command::Settle(wire.try_into().in_field("settle")?),
             Wire::Correct(wire) => Command::Correct(wire.try_into().in_field("correct")?),
@@ -222,6 +224,17 @@ impl TryFrom<&Wire> for Command {
             Wire::ReportUnknown(wire) => Command::ReportUnknown(wire.try_into().in_field("report_unknown")?),
         })
     }
+}
+
+/// Decodes a reserve with its labels.
+pub fn decode_reserve(wire: &v1::ReserveRequest) -> Result<Command, FieldError> {
+    Ok(Command::Reserve(wire.try_into()?).with_labels(decode_sent(&wire.labels, &wire.credential_labels)?))
+}
+
+/// Decodes a report with its labels.
+pub fn decode_report(wire: &v1::ReportRequest) -> Result<Command, FieldError> {
+    Ok(Command::Report(Box::new(wire.try_into()?))
+        .with_labels(decode_sent(&wire.labels, &wire.credential_labels)?))
 }
 
 /// Decodes one command of a batch.

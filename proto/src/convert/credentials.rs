@@ -1,9 +1,11 @@
 //! Conversions of credentials between the wire, the log, snapshots and the ledger.
 
-use holdfast_ledger::command::{RemoveCredential, SetCredential};
-use holdfast_ledger::credential::{Credential, CredentialRow, Holder, SecretHash};
+use holdfast_ledger::command::{RemoveCredential, SetCredential, SetKey};
+use holdfast_ledger::credential::{Credential, CredentialRow, Holder, KeyOptions, SecretHash};
 use holdfast_ledger::limits::CREDENTIAL_LABEL_BYTES_MAX;
 
+use crate::convert::labels::{decode_labels, encode_labels};
+use crate::convert::tenants::{decode_overrides, encode_override};
 use crate::field::{FieldError, InField, fixed, name, optional_name, required};
 use crate::v1;
 
@@ -119,6 +121,54 @@ impl TryFrom<&v1::SetCredentialRequest> for SetCredential {
     }
 }
 
+impl From<&SetKey> for v1::SetKeyRequest {
+    fn from(SetKey { set, options, amounts }: &SetKey) -> Self {
+        let KeyOptions { forward_only, names_users, labels } = options;
+        let options = v1::KeyOptions {
+            forward_only: *forward_only,
+            names_users: *names_users,
+            labels: encode_labels(labels),
+        };
+        let amounts = amounts.iter().map(|(limit, amount)| encode_override((limit, amount))).collect();
+        v1::SetKeyRequest { set: Some(set.into()), options: Some(options), amounts }
+    }
+}
+
+impl TryFrom<&v1::SetKeyRequest> for SetKey {
+    type Error = FieldError;
+
+    fn try_from(wire: &v1::SetKeyRequest) -> Result<Self, FieldError> {
+        decode_key(
+            required("set", wire.set.as_ref())?.try_into().in_field("set")?,
+            wire.options.as_ref(),
+            &wire.amounts,
+        )
+    }
+}
+
+pub(crate) fn decode_key(
+    set: SetCredential,
+    options: Option<&v1::KeyOptions>,
+    amounts: &[v1::LimitOverride],
+) -> Result<SetKey, FieldError> {
+    let v1::KeyOptions { forward_only, names_users, labels } = options.cloned().unwrap_or_default();
+    let options = KeyOptions { forward_only, names_users, labels: decode_labels("options.labels", &labels)? };
+    Ok(SetKey { set, options, amounts: decode_overrides(amounts).in_field("amounts")?.into_iter().collect() })
+}
+
+/// The options of a listed credential.
+impl TryFrom<&v1::CredentialEntry> for KeyOptions {
+    type Error = FieldError;
+
+    fn try_from(wire: &v1::CredentialEntry) -> Result<Self, FieldError> {
+        Ok(KeyOptions {
+            forward_only: wire.forward_only,
+            names_users: wire.names_users,
+            labels: decode_labels("labels", &wire.labels)?,
+        })
+    }
+}
+
 impl From<&RemoveCredential> for v1::RemoveCredentialRequest {
     fn from(RemoveCredential { id, actor }: &RemoveCredential) -> Self {
         v1::RemoveCredentialRequest { id: id.to_string(), actor: actor.to_string() }
@@ -135,11 +185,13 @@ impl TryFrom<&v1::RemoveCredentialRequest> for RemoveCredential {
 
 impl From<&CredentialRow> for v1::StoredCredential {
     fn from(
-        CredentialRow { id, credential, forward_only, created_at_ms, set_at_ms, actor }: &CredentialRow,
+        CredentialRow { id, credential, options, created_at_ms, set_at_ms, actor }: &CredentialRow,
     ) -> Self {
         v1::StoredCredential {
             id: id.to_string(),
-            forward_only: *forward_only,
+            forward_only: options.forward_only,
+            names_users: options.names_users,
+            labels: encode_labels(&options.labels),
             credential: Some(credential.into()),
             created_at_ms: *created_at_ms,
             set_at_ms: *set_at_ms,
@@ -156,7 +208,11 @@ impl TryFrom<v1::StoredCredential> for CredentialRow {
         Ok(CredentialRow {
             id: name("id", &wire.id)?,
             credential: credential.try_into().in_field("credential")?,
-            forward_only: wire.forward_only,
+            options: KeyOptions {
+                forward_only: wire.forward_only,
+                names_users: wire.names_users,
+                labels: decode_labels("labels", &wire.labels)?,
+            },
             created_at_ms: wire.created_at_ms,
             set_at_ms: wire.set_at_ms,
             actor: name("actor", &wire.actor)?,
@@ -167,7 +223,7 @@ impl TryFrom<v1::StoredCredential> for CredentialRow {
 /// A credential without its secret's hash.
 impl From<&CredentialRow> for v1::CredentialEntry {
     fn from(
-        CredentialRow { id, credential, forward_only, created_at_ms, set_at_ms, actor }: &CredentialRow,
+        CredentialRow { id, credential, options, created_at_ms, set_at_ms, actor }: &CredentialRow,
     ) -> Self {
         let Credential { secret_hash: _, holder, label, expires_at_ms } = credential;
         let WireHolder { tenant, user, operator, role } = holder.into();
@@ -182,7 +238,9 @@ impl From<&CredentialRow> for v1::CredentialEntry {
             set_at_ms: *set_at_ms,
             actor: actor.to_string(),
             role,
-            forward_only: *forward_only,
+            forward_only: options.forward_only,
+            names_users: options.names_users,
+            labels: encode_labels(&options.labels),
         }
     }
 }

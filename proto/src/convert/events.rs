@@ -3,10 +3,14 @@
 use holdfast_ledger::adjust::{Adjust, Adjustment, AdjustmentReceipt};
 use holdfast_ledger::event::{Event, EventKind};
 use holdfast_ledger::ids::{ActorName, TenantId};
-use holdfast_ledger::record::{FreezeScope, Lane, LineageKey};
+use holdfast_ledger::labels::{AmountVersion, Labels, LineageId};
+use holdfast_ledger::plan::Override;
+use holdfast_ledger::record::{FreezeScope, Lane};
 use holdfast_ledger::shard::{ShardEvent, ShardStep};
 use holdfast_ledger::unit::Amounts;
 
+use crate::convert::labels::encode_labels;
+use crate::convert::operators::encode_scope;
 use crate::json::instant;
 use crate::v1;
 use crate::words::Word;
@@ -62,7 +66,7 @@ fn described(kind: &EventKind) -> v1::Event {
             text: "the boost ended by its time".into(),
             ..about(lineage)
         },
-        EventKind::Breached { reservation, scope, lane, unit, limit, frozen } => {
+        EventKind::Breached { reservation, scope, labels, lane, unit, limit, frozen } => {
             let past = limit.as_ref().map_or_else(
                 || "the execution hard cap".to_owned(),
                 |limit| format!("the largest debt of {limit}"),
@@ -78,14 +82,14 @@ fn described(kind: &EventKind) -> v1::Event {
                 unit: unit.number(),
                 reservation: Some(reservation.to_string()),
                 text: format!("{reservation} on {:?} went past {past} in {unit}{outcome}", scope.route),
-                ..on(scope)
+                ..on(scope, labels)
             }
         }
-        EventKind::Unfrozen { scope, actor, reason } => {
-            v1::Event { kind: "UNFROZEN".into(), ..operators_word(scope, actor, reason) }
+        EventKind::Unfrozen { scope, labels, actor, reason } => {
+            v1::Event { kind: "UNFROZEN".into(), ..operators_word(scope, labels, actor, reason) }
         }
-        EventKind::Frozen { scope, actor, reason } => {
-            v1::Event { kind: "FROZEN".into(), ..operators_word(scope, actor, reason) }
+        EventKind::Frozen { scope, labels, actor, reason } => {
+            v1::Event { kind: "FROZEN".into(), ..operators_word(scope, labels, actor, reason) }
         }
         EventKind::UnknownResolved { reservation, tenant, user, route, actor, reason } => v1::Event {
             kind: "UNKNOWN_RESOLVED".into(),
@@ -167,6 +171,16 @@ fn described(kind: &EventKind) -> v1::Event {
             text: format!("key {id}, by {actor}"),
             ..Default::default()
         },
+        EventKind::AmountSet(version) => amount_set(version),
+        EventKind::TenantLabelsSet { generation, tenant, labels, actor } => v1::Event {
+            kind: "TENANT_LABELS_SET".into(),
+            tenant: Some(tenant.to_string()),
+            labels: encode_labels(labels),
+            generation: Some(*generation),
+            actor: Some(actor.to_string()),
+            text: format!("generation {generation}, by {actor}"),
+            ..Default::default()
+        },
         EventKind::TenantSet { generation, tenant, actor } => v1::Event {
             kind: "TENANT_SET".into(),
             tenant: Some(tenant.to_string()),
@@ -175,6 +189,24 @@ fn described(kind: &EventKind) -> v1::Event {
             text: format!("generation {generation}, by {actor}"),
             ..Default::default()
         },
+    }
+}
+
+fn amount_set(AmountVersion { subject, generation, amount, actor, .. }: &AmountVersion) -> v1::Event {
+    let (kind, amount, did) = match amount {
+        Some(Override::Amount { amount, .. }) => {
+            ("AMOUNT_SET", Some(amount.to_string()), format!("set to {amount}"))
+        }
+        Some(Override::Unlimited) => ("AMOUNT_SET", None, "set to unlimited".to_owned()),
+        None => ("AMOUNT_REMOVED", None, "its own amount is removed".to_owned()),
+    };
+    v1::Event {
+        kind: kind.into(),
+        amount,
+        generation: Some(*generation),
+        actor: Some(actor.to_string()),
+        text: format!("{did}, by {actor}"),
+        ..about(subject)
     }
 }
 
@@ -219,30 +251,30 @@ pub(crate) fn told(amounts: &Amounts) -> String {
 }
 
 /// An event of an operator's freeze or unfreeze.
-fn operators_word(scope: &FreezeScope, actor: &ActorName, reason: &str) -> v1::Event {
+fn operators_word(scope: &FreezeScope, labels: &Labels, actor: &ActorName, reason: &str) -> v1::Event {
     v1::Event {
         actor: Some(actor.to_string()),
         reason: Some(reason.to_owned()),
         text: format!("{:?}, by {actor}: {reason}", scope.route),
-        ..on(scope)
+        ..on(scope, labels)
     }
 }
 
 /// An event with the scope of a freeze.
-fn on(scope: &FreezeScope) -> v1::Event {
-    let v1::FreezeScope { tenant, user, route, model, region } = scope.into();
-    v1::Event { tenant: Some(tenant), user, route: Some(route), model, region, ..Default::default() }
+fn on(scope: &FreezeScope, labels: &Labels) -> v1::Event {
+    let v1::FreezeScope { tenant, user, route, model, region, labels } = encode_scope(scope, labels);
+    v1::Event { tenant: Some(tenant), user, route: Some(route), model, region, labels, ..Default::default() }
 }
 
 /// An event with the subject of a lineage.
-fn about(lineage: &LineageKey) -> v1::Event {
-    let v1::LimitSubject { limit, tenant, user, route, model, region } = lineage.into();
+fn about(lineage: &LineageId) -> v1::Event {
+    let v1::LimitSubject { limit, tenant, user, route, model, region, labels } = lineage.into();
     let shadow = lineage.lane == Lane::Shadow;
-    v1::Event { limit: Some(limit), tenant, user, route, model, region, shadow, ..Default::default() }
+    v1::Event { limit: Some(limit), tenant, user, route, model, region, labels, shadow, ..Default::default() }
 }
 
 fn adjusted(receipt: &AdjustmentReceipt) -> v1::Event {
-    let Adjust { id, lineage, what, actor, reason, .. } = &receipt.command;
+    let Adjust { id, what, actor, reason, .. } = &receipt.command;
     let unit = receipt.unit;
     let (kind, amount, did) = match what {
         Adjustment::Grant(amount) => ("ADJUSTED", Some(amount), format!("{amount} {unit} granted")),
@@ -267,6 +299,6 @@ fn adjusted(receipt: &AdjustmentReceipt) -> v1::Event {
         actor: Some(actor.to_string()),
         reason: Some(reason.clone()),
         text: format!("{did}, by {actor}: {reason}"),
-        ..about(lineage)
+        ..about(&receipt.lineage())
     }
 }

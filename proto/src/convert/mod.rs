@@ -8,6 +8,8 @@ pub mod commands;
 pub mod credentials;
 pub mod disputes;
 pub mod events;
+pub mod explanations;
+pub mod labels;
 pub mod members;
 pub mod operators;
 pub mod plans;

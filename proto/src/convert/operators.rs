@@ -1,11 +1,13 @@
 //! Conversions of operators' calls: freezes and unknown usage.
 
+use holdfast_ledger::Labels;
 use holdfast_ledger::ReservationId;
 use holdfast_ledger::command::{Freeze, ResolveUnknown, Unfreeze};
 use holdfast_ledger::query::UnknownUsage;
 use holdfast_ledger::record::FreezeScope;
 
 use crate::convert::amounts::{amounts_or_none, none_if_empty};
+use crate::convert::labels::{decode_labels, encode_labels};
 use crate::field::{FieldError, InField, name, optional_name, required};
 use crate::limits::REASON_BYTES_MAX;
 use crate::v1;
@@ -33,13 +35,24 @@ impl From<&FreezeScope> for v1::FreezeScope {
             route: route.as_str().to_owned(),
             model: model.as_ref().map(|model| model.as_str().to_owned()),
             region: region.as_ref().map(|region| region.as_str().to_owned()),
+            labels: Vec::new(),
         }
     }
 }
 
+/// The scope of a freeze with its label.
+pub(crate) fn encode_scope(scope: &FreezeScope, labels: &Labels) -> v1::FreezeScope {
+    v1::FreezeScope { labels: encode_labels(labels), ..scope.into() }
+}
+
+/// The label in the scope of a stored message.
+pub(crate) fn decode_scope_labels(wire: Option<&v1::FreezeScope>) -> Result<Labels, FieldError> {
+    decode_labels("scope.labels", &required("scope", wire)?.labels)
+}
+
 /// The scope of a stored message, where it is required.
 pub(crate) fn decode_scope(wire: Option<&v1::FreezeScope>) -> Result<FreezeScope, FieldError> {
-    let v1::FreezeScope { tenant, user, route, model, region } = required("scope", wire)?;
+    let v1::FreezeScope { tenant, user, route, model, region, labels: _ } = required("scope", wire)?;
     Ok(FreezeScope {
         tenant: name("scope.tenant", tenant)?,
         user: optional_name("scope.user", user.as_deref())?,
@@ -71,13 +84,14 @@ macro_rules! freezing {
 
         impl From<&$command> for v1::$wire {
             fn from($command { scope, actor, reason }: &$command) -> Self {
-                let v1::FreezeScope { tenant, user, route, model, region } = scope.into();
+                let v1::FreezeScope { tenant, user, route, model, region, labels } = scope.into();
                 v1::$wire {
                     tenant,
                     user,
                     route,
                     model,
                     region,
+                    labels,
                     actor: actor.as_str().to_owned(),
                     reason: reason.clone(),
                 }

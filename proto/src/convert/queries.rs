@@ -12,6 +12,8 @@ use holdfast_ledger::record::{Columns, Freeze, FreezeCause, Header, Lane};
 use holdfast_ledger::unit::Unit;
 
 use crate::convert::answers::encode_digest;
+use crate::convert::labels::{decode_labels, encode_labels};
+use crate::convert::operators::encode_scope;
 use crate::field::{FieldError, InField, name, optional_name};
 use crate::records::named_columns;
 use crate::v1;
@@ -27,6 +29,7 @@ impl From<&QuotaLine> for v1::QuotaLine {
             route,
             model,
             region,
+            labels,
             lane,
             used,
             held,
@@ -64,6 +67,7 @@ impl From<&QuotaLine> for v1::QuotaLine {
             route: route.as_ref().map(|name| name.as_str().to_owned()),
             model: model.as_ref().map(|name| name.as_str().to_owned()),
             region: region.as_ref().map(|name| name.as_str().to_owned()),
+            labels: encode_labels(labels),
             shadow: *lane == Lane::Shadow,
             in_shards: *in_shards,
             disputed: *disputed,
@@ -87,8 +91,12 @@ impl TryFrom<&v1::RunningBoost> for Boost {
 }
 
 impl From<&Freeze> for v1::FreezeInForce {
-    fn from(Freeze { scope, at_ms, cause }: &Freeze) -> Self {
-        let head = v1::FreezeInForce { scope: Some(scope.into()), at_ms: *at_ms, ..Default::default() };
+    fn from(Freeze { scope, labels, at_ms, cause }: &Freeze) -> Self {
+        let head = v1::FreezeInForce {
+            scope: Some(encode_scope(scope, labels)),
+            at_ms: *at_ms,
+            ..Default::default()
+        };
         match cause {
             FreezeCause::Operator { actor, reason } => {
                 v1::FreezeInForce { actor: Some(actor.to_string()), reason: reason.clone(), ..head }
@@ -151,6 +159,7 @@ impl TryFrom<&v1::QuotaLine> for QuotaLine {
             route: optional_name("route", wire.route.as_deref())?,
             model: optional_name("model", wire.model.as_deref())?,
             region: optional_name("region", wire.region.as_deref())?,
+            labels: decode_labels("labels", &wire.labels)?,
             lane: if wire.shadow { Lane::Shadow } else { Lane::Enforced },
             used: wire.used,
             held: wire.held,

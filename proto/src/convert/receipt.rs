@@ -8,6 +8,7 @@ use holdfast_ledger::ids::LimitId;
 use holdfast_ledger::record::Subject;
 
 use crate::convert::amounts::{amounts_or_none, none_if_empty};
+use crate::convert::labels::{decode_labels, encode_labels};
 use crate::convert::shadow::shadow_or_none;
 use crate::field::{FieldError, InField, fixed, name, optional_name};
 use crate::v1;
@@ -40,7 +41,7 @@ impl From<&Receipt> for v1::Receipt {
             shadow,
             extras,
         } = receipt;
-        let Hold { subject, legs, .. } = hold.as_ref();
+        let Hold { subject, labels, legs, .. } = hold.as_ref();
         let Subject { tenant, user, route } = subject.as_ref();
         v1::Receipt {
             id: id.to_string(),
@@ -63,6 +64,7 @@ impl From<&Receipt> for v1::Receipt {
             ended_at_ms: *ended_at_ms,
             ended_revision: *ended_revision,
             debt: none_if_empty(*debt),
+            labels: encode_labels(labels),
             shadow: shadow.as_deref().map(v1::ShadowDecision::from),
             extras: extras.as_deref().map(v1::ReceiptExtras::from),
         }
@@ -85,7 +87,10 @@ impl TryFrom<v1::Receipt> for Receipt {
         Ok(Receipt {
             id: name("id", &wire.id)?,
             state: word("state", wire.state)?,
-            hold: Arc::new(Hold::new(subject, legs.collect::<Result<_, _>>()?)),
+            hold: Arc::new(
+                Hold::new(subject, legs.collect::<Result<_, _>>()?)
+                    .with_labels(decode_labels("labels", &wire.labels)?),
+            ),
             request_digest: fixed("request_digest", &wire.request_digest)?,
             generation: wire.generation,
             tier: word("tier", wire.tier)?,

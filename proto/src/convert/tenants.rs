@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use holdfast_ledger::ids::LimitId;
 use holdfast_ledger::plan::{Override, Overrides, TenantRecord};
 
 use crate::field::{FieldError, InField, name, optional_name, required};
@@ -46,14 +47,15 @@ impl TryFrom<&v1::TenantRecord> for TenantRecord {
 }
 
 pub(crate) fn encode_overrides(overrides: &Overrides) -> Vec<v1::LimitOverride> {
-    let one = |(limit, rule): (&holdfast_ledger::ids::LimitId, &Override)| v1::LimitOverride {
-        limit: limit.as_str().to_owned(),
-        rule: Some(match *rule {
-            Override::Unlimited => Rule::Unlimited(v1::Unlimited {}),
-            Override::Amount { amount, burst } => Rule::Amount(v1::AmountOverride { amount, burst }),
-        }),
+    overrides.iter().map(encode_override).collect()
+}
+
+pub(crate) fn encode_override((limit, rule): (&LimitId, &Override)) -> v1::LimitOverride {
+    let rule = match *rule {
+        Override::Unlimited => Rule::Unlimited(v1::Unlimited {}),
+        Override::Amount { amount, burst } => Rule::Amount(v1::AmountOverride { amount, burst }),
     };
-    overrides.iter().map(one).collect()
+    v1::LimitOverride { limit: limit.as_str().to_owned(), rule: Some(rule) }
 }
 
 pub(crate) fn decode_overrides(wire: &[v1::LimitOverride]) -> Result<Overrides, FieldError> {

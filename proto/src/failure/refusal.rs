@@ -1,11 +1,14 @@
 //! Refusals of the ledger as failures.
 
 use holdfast_ledger::answer::{Reason, Refusal, Rejection};
+use holdfast_ledger::labels::LineageId;
 use holdfast_ledger::loss::LimitLoss;
 
 use super::Failure;
+use crate::convert::labels::subject_flags;
 use crate::field::FieldError;
 use crate::json::instant;
+use crate::limits::MESSAGE_TEXT_BYTES_MAX;
 use crate::reasons::ErrorReason;
 
 impl From<&Refusal> for Failure {
@@ -104,9 +107,36 @@ impl From<&Refusal> for Failure {
                 );
                 Failure::new(ErrorReason::Conflict, message).with_metadata("bookings", bookings)
             }
+            Refusal::TooManyValues { label, most } => {
+                let message = format!(
+                    "this tenant has {most} values of the label {label}, as many as `values_max` in the plan allows; use a value \
+that it has, or try again when one has ended"
+                );
+                Failure { message, ..Failure::over_share("label_values") }.with_metadata("label", label)
+            }
             Refusal::Rejected(rejection) => rejection.into(),
+            Refusal::RejectedFor { rejection, lineage } => rejected_for(rejection, lineage),
         }
     }
+}
+
+/// A rejection that names the labels of its limit, and the command that lets the subject go on.
+fn rejected_for(rejection: &Rejection, lineage: &LineageId) -> Failure {
+    let Rejection { limit, unit, reason, .. } = rejection;
+    let command = format!("holdfast limit set {limit} AMOUNT{}", subject_flags(&lineage.into()));
+    let mut failure = Failure::from(rejection);
+    let message = format!(
+        "limit {limit} ({unit}, {}): {}; an operator can raise it with `{command}`",
+        lineage.labels(),
+        reason.as_str()
+    );
+    // A status must fit into a header, also with the longest names.
+    if message.len() <= MESSAGE_TEXT_BYTES_MAX {
+        failure = Failure { message, ..failure }.with_metadata("raise", command);
+    }
+    lineage
+        .each_label()
+        .fold(failure, |failure, (name, value)| failure.with_metadata(&format!("label.{name}"), value))
 }
 
 /// Names every limit that the plan would remove with its loss. The message begins with whether `force` is possible.

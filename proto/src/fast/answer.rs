@@ -51,7 +51,7 @@ pub enum Detail {
 impl Detail {
     /// The detail that the caller of a command needs.
     pub fn of(want: Want, command: &Command) -> Detail {
-        match command {
+        match command.plain() {
             _ if want.receipt => Detail::Whole,
             // The key may be of a reservation that the caller does not know.
             Command::Reserve(reserve) if reserve.key.is_some() => Detail::Whole,

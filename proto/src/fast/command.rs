@@ -4,9 +4,11 @@ use holdfast_ledger::command::{
     Correct, Release, Renew, ReportUnknown, Request, Reserve, Sender, Settle, Start,
 };
 use holdfast_ledger::ids::OperationId;
-use holdfast_ledger::{Amounts, Command, ReservationId};
+use holdfast_ledger::limits::LABELS_PER_PLAN_MAX;
+use holdfast_ledger::{Amounts, Command, Labels, ReservationId, SentLabels};
 
 use crate::convert::commands::{check_attempt, check_request, decode_sender, encode_sender};
+use crate::convert::labels::put_labels;
 use crate::field::{FieldError, InField, fixed, required};
 use crate::raw_fields::{
     Fields, Malformed, Value, put_amounts, put_bytes, put_message, put_number, put_present, read_amounts,
@@ -27,6 +29,8 @@ pub struct Head {
     pub start: Option<OperationId>,
     /// Who the message says sends the command.
     pub by: Option<Sender>,
+    /// For a reserve: its labels.
+    pub labels: SentLabels,
 }
 
 /// What an answer should have.
@@ -168,6 +172,8 @@ pub fn put_command(out: &mut Vec<u8>, head: &Head, command: CommandRef<'_>) {
         if let Some(tenant) = caller_tenant {
             put_bytes(out, 16, tenant.as_bytes());
         }
+        put_labels(out, 17, &head.labels.named);
+        put_labels(out, 18, &head.labels.of_credential);
     });
 }
 
@@ -218,6 +224,7 @@ pub fn read_command(bytes: &[u8]) -> Result<DecodedCommand, FieldError> {
     let mut head = Head::default();
     let mut found = Fragments::default();
     let (mut by_gateway, mut caller_tenant) = (false, None);
+    let (mut named, mut of_credential) = (Vec::new(), Vec::new());
     let mut fields = Fields(bytes);
     while let Some(field) = fields.next_field()? {
         match field {
@@ -240,7 +247,9 @@ pub fn read_command(bytes: &[u8]) -> Result<DecodedCommand, FieldError> {
             (16, Value::Bytes(bytes)) => {
                 caller_tenant = Some(std::str::from_utf8(bytes).map_err(|_| Malformed)?)
             }
-            (1..=16, _) => return Err(Malformed.into()),
+            (17, Value::Bytes(bytes)) => add_label(&mut named, bytes)?,
+            (18, Value::Bytes(bytes)) => add_label(&mut of_credential, bytes)?,
+            (1..=18, _) => return Err(Malformed.into()),
             _ => {}
         }
     }
@@ -248,6 +257,14 @@ pub fn read_command(bytes: &[u8]) -> Result<DecodedCommand, FieldError> {
         match decode_sender(by_gateway, caller_tenant) {
             Ok(by) => head.by = by,
             Err(error) => return Ok(DecodedCommand { head, command: Err(error) }),
+        }
+    }
+    if found.kind == kind::RESERVE && !(named.is_empty() && of_credential.is_empty()) {
+        match (read_labels("labels", named), read_labels("credential_labels", of_credential)) {
+            (Ok(named), Ok(of_credential)) => head.labels = SentLabels { named, of_credential },
+            (Err(error), _) | (_, Err(error)) => {
+                return Ok(DecodedCommand { head, command: Err(error.inside("reserve")) });
+            }
         }
     }
     let command = match found.kind {
@@ -262,6 +279,27 @@ pub fn read_command(bytes: &[u8]) -> Result<DecodedCommand, FieldError> {
         other => Err(FieldError::new("kind", format!("has the number {other}, which is not known here"))),
     };
     Ok(DecodedCommand { head, command })
+}
+
+/// Adds the name and the value of a `Label`. Of far too many labels it keeps enough to refuse them.
+fn add_label<'a>(labels: &mut Vec<(&'a str, &'a str)>, bytes: &'a [u8]) -> Result<(), FieldError> {
+    let (mut label, mut fields) = (("", ""), Fields(bytes));
+    while let Some(field) = fields.next_field()? {
+        match field {
+            (1, Value::Bytes(name)) => label.0 = std::str::from_utf8(name).map_err(|_| Malformed)?,
+            (2, Value::Bytes(value)) => label.1 = std::str::from_utf8(value).map_err(|_| Malformed)?,
+            (1 | 2, _) => return Err(Malformed.into()),
+            _ => {}
+        }
+    }
+    if labels.len() < LABELS_PER_PLAN_MAX + 2 && !labels.contains(&label) {
+        labels.push(label);
+    }
+    Ok(())
+}
+
+fn read_labels(field: &str, labels: Vec<(&str, &str)>) -> Result<Labels, FieldError> {
+    Labels::new(labels).map_err(|error| FieldError::new(field, error.to_string()))
 }
 
 impl Fragments<'_> {

@@ -9,6 +9,7 @@ use holdfast_ledger::record::Subject;
 use prost::encoding::message;
 
 use super::answer::{Detail, FastDone};
+use crate::convert::labels::{decode_labels, put_labels};
 use crate::convert::receipt::optional_extras;
 use crate::convert::shadow::shadow_or_none;
 use crate::field::{FieldError, InField, fixed};
@@ -149,6 +150,9 @@ pub(super) fn put_receipt(out: &mut Vec<u8>, receipt: &Receipt, detail: Detail) 
     if let Some(shadow) = shadow.as_ref().filter(|_| is_whole) {
         message::encode(30, &v1::ShadowDecision::from(&**shadow), out);
     }
+    if is_whole {
+        put_labels(out, 31, &hold.labels);
+    }
 }
 
 fn put_leg(out: &mut Vec<u8>, leg: &LegReceipt) {
@@ -179,6 +183,7 @@ struct Basis<'a> {
     reserved_at_ms: u64,
     reserved_revision: u64,
     shadow: Option<v1::ShadowDecision>,
+    labels: Vec<v1::Label>,
 }
 
 /// Reads a `Receipt`. Only a whole one has an id.
@@ -212,7 +217,8 @@ pub(super) fn read_receipt(bytes: &[u8]) -> Result<FastDone, FieldError> {
             (19, Value::Bytes(bytes)) => debt = read_amounts(bytes).in_field("debt")?,
             (20, Value::Bytes(bytes)) => extras = Some(decode::<v1::ReceiptExtras>(bytes)?),
             (30, Value::Bytes(bytes)) => basis.shadow = Some(decode(bytes)?),
-            (1..=20 | 30, _) => return Err(Malformed.into()),
+            (31, Value::Bytes(bytes)) => basis.labels.push(decode(bytes)?),
+            (1..=20 | 30 | 31, _) => return Err(Malformed.into()),
             _ => {}
         }
     }
@@ -258,7 +264,9 @@ impl Basis<'_> {
         Ok(Receipt {
             id: read_name("id", self.id)?,
             state,
-            hold: Arc::new(Hold::new(subject, self.legs.into())),
+            hold: Arc::new(
+                Hold::new(subject, self.legs.into()).with_labels(decode_labels("labels", &self.labels)?),
+            ),
             request_digest: fixed("request_digest", self.request_digest)?,
             generation: self.generation,
             tier,

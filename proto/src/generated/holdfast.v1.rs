@@ -14,6 +14,15 @@ pub struct UnitAmount {
     #[prost(uint64, tag = "2")]
     pub amount: u64,
 }
+/// A label with its value. The plan declares labels; `key`, the name of the caller's credential, is built in.
+#[derive(PartialOrd, Ord)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Label {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub value: ::prost::alloc::string::String,
+}
 /// The request for a reservation.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Request {
@@ -107,6 +116,9 @@ pub struct Receipt {
     /// to NORMAL; the tier or refusal that would have applied is here.
     #[prost(message, optional, tag = "30")]
     pub shadow: ::core::option::Option<ShadowDecision>,
+    /// The labels that it was admitted with, those of its credential and its tenant included.
+    #[prost(message, repeated, tag = "31")]
+    pub labels: ::prost::alloc::vec::Vec<Label>,
 }
 /// Fields that few reservations have.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -225,7 +237,8 @@ pub struct Rejection {
     pub retry_after_ms: ::core::option::Option<u64>,
 }
 /// A limit with its scope values. Together they name one balance.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Eq, Hash)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LimitSubject {
     #[prost(string, tag = "1")]
     pub limit: ::prost::alloc::string::String,
@@ -242,6 +255,9 @@ pub struct LimitSubject {
     pub model: ::core::option::Option<::prost::alloc::string::String>,
     #[prost(string, optional, tag = "6")]
     pub region: ::core::option::Option<::prost::alloc::string::String>,
+    /// The labels that the limit is keyed by.
+    #[prost(message, repeated, tag = "7")]
+    pub labels: ::prost::alloc::vec::Vec<Label>,
 }
 /// The requests that an emergency shard is for. Requests with the same subject touch the same global and tenant limits.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -404,7 +420,8 @@ pub struct Leader {
     pub address: ::prost::alloc::string::String,
 }
 /// The scope of a freeze.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Eq, Hash)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FreezeScope {
     #[prost(string, tag = "1")]
     pub tenant: ::prost::alloc::string::String,
@@ -420,6 +437,9 @@ pub struct FreezeScope {
     /// Absent: all regions.
     #[prost(string, optional, tag = "5")]
     pub region: ::core::option::Option<::prost::alloc::string::String>,
+    /// At most one label. Empty: whatever labels a request has.
+    #[prost(message, repeated, tag = "6")]
+    pub labels: ::prost::alloc::vec::Vec<Label>,
 }
 /// Requests that gateways have answered, and what they used.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -763,12 +783,19 @@ pub struct ListStatementsRequest {
     pub stale: bool,
 }
 /// The page is no field of `ListStatementsRequest`, since programs for the first release of the client crate name all its fields.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Eq, Hash)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListStatementsPageRequest {
     #[prost(message, optional, tag = "1")]
     pub list: ::core::option::Option<ListStatementsRequest>,
     #[prost(message, optional, tag = "2")]
     pub page: ::core::option::Option<Page>,
+    /// Only limits that are keyed by these labels.
+    #[prost(message, repeated, tag = "3")]
+    pub labels: ::prost::alloc::vec::Vec<Label>,
+    /// True: the limits of the global level and of groups. `list.tenant` and `list.user` must be empty.
+    #[prost(bool, tag = "4")]
+    pub global: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListStatementsResponse {
@@ -915,8 +942,12 @@ pub struct Event {
     /// DISPUTED, DISPUTE_CONFIRMED, DISPUTE_VOIDED: the largest disputed amount of each unit. `reservation` names the dispute.
     #[prost(message, optional, tag = "60")]
     pub disputed: ::core::option::Option<Amounts>,
+    /// The labels of the subject. TENANT_LABELS_SET: all labels of the tenant.
+    #[prost(message, repeated, tag = "70")]
+    pub labels: ::prost::alloc::vec::Vec<Label>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Eq, Hash)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GetQuotaRequest {
     #[prost(string, tag = "1")]
     pub tenant: ::prost::alloc::string::String,
@@ -939,6 +970,10 @@ pub struct GetQuotaRequest {
     /// Of such limits, only the lines that count this reservation of the tenant and the user. They need no pages.
     #[prost(string, optional, tag = "13")]
     pub reservation: ::core::option::Option<::prost::alloc::string::String>,
+    /// Adds the limits below the tenant that are keyed by these labels. The key of a tenant gets those of its own labels without asking.
+    /// With `global`: only the limits of these groups.
+    #[prost(message, repeated, tag = "14")]
+    pub labels: ::prost::alloc::vec::Vec<Label>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GetQuotaResponse {
@@ -961,7 +996,8 @@ pub struct GetQuotaResponse {
     pub next: ::prost::alloc::string::String,
 }
 /// A freeze: requests that it covers are refused until an operator lifts it.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Eq, Hash)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FreezeInForce {
     #[prost(message, optional, tag = "1")]
     pub scope: ::core::option::Option<FreezeScope>,
@@ -1061,6 +1097,9 @@ pub struct QuotaLine {
     /// Disputed usage of all epochs that waits for an operator. It is not part of `used`.
     #[prost(uint64, tag = "33")]
     pub disputed: u64,
+    /// The labels that the limit is keyed by.
+    #[prost(message, repeated, tag = "34")]
+    pub labels: ::prost::alloc::vec::Vec<Label>,
 }
 /// Generated client implementations.
 pub mod quotas_client {
@@ -1621,6 +1660,13 @@ pub struct ReserveRequest {
     /// the same request with the same key returns its receipt, whatever its id is, and another request is a CONFLICT.
     #[prost(string, optional, tag = "5")]
     pub idempotency_key: ::core::option::Option<::prost::alloc::string::String>,
+    /// The caller's labels. The plan must declare each with `from: caller`. They need rules version 10.
+    #[prost(message, repeated, tag = "6")]
+    pub labels: ::prost::alloc::vec::Vec<Label>,
+    /// The labels of the caller's credential, `key` included. Only gateways and operators may state them. For the key of a tenant, the
+    /// member adds them by itself.
+    #[prost(message, repeated, tag = "7")]
+    pub credential_labels: ::prost::alloc::vec::Vec<Label>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReportRequest {
@@ -1636,6 +1682,11 @@ pub struct ReportRequest {
     /// As in `BatchCommand`.
     #[prost(bool, tag = "4")]
     pub by_gateway: bool,
+    /// As in `ReserveRequest`.
+    #[prost(message, repeated, tag = "5")]
+    pub labels: ::prost::alloc::vec::Vec<Label>,
+    #[prost(message, repeated, tag = "6")]
+    pub credential_labels: ::prost::alloc::vec::Vec<Label>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StartRequest {
@@ -2810,6 +2861,11 @@ pub struct FastCommand {
     pub by_gateway: bool,
     #[prost(string, optional, tag = "16")]
     pub caller_tenant: ::core::option::Option<::prost::alloc::string::String>,
+    /// RESERVE
+    #[prost(message, repeated, tag = "17")]
+    pub labels: ::prost::alloc::vec::Vec<Label>,
+    #[prost(message, repeated, tag = "18")]
+    pub credential_labels: ::prost::alloc::vec::Vec<Label>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FastResponse {
@@ -3193,7 +3249,8 @@ pub mod fast_ledger_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Eq, Hash)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListTopRequest {
     /// The limit's id in the plan.
     #[prost(string, tag = "1")]
@@ -3207,6 +3264,9 @@ pub struct ListTopRequest {
     /// Answer from this member's applied state, without asking the quorum. The answer may be out of date.
     #[prost(bool, tag = "4")]
     pub stale: bool,
+    /// Only subjects with these labels.
+    #[prost(message, repeated, tag = "5")]
+    pub labels: ::prost::alloc::vec::Vec<Label>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListTopResponse {
@@ -3973,6 +4033,14 @@ pub struct DiffPlansResponse {
     /// If the first is in force: the holds and debts that would be lost if the second were published now, by limit.
     #[prost(message, repeated, tag = "3")]
     pub losses: ::prost::alloc::vec::Vec<LimitLoss>,
+    /// If the first is in force: the changes that would have no effect, since a command has set something else. At most 1 000 of each
+    /// kind, and the number of further ones.
+    #[prost(message, repeated, tag = "4")]
+    pub hidden_amounts: ::prost::alloc::vec::Vec<HiddenAmount>,
+    #[prost(message, repeated, tag = "5")]
+    pub hidden_labels: ::prost::alloc::vec::Vec<HiddenLabel>,
+    #[prost(uint64, tag = "6")]
+    pub hidden_more: u64,
 }
 /// Holds and debts of a limit that no account would have after a publish.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4293,7 +4361,8 @@ pub struct FindCredentialRequest {
     #[prost(bool, tag = "2")]
     pub stale: bool,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Eq, Hash)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FindCredentialResponse {
     #[prost(uint64, tag = "1")]
     pub revision: u64,
@@ -4301,7 +4370,8 @@ pub struct FindCredentialResponse {
     pub credential: ::core::option::Option<CredentialEntry>,
 }
 /// A credential without its secret.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Eq, Hash)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CredentialEntry {
     #[prost(string, tag = "1")]
     pub id: ::prost::alloc::string::String,
@@ -4328,6 +4398,76 @@ pub struct CredentialEntry {
     /// The key is for forwarded requests only: its holder can neither reserve nor report.
     #[prost(bool, tag = "11")]
     pub forward_only: bool,
+    /// As in `KeyOptions`.
+    #[prost(bool, tag = "12")]
+    pub names_users: bool,
+    #[prost(message, repeated, tag = "13")]
+    pub labels: ::prost::alloc::vec::Vec<Label>,
+}
+/// What only a tenant's key can have.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct KeyOptions {
+    /// The key is for forwarded requests only: its holder can neither reserve nor report.
+    #[prost(bool, tag = "1")]
+    pub forward_only: bool,
+    /// Its holder is a front end that may name the user of each forwarded request. Only for a key without a user.
+    #[prost(bool, tag = "2")]
+    pub names_users: bool,
+    /// The labels of every request that is made with it. The plan must declare each with `from: credential`.
+    #[prost(message, repeated, tag = "3")]
+    pub labels: ::prost::alloc::vec::Vec<Label>,
+}
+/// All of it is set, or nothing.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SetKeyRequest {
+    #[prost(message, optional, tag = "1")]
+    pub set: ::core::option::Option<SetCredentialRequest>,
+    /// They replace the options that the key has.
+    #[prost(message, optional, tag = "2")]
+    pub options: ::core::option::Option<KeyOptions>,
+    /// Amounts for this key, on limits that are keyed by the label `key`. Other amounts of the key stay.
+    #[prost(message, repeated, tag = "3")]
+    pub amounts: ::prost::alloc::vec::Vec<LimitOverride>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetCredentialRequest {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(bool, tag = "2")]
+    pub stale: bool,
+}
+/// A change of an amount in the plan that a command hides.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct HiddenAmount {
+    /// The limit, and the subject that the command was for.
+    #[prost(message, optional, tag = "1")]
+    pub subject: ::core::option::Option<LimitSubject>,
+    /// What the first plan gives the subject. Absent: it does not have the limit.
+    #[prost(message, optional, tag = "2")]
+    pub before: ::core::option::Option<LimitOverride>,
+    /// What the second plan gives it.
+    #[prost(message, optional, tag = "3")]
+    pub after: ::core::option::Option<LimitOverride>,
+    /// What it has in spite of the second plan.
+    #[prost(message, optional, tag = "4")]
+    pub in_force: ::core::option::Option<LimitOverride>,
+    /// True: SetTenant set the tenant's whole record. False: SetAmount set this amount.
+    #[prost(bool, tag = "5")]
+    pub by_record: bool,
+}
+/// A change of a tenant's label in the plan that a command hides.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HiddenLabel {
+    #[prost(string, tag = "1")]
+    pub tenant: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub label: ::prost::alloc::string::String,
+    /// Its value in the second plan.
+    #[prost(string, optional, tag = "3")]
+    pub after: ::core::option::Option<::prost::alloc::string::String>,
+    /// The value that a command has set.
+    #[prost(string, tag = "4")]
+    pub in_force: ::prost::alloc::string::String,
 }
 /// A change of a limit that loses its balances.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
@@ -4780,10 +4920,10 @@ pub mod plans_client {
                 .insert(GrpcMethod::new("holdfast.v1.Plans", "SetCredential"));
             self.inner.unary(req, path, codec).await
         }
-        /// As SetCredential, for a tenant's key that is for forwarded requests only. SetCredential keeps this. Needs rules version 10.
-        pub async fn set_forwarding_credential(
+        /// As SetCredential, for a tenant's key with its options and its own amounts. SetCredential keeps the options. Needs rules version 10.
+        pub async fn set_key(
             &mut self,
-            request: impl tonic::IntoRequest<super::SetCredentialRequest>,
+            request: impl tonic::IntoRequest<super::SetKeyRequest>,
         ) -> std::result::Result<
             tonic::Response<super::SetCredentialResponse>,
             tonic::Status,
@@ -4797,12 +4937,9 @@ pub mod plans_client {
                     )
                 })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/holdfast.v1.Plans/SetForwardingCredential",
-            );
+            let path = http::uri::PathAndQuery::from_static("/holdfast.v1.Plans/SetKey");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("holdfast.v1.Plans", "SetForwardingCredential"));
+            req.extensions_mut().insert(GrpcMethod::new("holdfast.v1.Plans", "SetKey"));
             self.inner.unary(req, path, codec).await
         }
         /// Removes a credential. Its secret no longer works.
@@ -4828,6 +4965,31 @@ pub mod plans_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("holdfast.v1.Plans", "RemoveCredential"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// The credential with a name, also if it has expired.
+        pub async fn get_credential(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetCredentialRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FindCredentialResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Plans/GetCredential",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Plans", "GetCredential"));
             self.inner.unary(req, path, codec).await
         }
         pub async fn list_credentials(
@@ -4977,10 +5139,10 @@ pub mod plans_server {
             tonic::Response<super::SetCredentialResponse>,
             tonic::Status,
         >;
-        /// As SetCredential, for a tenant's key that is for forwarded requests only. SetCredential keeps this. Needs rules version 10.
-        async fn set_forwarding_credential(
+        /// As SetCredential, for a tenant's key with its options and its own amounts. SetCredential keeps the options. Needs rules version 10.
+        async fn set_key(
             &self,
-            request: tonic::Request<super::SetCredentialRequest>,
+            request: tonic::Request<super::SetKeyRequest>,
         ) -> std::result::Result<
             tonic::Response<super::SetCredentialResponse>,
             tonic::Status,
@@ -4991,6 +5153,14 @@ pub mod plans_server {
             request: tonic::Request<super::RemoveCredentialRequest>,
         ) -> std::result::Result<
             tonic::Response<super::SetCredentialResponse>,
+            tonic::Status,
+        >;
+        /// The credential with a name, also if it has expired.
+        async fn get_credential(
+            &self,
+            request: tonic::Request<super::GetCredentialRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FindCredentialResponse>,
             tonic::Status,
         >;
         async fn list_credentials(
@@ -5606,13 +5776,11 @@ pub mod plans_server {
                     };
                     Box::pin(fut)
                 }
-                "/holdfast.v1.Plans/SetForwardingCredential" => {
+                "/holdfast.v1.Plans/SetKey" => {
                     #[allow(non_camel_case_types)]
-                    struct SetForwardingCredentialSvc<T: Plans>(pub Arc<T>);
-                    impl<
-                        T: Plans,
-                    > tonic::server::UnaryService<super::SetCredentialRequest>
-                    for SetForwardingCredentialSvc<T> {
+                    struct SetKeySvc<T: Plans>(pub Arc<T>);
+                    impl<T: Plans> tonic::server::UnaryService<super::SetKeyRequest>
+                    for SetKeySvc<T> {
                         type Response = super::SetCredentialResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
@@ -5620,12 +5788,11 @@ pub mod plans_server {
                         >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<super::SetCredentialRequest>,
+                            request: tonic::Request<super::SetKeyRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as Plans>::set_forwarding_credential(&inner, request)
-                                    .await
+                                <T as Plans>::set_key(&inner, request).await
                             };
                             Box::pin(fut)
                         }
@@ -5636,7 +5803,7 @@ pub mod plans_server {
                     let max_encoding_message_size = self.max_encoding_message_size;
                     let inner = self.inner.clone();
                     let fut = async move {
-                        let method = SetForwardingCredentialSvc(inner);
+                        let method = SetKeySvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -5682,6 +5849,51 @@ pub mod plans_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RemoveCredentialSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.v1.Plans/GetCredential" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetCredentialSvc<T: Plans>(pub Arc<T>);
+                    impl<
+                        T: Plans,
+                    > tonic::server::UnaryService<super::GetCredentialRequest>
+                    for GetCredentialSvc<T> {
+                        type Response = super::FindCredentialResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetCredentialRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Plans>::get_credential(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetCredentialSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -5827,6 +6039,852 @@ pub mod plans_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+/// The amount of a limit, in place of the one in the plan.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LimitAmount {
+    #[prost(oneof = "limit_amount::Rule", tags = "1, 2")]
+    pub rule: ::core::option::Option<limit_amount::Rule>,
+}
+/// Nested message and enum types in `LimitAmount`.
+pub mod limit_amount {
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Rule {
+        #[prost(message, tag = "1")]
+        Unlimited(super::Unlimited),
+        #[prost(message, tag = "2")]
+        Amount(super::AmountOverride),
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SetAmountRequest {
+    /// The limit with some or all values of its scope. If several amounts are for a request, that of the narrowest subject counts.
+    #[prost(message, optional, tag = "1")]
+    pub subject: ::core::option::Option<LimitSubject>,
+    /// Absent: removes the amount.
+    #[prost(message, optional, tag = "2")]
+    pub amount: ::core::option::Option<LimitAmount>,
+    #[prost(string, tag = "3")]
+    pub actor: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListAmountsRequest {
+    /// Only amounts whose subjects have all that is set here. The limit may be empty.
+    #[prost(message, optional, tag = "1")]
+    pub filter: ::core::option::Option<LimitSubject>,
+    #[prost(message, optional, tag = "2")]
+    pub page: ::core::option::Option<Page>,
+    #[prost(bool, tag = "3")]
+    pub stale: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListAmountsResponse {
+    #[prost(uint64, tag = "1")]
+    pub revision: u64,
+    /// Sorted by limit and subject. A page may be empty and still have a next one.
+    #[prost(message, repeated, tag = "2")]
+    pub amounts: ::prost::alloc::vec::Vec<AmountEntry>,
+    /// Where the next page begins, for `page.after`. Empty: there are no more entries.
+    #[prost(string, tag = "3")]
+    pub next: ::prost::alloc::string::String,
+}
+/// An amount for one subject, as a command set it.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AmountEntry {
+    #[prost(message, optional, tag = "1")]
+    pub subject: ::core::option::Option<LimitSubject>,
+    /// Absent: it was removed. Lists leave such entries out.
+    #[prost(message, optional, tag = "2")]
+    pub amount: ::core::option::Option<LimitAmount>,
+    /// The generation that the change made.
+    #[prost(uint64, tag = "3")]
+    pub generation: u64,
+    #[prost(uint64, tag = "4")]
+    pub set_at_ms: u64,
+    #[prost(string, tag = "5")]
+    pub actor: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SetTenantLabelsRequest {
+    #[prost(string, tag = "1")]
+    pub tenant: ::prost::alloc::string::String,
+    /// The labels that get a value. Others stay as they are.
+    #[prost(message, repeated, tag = "2")]
+    pub set: ::prost::alloc::vec::Vec<Label>,
+    /// The labels that get the plan's value again, or none.
+    #[prost(string, repeated, tag = "3")]
+    pub unset: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, tag = "4")]
+    pub actor: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListTenantLabelsRequest {
+    /// Only this tenant, also if it has no labels.
+    #[prost(string, optional, tag = "1")]
+    pub tenant: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(message, optional, tag = "2")]
+    pub page: ::core::option::Option<Page>,
+    #[prost(bool, tag = "3")]
+    pub stale: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListTenantLabelsResponse {
+    #[prost(uint64, tag = "1")]
+    pub revision: u64,
+    /// The tenants that have labels from the plan or from a command, sorted by id.
+    #[prost(message, repeated, tag = "2")]
+    pub tenants: ::prost::alloc::vec::Vec<TenantLabelsEntry>,
+    /// Where the next page begins, for `page.after`. Empty: there are no more entries.
+    #[prost(string, tag = "3")]
+    pub next: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TenantLabelsEntry {
+    #[prost(string, tag = "1")]
+    pub tenant: ::prost::alloc::string::String,
+    /// The labels in force.
+    #[prost(message, repeated, tag = "2")]
+    pub labels: ::prost::alloc::vec::Vec<Label>,
+    /// Those that commands have set. They replace the plan's values.
+    #[prost(message, repeated, tag = "3")]
+    pub set: ::prost::alloc::vec::Vec<Label>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ExplainRequest {
+    #[prost(message, optional, tag = "1")]
+    pub request: ::core::option::Option<Request>,
+    /// As in `ReserveRequest`.
+    #[prost(message, repeated, tag = "2")]
+    pub labels: ::prost::alloc::vec::Vec<Label>,
+    #[prost(message, repeated, tag = "3")]
+    pub credential_labels: ::prost::alloc::vec::Vec<Label>,
+    #[prost(bool, tag = "4")]
+    pub stale: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ExplainResponse {
+    #[prost(uint64, tag = "1")]
+    pub revision: u64,
+    /// The instant of the decision.
+    #[prost(uint64, tag = "2")]
+    pub at_ms: u64,
+    /// The generation in force.
+    #[prost(uint64, tag = "3")]
+    pub generation: u64,
+    /// The plan's route for the request.
+    #[prost(string, tag = "4")]
+    pub route: ::prost::alloc::string::String,
+    /// The shadow lane decides. The request is admitted, whatever the decision is.
+    #[prost(bool, tag = "5")]
+    pub shadow: bool,
+    /// All labels of the request, those of its tenant included.
+    #[prost(message, repeated, tag = "6")]
+    pub labels: ::prost::alloc::vec::Vec<Label>,
+    /// The limits that apply, widest first.
+    #[prost(message, repeated, tag = "7")]
+    pub limits: ::prost::alloc::vec::Vec<ExplainedLimit>,
+    /// The other limits of the plan.
+    #[prost(message, repeated, tag = "8")]
+    pub skipped: ::prost::alloc::vec::Vec<SkippedLimit>,
+    #[prost(oneof = "explain_response::Decision", tags = "9, 10")]
+    pub decision: ::core::option::Option<explain_response::Decision>,
+}
+/// Nested message and enum types in `ExplainResponse`.
+pub mod explain_response {
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Decision {
+        /// The request would be admitted with this tier.
+        #[prost(enumeration = "super::Tier", tag = "9")]
+        Admitted(i32),
+        /// A reserve would get this failure.
+        #[prost(message, tag = "10")]
+        Refused(super::Failure),
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ExplainedLimit {
+    /// The balance that the request would use.
+    #[prost(message, optional, tag = "1")]
+    pub subject: ::core::option::Option<LimitSubject>,
+    /// Its figures before the request.
+    #[prost(message, optional, tag = "2")]
+    pub quota: ::core::option::Option<QuotaLine>,
+    /// The least that the request needs of it. Absent: the request does not name the unit.
+    #[prost(uint64, optional, tag = "3")]
+    pub asked: ::core::option::Option<u64>,
+    #[prost(enumeration = "AmountSource", tag = "4")]
+    pub source: i32,
+    /// For the source TIER: the tier.
+    #[prost(string, optional, tag = "5")]
+    pub tier: ::core::option::Option<::prost::alloc::string::String>,
+    /// For the source SET: the amount.
+    #[prost(message, optional, tag = "6")]
+    pub set: ::core::option::Option<AmountEntry>,
+    /// Why this limit refuses. UNSPECIFIED: it admits the request.
+    #[prost(enumeration = "RejectionReason", tag = "7")]
+    pub refuses: i32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SkippedLimit {
+    #[prost(string, tag = "1")]
+    pub limit: ::prost::alloc::string::String,
+    /// Why it does not apply, as text for people.
+    #[prost(string, tag = "2")]
+    pub why: ::prost::alloc::string::String,
+}
+/// Where the amount of a limit comes from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum AmountSource {
+    Unspecified = 0,
+    /// The limit's own rule in the plan.
+    Limit = 1,
+    /// The plan's default for users.
+    DefaultUser = 2,
+    /// The tenant's tier.
+    Tier = 3,
+    /// The tenant's record in the plan, and the user's entry in it.
+    TenantInPlan = 4,
+    UserInPlan = 5,
+    /// The record that SetTenant has set, and the user's entry in it.
+    TenantRecord = 6,
+    UserInRecord = 7,
+    /// An amount that SetAmount has set.
+    Set = 8,
+}
+impl AmountSource {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "AMOUNT_SOURCE_UNSPECIFIED",
+            Self::Limit => "AMOUNT_SOURCE_LIMIT",
+            Self::DefaultUser => "AMOUNT_SOURCE_DEFAULT_USER",
+            Self::Tier => "AMOUNT_SOURCE_TIER",
+            Self::TenantInPlan => "AMOUNT_SOURCE_TENANT_IN_PLAN",
+            Self::UserInPlan => "AMOUNT_SOURCE_USER_IN_PLAN",
+            Self::TenantRecord => "AMOUNT_SOURCE_TENANT_RECORD",
+            Self::UserInRecord => "AMOUNT_SOURCE_USER_IN_RECORD",
+            Self::Set => "AMOUNT_SOURCE_SET",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "AMOUNT_SOURCE_UNSPECIFIED" => Some(Self::Unspecified),
+            "AMOUNT_SOURCE_LIMIT" => Some(Self::Limit),
+            "AMOUNT_SOURCE_DEFAULT_USER" => Some(Self::DefaultUser),
+            "AMOUNT_SOURCE_TIER" => Some(Self::Tier),
+            "AMOUNT_SOURCE_TENANT_IN_PLAN" => Some(Self::TenantInPlan),
+            "AMOUNT_SOURCE_USER_IN_PLAN" => Some(Self::UserInPlan),
+            "AMOUNT_SOURCE_TENANT_RECORD" => Some(Self::TenantRecord),
+            "AMOUNT_SOURCE_USER_IN_RECORD" => Some(Self::UserInRecord),
+            "AMOUNT_SOURCE_SET" => Some(Self::Set),
+            _ => None,
+        }
+    }
+}
+/// Generated client implementations.
+pub mod limits_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// What a limit gives a subject: amounts for one subject, the labels of tenants, and the reasons of a decision. Changes need rules
+    /// version 10.
+    #[derive(Debug, Clone)]
+    pub struct LimitsClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl LimitsClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> LimitsClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> LimitsClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            LimitsClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Sets or removes the amount of a limit for one subject. Each change makes a generation.
+        pub async fn set_amount(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SetAmountRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PublishResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Limits/SetAmount",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Limits", "SetAmount"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn list_amounts(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListAmountsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListAmountsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Limits/ListAmounts",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Limits", "ListAmounts"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Sets or removes labels of a tenant. Each change makes a generation. SetTenant keeps them.
+        pub async fn set_tenant_labels(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SetTenantLabelsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PublishResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Limits/SetTenantLabels",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Limits", "SetTenantLabels"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn list_tenant_labels(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListTenantLabelsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListTenantLabelsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Limits/ListTenantLabels",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Limits", "ListTenantLabels"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// The limits that apply to a request, and the decision that it would get. Changes nothing.
+        pub async fn explain(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ExplainRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ExplainResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Limits/Explain",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Limits", "Explain"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod limits_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with LimitsServer.
+    #[async_trait]
+    pub trait Limits: std::marker::Send + std::marker::Sync + 'static {
+        /// Sets or removes the amount of a limit for one subject. Each change makes a generation.
+        async fn set_amount(
+            &self,
+            request: tonic::Request<super::SetAmountRequest>,
+        ) -> std::result::Result<tonic::Response<super::PublishResponse>, tonic::Status>;
+        async fn list_amounts(
+            &self,
+            request: tonic::Request<super::ListAmountsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListAmountsResponse>,
+            tonic::Status,
+        >;
+        /// Sets or removes labels of a tenant. Each change makes a generation. SetTenant keeps them.
+        async fn set_tenant_labels(
+            &self,
+            request: tonic::Request<super::SetTenantLabelsRequest>,
+        ) -> std::result::Result<tonic::Response<super::PublishResponse>, tonic::Status>;
+        async fn list_tenant_labels(
+            &self,
+            request: tonic::Request<super::ListTenantLabelsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListTenantLabelsResponse>,
+            tonic::Status,
+        >;
+        /// The limits that apply to a request, and the decision that it would get. Changes nothing.
+        async fn explain(
+            &self,
+            request: tonic::Request<super::ExplainRequest>,
+        ) -> std::result::Result<tonic::Response<super::ExplainResponse>, tonic::Status>;
+    }
+    /// What a limit gives a subject: amounts for one subject, the labels of tenants, and the reasons of a decision. Changes need rules
+    /// version 10.
+    #[derive(Debug)]
+    pub struct LimitsServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> LimitsServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for LimitsServer<T>
+    where
+        T: Limits,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/holdfast.v1.Limits/SetAmount" => {
+                    #[allow(non_camel_case_types)]
+                    struct SetAmountSvc<T: Limits>(pub Arc<T>);
+                    impl<T: Limits> tonic::server::UnaryService<super::SetAmountRequest>
+                    for SetAmountSvc<T> {
+                        type Response = super::PublishResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SetAmountRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Limits>::set_amount(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SetAmountSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.v1.Limits/ListAmounts" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListAmountsSvc<T: Limits>(pub Arc<T>);
+                    impl<
+                        T: Limits,
+                    > tonic::server::UnaryService<super::ListAmountsRequest>
+                    for ListAmountsSvc<T> {
+                        type Response = super::ListAmountsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListAmountsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Limits>::list_amounts(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListAmountsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.v1.Limits/SetTenantLabels" => {
+                    #[allow(non_camel_case_types)]
+                    struct SetTenantLabelsSvc<T: Limits>(pub Arc<T>);
+                    impl<
+                        T: Limits,
+                    > tonic::server::UnaryService<super::SetTenantLabelsRequest>
+                    for SetTenantLabelsSvc<T> {
+                        type Response = super::PublishResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SetTenantLabelsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Limits>::set_tenant_labels(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SetTenantLabelsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.v1.Limits/ListTenantLabels" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListTenantLabelsSvc<T: Limits>(pub Arc<T>);
+                    impl<
+                        T: Limits,
+                    > tonic::server::UnaryService<super::ListTenantLabelsRequest>
+                    for ListTenantLabelsSvc<T> {
+                        type Response = super::ListTenantLabelsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListTenantLabelsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Limits>::list_tenant_labels(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListTenantLabelsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.v1.Limits/Explain" => {
+                    #[allow(non_camel_case_types)]
+                    struct ExplainSvc<T: Limits>(pub Arc<T>);
+                    impl<T: Limits> tonic::server::UnaryService<super::ExplainRequest>
+                    for ExplainSvc<T> {
+                        type Response = super::ExplainResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ExplainRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Limits>::explain(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ExplainSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for LimitsServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "holdfast.v1.Limits";
+    impl<T> tonic::server::NamedService for LimitsServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AuditRequest {
     /// Answer from this member's applied state, without asking the quorum. Use this to compare the digests of followers.
@@ -5880,7 +6938,8 @@ pub struct Violation {
     #[prost(string, tag = "2")]
     pub text: ::prost::alloc::string::String,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Eq, Hash)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FreezeRequest {
     #[prost(string, tag = "1")]
     pub tenant: ::prost::alloc::string::String,
@@ -5899,6 +6958,9 @@ pub struct FreezeRequest {
     pub model: ::core::option::Option<::prost::alloc::string::String>,
     #[prost(string, optional, tag = "7")]
     pub region: ::core::option::Option<::prost::alloc::string::String>,
+    /// At most one label, of the caller or its credential. Needs rules version 10.
+    #[prost(message, repeated, tag = "8")]
+    pub labels: ::prost::alloc::vec::Vec<Label>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FreezeResponse {
@@ -5908,7 +6970,8 @@ pub struct FreezeResponse {
     #[prost(bool, tag = "2")]
     pub changed: bool,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Eq, Hash)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct UnfreezeRequest {
     #[prost(string, tag = "1")]
     pub tenant: ::prost::alloc::string::String,
@@ -5926,6 +6989,9 @@ pub struct UnfreezeRequest {
     pub model: ::core::option::Option<::prost::alloc::string::String>,
     #[prost(string, optional, tag = "7")]
     pub region: ::core::option::Option<::prost::alloc::string::String>,
+    /// At most one label, of the caller or its credential. Needs rules version 10.
+    #[prost(message, repeated, tag = "8")]
+    pub labels: ::prost::alloc::vec::Vec<Label>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UnfreezeResponse {
@@ -5994,7 +7060,8 @@ pub struct ResolveUnknownRequest {
     #[prost(string, tag = "4")]
     pub reason: ::prost::alloc::string::String,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Eq, Hash)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AdjustRequest {
     /// A ULID that the operator chooses. Its time must be as recent as that of a reservation's id.
     #[prost(string, tag = "1")]
@@ -6011,7 +7078,8 @@ pub struct AdjustRequest {
     #[prost(string, tag = "6")]
     pub reason: ::prost::alloc::string::String,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Eq, Hash)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AdjustResponse {
     #[prost(uint64, tag = "1")]
     pub revision: u64,
@@ -6019,7 +7087,8 @@ pub struct AdjustResponse {
     pub adjustment: ::core::option::Option<Adjustment>,
 }
 /// The receipt of an adjustment.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Eq, Hash)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Adjustment {
     #[prost(message, optional, tag = "1")]
     pub request: ::core::option::Option<AdjustRequest>,
@@ -6111,7 +7180,8 @@ pub struct Dispute {
     pub amounts: ::prost::alloc::vec::Vec<DisputedAmount>,
 }
 /// What is disputed on one account.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Eq, Hash)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DisputedAmount {
     #[prost(message, optional, tag = "1")]
     pub subject: ::core::option::Option<LimitSubject>,
@@ -11950,9 +13020,14 @@ pub struct LogCommand {
     pub by_gateway: bool,
     #[prost(string, optional, tag = "17")]
     pub caller_tenant: ::core::option::Option<::prost::alloc::string::String>,
+    /// The labels that the sender names, since rules version 10. Those of its credential are without effect before that.
+    #[prost(message, repeated, tag = "18")]
+    pub labels: ::prost::alloc::vec::Vec<Label>,
+    #[prost(message, repeated, tag = "19")]
+    pub credential_labels: ::prost::alloc::vec::Vec<Label>,
     #[prost(
         oneof = "log_command::Command",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 20, 25, 26, 30, 31, 40, 41, 42, 43, 50, 55, 60, 61, 62"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 20, 25, 26, 30, 31, 40, 41, 42, 43, 50, 55, 60, 61, 63, 70, 71"
     )]
     pub command: ::core::option::Option<log_command::Command>,
 }
@@ -12020,8 +13095,12 @@ pub mod log_command {
         Report(super::LogReport),
         #[prost(message, tag = "61")]
         ResolveDispute(super::LogResolveDispute),
-        #[prost(message, tag = "62")]
-        SetForwardingCredential(super::LogSetCredential),
+        #[prost(message, tag = "63")]
+        SetKey(super::LogSetKey),
+        #[prost(message, tag = "70")]
+        SetAmount(super::LogSetAmount),
+        #[prost(message, tag = "71")]
+        SetTenantLabels(super::LogSetTenantLabels),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -12128,7 +13207,8 @@ pub struct LogResolveUnknown {
     #[prost(string, tag = "4")]
     pub reason: ::prost::alloc::string::String,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Eq, Hash)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LogFreeze {
     #[prost(message, optional, tag = "1")]
     pub scope: ::core::option::Option<FreezeScope>,
@@ -12137,7 +13217,8 @@ pub struct LogFreeze {
     #[prost(string, tag = "3")]
     pub reason: ::prost::alloc::string::String,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Eq, Hash)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LogUnfreeze {
     #[prost(message, optional, tag = "1")]
     pub scope: ::core::option::Option<FreezeScope>,
@@ -12146,7 +13227,8 @@ pub struct LogUnfreeze {
     #[prost(string, tag = "3")]
     pub reason: ::prost::alloc::string::String,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Eq, Hash)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LogAdjust {
     /// 16 bytes, big endian.
     #[prost(bytes = "bytes", tag = "1")]
@@ -12319,12 +13401,42 @@ pub struct LogRaiseRules {
     #[prost(string, optional, tag = "2")]
     pub actor: ::core::option::Option<::prost::alloc::string::String>,
 }
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LogSetKey {
+    #[prost(message, optional, tag = "1")]
+    pub set: ::core::option::Option<LogSetCredential>,
+    #[prost(message, optional, tag = "2")]
+    pub options: ::core::option::Option<KeyOptions>,
+    #[prost(message, repeated, tag = "3")]
+    pub amounts: ::prost::alloc::vec::Vec<LimitOverride>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LogSetAmount {
+    #[prost(message, optional, tag = "1")]
+    pub subject: ::core::option::Option<LimitSubject>,
+    /// Absent: removed.
+    #[prost(message, optional, tag = "2")]
+    pub amount: ::core::option::Option<LimitAmount>,
+    #[prost(string, tag = "3")]
+    pub actor: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LogSetTenantLabels {
+    #[prost(string, tag = "1")]
+    pub tenant: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "2")]
+    pub set: ::prost::alloc::vec::Vec<Label>,
+    #[prost(string, repeated, tag = "3")]
+    pub unset: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, tag = "4")]
+    pub actor: ::prost::alloc::string::String,
+}
 /// One row.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SnapshotRecord {
     #[prost(
         oneof = "snapshot_record::Record",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 20, 25, 30, 40, 41, 42, 50, 51, 55, 60"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 20, 25, 30, 40, 41, 42, 50, 51, 55, 60, 70, 71, 72"
     )]
     pub record: ::core::option::Option<snapshot_record::Record>,
 }
@@ -12381,6 +13493,12 @@ pub mod snapshot_record {
         /// Since rules version 10.
         #[prost(message, tag = "60")]
         Dispute(super::StoredDispute),
+        #[prost(message, tag = "70")]
+        Amount(super::AmountEntry),
+        #[prost(message, tag = "71")]
+        TenantLabels(super::StoredTenantLabels),
+        #[prost(message, tag = "72")]
+        Value(super::StoredValue),
     }
 }
 /// A 128-bit number: high · 2^64 + low. Absent: 0.
@@ -12530,7 +13648,8 @@ pub struct StoredBoost {
     #[prost(uint64, tag = "3")]
     pub until_ms: u64,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Eq, Hash)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct StoredLineageKey {
     #[prost(string, tag = "1")]
     pub limit: ::prost::alloc::string::String,
@@ -12547,6 +13666,8 @@ pub struct StoredLineageKey {
     /// False: the enforced lane.
     #[prost(bool, tag = "7")]
     pub shadow: bool,
+    #[prost(message, repeated, tag = "8")]
+    pub labels: ::prost::alloc::vec::Vec<Label>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StoredRule {
@@ -12724,6 +13845,8 @@ pub struct StoredReservation {
     /// Absent: enforced lane.
     #[prost(message, optional, tag = "30")]
     pub shadow: ::core::option::Option<ShadowDecision>,
+    #[prost(message, repeated, tag = "31")]
+    pub labels: ::prost::alloc::vec::Vec<Label>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StoredLeg {
@@ -12763,7 +13886,8 @@ pub struct StoredTombstone {
     #[prost(string, optional, tag = "5")]
     pub tenant: ::core::option::Option<::prost::alloc::string::String>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Eq, Hash)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct StoredFreeze {
     #[prost(message, optional, tag = "1")]
     pub scope: ::core::option::Option<FreezeScope>,
@@ -12804,7 +13928,8 @@ pub struct StoredShadow {
     #[prost(message, repeated, tag = "6")]
     pub tenants: ::prost::alloc::vec::Vec<TenantLimitCount>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Eq, Hash)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct StoredAdjustment {
     #[prost(message, optional, tag = "1")]
     pub command: ::core::option::Option<LogAdjust>,
@@ -12839,7 +13964,8 @@ pub struct StoredWebhook {
     #[prost(string, tag = "5")]
     pub actor: ::prost::alloc::string::String,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Eq, Hash)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct StoredCredential {
     #[prost(string, tag = "1")]
     pub id: ::prost::alloc::string::String,
@@ -12853,6 +13979,10 @@ pub struct StoredCredential {
     pub actor: ::prost::alloc::string::String,
     #[prost(bool, tag = "6")]
     pub forward_only: bool,
+    #[prost(bool, tag = "7")]
+    pub names_users: bool,
+    #[prost(message, repeated, tag = "8")]
+    pub labels: ::prost::alloc::vec::Vec<Label>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StoredGateway {
@@ -12956,7 +14086,8 @@ pub struct StoredShardCorrection {
     pub actor: ::prost::alloc::string::String,
 }
 /// The statement of an archived account.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Eq, Hash)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct StoredStatement {
     #[prost(message, optional, tag = "1")]
     pub lineage: ::core::option::Option<StoredLineageKey>,
@@ -12981,7 +14112,7 @@ pub struct StoredEvent {
     pub revision: u64,
     #[prost(
         oneof = "stored_event::Kind",
-        tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 20, 25, 30, 35, 40, 41, 42, 43, 60"
+        tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 20, 25, 30, 35, 40, 41, 42, 43, 60, 70, 71"
     )]
     pub kind: ::core::option::Option<stored_event::Kind>,
 }
@@ -13034,9 +14165,14 @@ pub mod stored_event {
         /// Since rules version 10.
         #[prost(message, tag = "60")]
         Dispute(super::EventDispute),
+        #[prost(message, tag = "70")]
+        AmountSet(super::AmountEntry),
+        #[prost(message, tag = "71")]
+        TenantLabelsSet(super::EventTenantLabelsSet),
     }
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Eq, Hash)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct EventCrossed {
     #[prost(message, optional, tag = "1")]
     pub lineage: ::core::option::Option<StoredLineageKey>,
@@ -13047,7 +14183,8 @@ pub struct EventCrossed {
     #[prost(enumeration = "Tier", tag = "4")]
     pub tier: i32,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Eq, Hash)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct EventIndebted {
     #[prost(message, optional, tag = "1")]
     pub lineage: ::core::option::Option<StoredLineageKey>,
@@ -13055,12 +14192,14 @@ pub struct EventIndebted {
     #[prost(bytes = "bytes", tag = "2")]
     pub reservation: ::prost::bytes::Bytes,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Eq, Hash)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct EventRepaid {
     #[prost(message, optional, tag = "1")]
     pub lineage: ::core::option::Option<StoredLineageKey>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Eq, Hash)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct EventBoostEnded {
     #[prost(message, optional, tag = "1")]
     pub lineage: ::core::option::Option<StoredLineageKey>,
@@ -13068,14 +14207,16 @@ pub struct EventBoostEnded {
     #[prost(bytes = "bytes", tag = "2")]
     pub boost: ::prost::bytes::Bytes,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Eq, Hash)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct EventForgiven {
     #[prost(message, optional, tag = "1")]
     pub lineage: ::core::option::Option<StoredLineageKey>,
     #[prost(message, optional, tag = "2")]
     pub amount: ::core::option::Option<Wide>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Eq, Hash)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct EventBreached {
     #[prost(bytes = "bytes", tag = "1")]
     pub reservation: ::prost::bytes::Bytes,
@@ -13090,7 +14231,8 @@ pub struct EventBreached {
     #[prost(bool, tag = "6")]
     pub shadow: bool,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Eq, Hash)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct EventUnfrozen {
     #[prost(message, optional, tag = "1")]
     pub scope: ::core::option::Option<FreezeScope>,
@@ -13114,7 +14256,8 @@ pub struct EventUnknownResolved {
     #[prost(string, tag = "6")]
     pub reason: ::prost::alloc::string::String,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Eq, Hash)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct EventFrozen {
     #[prost(message, optional, tag = "1")]
     pub scope: ::core::option::Option<FreezeScope>,
@@ -13395,6 +14538,42 @@ pub mod event_dispute {
         }
     }
 }
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct StoredTenantLabels {
+    #[prost(string, tag = "1")]
+    pub tenant: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "2")]
+    pub labels: ::prost::alloc::vec::Vec<Label>,
+    #[prost(uint64, tag = "3")]
+    pub set_at_ms: u64,
+    #[prost(string, tag = "4")]
+    pub actor: ::prost::alloc::string::String,
+}
+/// A value of a label that lineages of a tenant are keyed by.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StoredValue {
+    #[prost(uint32, tag = "1")]
+    pub slot: u32,
+    #[prost(string, tag = "2")]
+    pub tenant: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "3")]
+    pub label: ::core::option::Option<Label>,
+    #[prost(bool, tag = "4")]
+    pub shadow: bool,
+    #[prost(uint64, tag = "5")]
+    pub used_ms: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct EventTenantLabelsSet {
+    #[prost(uint64, tag = "1")]
+    pub generation: u64,
+    #[prost(string, tag = "2")]
+    pub tenant: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "3")]
+    pub labels: ::prost::alloc::vec::Vec<Label>,
+    #[prost(string, tag = "4")]
+    pub actor: ::prost::alloc::string::String,
+}
 /// The kind of a lineage's limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -13485,14 +14664,26 @@ pub mod methods {
         Method::new("/holdfast.v1.Plans/ListWebhooks");
     pub const PLANS_SET_CREDENTIAL: Method<super::SetCredentialRequest, super::SetCredentialResponse> =
         Method::new("/holdfast.v1.Plans/SetCredential");
-    pub const PLANS_SET_FORWARDING_CREDENTIAL: Method<super::SetCredentialRequest, super::SetCredentialResponse> =
-        Method::new("/holdfast.v1.Plans/SetForwardingCredential");
+    pub const PLANS_SET_KEY: Method<super::SetKeyRequest, super::SetCredentialResponse> =
+        Method::new("/holdfast.v1.Plans/SetKey");
     pub const PLANS_REMOVE_CREDENTIAL: Method<super::RemoveCredentialRequest, super::SetCredentialResponse> =
         Method::new("/holdfast.v1.Plans/RemoveCredential");
+    pub const PLANS_GET_CREDENTIAL: Method<super::GetCredentialRequest, super::FindCredentialResponse> =
+        Method::new("/holdfast.v1.Plans/GetCredential");
     pub const PLANS_LIST_CREDENTIALS: Method<super::ListCredentialsRequest, super::ListCredentialsResponse> =
         Method::new("/holdfast.v1.Plans/ListCredentials");
     pub const PLANS_FIND_CREDENTIAL: Method<super::FindCredentialRequest, super::FindCredentialResponse> =
         Method::new("/holdfast.v1.Plans/FindCredential");
+    pub const LIMITS_SET_AMOUNT: Method<super::SetAmountRequest, super::PublishResponse> =
+        Method::new("/holdfast.v1.Limits/SetAmount");
+    pub const LIMITS_LIST_AMOUNTS: Method<super::ListAmountsRequest, super::ListAmountsResponse> =
+        Method::new("/holdfast.v1.Limits/ListAmounts");
+    pub const LIMITS_SET_TENANT_LABELS: Method<super::SetTenantLabelsRequest, super::PublishResponse> =
+        Method::new("/holdfast.v1.Limits/SetTenantLabels");
+    pub const LIMITS_LIST_TENANT_LABELS: Method<super::ListTenantLabelsRequest, super::ListTenantLabelsResponse> =
+        Method::new("/holdfast.v1.Limits/ListTenantLabels");
+    pub const LIMITS_EXPLAIN: Method<super::ExplainRequest, super::ExplainResponse> =
+        Method::new("/holdfast.v1.Limits/Explain");
     pub const OPERATIONS_AUDIT: Method<super::AuditRequest, super::AuditResponse> =
         Method::new("/holdfast.v1.Operations/Audit");
     pub const OPERATIONS_FREEZE: Method<super::FreezeRequest, super::FreezeResponse> =
@@ -13574,12 +14765,15 @@ crate::unary::messages! {
     CorrectRequest
     DiffPlansRequest
     DiffPlansResponse
+    ExplainRequest
+    ExplainResponse
     FindCredentialRequest
     FindCredentialResponse
     FinishUpgradeRequest
     FinishUpgradeResponse
     FreezeRequest
     FreezeResponse
+    GetCredentialRequest
     GetPlanRequest
     GetPlanResponse
     GetQuotaRequest
@@ -13596,6 +14790,8 @@ crate::unary::messages! {
     IssueBudgetResponse
     IssueShardsRequest
     IssueShardsResponse
+    ListAmountsRequest
+    ListAmountsResponse
     ListCredentialsRequest
     ListCredentialsResponse
     ListDisputesRequest
@@ -13613,6 +14809,8 @@ crate::unary::messages! {
     ListStatementsPageRequest
     ListStatementsRequest
     ListStatementsResponse
+    ListTenantLabelsRequest
+    ListTenantLabelsResponse
     ListTenantsRequest
     ListTenantsResponse
     ListTopRequest
@@ -13651,8 +14849,11 @@ crate::unary::messages! {
     ResolveDisputeResponse
     ResolveUnknownRequest
     RollbackRequest
+    SetAmountRequest
     SetCredentialRequest
     SetCredentialResponse
+    SetKeyRequest
+    SetTenantLabelsRequest
     SetTenantRequest
     SetWebhookRequest
     SetWebhookResponse

@@ -16,7 +16,7 @@ use crate::words::Word;
 pub use receipt::{RECEIPT_SCHEMA, receipt_document, tombstone_document};
 pub use refusal::refusal_members;
 
-/// Adds a number under `name`. Over 2^53 it also adds the text under `name_str`, since JavaScript would round the number.
+///  Adds a number under `name`. Over 2^53 it also adds the text under `name_str`, since JavaScript would round the number.
 pub fn put_u64(object: &mut Map<String, Value>, name: &str, value: u64) {
     const EXACT_IN_JAVASCRIPT: u64 = 1 << 53;
     object.insert(name.to_owned(), value.into());
@@ -91,6 +91,7 @@ pub fn event_document(event: &v1::Event) -> Value {
         put_u64(&mut object, "restored", restored);
         put_u64(&mut object, "first_rolled_back", first);
     }
+    put_labels(&mut object, &event.labels);
     object.insert("text".into(), event.text.clone().into());
     object.into()
 }
@@ -119,6 +120,7 @@ fn freeze_document(freeze: &v1::FreezeInForce) -> Value {
         object.insert("unit".into(), words::unit(*unit).into());
     }
     object.insert("at".into(), instant(*at_ms).into());
+    put_labels(&mut object, scope.as_ref().map_or(&[], |scope| &scope.labels));
     let of_scope = |part: fn(&v1::FreezeScope) -> Option<&String>| scope.as_ref().and_then(part);
     let names = [
         ("tenant", of_scope(|scope| Some(&scope.tenant))),
@@ -181,6 +183,7 @@ pub fn quota_line_document(line: &v1::QuotaLine) -> Value {
             None => drop(object.insert(name.to_owned(), Value::Null)),
         }
     }
+    put_labels(&mut object, &line.labels);
     if !line.boosts.is_empty() {
         object.insert("boosts".into(), line.boosts.iter().map(boost_document).collect());
     }
@@ -190,6 +193,18 @@ pub fn quota_line_document(line: &v1::QuotaLine) -> Value {
 /// The name of the lane.
 pub fn lane(shadow: bool) -> &'static str {
     if shadow { "shadow" } else { "enforced" }
+}
+
+/// Adds the member `labels`, an object with the value of each label. Adds nothing if there is no label.
+pub fn put_labels(object: &mut Map<String, Value>, labels: &[v1::Label]) {
+    if !labels.is_empty() {
+        object.insert("labels".into(), labels_document(labels));
+    }
+}
+
+/// An object with the value of each label.
+pub fn labels_document(labels: &[v1::Label]) -> Value {
+    labels.iter().map(|label| (label.name.clone(), label.value.clone())).collect()
 }
 
 #[cfg(test)]

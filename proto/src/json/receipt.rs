@@ -4,7 +4,7 @@ use holdfast_ledger::ids::ReservationId;
 use serde_json::{Map, Value, json};
 
 use super::words::{bytes_hex, epoch, level, reason, state, tier, undecided, unit};
-use super::{instant, lane, put_u64};
+use super::{instant, lane, put_labels, put_u64};
 use crate::v1;
 
 /// The name of the schema of receipts.
@@ -45,6 +45,7 @@ pub fn receipt_document(revision: u64, receipt: &v1::Receipt) -> Value {
     text("lane", lane(receipt.shadow.is_some()).into());
     text("shadow", receipt.shadow.as_ref().map_or(Value::Null, shadow_document));
     text("legs", receipt.legs.iter().map(leg_document).collect());
+    put_labels(&mut object, &receipt.labels);
     for (name, value) in [
         ("revision", Some(revision)),
         ("generation", Some(receipt.generation)),

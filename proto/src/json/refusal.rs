@@ -8,6 +8,7 @@ use crate::failure::Failure;
 
 /// What programs need of a refusal: which limit refused, and when to come back. `remaining`: what the caller has left of that
 /// limit, if it may know. After a freeze no limit is named, since none has refused.
+/// A limit that is keyed by labels adds them, and the command that raises it.
 pub fn refusal_members(
     failure: &Failure,
     retry_after_ms: Option<u64>,
@@ -21,6 +22,15 @@ pub fn refusal_members(
     members.insert("level".into(), by.map(|no| no.level.as_str()).into());
     members.insert("unit".into(), by.map(|no| no.unit.as_str()).into());
     members.insert("reset_at".into(), by.and_then(|no| no.reset_at_ms).map(instant).into());
+    let metadata = &failure.facts.metadata;
+    let labels = metadata
+        .iter()
+        .filter_map(|(fact, value)| Some((fact.strip_prefix("label.")?.to_owned(), value.as_str().into())));
+    let labels: Map<String, Value> = labels.collect();
+    if !labels.is_empty() {
+        members.insert("labels".into(), labels.into());
+    }
+    members.extend(metadata.get("raise").map(|command| ("raise".into(), command.as_str().into())));
     for (name, value) in [("retry_after_ms", retry_after_ms), ("remaining", remaining)] {
         match value {
             Some(value) => put_u64(&mut members, name, value),

@@ -15,6 +15,8 @@ use holdfast_ledger::{Command, ReservationId};
 
 use crate::convert::amounts::{amounts_or_none, none_if_empty};
 use crate::convert::commands::{decode_sender, encode_sender};
+use crate::convert::credentials::decode_key;
+use crate::convert::labels::{decode_sent, encode_labels};
 use crate::convert::operators::decode_scope;
 use crate::convert::tenants::optional_record;
 use crate::field::{FieldError, InField, fixed, name, optional_name, required};
@@ -31,12 +33,14 @@ pub(crate) fn decode_id(field: &str, bytes: &[u8]) -> Result<ReservationId, Fiel
 
 impl From<&Command> for v1::LogCommand {
     fn from(command: &Command) -> Self {
-        let by = if let Command::Sent { by, .. } = command { Some(by) } else { None };
+        let by = if let Command::Sent { by, .. } = command { by.as_ref() } else { None };
         let (by_gateway, caller_tenant) = encode_sender(by);
         v1::LogCommand {
             command: Some(encode(command)),
             by_gateway,
             caller_tenant: caller_tenant.map(str::to_owned),
+            labels: encode_labels(&command.labels().named),
+            credential_labels: encode_labels(&command.labels().of_credential),
         }
     }
 }
@@ -46,9 +50,12 @@ impl TryFrom<&v1::LogCommand> for Command {
 
     fn try_from(wire: &v1::LogCommand) -> Result<Self, FieldError> {
         let command = decode(required("command", wire.command.as_ref())?)?;
-        Ok(match decode_sender(wire.by_gateway, wire.caller_tenant.as_deref())? {
-            Some(by) => Command::Sent { by, command: Box::new(command) },
-            None => command,
+        let by = decode_sender(wire.by_gateway, wire.caller_tenant.as_deref())?;
+        let labels = decode_sent(&wire.labels, &wire.credential_labels)?;
+        Ok(if by.is_none() && labels.is_empty() {
+            command
+        } else {
+            Command::Sent { by, labels, command: Box::new(command) }
         })
     }
 }
@@ -146,8 +153,19 @@ fn encode(command: &Command) -> Wire {
             })
         }
         Command::SetCredential(set) => Wire::SetCredential(encode_set(set)),
-        Command::SetForwardingCredential(set) => Wire::SetForwardingCredential(encode_set(set)),
-        Command::Sent { by: _, command } => encode(command),
+        Command::SetKey(key) => {
+            let v1::SetKeyRequest { set: _, options, amounts } = key.as_ref().into();
+            Wire::SetKey(v1::LogSetKey { set: Some(encode_set(&key.set)), options, amounts })
+        }
+        Command::SetAmount(set) => {
+            let v1::SetAmountRequest { subject, amount, actor } = set.into();
+            Wire::SetAmount(v1::LogSetAmount { subject, amount, actor })
+        }
+        Command::SetTenantLabels(set) => {
+            let v1::SetTenantLabelsRequest { tenant, set, unset, actor } = set.as_ref().into();
+            Wire::SetTenantLabels(v1::LogSetTenantLabels { tenant, set, unset, actor })
+        }
+        Command::Sent { command, .. } => encode(command),
         Command::Report(report) => {
             let Report { id, request, key } = report.as_ref();
             let idempotency_key = key.as_ref().map(|key| key.as_str().to_owned());
@@ -245,7 +263,20 @@ fn decode(wire: &Wire) -> Result<Command, FieldError> {
             cursor: wire.cursor,
         }),
         Wire::SetCredential(wire) => Command::SetCredential(decode_set(wire)?),
-        Wire::SetForwardingCredential(wire) => Command::SetForwardingCredential(decode_set(wire)?),
+        Wire::SetKey(wire) => {
+            let set = decode_set(required("set", wire.set.as_ref())?)?;
+            Command::SetKey(Box::new(decode_key(set, wire.options.as_ref(), &wire.amounts)?))
+        }
+        Wire::SetAmount(wire) => {
+            let v1::LogSetAmount { subject, amount, actor } = wire.clone();
+            Command::SetAmount((&v1::SetAmountRequest { subject, amount, actor }).try_into()?)
+        }
+        Wire::SetTenantLabels(wire) => {
+            let v1::LogSetTenantLabels { tenant, set, unset, actor } = wire.clone();
+            Command::SetTenantLabels(Box::new(
+                (&v1::SetTenantLabelsRequest { tenant, set, unset, actor }).try_into()?,
+            ))
+        }
         Wire::Report(wire) => Command::Report(Box::new(Report {
             id: decode_id("id", &wire.id)?,
             request: required("request", wire.request.as_ref())?.try_into().in_field("request")?,

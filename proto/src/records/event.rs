@@ -12,7 +12,8 @@ use super::text;
 use super::wide::{number, wide};
 use crate::convert::adjust;
 use crate::convert::amounts::{amounts_or_none, none_if_empty};
-use crate::convert::operators::decode_scope;
+use crate::convert::labels::{decode_labels, encode_labels};
+use crate::convert::operators::{decode_scope, decode_scope_labels, encode_scope};
 use crate::convert::shards::{decode_shard_id, encode_shard_id};
 use crate::field::{FieldError, InField, fixed, name, optional_name, required};
 use crate::log::{decode_id, encode_id};
@@ -59,18 +60,18 @@ fn encode_kind(kind: &EventKind) -> Wire {
             lineage: Some(lineage.as_ref().into()),
             amount: wide(*amount),
         }),
-        EventKind::Breached { reservation, scope, lane, unit, limit, frozen } => {
+        EventKind::Breached { reservation, scope, labels, lane, unit, limit, frozen } => {
             Wire::Breached(v1::EventBreached {
                 reservation: encode_id(*reservation),
-                scope: Some(scope.into()),
+                scope: Some(encode_scope(scope, labels)),
                 unit: unit.number(),
                 limit: limit.as_ref().map(|limit| text(limit.as_str())),
                 frozen: frozen.number(),
                 shadow: *lane == Lane::Shadow,
             })
         }
-        EventKind::Unfrozen { scope, actor, reason } => Wire::Unfrozen(v1::EventUnfrozen {
-            scope: Some(scope.into()),
+        EventKind::Unfrozen { scope, labels, actor, reason } => Wire::Unfrozen(v1::EventUnfrozen {
+            scope: Some(encode_scope(scope, labels)),
             actor: text(actor.as_str()),
             reason: reason.clone(),
         }),
@@ -84,8 +85,8 @@ fn encode_kind(kind: &EventKind) -> Wire {
                 reason: reason.clone(),
             })
         }
-        EventKind::Frozen { scope, actor, reason } => Wire::Frozen(v1::EventFrozen {
-            scope: Some(scope.into()),
+        EventKind::Frozen { scope, labels, actor, reason } => Wire::Frozen(v1::EventFrozen {
+            scope: Some(encode_scope(scope, labels)),
             actor: text(actor.as_str()),
             reason: reason.clone(),
         }),
@@ -163,6 +164,15 @@ fn encode_kind(kind: &EventKind) -> Wire {
             removed: *removed,
             actor: text(actor.as_str()),
         }),
+        EventKind::AmountSet(version) => Wire::AmountSet(version.as_ref().into()),
+        EventKind::TenantLabelsSet { generation, tenant, labels, actor } => {
+            Wire::TenantLabelsSet(v1::EventTenantLabelsSet {
+                generation: *generation,
+                tenant: text(tenant.as_str()),
+                labels: encode_labels(labels),
+                actor: text(actor.as_str()),
+            })
+        }
         EventKind::TenantSet { generation, tenant, actor } => Wire::TenantSet(v1::EventTenantSet {
             generation: *generation,
             tenant: text(tenant.as_str()),
@@ -196,6 +206,7 @@ fn decode_kind(wire: Wire) -> Result<EventKind, FieldError> {
         Wire::Breached(wire) => EventKind::Breached {
             reservation: decode_id("breached.reservation", &wire.reservation)?,
             scope: decode_scope(wire.scope.as_ref()).in_field("breached")?,
+            labels: decode_scope_labels(wire.scope.as_ref()).in_field("breached")?,
             lane: if wire.shadow { Lane::Shadow } else { Lane::Enforced },
             unit: word("breached.unit", wire.unit)?,
             limit: optional_name("breached.limit", wire.limit.as_deref())?,
@@ -203,6 +214,7 @@ fn decode_kind(wire: Wire) -> Result<EventKind, FieldError> {
         },
         Wire::Unfrozen(wire) => EventKind::Unfrozen {
             scope: decode_scope(wire.scope.as_ref()).in_field("unfrozen")?,
+            labels: decode_scope_labels(wire.scope.as_ref()).in_field("unfrozen")?,
             actor: name("unfrozen.actor", &wire.actor)?,
             reason: wire.reason,
         },
@@ -216,6 +228,7 @@ fn decode_kind(wire: Wire) -> Result<EventKind, FieldError> {
         },
         Wire::Frozen(wire) => EventKind::Frozen {
             scope: decode_scope(wire.scope.as_ref()).in_field("frozen")?,
+            labels: decode_scope_labels(wire.scope.as_ref()).in_field("frozen")?,
             actor: name("frozen.actor", &wire.actor)?,
             reason: wire.reason,
         },
@@ -279,6 +292,13 @@ fn decode_kind(wire: Wire) -> Result<EventKind, FieldError> {
             id: ShardKeyId(fixed("shard_key_set.id", &wire.id)?),
             removed: wire.removed,
             actor: name("shard_key_set.actor", &wire.actor)?,
+        },
+        Wire::AmountSet(wire) => EventKind::AmountSet(Box::new((&wire).try_into().in_field("amount_set")?)),
+        Wire::TenantLabelsSet(wire) => EventKind::TenantLabelsSet {
+            generation: wire.generation,
+            tenant: name("tenant_labels_set.tenant", &wire.tenant)?,
+            labels: decode_labels("tenant_labels_set.labels", &wire.labels)?,
+            actor: name("tenant_labels_set.actor", &wire.actor)?,
         },
         Wire::TenantSet(wire) => EventKind::TenantSet {
             generation: wire.generation,

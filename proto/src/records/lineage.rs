@@ -3,11 +3,13 @@
 use std::sync::Arc;
 
 use holdfast_ledger::adjust::{Boost, Operated};
+use holdfast_ledger::labels::LineageId;
 use holdfast_ledger::record::{Lane, Lineage, LineageKey};
 
 use super::text;
 use super::wide::{number, signed_number, signed_wide, wide};
 use crate::convert::adjust::{decode_adjustment_id, encode_adjustment_id};
+use crate::convert::labels::{decode_labels, encode_labels};
 use crate::field::{FieldError, InField, name, optional_name, required};
 use crate::v1;
 use crate::words::{Word, word};
@@ -127,6 +129,7 @@ impl From<&LineageKey> for v1::StoredLineageKey {
             route: route.as_ref().map(|name| text(name.as_str())),
             model: model.as_ref().map(|name| text(name.as_str())),
             region: region.as_ref().map(|name| text(name.as_str())),
+            labels: Vec::new(),
             shadow: match lane {
                 Lane::Enforced => false,
                 Lane::Shadow => true,
@@ -135,6 +138,13 @@ impl From<&LineageKey> for v1::StoredLineageKey {
     }
 }
 
+impl From<&LineageId> for v1::StoredLineageKey {
+    fn from(id: &LineageId) -> Self {
+        v1::StoredLineageKey { labels: encode_labels(&id.labels()), ..(&id.key()).into() }
+    }
+}
+
+/// Without the labels.
 impl TryFrom<v1::StoredLineageKey> for LineageKey {
     type Error = FieldError;
 
@@ -154,8 +164,10 @@ impl TryFrom<v1::StoredLineageKey> for LineageKey {
 pub(super) fn decode_key(
     field: &str,
     wire: Option<v1::StoredLineageKey>,
-) -> Result<Arc<LineageKey>, FieldError> {
-    LineageKey::try_from(required(field, wire)?).map(Arc::new).in_field(field)
+) -> Result<Arc<LineageId>, FieldError> {
+    let wire = required(field, wire)?;
+    let labels = decode_labels("labels", &wire.labels).in_field(field)?;
+    Ok(Arc::new(LineageId::new(&LineageKey::try_from(wire).in_field(field)?, &labels)))
 }
 
 fn decode_crossed(percents: &[u32]) -> Result<u128, FieldError> {

@@ -14,14 +14,16 @@ pub(crate) use wide::{number, wide};
 use std::sync::Arc;
 
 use holdfast_ledger::command::EpochBounds;
+use holdfast_ledger::labels::LiveValue;
 use holdfast_ledger::plan::Plan;
 use holdfast_ledger::query::{PublishedPlan, RolledBack, TenantVersion};
-use holdfast_ledger::record::{CalendarRow, Freeze, FreezeCause, Header, Record, Tombstone};
+use holdfast_ledger::record::{CalendarRow, Freeze, FreezeCause, Header, Lane, Record, Tombstone};
 use prost::Message;
 
 use crate::convert::adjust;
 use crate::convert::answers::{decode_digest, encode_digest};
-use crate::convert::operators::decode_scope;
+use crate::convert::labels::{decode_labels, encode_labels};
+use crate::convert::operators::{decode_scope, decode_scope_labels, encode_scope};
 use crate::convert::shards::{decode_shard, encode_shard};
 use crate::convert::tenants::optional_record;
 use crate::field::{FieldError, InField, name, optional_name, required};
@@ -54,6 +56,15 @@ impl From<&Record> for v1::SnapshotRecord {
             Record::Header(header) => Wire::Header(header.into()),
             Record::Plan(plan) => Wire::Plan(plan.into()),
             Record::Tenant(tenant) => Wire::Tenant(tenant.into()),
+            Record::TenantLabels(row) => Wire::TenantLabels(row.into()),
+            Record::Amount(version) => Wire::Amount(version.into()),
+            Record::Value(slot, LiveValue { tenant, label, lane, used_ms }) => Wire::Value(v1::StoredValue {
+                slot: *slot,
+                tenant: text(tenant.as_str()),
+                label: encode_labels(label).pop(),
+                shadow: *lane == Lane::Shadow,
+                used_ms: *used_ms,
+            }),
             Record::Calendar(CalendarRow { calendar, bounds_ms }) => Wire::Calendar(v1::EpochBounds {
                 calendar: Some(calendar.as_ref().into()),
                 bounds_ms: bounds_ms.clone(),
@@ -104,6 +115,16 @@ impl TryFrom<v1::SnapshotRecord> for Record {
             Wire::Header(wire) => Record::Header(wire.try_into().in_field("header")?),
             Wire::Plan(wire) => Record::Plan(wire.try_into().in_field("plan")?),
             Wire::Tenant(wire) => Record::Tenant(wire.try_into().in_field("tenant")?),
+            Wire::TenantLabels(wire) => Record::TenantLabels(wire.try_into().in_field("tenant_labels")?),
+            Wire::Amount(wire) => Record::Amount((&wire).try_into().in_field("amount")?),
+            Wire::Value(v1::StoredValue { slot, tenant, label, shadow, used_ms }) => {
+                let label = decode_labels("value.label", &[required("value.label", label)?])?;
+                let lane = if shadow { Lane::Shadow } else { Lane::Enforced };
+                Record::Value(
+                    slot,
+                    LiveValue { tenant: name("value.tenant", &tenant)?, label, lane, used_ms },
+                )
+            }
             Wire::Calendar(wire) => {
                 let EpochBounds { calendar, bounds_ms } = wire.try_into().in_field("calendar")?;
                 Record::Calendar(CalendarRow { calendar, bounds_ms })
@@ -256,8 +277,12 @@ impl TryFrom<v1::StoredTenant> for TenantVersion {
 
 impl From<&Freeze> for v1::StoredFreeze {
     fn from(freeze: &Freeze) -> Self {
-        let Freeze { scope, at_ms, cause } = freeze;
-        let head = v1::StoredFreeze { scope: Some(scope.into()), at_ms: *at_ms, ..Default::default() };
+        let Freeze { scope, labels, at_ms, cause } = freeze;
+        let head = v1::StoredFreeze {
+            scope: Some(encode_scope(scope, labels)),
+            at_ms: *at_ms,
+            ..Default::default()
+        };
         match cause {
             FreezeCause::Breach { reservation, limit, level, unit, used } => v1::StoredFreeze {
                 used: *used,
@@ -288,6 +313,11 @@ impl TryFrom<v1::StoredFreeze> for Freeze {
                 used: wire.used,
             },
         };
-        Ok(Freeze { scope: decode_scope(wire.scope.as_ref())?, at_ms: wire.at_ms, cause })
+        Ok(Freeze {
+            scope: decode_scope(wire.scope.as_ref())?,
+            labels: decode_scope_labels(wire.scope.as_ref())?,
+            at_ms: wire.at_ms,
+            cause,
+        })
     }
 }

@@ -9,6 +9,7 @@ use prost::encoding::message;
 
 use super::text;
 use crate::convert::amounts::{amounts_or_none, none_if_empty};
+use crate::convert::labels::{decode_labels, encode_labels, put_labels};
 use crate::convert::receipt::optional_extras;
 use crate::convert::shadow::shadow_or_none;
 use crate::field::{FieldError, InField, fixed, name, optional_name};
@@ -22,6 +23,7 @@ pub(super) fn encode(slot: u32, row: &ReservationRow) -> v1::StoredReservation {
         id,
         request_digest,
         subject,
+        labels,
         generation,
         tier,
         state,
@@ -60,6 +62,7 @@ pub(super) fn encode(slot: u32, row: &ReservationRow) -> v1::StoredReservation {
         unknown_at_ms: *unknown_at_ms,
         end: ended.as_deref().map(v1::StoredEnd::from),
         extras: extras.as_deref().map(v1::ReceiptExtras::from),
+        labels: encode_labels(labels),
         shadow: shadow.as_deref().map(v1::ShadowDecision::from),
     }
 }
@@ -115,6 +118,7 @@ pub(super) fn put(out: &mut Vec<u8>, slot: u32, row: &ReservationRow) {
     if let Some(shadow) = row.shadow.as_deref() {
         message::encode(30, &v1::ShadowDecision::from(shadow), out);
     }
+    put_labels(out, 31, &row.labels);
 }
 
 pub(super) fn decode(wire: v1::StoredReservation) -> Result<ReservationRow, FieldError> {
@@ -126,6 +130,7 @@ pub(super) fn decode(wire: v1::StoredReservation) -> Result<ReservationRow, Fiel
             user: optional_name("user", wire.user.as_deref())?,
             route: name("route", &wire.route)?,
         }),
+        labels: decode_labels("labels", &wire.labels)?,
         generation: wire.generation,
         tier: word("tier", wire.tier)?,
         state: word("state", wire.state)?,

@@ -1,5 +1,6 @@
 //! Random ledger values from a seed: every variant, edge values of every number, absent and present options.
 
+mod labels;
 mod neighbours;
 mod shards;
 mod traffic;
@@ -292,6 +293,7 @@ impl Random {
 
     pub fn adjustment_receipt(&mut self) -> Arc<AdjustmentReceipt> {
         Arc::new(AdjustmentReceipt {
+            labels: self.labels(),
             command: self.adjust(),
             unit: self.unit(),
             at_ms: self.number(),
@@ -466,7 +468,7 @@ impl Random {
 
     fn hold(&mut self) -> Hold {
         let subject = Subject { tenant: self.name(), user: self.maybe(Random::name), route: self.name() };
-        Hold::new(subject, self.list(7, Random::leg_receipt).into())
+        Hold::new(subject, self.list(7, Random::leg_receipt).into()).with_labels(self.labels())
     }
 
     pub fn leg_receipt(&mut self) -> LegReceipt {
@@ -611,7 +613,7 @@ impl Random {
 
     pub fn lineage(&mut self) -> Lineage {
         Lineage {
-            key: Arc::new(self.lineage_key()),
+            key: self.lineage_id(),
             unit: self.unit(),
             kind: self.one_of(&[LimitKind::Bucket, LimitKind::Concurrency, LimitKind::Total]),
             rule: self.maybe(Random::rule),
@@ -644,6 +646,7 @@ impl Random {
 
     pub fn reservation_row(&mut self) -> ReservationRow {
         ReservationRow {
+            labels: self.labels(),
             id: self.id(),
             request_digest: self.digest(),
             subject: Arc::new(Subject {
@@ -684,9 +687,9 @@ impl Random {
     }
 
     pub fn event_kind(&mut self) -> EventKind {
-        let lineage = Arc::new(self.lineage_key());
+        let lineage = self.lineage_id();
         match self.0.random_range(0..17) {
-            16 => self.dispute_event(),
+            16 => self.neighbours_event(),
             15 => self.shard_event(),
             13 => EventKind::CredentialSet {
                 id: self.name(),
@@ -707,6 +710,7 @@ impl Random {
             2 => EventKind::Repaid { lineage },
             3 => EventKind::Forgiven { lineage, amount: self.wide() },
             4 => EventKind::Breached {
+                labels: self.labels(),
                 reservation: self.id(),
                 scope: self.freeze_scope(),
                 lane: self.one_of(&[Lane::Enforced, Lane::Shadow]),
@@ -722,8 +726,18 @@ impl Random {
                 actor: self.name(),
                 reason: self.text(),
             },
-            9 => EventKind::Frozen { scope: self.freeze_scope(), actor: self.name(), reason: self.text() },
-            5 => EventKind::Unfrozen { scope: self.freeze_scope(), actor: self.name(), reason: self.text() },
+            9 => EventKind::Frozen {
+                labels: self.labels(),
+                scope: self.freeze_scope(),
+                actor: self.name(),
+                reason: self.text(),
+            },
+            5 => EventKind::Unfrozen {
+                labels: self.labels(),
+                scope: self.freeze_scope(),
+                actor: self.name(),
+                reason: self.text(),
+            },
             6 => EventKind::PlanPublished {
                 generation: self.number(),
                 forced: self.flip(),
@@ -741,6 +755,7 @@ impl Random {
 
     pub fn quota_line(&mut self) -> QuotaLine {
         QuotaLine {
+            labels: self.labels(),
             limit: self.name(),
             level: self.one_of(&LEVELS),
             unit: self.unit(),
@@ -771,7 +786,10 @@ impl Random {
     pub fn record(&mut self) -> Record {
         let slot = self.0.random();
         match self.0.random_range(0..19) {
-            18 => Record::Dispute(self.dispute()),
+            18 => match self.flip() {
+                true => Record::Dispute(self.dispute()),
+                false => self.labels_record(),
+            },
             17 => Record::RetiredMember(RetiredMember {
                 node_id: self.number(),
                 disk_id: self.wide(),
@@ -783,7 +801,7 @@ impl Random {
                 id: self.name(),
                 credential: self.credential(),
                 created_at_ms: self.number(),
-                forward_only: self.flip(),
+                options: self.key_options(),
                 set_at_ms: self.number(),
                 actor: self.name(),
             }),
@@ -847,6 +865,7 @@ impl Random {
                 },
             ),
             8 => Record::Freeze(FreezeRow {
+                labels: self.labels(),
                 scope: self.freeze_scope(),
                 at_ms: self.number(),
                 cause: match self.flip() {
@@ -876,7 +895,7 @@ impl Random {
                 forget_at_ms: self.number(),
             }),
             11 => Record::Statement(Arc::new(Statement {
-                lineage: Arc::new(self.lineage_key()),
+                lineage: self.lineage_id(),
                 unit: self.unit(),
                 generation: self.number(),
                 epoch_start_ms: self.maybe(Random::number),

@@ -26,7 +26,7 @@ impl Random {
         match self.0.random_range(0..4) {
             0 => self.report().sent_by(self.maybe(Random::sender).as_ref()),
             1 => self.batched().sent_by(Some(&self.sender())),
-            2 => Command::SetForwardingCredential(self.set_credential()),
+            2 => self.labels_command(),
             _ => Command::ResolveDispute(ResolveDispute {
                 id: self.id(),
                 verdict: self
@@ -60,7 +60,11 @@ impl Random {
         }
     }
 
-    pub fn dispute_event(&mut self) -> EventKind {
+    /// An event of rules version 10.
+    pub fn neighbours_event(&mut self) -> EventKind {
+        if self.flip() {
+            return self.labels_event();
+        }
         let Dispute { id, tenant, user, route, .. } = self.dispute();
         let step = self.one_of(&[DisputeStep::Opened, DisputeStep::Confirmed, DisputeStep::Voided]);
         let (amounts, actor, reason) = (self.amounts(), self.maybe(Random::name), self.text());

@@ -7,7 +7,9 @@ use std::iter::once_with;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use holdfast_client::{CallError, Client, v1};
+use holdfast_ledger::command::SetKey;
 use holdfast_ledger::command::{RemoveCredential, SetCredential};
+use holdfast_ledger::credential::KeyOptions;
 use holdfast_ledger::credential::{Credential, Holder, SecretHash};
 use holdfast_ledger::ids::{CredentialId, TenantId, UserId};
 use holdfast_proto::access::Role;
@@ -160,7 +162,15 @@ async fn set(
     let set = SetCredential { id, credential, actor: named_actor()? };
     let id = &set.id;
     let answer = match forward_only {
-        true => client.set_forwarding_credential(&set).await,
+        true => {
+            client
+                .set_key(&SetKey {
+                    set: set.clone(),
+                    options: KeyOptions { forward_only: true, ..KeyOptions::default() },
+                    amounts: Vec::new(),
+                })
+                .await
+        }
         false => client.set_credential(&set).await,
     };
     let answer = answer.map_err(|error| {

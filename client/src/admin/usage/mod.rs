@@ -24,13 +24,24 @@ impl Client {
         most: u32,
     ) -> Result<v1::ListTopResponse, CallError> {
         let tenant = tenant.map(ToOwned::to_owned);
-        let request = v1::ListTopRequest { limit: limit.to_owned(), tenant, most, stale: self.options.stale };
+        let request = v1::ListTopRequest {
+            limit: limit.to_owned(),
+            tenant,
+            most,
+            stale: self.options.stale,
+            labels: self.subject_labels(),
+        };
         self.later_unary(Kind::Read, request, methods::USAGE_LIST_TOP).await
     }
 
     /// The limits of the global level, which all tenants share, with what is used and left.
     pub async fn quota_global(&self) -> Result<v1::GetQuotaResponse, CallError> {
-        let request = v1::GetQuotaRequest { global: true, stale: self.options.stale, ..Default::default() };
+        let request = v1::GetQuotaRequest {
+            global: true,
+            labels: self.subject_labels(),
+            stale: self.options.stale,
+            ..Default::default()
+        };
         self.whole_quota(request).await.map_err(of_global)
     }
 

@@ -1,6 +1,7 @@
 //! Reports of usage that happened without a reservation.
 
 use holdfast_proto::convert::answers::Decided;
+use holdfast_proto::convert::labels::encode_labels;
 use holdfast_proto::ledger::command::{Report, Sender};
 use holdfast_proto::v1::{self, methods};
 
@@ -19,7 +20,12 @@ impl Client {
     /// - *Rejected* with CONFLICT if the id or the key has other content, and with ID_TOO_OLD past the plan's id window.
     /// - *Unavailable* with OVERLOADED if the tenant has its share of a ceiling. Nothing is booked: report again later.
     pub async fn report(&self, report: &Report) -> Result<Decided, CallError> {
-        let request = v1::ReportRequest { by_gateway: self.sender == Some(Sender::Gateway), ..report.into() };
+        let request = v1::ReportRequest {
+            by_gateway: self.sender == Some(Sender::Gateway),
+            labels: encode_labels(&self.labels.named),
+            credential_labels: encode_labels(&self.labels.of_credential),
+            ..report.into()
+        };
         let answer = self.later_unary(Kind::Repeatable, request, methods::LEDGER_REPORT).await?;
         // The call succeeded, but this client cannot read the answer.
         Decided::try_from(answer).map_err(|error| {

@@ -16,9 +16,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use holdfast_proto::fast::{FastAnswer, Head, Want};
+use holdfast_proto::ledger::SentLabels;
 use holdfast_proto::ledger::command::Sender;
 use holdfast_proto::ledger::ids::OperationId;
-use holdfast_proto::ledger::limits::COMMANDS_PER_ENTRY_MAX;
+use holdfast_proto::ledger::limits::{COMMANDS_PER_ENTRY_MAX, LABEL_BYTES_PER_COST};
 use holdfast_proto::{ErrorReason, Failure, FieldError};
 use holdfast_tls::first_cause;
 use tokio::sync::{mpsc, oneshot};
@@ -42,6 +43,7 @@ pub(crate) struct Submission {
     /// For a reserve: also start the reservation, with this operation.
     pub(crate) start: Option<OperationId>,
     pub(crate) by: Option<Sender>,
+    pub(crate) labels: SentLabels,
     pub(crate) time: Time,
     pub(crate) reply: oneshot::Sender<Ending>,
 }
@@ -241,12 +243,14 @@ impl Link {
         let mut in_entry = 0;
         let fitting = self.waiting.iter().take_while(|submission| {
             in_entry += 1 + usize::from(submission.start.is_some());
+            // Long labels take the room of further commands, so that the message stays small.
+            in_entry += submission.labels.bytes() / LABEL_BYTES_PER_COST;
             in_entry <= COMMANDS_PER_ENTRY_MAX
         });
         let count = self.window.take(fitting.count());
         let now = Instant::now();
         let mut message = NextMessage::new(wire, count);
-        for Submission { command, want, start, by, time, reply } in self.waiting.drain(..count) {
+        for Submission { command, want, start, by, labels, time, reply } in self.waiting.drain(..count) {
             if time.deadline <= now {
                 let _ = reply.send(Ending::NotSent(too_late()));
                 continue;
@@ -264,6 +268,7 @@ impl Link {
                 want,
                 start,
                 by,
+                labels,
             };
             message.push(&head, command);
         }

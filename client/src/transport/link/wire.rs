@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use holdfast_proto::convert::answers::decode_batched_answer;
 use holdfast_proto::convert::commands::encode_sender;
+use holdfast_proto::convert::labels::encode_labels;
 use holdfast_proto::fast::{self, CommandRef, FastAnswer, Head};
 use holdfast_proto::{Failure, FieldError, v1};
 use prost::Message;
@@ -90,12 +91,17 @@ impl NextMessage {
             NextMessage::Fast(bytes) => fast::put_command(bytes, head, command),
             NextMessage::Batch(commands) => {
                 let (by_gateway, caller_tenant) = encode_sender(head.by.as_ref());
+                let mut command = v1::batch_command::Command::from(command);
+                if let v1::batch_command::Command::Reserve(reserve) = &mut command {
+                    reserve.labels = encode_labels(&head.labels.named);
+                    reserve.credential_labels = encode_labels(&head.labels.of_credential);
+                }
                 commands.push(v1::BatchCommand {
                     correlation: head.correlation,
                     deadline_ms: head.deadline_ms,
                     want_digest: head.want.digest,
                     want_quota: head.want.quota,
-                    command: Some(command.into()),
+                    command: Some(command),
                     by_gateway,
                     caller_tenant: caller_tenant.map(str::to_owned),
                 });

@@ -2,6 +2,8 @@
 
 use holdfast_client::{ReservationId, State};
 use holdfast_proto::ledger::command::SetCredential;
+use holdfast_proto::ledger::command::SetKey;
+use holdfast_proto::ledger::credential::KeyOptions;
 use holdfast_proto::ledger::credential::{Credential, Holder, SecretHash};
 use serde_json::json;
 
@@ -90,7 +92,15 @@ async fn a_key_for_forwarded_requests_cannot_reserve_or_report() {
     let secret_hash = SecretHash::of("hf_app_secret");
     let credential = Credential { secret_hash, holder, label: String::new(), expires_at_ms: None };
     let set = SetCredential { id: "app".parse().unwrap(), credential, actor: "test".parse().unwrap() };
-    world.ledger.set_forwarding_credential(&set).await.unwrap();
+    world
+        .ledger
+        .set_key(&SetKey {
+            set,
+            options: KeyOptions { forward_only: true, ..KeyOptions::default() },
+            amounts: Vec::new(),
+        })
+        .await
+        .unwrap();
     let (key, id) = ([("authorization", "Bearer hf_app_secret")], new_id(&world));
     with(200, &reserve(&door, "acme", id, started()).await);
 

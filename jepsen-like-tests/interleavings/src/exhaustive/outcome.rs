@@ -33,6 +33,7 @@ pub(super) fn word(answer: &Answer, revision: u64) -> &'static str {
 fn refused(refusal: &Refusal) -> &'static str {
     match refusal {
         Refusal::Invalid { .. } => "invalid",
+        Refusal::TooManyValues { .. } => "too many values",
         Refusal::Conflict { .. } => "conflict",
         Refusal::WrongState { state } => match state {
             State::Reserved => "not while RESERVED",
@@ -62,7 +63,7 @@ fn refused(refusal: &Refusal) -> &'static str {
         Refusal::NoShard => "no shard",
         Refusal::ShardConflict { .. } => "another use of the shard",
         Refusal::Overloaded { .. } => "overloaded",
-        Refusal::Rejected(rejection) => match rejection.reason {
+        Refusal::Rejected(rejection) | Refusal::RejectedFor { rejection, .. } => match rejection.reason {
             Reason::Frozen => "frozen",
             Reason::NeverFits => "never fits",
             Reason::Debt => "debt",

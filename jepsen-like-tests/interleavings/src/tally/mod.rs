@@ -278,11 +278,14 @@ impl Tally {
             Command::IssueShard(issue) => self.on_issue_shard(issue, answer),
             Command::CloseShard(close) => self.on_close_shard(close, answer),
             Command::SetShardKey(set) => self.on_set_shard_key(set, answer),
-            Command::Sent { by, command } => self.on_sent(by, command, answer, revision),
+            Command::Sent { by: Some(by), command, .. } => self.on_sent(by, command, answer, revision),
+            Command::Sent { by: None, .. } | Command::SetAmount(_) | Command::SetTenantLabels(_) => {
+                unreachable!("no world has labels")
+            }
             Command::Report(report) => self.on_report(report, false, answer, revision),
             Command::ResolveDispute(resolve) => self.on_resolve_dispute(resolve, answer),
             // These commands do not change balances.
-            Command::SetForwardingCredential(_)
+            Command::SetKey(_)
             | Command::SetWebhook(_)
             | Command::AdvanceWebhook(_)
             | Command::SetCredential(_)

@@ -210,6 +210,8 @@ impl Tally {
             EventKind::Crossed { .. }
             | EventKind::WebhookSet { .. }
             | EventKind::CredentialSet { .. }
+            | EventKind::AmountSet(_)
+            | EventKind::TenantLabelsSet { .. }
             | EventKind::RulesRaised { .. } => return None,
         })
     }

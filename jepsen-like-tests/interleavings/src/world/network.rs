@@ -317,8 +317,11 @@ pub fn words(command: &Command) -> String {
                 reserve.attempt
             )
         }
-        Command::Sent { by: Sender::Gateway, command } => format!("its own {}", words(command)),
-        Command::Sent { by: Sender::Caller(tenant), command } => format!("{tenant}'s {}", words(command)),
+        Command::Sent { by: Some(Sender::Gateway), command, .. } => format!("its own {}", words(command)),
+        Command::Sent { by: None, command, .. } => words(command),
+        Command::Sent { by: Some(Sender::Caller(tenant)), command, .. } => {
+            format!("{tenant}'s {}", words(command))
+        }
         Command::Report(report) => {
             let key = report.key.as_ref().map_or(String::new(), |key| format!(" as {key}"));
             format!("report {}{key} of {}", report.id, asked(&report.request))
@@ -352,7 +355,10 @@ pub fn words(command: &Command) -> String {
         Command::AdvanceWebhook(advance) => {
             format!("the webhook of {} got {}", advance.tenant, advance.cursor)
         }
-        Command::SetCredential(set) | Command::SetForwardingCredential(set) => {
+        Command::SetKey(key) => format!("set key {}", key.set.id),
+        Command::SetAmount(set) => format!("set the amount of {} to {:?}", set.subject, set.amount),
+        Command::SetTenantLabels(set) => format!("set the labels {:?} of {}", set.set, set.tenant),
+        Command::SetCredential(set) => {
             format!("set credential {}", set.id)
         }
         Command::RemoveCredential(remove) => format!("remove credential {}", remove.id),

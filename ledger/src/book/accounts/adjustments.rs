@@ -50,11 +50,20 @@ pub(crate) fn hash_adjustment(row: &AdjustmentRow) -> u128 {
 }
 
 pub(crate) fn write_receipt(receipt: &AdjustmentReceipt, out: &mut RowBytes) {
-    let AdjustmentReceipt { command, unit, at_ms, revision, generation, epoch_start_ms, before, after } =
-        receipt;
-    let Adjust { id, lineage, epoch_start_ms: asked, what, actor, reason } = command;
+    let AdjustmentReceipt {
+        command,
+        labels: _,
+        unit,
+        at_ms,
+        revision,
+        generation,
+        epoch_start_ms,
+        before,
+        after,
+    } = receipt;
+    let Adjust { id, lineage: _, epoch_start_ms: asked, what, actor, reason } = command;
     out.put_u128(id.0);
-    write_key(lineage, out);
+    write_key(&receipt.lineage(), out);
     out.put_option(*asked);
     write_what(what, out);
     out.put_text(actor.as_str());

@@ -1,67 +1,68 @@
 //! The identity of a lineage without its own copy of the names: for searches.
 
-use crate::book::store::index_hash::hash_names;
-use crate::ids::{LimitId, ModelName, RegionName, RouteName, TenantId, UserId};
-use crate::record::{Lane, LineageKey};
+use crate::book::store::index_hash::{hash_more, hash_names};
+use crate::ids::{LimitId, TenantId, UserId};
+use crate::labels::{Labels, LineageId};
+use crate::plan::Limit;
+use crate::record::Lane;
 
-/// The names in a [`LineageKey`].
+/// The names in a [`LineageId`].
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LineageNames<'a> {
     pub(crate) limit: &'a LimitId,
     pub(crate) tenant: Option<&'a TenantId>,
     pub(crate) user: Option<&'a UserId>,
-    pub(crate) route: Option<&'a RouteName>,
-    pub(crate) model: Option<&'a ModelName>,
-    pub(crate) region: Option<&'a RegionName>,
+    pub(crate) dimensions: &'a Labels,
+    /// Only the dimensions that this limit is keyed by count. `None`: all count.
+    pub(crate) keyed_as: Option<&'a Limit>,
     pub(crate) lane: Lane,
 }
 
-impl<'a> From<&'a LineageKey> for LineageNames<'a> {
-    fn from(key: &'a LineageKey) -> Self {
+impl<'a> From<&'a LineageId> for LineageNames<'a> {
+    fn from(key: &'a LineageId) -> Self {
+        let LineageId { limit, tenant, user, dimensions, lane } = key;
         LineageNames {
-            limit: &key.limit,
-            tenant: key.tenant.as_ref(),
-            user: key.user.as_ref(),
-            route: key.route.as_ref(),
-            model: key.model.as_ref(),
-            region: key.region.as_ref(),
-            lane: key.lane,
+            limit,
+            tenant: tenant.as_ref(),
+            user: user.as_ref(),
+            dimensions,
+            keyed_as: None,
+            lane: *lane,
         }
     }
 }
 
 impl LineageNames<'_> {
-    /// The hash is the same for both lanes.
-    pub(crate) fn hash(&self) -> u64 {
-        hash_names(&[
-            Some(self.limit.as_str()),
-            self.tenant.map(TenantId::as_str),
-            self.user.map(UserId::as_str),
-            self.route.map(RouteName::as_str),
-            self.model.map(ModelName::as_str),
-            self.region.map(RegionName::as_str),
-        ])
+    fn counts(&self, name: &str) -> bool {
+        self.keyed_as.is_none_or(|limit| limit.is_keyed_by(name))
     }
 
-    pub(crate) fn is(&self, key: &LineageKey) -> bool {
-        let LineageKey { limit, tenant, user, route, model, region, lane } = key;
+    fn pairs(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.dimensions.iter().filter(|(name, _)| self.counts(name))
+    }
+
+    /// The hash is the same for both lanes.
+    pub(crate) fn hash(&self) -> u64 {
+        let owner =
+            [Some(self.limit.as_str()), self.tenant.map(TenantId::as_str), self.user.map(UserId::as_str)];
+        self.pairs().fold(hash_names(&owner), |hash, (_, value)| hash_more(hash, value))
+    }
+
+    pub(crate) fn is(&self, key: &LineageId) -> bool {
+        let LineageId { limit, tenant, user, dimensions, lane } = key;
         self.lane == *lane
             && self.user == user.as_ref()
             && self.tenant == tenant.as_ref()
             && self.limit == limit
-            && self.route == route.as_ref()
-            && self.model == model.as_ref()
-            && self.region == region.as_ref()
+            && self.pairs().eq(dimensions.iter())
     }
 
-    pub(crate) fn to_key(self) -> LineageKey {
-        LineageKey {
+    pub(crate) fn to_key(self) -> LineageId {
+        LineageId {
             limit: self.limit.clone(),
             tenant: self.tenant.cloned(),
             user: self.user.cloned(),
-            route: self.route.cloned(),
-            model: self.model.cloned(),
-            region: self.region.cloned(),
+            dimensions: self.dimensions.filter(|name| self.counts(name)),
             lane: self.lane,
         }
     }

@@ -10,8 +10,9 @@ use crate::book::plans::generations::Generations;
 use crate::book::reservations::sums::shape;
 use crate::exact::Exact;
 use crate::ids::{LimitId, TenantId};
+use crate::labels::LineageId;
 use crate::plan::TenantRecord;
-use crate::record::{Lineage, LineageKey};
+use crate::record::Lineage;
 use crate::unit::Unit;
 
 /// A replay of so few plans and records is faster than a search and a copy.
@@ -23,7 +24,7 @@ pub(crate) struct Openings {
     /// The generation and the rules version that the patterns are valid for. The time is the same for a whole entry.
     valid_for: (u64, u32),
     /// By tenant, limit and kinds of names. Tenants without any record share a pattern.
-    patterns: BTreeMap<(Option<TenantId>, LimitId, u8), Pattern>,
+    patterns: BTreeMap<(Option<TenantId>, LimitId, u64), Pattern>,
 }
 
 #[derive(Debug)]
@@ -53,7 +54,7 @@ impl Book {
     /// As [`Book::open_lineage`] at the book's time, within an entry.
     pub(crate) fn open_like_others(
         &mut self,
-        key: &Arc<LineageKey>,
+        key: &Arc<LineageId>,
         unit: Unit,
     ) -> Result<Option<Lineage>, Uncovered> {
         let now_ms = self.header.clock_ms;
@@ -72,10 +73,12 @@ impl Book {
     }
 
     /// The place of a lineage's pattern. `None`: the lineage does its own replay.
-    fn pattern_for(&mut self, key: &LineageKey) -> Option<&mut Option<Box<Lineage>>> {
+    fn pattern_for(&mut self, key: &LineageId) -> Option<&mut Option<Box<Lineage>>> {
         let Book { header, generations, derived, .. } = self;
         let versions = generations.versions_of(key.tenant.as_ref()).len();
-        if generations.plans.len().plus(versions) <= REPLAYS_FEW {
+        if generations.plans.len().plus(versions) <= REPLAYS_FEW
+            || !generations.amounts.for_lineage(key).is_empty()
+        {
             return None;
         }
         let (openings, in_force) = (&mut derived.openings, (header.generation, header.rules_version));

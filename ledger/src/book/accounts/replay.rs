@@ -8,8 +8,9 @@ use crate::book::accounts::lineage::change::News;
 use crate::book::accounts::lineage::{Sink, Terms};
 use crate::book::plans::calendars::{Calendars, Uncovered};
 use crate::book::plans::generations::Generations;
+use crate::labels::LineageId;
 use crate::plan::Rule;
-use crate::record::{Lineage, LineageKey};
+use crate::record::Lineage;
 use crate::rules::BOUNDED_WORK;
 use crate::unit::Unit;
 
@@ -65,7 +66,7 @@ impl Book {
     /// end before the next plan begins. Since rules version 6, the lineage begins with that next plan. Earlier versions fail.
     pub(crate) fn open_lineage(
         &self,
-        key: &Arc<LineageKey>,
+        key: &Arc<LineageId>,
         unit: Unit,
         now_ms: u64,
     ) -> Result<Option<Lineage>, Uncovered> {

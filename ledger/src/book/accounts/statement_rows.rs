@@ -1,5 +1,5 @@
 //! The statements that the book keeps, in the order in which they were made. Some statements are sums. A sum combines the users
-//! of one tenant when the book has no room for their own statements.
+//! of one tenant when the book has no room for their own statements. Runs, keys and other values of labels count as users here.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -10,6 +10,8 @@ use crate::book::store::shared_map::SharedMap;
 use crate::event::Statement;
 use crate::exact::Exact;
 use crate::ids::TenantId;
+use crate::labels::{LineageId, is_label};
+use crate::plan::Level;
 
 /// The generation of a sum. No account has it.
 pub(crate) const SUM_GENERATION: u64 = 0;
@@ -31,13 +33,14 @@ fn hash_tenant(tenant: Option<&TenantId>) -> u64 {
     hash_names(&[tenant.map(TenantId::as_str)])
 }
 
-/// The names in the sum that a user's statement belongs to.
-fn names_of_sum(statement: &Statement) -> LineageNames<'_> {
-    LineageNames { user: None, ..statement.lineage.as_ref().into() }
+/// The lineage of the sum that a statement below a tenant belongs to.
+fn key_of_sum(statement: &Statement) -> LineageId {
+    let key = statement.lineage.as_ref();
+    LineageId { user: None, dimensions: key.dimensions.filter(|name| !is_label(name)), ..key.clone() }
 }
 
 fn hash_sum(statement: &Statement) -> u64 {
-    names_of_sum(statement).hash() ^ statement.epoch_start_ms.unwrap_or(0)
+    LineageNames::from(&key_of_sum(statement)).hash() ^ statement.epoch_start_ms.unwrap_or(0)
 }
 
 impl Statements {
@@ -60,8 +63,8 @@ impl Statements {
     }
 
     /// Statements of a tenant, and perhaps some others.
-    pub(crate) fn of_tenant(&self, tenant: &TenantId) -> impl Iterator<Item = &Arc<Statement>> {
-        let hash = hash_tenant(Some(tenant));
+    pub(crate) fn of_tenant(&self, tenant: Option<&TenantId>) -> impl Iterator<Item = &Arc<Statement>> {
+        let hash = hash_tenant(tenant);
         let numbers = self.tenants.range((hash, 0)..=(hash, u64::MAX));
         numbers.filter_map(|(_, number)| self.rows.get(number))
     }
@@ -71,7 +74,7 @@ impl Statements {
         let number = self.next;
         self.next.increase(1);
         self.tenants.insert((hash_tenant(statement.lineage.tenant.as_ref()), number));
-        if statement.lineage.user.is_some() {
+        if statement.lineage.level() == Level::User {
             self.users.push_back(number);
         } else if statement.generation == SUM_GENERATION {
             self.sums.insert((hash_sum(&statement), number));
@@ -104,11 +107,11 @@ impl Statements {
 
     /// The sum that a user's statement belongs to, for writing.
     pub(crate) fn sum_for(&mut self, statement: &Statement) -> Option<&mut Arc<Statement>> {
-        let (names, hash) = (names_of_sum(statement), hash_sum(statement));
+        let (key, hash) = (key_of_sum(statement), hash_sum(statement));
         let is_it = |number: &u64| {
             let known = self.rows.get(number);
             known.is_some_and(|sum| {
-                names.is(&sum.lineage)
+                *sum.lineage == key
                     && sum.epoch_start_ms == statement.epoch_start_ms
                     && sum.unit == statement.unit
             })
@@ -121,7 +124,7 @@ impl Statements {
 
 /// A new sum with only this statement of a user.
 pub(crate) fn sum_of(statement: &Statement, at_ms: u64) -> Statement {
-    let lineage = Arc::new(names_of_sum(statement).to_key());
+    let lineage = Arc::new(key_of_sum(statement));
     Statement { lineage, generation: SUM_GENERATION, at_ms, ..statement.clone() }
 }
 

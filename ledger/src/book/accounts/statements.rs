@@ -13,16 +13,17 @@ use crate::book::store::bytes::RowBytes;
 use crate::event::Statement;
 use crate::exact::Exact;
 use crate::ids::{LimitId, TenantId, UserId};
+use crate::labels::LineageId;
 use crate::limits::{
     CLOSED_LOOKED_AT_MAX, STATEMENTS_KEPT_MAX, STATEMENTS_KEPT_MS, STATEMENTS_OF_ALL_KEPT_MAX,
 };
-use crate::query::EpochStatement;
-use crate::record::{Account, Columns, Lane, Lineage, LineageKey};
+use crate::query::{EpochStatement, QuerySubject};
+use crate::record::{Account, Columns, Lane, Lineage};
 use crate::rules::BOUNDED_WORK;
 use crate::unit::{Unit, saturate};
 
 /// Statements by lineage and start of the epoch.
-type EpochStatements = BTreeMap<(Arc<LineageKey>, u64), EpochStatement>;
+type EpochStatements = BTreeMap<(Arc<LineageId>, u64), EpochStatement>;
 
 impl Book {
     pub(crate) fn keep_statement(&mut self, statement: Arc<Statement>) {
@@ -96,13 +97,22 @@ impl Book {
     /// `at_ms`), by limit and start. Withdrawn limits are included. A user-level statement without a user is a sum over the users
     /// whose own statements did not fit in the book.
     pub fn statements(&self, tenant: &TenantId, user: Option<&UserId>, at_ms: u64) -> Vec<EpochStatement> {
-        let now_ms = at_ms.max(self.header.clock_ms);
-        let of_subject = |key: &LineageKey| {
+        self.statements_of(QuerySubject::new(Some(tenant), user), at_ms)
+    }
+
+    /// As [`Book::statements`], for any subject. With labels, only limits that are keyed by them are listed. Without, a limit that is
+    /// keyed by labels below the tenant has only the statements of archived accounts. The lifetime of a value ends with the value.
+    pub fn statements_of(&self, subject: QuerySubject<'_>, at_ms: u64) -> Vec<EpochStatement> {
+        let (now_ms, QuerySubject { tenant, user, labels }) = (at_ms.max(self.header.clock_ms), subject);
+        let of_subject = |key: &LineageId| {
             let of_user = key.user.is_none() || key.user.as_ref() == user;
-            key.tenant.as_ref() == Some(tenant) && of_user && key.lane == Lane::Enforced
+            key.tenant.as_ref() == tenant
+                && of_user
+                && key.dimensions.contains(labels)
+                && key.lane == Lane::Enforced
         };
         let (mut found, mut sums) = (EpochStatements::new(), EpochStatements::new());
-        let mut keys = self.keys_of_subject(tenant, user);
+        let mut keys = self.keys_of_subject(subject);
         for statement in self.statements.of_tenant(tenant).filter(|known| of_subject(&known.lineage)) {
             let Statement { lineage, unit, generation, epoch_start_ms, columns, .. } = statement.as_ref();
             if *generation == SUM_GENERATION {
@@ -131,18 +141,19 @@ impl Book {
     }
 
     /// The lineages that a subject has, and perhaps some that it does not have.
-    fn keys_of_subject(&self, tenant: &TenantId, user: Option<&UserId>) -> BTreeSet<Arc<LineageKey>> {
+    fn keys_of_subject(
+        &self,
+        QuerySubject { tenant, user, labels }: QuerySubject<'_>,
+    ) -> BTreeSet<Arc<LineageId>> {
         let limits: BTreeSet<&LimitId> =
             self.derived.sums.limits().map(|(_, known)| &known.like.limit).collect();
         let mut keys = BTreeSet::new();
         for (limit, user) in limits.iter().flat_map(|limit| [(limit, None), (limit, user)]) {
-            let base = LineageKey {
+            let base = LineageId {
                 limit: LimitId::clone(limit),
-                tenant: Some(tenant.clone()),
+                tenant: tenant.cloned(),
                 user: user.cloned(),
-                route: None,
-                model: None,
-                region: None,
+                dimensions: labels.clone(),
                 lane: Lane::Enforced,
             };
             let split = self.derived.split_lineages(&self.lineages, &base, 0).map(|(_, key)| key);
@@ -153,7 +164,7 @@ impl Book {
     }
 
     /// Adds the closed accounts of a lineage that are not archived, and those that close on the way to now.
-    fn closed_of(&self, key: &Arc<LineageKey>, now_ms: u64, found: &mut EpochStatements) {
+    fn closed_of(&self, key: &Arc<LineageId>, now_ms: u64, found: &mut EpochStatements) {
         let Some(slot) = self.derived.find_lineage(&self.lineages, key.as_ref().into()) else { return };
         let row = self.lineages.get(slot);
         let mut take = |account: &Account| {
@@ -182,6 +193,13 @@ impl Book {
         let lineages: BTreeMap<_, _> =
             found.iter().map(|((key, _), found)| (Arc::clone(key), found.unit)).collect();
         for (key, unit) in lineages {
+            if key.has_labels()
+                && self.derived.find_lineage(&self.lineages, key.as_ref().into()).is_none()
+                && found.contains_key(&(Arc::clone(&key), 0))
+            {
+                // A lifetime that has ended with its value.
+                continue;
+            }
             if let Ok(Some((lineage, _))) = self.project(&key, unit, now_ms)
                 && let Some(start_ms) = lineage.current.epoch_start_ms
                 && !is_over(&lineage, now_ms)
@@ -199,7 +217,7 @@ fn is_over(lineage: &Lineage, now_ms: u64) -> bool {
 
 fn add(
     found: &mut EpochStatements,
-    key: &Arc<LineageKey>,
+    key: &Arc<LineageId>,
     unit: Unit,
     epoch_start_ms: Option<u64>,
     generation: u64,

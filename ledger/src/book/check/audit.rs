@@ -12,6 +12,7 @@ use crate::book::accounts::statements::hash_statement;
 use crate::book::check::carried::check_carried;
 use crate::book::check::{check_equation, check_lineage};
 use crate::book::events::hash_event;
+use crate::book::plans::amounts::AmountRows;
 use crate::book::plans::generations::PlanVersion;
 use crate::book::reservations::AllReservations;
 use crate::book::reservations::shadow::{Shadows, hash_shadow};
@@ -21,16 +22,18 @@ use crate::book::store::shared_map::SharedMap;
 use crate::book::store::table::AllRows;
 use crate::book::traffic::Traffic;
 use crate::book::{Book, BookSnapshot, LINEAGES_PER_LEAF};
+use crate::book::{Freezes, Version};
 use crate::credential::CredentialRow;
 use crate::dispute::Dispute;
 use crate::event::{Event, Statement};
 use crate::exact::{Exact, ExactSum};
 use crate::ids::{AdjustmentId, CredentialId, GatewayName, ReservationId, TenantId};
+use crate::labels::{LiveValue, TenantLabels};
 use crate::limits::VIOLATIONS_SHOWN_MAX;
 use crate::member::RetiredMember;
 use crate::plan::Calendar;
 use crate::query::{AuditReport, TenantVersion, ViolatedRule, Violation};
-use crate::record::{Account, ClosedAccount, Columns, Freeze, FreezeScope, Header, Lane, Lineage, Tombstone};
+use crate::record::{Account, ClosedAccount, Columns, Header, Lane, Lineage, Tombstone};
 use crate::shard::{GatewayRow, Shard, ShardKeyId, ShardKeyRow};
 use crate::webhook::WebhookRow;
 
@@ -88,7 +91,10 @@ impl Book {
             header: &self.header,
             digest: self.digest(),
             plans: &self.generations.plans,
-            tenants: &self.generations.tenants,
+            tenants: &self.generations.tenants.rows,
+            tenant_labels: &self.generations.tenant_labels,
+            amounts: &self.generations.amounts.versions.rows,
+            values: self.values.all(),
             calendars: &self.calendars.rows,
             lineages: self.lineages.all(),
             closed: self.closed.all(),
@@ -187,6 +193,9 @@ impl BookSnapshot {
             digest: self.header.digest,
             plans: &self.plans,
             tenants: &self.tenants,
+            tenant_labels: &self.tenant_labels,
+            amounts: &self.amounts,
+            values: self.values.all(),
             calendars: &self.calendars,
             lineages: self.lineages.all(),
             closed: self.closed.all(),
@@ -222,7 +231,10 @@ struct Everything<'a> {
     closed: AllRows<'a, ClosedAccount>,
     reservations: AllReservations<'a>,
     tombstones: AllRows<'a, Tombstone>,
-    freezes: &'a SharedMap<FreezeScope, Freeze>,
+    tenant_labels: &'a SharedMap<TenantId, TenantLabels>,
+    amounts: &'a AmountRows,
+    values: AllRows<'a, LiveValue>,
+    freezes: &'a Freezes,
     disputes: &'a SharedMap<ReservationId, Dispute>,
     shadows: &'a Shadows,
     adjustments: &'a SharedMap<AdjustmentId, AdjustmentRow>,
@@ -374,6 +386,8 @@ impl Everything<'_> {
         let credentials = self.credentials.values().map(CredentialRow::hash);
         let small =
             small.chain(adjustments).chain(webhooks).chain(credentials).chain(statements).chain(events);
+        let small = small.chain(self.tenant_labels.values().map(TenantLabels::hash));
+        let small = small.chain(self.amounts.values().flatten().map(Version::hash));
         let small = small.chain(self.disputes.values().map(Dispute::hash));
         let small = small.chain(self.gateways.values().map(GatewayRow::hash));
         let small = small.chain(self.shard_keys.values().map(ShardKeyRow::hash));
@@ -385,6 +399,7 @@ impl Everything<'_> {
             self.reservations.sum_in_full(),
             self.tombstones.sum_in_full(),
             self.shards.sum_in_full(),
+            self.values.sum_in_full(),
         ];
         let digest =
             tables.into_iter().fold(small.wrapping_add(hash_header(self.header)), u128::wrapping_add);

@@ -1,5 +1,5 @@
 //! Forgetting keeps memory bounded. The book forgets ended reservations and tombstones once their ids are below the id floor,
-//! closed accounts once nothing refers to them, and lineages once they equal a new one.
+//! closed accounts once nothing refers to them, and lineages once they equal a new one or a value of theirs has ended.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use crate::book::reservations::judge::accrued_at;
 use crate::book::store::prefetch::next_group;
 use crate::book::{Book, BookReservation, Counted, Found, Kept, Uncovered};
 use crate::exact::Exact;
-use crate::limits::{DROP_AGAIN_MS, ID_AHEAD_MS};
+use crate::limits::{DROP_AGAIN_MS, ID_AHEAD_MS, PLANS_KEPT_MAX};
 use crate::plan::Rule;
 use crate::record::{Leg, LimitKind, Lineage, Tombstone};
 use crate::rules::{BOUNDED_WORK, SHORT_ENTRIES};
@@ -67,8 +67,9 @@ impl Book {
         if row.legs > 0 {
             return;
         }
-        let at_ms = drop_time_ms(row, now_ms);
-        row.drop_at_ms = Some(at_ms);
+        let at_ms = drop_time_ms(row, now_ms)
+            .min(self.next_value_end_ms(slot, 0).map_or(u64::MAX, |end_ms| end_ms.max(now_ms)));
+        self.lineages.get_mut(slot).drop_at_ms = Some(at_ms);
         self.derived.lineage_timers.schedule(at_ms, slot, slot, |slot| slot);
     }
 
@@ -145,6 +146,10 @@ impl Book {
             if let Some(group) = next_group(due.as_slice()) {
                 self.prefetch_lineages(group);
             }
+            // It has gone with another lineage of its value.
+            if self.lineages.find(slot).is_none() {
+                continue;
+            }
             if self.header.rules_version >= SHORT_ENTRIES {
                 // Checks the lineage before this one while it is in the processor's cache.
                 self.finish_touched();
@@ -153,11 +158,17 @@ impl Book {
                 // This lineage is compared with a new one, which may have to replay all generations.
                 passed.increase(self.generations.count_after(&self.lineages.get(slot).key, 0));
             }
+            if let Some(ending) = self.ending_lineages(slot) {
+                // Each further lineage counts as the replay of all plans that the book keeps.
+                passed.increase(ending.len().minus(1).times(PLANS_KEPT_MAX));
+                for slot in ending {
+                    self.cancel_drop(slot);
+                    self.drop_lineage(slot);
+                }
+                continue;
+            }
             if self.touch(slot).is_ok() && self.is_as_new(slot).unwrap_or(false) {
-                self.state_current(slot);
-                self.leave_lineage(slot);
-                self.count_account(slot, Counted::Out);
-                self.lineages.remove(slot);
+                self.drop_lineage(slot);
                 continue;
             }
             let row = self.lineages.get(slot);
@@ -166,20 +177,28 @@ impl Book {
                 let epoch_end_ms = row.epoch_end_ms.filter(|end| *end > now_ms);
                 at_ms = epoch_end_ms.unwrap_or(now_ms.saturating_add(DROP_AGAIN_MS));
             }
+            at_ms = at_ms.min(self.next_value_end_ms(slot, now_ms.saturating_add(1)).unwrap_or(u64::MAX));
             self.lineages.get_mut(slot).drop_at_ms = Some(at_ms);
             self.derived.lineage_timers.schedule(at_ms, slot, slot, |slot| slot);
         }
         let checked = taken.minus(due.len());
         for slot in due {
-            if let Some(at_ms) = self.lineages.get(slot).drop_at_ms {
+            if let Some(at_ms) = self.lineages.find(slot).and_then(|row| row.drop_at_ms) {
                 self.derived.lineage_timers.schedule(at_ms, slot, slot, |slot| slot);
             }
         }
         checked
     }
 
-    /// Writes the statement of the current account of a lineage that is about to be dropped. A lineage whose limit was
-    /// withdrawn may have usage on that account. Accounts without epochs have no statement.
+    fn drop_lineage(&mut self, slot: u32) {
+        self.state_current(slot);
+        self.leave_lineage(slot);
+        self.count_account(slot, Counted::Out);
+        self.lineages.remove(slot);
+    }
+
+    /// Writes the statement of the current account of a lineage that is about to be dropped. One of an ended value, or whose limit was
+    /// withdrawn, may have usage on that account. Accounts without epochs have no statement.
     fn state_current(&mut self, slot: u32) {
         let row = self.lineages.get(slot);
         if row.current.epoch_start_ms.is_some() {

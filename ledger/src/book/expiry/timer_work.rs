@@ -178,6 +178,7 @@ impl Book {
         row.ended = Some(Box::new(ReservationEnd { at_ms, revision, forget_at_ms, actual, debt }));
         self.derived.sums.enter(row);
         self.derived.shares.count_end(row);
+        self.use_values(&row.hold.subject.tenant, &row.hold.labels, row.lane());
         self.reservations.put(slot, row);
         self.schedule_reservation(slot, row);
         if let Some(left_out) = &mut self.derived.endings_left_out {

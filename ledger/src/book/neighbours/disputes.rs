@@ -12,8 +12,9 @@ use crate::dispute::{Dispute, DisputeEvent, DisputeStep, DisputedAmount, Dispute
 use crate::event::EventKind;
 use crate::exact::Exact;
 use crate::ids::{ActorName, ReservationId, RouteName, TenantId, UserId};
+use crate::labels::LineageId;
 use crate::limits::DISPUTES_PER_TENANT_MAX;
-use crate::record::{Account, Leg, LineageKey, Subject};
+use crate::record::{Account, Leg, Subject};
 use crate::unit::Amounts;
 
 /// A tenant, with the (lineage, account) of each leg of a dispute.
@@ -23,7 +24,7 @@ type Accounts = (TenantId, Vec<(u32, u32)>);
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct DisputeIndex {
     /// What waits for an operator, by lineage.
-    open: BTreeMap<Arc<LineageKey>, u128>,
+    open: BTreeMap<Arc<LineageId>, u128>,
     /// The disputes that are sums.
     sums: BTreeSet<(Accounts, ReservationId)>,
 }
@@ -34,7 +35,7 @@ fn accounts(tenant: &TenantId, legs: &[DisputedLeg]) -> Accounts {
 
 impl DisputeIndex {
     /// The disputed usage of a lineage that waits for an operator.
-    pub(crate) fn open_on(&self, lineage: &LineageKey) -> u128 {
+    pub(crate) fn open_on(&self, lineage: &LineageId) -> u128 {
         self.open.get(lineage).copied().unwrap_or(0)
     }
 
@@ -137,7 +138,7 @@ impl Book {
 
     /// Books the excess of a reservation's usage as disputed.
     pub(crate) fn dispute(&mut self, row: &BookReservation, excess: &Excess) {
-        let legs = disputed_legs(row, excess);
+        let legs = self.disputed_legs(row, excess);
         if legs.is_empty() {
             return;
         }
@@ -179,7 +180,7 @@ impl Book {
 
     /// Voids the part of a reservation's dispute that its correction takes back. A sum stays as it is, for the operator.
     pub(crate) fn withdraw(&mut self, row: &BookReservation, taken_back: &Excess) {
-        let legs = disputed_legs(row, taken_back);
+        let legs = self.disputed_legs(row, taken_back);
         let is_own = !legs.is_empty() && self.disputes.get(&row.id).is_some_and(|dispute| !dispute.is_sum);
         let Some(mut dispute) = is_own.then(|| self.take_dispute(row.id)).flatten() else { return };
         let before = dispute.clone();
@@ -228,14 +229,14 @@ impl Book {
         self.disputes.values().for_each(|row| fresh.count(&self.lineages, row, Counted::In));
         fresh == self.derived.disputes
     }
-}
 
-/// The accounts of a reservation that have a part of the excess.
-fn disputed_legs(row: &BookReservation, excess: &Excess) -> Vec<DisputedLeg> {
-    let legs = row.each_leg().zip(&row.hold.legs).map(|(leg, of)| DisputedLeg {
-        lineage: leg.lineage,
-        account: leg.account,
-        amount: excess.on(of.level, of.unit).into(),
-    });
-    legs.filter(|leg| leg.amount > 0).collect()
+    /// The accounts of a reservation that have a part of the excess.
+    fn disputed_legs(&self, row: &BookReservation, excess: &Excess) -> Vec<DisputedLeg> {
+        let legs = row.each_leg().zip(&row.hold.legs).map(|(leg, of)| DisputedLeg {
+            lineage: leg.lineage,
+            account: leg.account,
+            amount: excess.on(self.owner_of(&leg), of.unit).into(),
+        });
+        legs.filter(|leg| leg.amount > 0).collect()
+    }
 }

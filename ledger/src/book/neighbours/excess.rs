@@ -1,6 +1,7 @@
 //! Judges usage beyond a hold before it is booked: whether it is a breach, and how much of it shared limits dispute.
 //!
-//! A limit is *shared* if it is wider than the booking's subject: a global one, or a tenant's if the request names a user.
+//! A limit is *shared* if it is wider than the booking's subject: a global one, a group's, or a tenant's if the
+//! request names a user. Labels do not narrow this: the account of a project or a run is its tenant's.
 
 use crate::answer::LegReceipt;
 use crate::book::{Book, BookReservation};
@@ -91,14 +92,14 @@ impl Book {
             let (used, booked) = (actual.get(unit).unwrap_or(0), booked.get(unit).unwrap_or(0));
             let legs = || row.each_leg().zip(&row.hold.legs).filter(move |(_, of)| of.unit == unit);
             let is_shared = level == Level::Global || is_tenant_shared;
-            if used <= booked || !is_shared || !legs().any(|(_, of)| of.level == level) {
+            if used <= booked || !is_shared || !legs().any(|(leg, _)| self.owner_of(&leg) == level) {
                 return 0;
             }
             let (execution_max, debt_max) = (route.execution_max.get(unit), route.debt_max.get(unit));
-            let room_of = |(leg, of): (Leg, &LegReceipt)| {
+            let room_of = |(leg, _): (Leg, &LegReceipt)| {
                 let lineage = self.lineages.get(leg.lineage);
                 let by_amount = own_amount(lineage)
-                    .filter(|_| debt_max.is_none() && of.level > level)
+                    .filter(|_| debt_max.is_none() && lineage.key.owner() > level)
                     .and_then(|amount| match execution_max {
                         None => room_until(lineage, amount),
                         // The cap bounds one booking. This bounds many that are just under it.
@@ -122,10 +123,10 @@ impl Book {
         let keys = || row.each_leg().map(|leg| &self.lineages.get(leg.lineage).key);
         let subject = &row.hold.subject;
         let request = FreezeScope {
-            model: keys().find_map(|key| key.model.clone()),
-            region: keys().find_map(|key| key.region.clone()),
+            model: keys().find_map(|key| key.model()),
+            region: keys().find_map(|key| key.region()),
             ..FreezeScope::of_route(subject.tenant.clone(), subject.user.clone(), subject.route.clone())
         };
-        self.freeze_covering(&request).is_some()
+        self.freeze_covering(&request, &row.hold.labels).is_some()
     }
 }

@@ -11,7 +11,7 @@ use crate::book::{Book, BookReservation, Counted};
 use crate::exact::Exact;
 use crate::ids::TenantId;
 use crate::limits::{
-    ADJUSTMENTS_KEPT_MAX, CREDENTIALS_MAX, EVENTS_KEPT_MAX, EVENTS_KEPT_MS_MIN, GATEWAYS_MAX,
+    ADJUSTMENTS_KEPT_MAX, AMOUNTS_MAX, EVENTS_KEPT_MAX, EVENTS_KEPT_MS_MIN, GATEWAYS_MAX,
     RESERVATIONS_KEPT_MAX_EARLIER, RETIRED_MEMBERS_MAX, SHARD_KEYS_MAX, SHARDS_MAX, TENANTS_MAX,
     WEBHOOKS_MAX,
 };
@@ -199,9 +199,11 @@ impl Book {
             ("shards", self.shards.len(), SHARDS_MAX),
             ("gateways", self.gateways.len(), GATEWAYS_MAX),
             ("adjustments", self.adjustments.len(), ADJUSTMENTS_KEPT_MAX),
-            ("credentials", self.credentials.len(), CREDENTIALS_MAX),
+            ("credentials", self.credentials.len(), self.credentials_max()),
             ("webhooks", self.webhooks.len(), WEBHOOKS_MAX),
-            ("tenant_records", self.generations.tenants.len(), TENANTS_MAX),
+            ("tenant_records", self.generations.tenants.rows.len(), TENANTS_MAX),
+            ("tenant_labels", self.generations.tenant_labels.len(), TENANTS_MAX),
+            ("amounts", self.generations.amounts.versions.rows.len(), AMOUNTS_MAX),
             ("shard_keys", self.shard_keys.len(), SHARD_KEYS_MAX),
             ("removed_members", self.retired.len(), RETIRED_MEMBERS_MAX),
         ];

@@ -4,14 +4,18 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::book::accounts::lineage::Terms;
+use crate::book::plans::amounts::SetAmounts;
 use crate::book::plans::history::Unchanged;
+use crate::book::plans::versions::{Version, Versions, version_at};
+use crate::book::store::hashing::hash_tenant;
 use crate::book::store::shared_map::SharedMap;
 use crate::exact::Exact;
 use crate::ids::{RouteName, TenantId};
+use crate::labels::{AmountSource, AmountVersion, LineageId, ROUTE, TenantLabels};
 use crate::limits::PLANS_KEPT_MIN;
-use crate::plan::{Level, Limit, Plan, Route, Shape, TenantRecord};
+use crate::plan::{Level, Limit, Origin, Override, Plan, Route, Rule, Shape, TenantRecord};
 use crate::query::{PublishedPlan, TenantVersion};
-use crate::record::{LimitKind, LineageKey};
+use crate::record::LimitKind;
 
 /// A published plan with an index of its routes.
 #[derive(Clone, Debug)]
@@ -40,18 +44,40 @@ impl PlanVersion {
     }
 }
 
-/// Published plans and tenant records that are still needed.
+/// Published plans that are still needed, and what commands have set beside them.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Generations {
     /// By generation.
     pub(crate) plans: Vec<Arc<PlanVersion>>,
-    /// Each tenant's records, by generation.
-    pub(crate) tenants: SharedMap<TenantId, Vec<TenantVersion>>,
-    /// The number of records in `tenants`. Derived from it.
-    pub(crate) versions: usize,
-    /// Maps a generation to the tenant whose oldest version is no longer needed from that generation on. There is one entry for
-    /// each version that replaced another version or removed the record. Derived from `tenants`.
-    pub(crate) superseded: BTreeMap<u64, TenantId>,
+    /// Each tenant's records.
+    pub(crate) tenants: Versions<TenantVersion>,
+    pub(crate) amounts: SetAmounts,
+    /// No balance depends on the labels of tenants, so they have no history.
+    pub(crate) tenant_labels: SharedMap<TenantId, TenantLabels>,
+}
+
+impl Version for TenantVersion {
+    type Of = TenantId;
+
+    fn of(&self) -> &TenantId {
+        &self.tenant
+    }
+
+    fn generation(&self) -> u64 {
+        self.generation
+    }
+
+    fn is_removal(&self) -> bool {
+        self.record.is_none()
+    }
+
+    fn weight(&self) -> usize {
+        self.record.as_ref().map_or(0, |record| record.overrides.len().plus(record.users.len())).plus(1)
+    }
+
+    fn hash(&self) -> u128 {
+        hash_tenant(self)
+    }
 }
 
 impl Generations {
@@ -72,9 +98,7 @@ impl Generations {
 
     /// The last version of a tenant's record up to a generation. A removal is a version too.
     pub(crate) fn version_at(&self, tenant: &TenantId, generation: u64) -> Option<&TenantVersion> {
-        let versions = self.tenants.get(tenant)?;
-        let next = versions.partition_point(|version| version.generation <= generation);
-        versions.get(next.checked_sub(1)?)
+        version_at(self.tenants.of(tenant), generation)
     }
 
     pub(crate) fn push_plan(&mut self, published: PublishedPlan) {
@@ -92,77 +116,87 @@ impl Generations {
         }
     }
 
-    pub(crate) fn push_tenant(&mut self, version: TenantVersion) {
-        self.versions.increase(1);
-        if version.record.is_none() || self.tenants.contains_key(&version.tenant) {
-            self.superseded.insert(version.generation, version.tenant.clone());
-        }
-        match self.tenants.get_mut(&version.tenant) {
-            Some(versions) => versions.push(version),
-            None => drop(self.tenants.insert(version.tenant.clone(), vec![version])),
-        }
-    }
-
-    /// Removes old versions of one tenant: the tenant whose oldest version was replaced first. A lineage that has seen generation
-    /// `seen` needs no version older than the one in force at `seen`. Stops when the removed versions reach a weight of `most`.
-    pub(crate) fn drop_superseded(&mut self, seen: u64, most: usize) -> Vec<TenantVersion> {
-        let oldest = self.superseded.first_key_value().filter(|(generation, _)| **generation <= seen);
-        let Some(tenant) = oldest.map(|(_, tenant)| tenant.clone()) else { return Vec::new() };
-        let Some(versions) = self.tenants.get_mut(&tenant) else { return Vec::new() };
-        let passed = versions.partition_point(|version| version.generation <= seen);
-        // The last passed version is still in force and stays. But a removal is not needed once the versions before it are gone.
-        let needless = passed.minus(usize::from(versions[passed.minus(1)].record.is_some()));
-        let mut work = 0;
-        let light = versions[..needless].iter().take_while(|version| {
-            let fits = work < most;
-            work.increase(weight(version));
-            fits
-        });
-        let count = light.count();
-        let dropped: Vec<TenantVersion> = versions.drain(..count).collect();
-        let first = versions.first().map(|first| (first.generation, first.record.is_some()));
-        for version in &dropped {
-            self.superseded.remove(&version.generation);
-        }
-        match first {
-            Some((generation, true)) => drop(self.superseded.remove(&generation)),
-            Some(_) => {}
-            None => drop(self.tenants.remove(&tenant)),
-        }
-        self.versions.decrease(dropped.len());
-        dropped
+    /// The number of records and amounts that later ones have replaced.
+    pub(crate) fn superseded(&self) -> usize {
+        self.tenants.superseded.len().plus(self.amounts.versions.superseded.len())
     }
 
     /// The terms of a lineage at a generation; `None`: its limit did not exist then.
-    pub(crate) fn terms_at(&self, key: &LineageKey, generation: u64) -> Option<Terms> {
+    pub(crate) fn terms_at(&self, key: &LineageId, generation: u64) -> Option<Terms> {
         let plan = &self.plan_at(generation)?.published.plan;
         let set = key.tenant.as_ref().and_then(|tenant| self.record_at(tenant, generation));
-        terms_under(plan, plan.limit(&key.limit)?, key, set.map(Arc::as_ref))
+        terms_under(
+            plan,
+            plan.limit(&key.limit)?,
+            key,
+            set.map(Arc::as_ref),
+            self.amounts.for_lineage(key).at(generation),
+        )
     }
 }
 
-/// The terms of a lineage under a limit of a plan. `set`: the record that a command has set for its tenant.
+/// The terms of a lineage under a limit of a plan. `set`: the record that a command has set for its tenant. `amount`: the narrowest
+/// one that a command has set for it.
 pub(crate) fn terms_under(
     plan: &Plan,
     limit: &Limit,
-    key: &LineageKey,
+    key: &LineageId,
     set: Option<&TenantRecord>,
+    amount: Option<&AmountVersion>,
 ) -> Option<Terms> {
-    if !fits(limit, key) {
-        return None;
-    }
-    let record = key.tenant.as_ref().and_then(|tenant| plan.record_for(tenant, set));
-    Some(Terms {
-        rule: plan.effective_rule(limit, record, key.user.as_ref()),
+    fits(limit, key).then(|| Terms {
+        rule: rule_under(plan, limit, key, set, amount),
         kind: kind_of(limit),
         ladder: limit.ladder,
         overdraft_max: limit.overdraft_max,
     })
 }
 
-/// The work to hash or to drop a version of a tenant's record.
-pub(crate) fn weight(version: &TenantVersion) -> usize {
-    version.record.as_ref().map_or(0, |record| record.overrides.len().plus(record.users.len())).plus(1)
+/// The override that the plan or the tenant's record has for a lineage, and the amount if it counts in place of that.
+fn overrides_under<'a>(
+    plan: &'a Plan,
+    limit: &Limit,
+    key: &LineageId,
+    set: Option<&'a TenantRecord>,
+    amount: Option<&'a AmountVersion>,
+) -> (Option<(Override, Origin<'a>)>, Option<&'a AmountVersion>) {
+    let record = key.tenant.as_ref().and_then(|tenant| plan.record_for(tenant, set));
+    let planned = plan.find_override(limit, record, key.user.as_ref());
+    let counts = |amount: &&AmountVersion| {
+        planned.is_none_or(|(_, origin)| amount.subject.narrowness() >= origin.narrowness())
+    };
+    (planned, amount.filter(counts))
+}
+
+/// The rule in [`terms_under`].
+pub(crate) fn rule_under(
+    plan: &Plan,
+    limit: &Limit,
+    key: &LineageId,
+    set: Option<&TenantRecord>,
+    amount: Option<&AmountVersion>,
+) -> Rule {
+    let (planned, amount) = overrides_under(plan, limit, key, set, amount);
+    let found = amount.and_then(|amount| amount.amount).or(planned.map(|(found, _)| found));
+    found.map_or_else(|| limit.rule.clone(), |found| limit.with_override(found))
+}
+
+/// Where the amount in [`rule_under`] comes from.
+pub(crate) fn source_under(
+    plan: &Plan,
+    limit: &Limit,
+    key: &LineageId,
+    set: Option<&TenantRecord>,
+    amount: Option<&AmountVersion>,
+) -> AmountSource {
+    match overrides_under(plan, limit, key, set, amount) {
+        (_, Some(amount)) => AmountSource::Set(amount.clone()),
+        (Some((_, Origin::User)), _) => AmountSource::User { by_command: set.is_some() },
+        (Some((_, Origin::Tenant)), _) => AmountSource::Tenant { by_command: set.is_some() },
+        (Some((_, Origin::Tier(tier))), _) => AmountSource::Tier(tier.clone()),
+        (Some((_, Origin::DefaultUser)), _) => AmountSource::DefaultUser,
+        (None, None) => AmountSource::Limit,
+    }
 }
 
 /// The kind of a limit. It is the same for all subjects, also for those that are unlimited.
@@ -175,11 +209,11 @@ pub(crate) fn kind_of(limit: &Limit) -> LimitKind {
 }
 
 /// Whether a limit is keyed by exactly the values that a lineage has. "No model" and "no region" are values too.
-pub(crate) fn fits(limit: &Limit, key: &LineageKey) -> bool {
+pub(crate) fn fits(limit: &Limit, key: &LineageId) -> bool {
     let scope = limit.scope;
     key.tenant.is_some() == (scope.level >= Level::Tenant)
         && key.user.is_some() == (scope.level == Level::User)
-        && key.route.is_some() == scope.route
-        && (key.model.is_none() || scope.model)
-        && (key.region.is_none() || scope.region)
+        && key.dimensions.get(ROUTE).is_some() == scope.route
+        && key.dimensions.iter().all(|(name, _)| limit.is_keyed_by(name))
+        && limit.labels.iter().all(|name| key.dimensions.get(name).is_some())
 }

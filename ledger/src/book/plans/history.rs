@@ -1,4 +1,5 @@
-//! When the terms of a lineage changed: with a plan, or with the record of its tenant. Most plans change nothing for most limits.
+//! When the terms of a lineage changed: with a plan, with the record of its tenant, or with an amount.
+//! Most plans change nothing for most limits.
 //! Each plan remembers which of its limits it left as they were, so that a replay need not compute the terms again.
 
 use std::collections::BTreeSet;
@@ -9,9 +10,9 @@ use crate::book::store::counted::count;
 use crate::cache::prefetch;
 use crate::exact::Exact;
 use crate::ids::{LimitId, TenantId, UserId};
+use crate::labels::LineageId;
 use crate::plan::{Limit, Override, Plan, TenantRecord};
 use crate::query::TenantVersion;
-use crate::record::LineageKey;
 
 /// The parts of a plan that are unchanged from the previous plan.
 #[derive(Clone, Debug)]
@@ -52,7 +53,7 @@ impl PlanVersion {
     /// Whether a lineage keeps its terms under this plan. False: the terms may have changed. `known`: the last generation whose
     /// plan it was under. `has_record`: a command set a record of its tenant, which replaces the plan's. `place`: where the limit
     /// was in the plan before.
-    fn keeps_terms(&self, key: &LineageKey, known: u64, has_record: bool, place: &mut usize) -> bool {
+    fn keeps_terms(&self, key: &LineageId, known: u64, has_record: bool, place: &mut usize) -> bool {
         let Some(unchanged) = self.unchanged.as_ref().filter(|unchanged| unchanged.before <= known) else {
             return false;
         };
@@ -99,7 +100,7 @@ impl Generations {
     /// Calls `step` for each generation after `after` that may have changed the terms of a lineage, in order.
     pub(crate) fn each_change<E>(
         &self,
-        key: &LineageKey,
+        key: &LineageId,
         after: u64,
         mut step: impl FnMut(&Change) -> Result<(), E>,
     ) -> Result<(), E> {
@@ -112,23 +113,23 @@ impl Generations {
         // Before rules version 6, missing epoch bounds could make the book drop a plan or a record that a lineage still used. So
         // the terms of the next plan are computed unless the lineage is certainly under a record that is kept.
         let mut is_certain = key.tenant.is_none() || version > 0;
+        let (amounts, mut passed) = (self.amounts.for_lineage(key), after);
         loop {
             let next = (self.plans.get(plan), versions.get(version));
-            let by_plan = match next {
-                (Some(plan), Some(version)) => plan.published.generation < version.generation,
-                (Some(_), None) => true,
-                (None, Some(_)) => false,
-                (None, None) => return Ok(()),
-            };
-            let (generation, at_ms, same) = match next {
-                (Some(next), _) if by_plan => {
+            let of_plan = next.0.map_or(u64::MAX, |plan| plan.published.generation);
+            let of_record = next.1.map_or(u64::MAX, |version| version.generation);
+            let by_plan = of_plan < of_record;
+            let by_amount = amounts.after(passed).filter(|amount| amount.generation < of_plan.min(of_record));
+            let (generation, at_ms, same) = match (next.0, next.1, by_amount) {
+                (.., Some(next)) => (next.generation, next.set_at_ms, false),
+                (Some(next), ..) if by_plan => {
                     plan.increase(1);
                     let has_record = version > 0 && versions[version.minus(1)].record.is_some();
                     let same = is_certain && next.keeps_terms(key, known, has_record, &mut place);
                     (known, is_under_kept, is_certain) = (next.published.generation, true, true);
                     (next.published.generation, next.published.published_at_ms, same)
                 }
-                (_, Some(next)) => {
+                (_, Some(next), _) => {
                     prefetch_records(&versions[version..]);
                     version.increase(1);
                     is_certain = is_under_kept;
@@ -141,6 +142,7 @@ impl Generations {
                 _ => return Ok(()),
             };
             count("generation");
+            passed = generation;
             let news = match same {
                 true => News::Same,
                 false => News::Terms(self.plans[..plan].last().and_then(|in_force| {
@@ -150,6 +152,7 @@ impl Generations {
                         in_force.find_limit(&key.limit, &mut place)?,
                         key,
                         set,
+                        amounts.at(generation),
                     )
                 })),
             };
@@ -157,12 +160,13 @@ impl Generations {
         }
     }
 
-    /// How many plans and records a lineage has to replay if it has seen generation `seen`.
-    pub(crate) fn count_after(&self, key: &LineageKey, seen: u64) -> usize {
+    /// How many plans, records and amounts a lineage has to replay if it has seen generation `seen`.
+    pub(crate) fn count_after(&self, key: &LineageId, seen: u64) -> usize {
         let versions = self.versions_of(key.tenant.as_ref());
         let seen_versions = versions.partition_point(|version| version.generation <= seen);
         let seen_plans = self.plans.partition_point(|plan| plan.published.generation <= seen);
-        versions.len().minus(seen_versions).plus(self.plans.len()).minus(seen_plans)
+        let amounts = self.amounts.for_lineage(key).count_after(seen);
+        versions.len().minus(seen_versions).plus(self.plans.len()).minus(seen_plans).plus(amounts)
     }
 
     /// Whether plans may be missing before the one at this place.
@@ -173,13 +177,13 @@ impl Generations {
     }
 
     pub(crate) fn versions_of(&self, tenant: Option<&TenantId>) -> &[TenantVersion] {
-        tenant.and_then(|tenant| self.tenants.get(tenant)).map_or(&[], Vec::as_slice)
+        tenant.map_or(&[], |tenant| self.tenants.of(tenant))
     }
 
     /// Whether two records give a lineage the same terms. `plans`: the number of plans up to that change.
     fn is_same_for(
         &self,
-        key: &LineageKey,
+        key: &LineageId,
         plans: usize,
         before: &TenantVersion,
         after: &TenantVersion,

@@ -8,9 +8,10 @@ use crate::book::Book;
 use crate::book::plans::generations::{PlanVersion, fits, kind_of};
 use crate::exact::Exact;
 use crate::ids::LimitId;
+use crate::labels::LineageId;
 use crate::loss::{LimitLoss, LossyChange};
 use crate::plan::{Limit, Plan};
-use crate::record::{Lane, LineageKey};
+use crate::record::Lane;
 use crate::rules::BOUNDED_WORK;
 use crate::unit::Unit;
 
@@ -51,7 +52,9 @@ impl Book {
             let change = match plan.limit(&limit.id) {
                 None => LossyChange::Removed,
                 Some(next) if kind_of(next) != kind_of(limit) => LossyChange::KindChanged,
-                Some(next) if next.scope != limit.scope => LossyChange::Rescoped,
+                Some(next) if (next.scope, &next.labels) != (limit.scope, &limit.labels) => {
+                    LossyChange::Rescoped
+                }
                 Some(_) => return None,
             };
             Some((limit, change))
@@ -114,7 +117,7 @@ impl Book {
 }
 
 /// The loss that a lineage belongs to.
-fn loss_of<'a>(key: &LineageKey, plan: &Plan, losses: &'a mut Losses) -> Option<&'a mut LimitLoss> {
+fn loss_of<'a>(key: &LineageId, plan: &Plan, losses: &'a mut Losses) -> Option<&'a mut LimitLoss> {
     let loss = losses.get_mut(&key.limit).filter(|_| key.lane == Lane::Enforced)?;
     // If only the limit's scope changes, some lineages may still fit it.
     let stays =

@@ -3,14 +3,15 @@
 use std::sync::Arc;
 
 use crate::answer::{Hold, Tier};
-use crate::book::Book;
 use crate::book::reservations::judge::{accrued_at, ratio, tier_with};
+use crate::book::{Book, fits};
 use crate::command::Request;
 use crate::exact::Exact;
-use crate::ids::{LimitId, ModelName, RegionName, RouteName, TenantId, UserId};
-use crate::plan::{Level, Limit, Rule};
-use crate::query::QuotaLine;
-use crate::record::{Freeze, FreezeScope, Lane, LimitKind, Lineage, LineageKey};
+use crate::ids::{LimitId, ModelName, RouteName, TenantId, UserId};
+use crate::labels::{Labels, LineageId, MODEL, REGION, ROUTE, SentLabels, dimensions_of};
+use crate::plan::{LabelSource, Level, Limit, Rule};
+use crate::query::{QuerySubject, QuotaLine};
+use crate::record::{Freeze, FreezeScope, Lane, LimitKind, Lineage};
 use crate::unit::saturate;
 
 /// The ratio that is shown for a limit of 0, in parts per million.
@@ -18,9 +19,6 @@ const FULL_PPM: u64 = 1_000_000;
 
 /// Freezes that a line reads from one place on. Breaches can freeze a subject once for each of thousands of models.
 const FREEZES_PER_LOOK: usize = 8;
-
-/// The route, model and region of a request.
-type Labels<'a> = (Option<&'a RouteName>, Option<&'a ModelName>, Option<&'a RegionName>);
 
 impl Book {
     /// Every tenant-level quota of a tenant, and the user-level ones of a user, by limit id, at max(book time,
@@ -49,7 +47,7 @@ impl Book {
     /// quotas calls this function.
     fn freezes_on(&self, tenant: &TenantId, user: Option<&UserId>) -> impl Iterator<Item = &Freeze> {
         let first = FreezeScope::of_route(tenant.clone(), user.cloned(), RouteName::before_all());
-        let later = self.freezes.from(first).map(|(_, freeze)| freeze);
+        let later = self.freezes.from((first, Labels::NONE)).map(|(_, freeze)| freeze);
         later.take_while(move |Freeze { scope, .. }| scope.tenant == *tenant && scope.user.as_ref() == user)
     }
 
@@ -63,16 +61,28 @@ impl Book {
         lane: Lane,
         at_ms: u64,
         from: Option<&(LimitId, u32)>,
+        most: usize,
+    ) -> (Vec<QuotaLine>, Option<(LimitId, u32)>) {
+        self.quota_part_of(QuerySubject::new(tenant, user), lane, at_ms, from, most)
+    }
+
+    /// As [`Book::quota_part`], for a subject with labels.
+    pub fn quota_part_of(
+        &self,
+        subject: QuerySubject<'_>,
+        lane: Lane,
+        at_ms: u64,
+        from: Option<&(LimitId, u32)>,
         mut most: usize,
     ) -> (Vec<QuotaLine>, Option<(LimitId, u32)>) {
         let now_ms = at_ms.max(self.header.clock_ms);
         let (mut lines, mut next) = (Vec::new(), None);
-        for (limit, base) in self.bases(tenant, user, lane) {
+        for (limit, base) in self.bases(subject, lane, false) {
             // If the limit is split, this is the lineage of requests without model and region.
             if from.is_none() {
                 lines.extend(self.line_of(limit, &base, now_ms));
             }
-            if !is_split(limit) || next.is_some() || from.is_some_and(|(first, _)| limit.id < *first) {
+            if !is_split(limit, &base) || next.is_some() || from.is_some_and(|(first, _)| limit.id < *first) {
                 continue;
             }
             let first = from.filter(|(first, _)| *first == limit.id).map_or(0, |(_, slot)| *slot);
@@ -90,76 +100,104 @@ impl Book {
     /// Like [`Book::quota`] for the subject of a request, but with at most one line for each limit: the one for the request's
     /// route, model and region. So the work does not depend on how many accounts the subject has.
     pub fn quota_of_request(&self, request: &Request, at_ms: u64) -> Vec<QuotaLine> {
-        let route = self.plan().and_then(|published| published.plan.route_for(request));
-        let labels = (route.map(|route| &route.name), request.model.as_ref(), request.region.as_ref());
-        self.quota_of_labels(&request.tenant, request.user.as_ref(), labels, at_ms)
+        self.quota_of_request_with(request, SentLabels::none(), at_ms)
+    }
+
+    /// As [`Book::quota_of_request`], for a request with labels.
+    pub fn quota_of_request_with(&self, request: &Request, sent: &SentLabels, at_ms: u64) -> Vec<QuotaLine> {
+        let Some(plan) = self.plan().map(|published| &published.plan) else { return Vec::new() };
+        let labels = plan.accept_labels(sent).unwrap_or_default();
+        let route = plan.route_for(request).map(|route| &route.name);
+        let dimensions = || dimensions_of(route, request.model.as_ref(), request.region.as_ref(), &labels);
+        self.quota_of_one(
+            QuerySubject { tenant: Some(&request.tenant), user: request.user.as_ref(), labels: &labels },
+            dimensions,
+            at_ms,
+        )
     }
 
     /// Like [`Book::quota_of_request`], for a reservation of this book.
     pub fn quota_of_hold(&self, hold: &Hold, at_ms: u64) -> Vec<QuotaLine> {
         let subject = &hold.subject;
-        let (mut model, mut region) = (None, None);
-        for (place, leg) in hold.places.iter().zip(&hold.legs) {
-            let Some(Lineage { key, .. }) = self.lineages.find(place.lineage) else { continue };
-            // After the reservation has ended, the slot may belong to another lineage.
-            if key.limit == leg.limit && key.tenant.as_ref() == Some(&subject.tenant) {
-                (model, region) = (model.or(key.model.as_ref()), region.or(key.region.as_ref()));
-            }
-        }
-        self.quota_of_labels(
-            &subject.tenant,
-            subject.user.as_ref(),
-            (Some(&subject.route), model, region),
+        let dimensions = || {
+            let legs = hold.places.iter().zip(&hold.legs);
+            let keys = legs.filter_map(|(place, leg)| {
+                // After the reservation has ended, the slot may belong to another lineage.
+                let key = &self.lineages.find(place.lineage)?.key;
+                (key.limit == leg.limit && key.tenant.as_ref() == Some(&subject.tenant)).then_some(key)
+            });
+            let (model, region) =
+                (keys.clone().find_map(|key| key.model()), keys.clone().find_map(|key| key.region()));
+            dimensions_of(Some(&subject.route), model.as_ref(), region.as_ref(), &hold.labels)
+        };
+        self.quota_of_one(
+            QuerySubject { tenant: Some(&subject.tenant), user: subject.user.as_ref(), labels: &hold.labels },
+            dimensions,
             at_ms,
         )
     }
 
-    fn quota_of_labels(
+    /// The lines of one request. `dimensions` gives its route, model, region and labels.
+    fn quota_of_one(
         &self,
-        tenant: &TenantId,
-        user: Option<&UserId>,
-        (route, model, region): Labels<'_>,
+        subject: QuerySubject<'_>,
+        dimensions: impl Fn() -> Labels,
         at_ms: u64,
     ) -> Vec<QuotaLine> {
-        let now_ms = at_ms.max(self.header.clock_ms);
-        let line = |(limit, mut key): (&Limit, LineageKey)| {
-            key.route = route.filter(|_| limit.scope.route).cloned();
-            key.model = model.filter(|_| limit.scope.model).cloned();
-            key.region = region.filter(|_| limit.scope.region).cloned();
+        let (now_ms, mut known) = (at_ms.max(self.header.clock_ms), None);
+        let line = |(limit, mut key): (&Limit, LineageId)| {
+            if is_split(limit, &key) {
+                key.dimensions = known.get_or_insert_with(&dimensions).filter(|name| limit.is_keyed_by(name));
+            }
             self.line_of(limit, &key, now_ms)
         };
-        self.bases(Some(tenant), user, Lane::Enforced).filter_map(line).collect()
+        self.bases(subject, Lane::Enforced, true).filter_map(line).collect()
     }
 
-    /// The limits of a subject by id, each with the subject's lineage without route, model and region.
+    /// The limits of a subject by id, each with the subject's lineage without route, model and region. `has_all`: the subject has
+    /// all labels of a request, so that a limit which matches another one is left out.
     fn bases<'a>(
         &'a self,
-        tenant: Option<&'a TenantId>,
-        user: Option<&'a UserId>,
+        subject: QuerySubject<'a>,
         lane: Lane,
-    ) -> impl Iterator<Item = (&'a Limit, LineageKey)> {
-        let limits = self.plan().into_iter().flat_map(|published| &published.plan.limits);
-        let shown = limits.filter(move |limit| match limit.scope.level {
-            Level::Global => tenant.is_none(),
-            Level::Tenant => tenant.is_some(),
-            Level::User => tenant.is_some() && user.is_some(),
-        });
-        shown.map(move |limit| {
-            let base = LineageKey {
-                limit: limit.id.clone(),
-                tenant: tenant.cloned(),
-                user: user.filter(|_| limit.scope.level == Level::User).cloned(),
-                route: None,
-                model: None,
-                region: None,
-                lane,
-            };
-            (limit, base)
+        has_all: bool,
+    ) -> impl Iterator<Item = (&'a Limit, LineageId)> {
+        let QuerySubject { tenant, user, labels } = subject;
+        self.plan().into_iter().map(|published| &published.plan).flat_map(move |plan| {
+            let tier = tenant.and_then(|tenant| self.generations.tier_to_match(plan, tenant));
+            let all = tenant
+                .map_or(Labels::NONE, |tenant| labels.joined(&self.generations.labels_of(plan, tenant)));
+            let is_known = move |name: &str| has_all || plan.source_of(name) == Some(LabelSource::Tenant);
+            let shown = plan.limits.iter().filter(move |limit| match (tenant, limit.scope.level) {
+                (None, level) => {
+                    level == Level::Global && labels.iter().all(|(name, _)| limit.is_keyed_by(name))
+                }
+                (Some(_), Level::Global) => false,
+                (Some(_), Level::User) if user.is_none() => false,
+                (Some(tenant), _) => {
+                    limit.labels.iter().all(|name| labels.get(name).is_some())
+                        && limit.audience.mismatch(tenant, tier, &all, is_known).is_none()
+                }
+            });
+            shown.map(move |limit| {
+                let base = LineageId {
+                    limit: limit.id.clone(),
+                    tenant: tenant.cloned(),
+                    user: user.filter(|_| limit.scope.level == Level::User).cloned(),
+                    dimensions: labels.filter(|name| limit.is_keyed_by(name)),
+                    lane,
+                };
+                (limit, base)
+            })
         })
     }
 
     /// The line of a lineage. A split limit and the shadow lane have lines only for lineages that exist in the book.
-    fn line_of(&self, limit: &Limit, key: &LineageKey, now_ms: u64) -> Option<QuotaLine> {
+    fn line_of(&self, limit: &Limit, key: &LineageId, now_ms: u64) -> Option<QuotaLine> {
+        // After a change of the scope, the book may still have lineages of the old one.
+        if !fits(limit, key) {
+            return None;
+        }
         match self.derived.find_lineage(&self.lineages, key.into()) {
             Some(slot) => {
                 let row = self.lineages.get(slot);
@@ -168,7 +206,7 @@ impl Book {
                     return Some(self.quota_line(row, self.held_before(slot, row), now_ms));
                 }
             }
-            None if is_split(limit) || key.lane == Lane::Shadow => return None,
+            None if is_split(limit, key) || key.lane == Lane::Shadow => return None,
             None => {}
         }
         // Without the needed epoch bounds the line is left out. A reserve would be refused then, too.
@@ -185,9 +223,10 @@ impl Book {
             level: key.level(),
             unit: lineage.unit,
             user: key.user.clone(),
-            route: key.route.clone(),
-            model: key.model.clone(),
-            region: key.region.clone(),
+            route: key.route(),
+            model: key.model(),
+            region: key.region(),
+            labels: key.labels(),
             lane: key.lane,
             used: saturate(used),
             held: saturate(held),
@@ -208,28 +247,39 @@ impl Book {
     }
 
     /// Whether a freeze covers some of the requests that the lineage counts, even if only on one route or for one model.
-    fn is_frozen(&self, key: &LineageKey) -> bool {
+    /// A freeze with a label counts only for lineages with that label.
+    fn is_frozen(&self, key: &LineageId) -> bool {
         let Some(tenant) = key.tenant.as_ref().filter(|_| !self.freezes.is_empty()) else { return false };
-        let covers = |scope: &FreezeScope| {
-            key.route.as_ref().is_none_or(|route| *route == scope.route)
-                && (scope.model.is_none() || key.model.is_none() || scope.model == key.model)
-                && (scope.region.is_none() || key.region.is_none() || scope.region == key.region)
+        let agrees = |name: &str, frozen: Option<&str>| {
+            frozen.zip(key.dimensions.get(name)).is_none_or(|(frozen, own)| frozen == own)
+        };
+        let covers = |Freeze { scope, labels, .. }: &Freeze| {
+            agrees(ROUTE, Some(scope.route.as_str()))
+                && agrees(MODEL, scope.model.as_ref().map(ModelName::as_str))
+                && agrees(REGION, scope.region.as_ref().map(|region| region.as_str()))
+                && key.dimensions.contains(labels)
         };
         let is_frozen = |user: Option<&UserId>| {
             let mut own = self.freezes_on(tenant, user);
-            if own.by_ref().take(FREEZES_PER_LOOK).any(|freeze| covers(&freeze.scope)) {
+            if own.by_ref().take(FREEZES_PER_LOOK).any(covers) {
                 return true;
             }
-            // The subject has many freezes. Those of a route, and those of a model on it, stand together.
-            let is_on = |route: &RouteName, model: Option<&ModelName>| {
+            // The subject has many freezes. Those of a route, and those of a model or a label on it, stand together.
+            let is_on = |route: &RouteName, model: Option<ModelName>, label: Labels| {
                 let of_route = FreezeScope::of_route(tenant.clone(), user.cloned(), route.clone());
-                let near = self.freezes.from(FreezeScope { model: model.cloned(), ..of_route });
-                let mut near = near.take(FREEZES_PER_LOOK).map(|(_, freeze)| &freeze.scope);
-                near.any(|scope| scope.tenant == *tenant && scope.user.as_ref() == user && covers(scope))
+                let near = self.freezes.from((FreezeScope { model, ..of_route }, label));
+                let mut near = near.take(FREEZES_PER_LOOK).map(|(_, freeze)| freeze);
+                near.any(|freeze| {
+                    freeze.scope.tenant == *tenant && freeze.scope.user.as_ref() == user && covers(freeze)
+                })
             };
             let mut routes = self.plan().into_iter().flat_map(|published| &published.plan.routes);
             own.next().is_some()
-                && routes.any(|route| is_on(&route.name, None) || is_on(&route.name, key.model.as_ref()))
+                && routes.any(|route| {
+                    is_on(&route.name, None, Labels::NONE)
+                        || is_on(&route.name, key.model(), Labels::NONE)
+                        || key.labels().each().any(|label| is_on(&route.name, None, label))
+                })
         };
         is_frozen(None) || (key.user.is_some() && is_frozen(key.user.as_ref()))
     }
@@ -251,8 +301,12 @@ impl Lineage {
     }
 }
 
-fn is_split(limit: &Limit) -> bool {
-    limit.scope.route || limit.scope.model || limit.scope.region
+/// Whether a limit may have several lineages with the labels of this one.
+fn is_split(limit: &Limit, key: &LineageId) -> bool {
+    limit.scope.route
+        || limit.scope.model
+        || limit.scope.region
+        || key.each_label().count() < limit.labels.len()
 }
 
 fn ppm((used, allowance): (u128, u128)) -> u64 {
@@ -297,8 +351,8 @@ mod tests {
         let mut book = Book::new();
         for scope in &scopes {
             let cause = FreezeCause::Operator { actor: "ops".parse().unwrap(), reason: String::new() };
-            let freeze = Freeze { scope: scope.clone(), at_ms: 1, cause };
-            book.freezes.insert(scope.clone(), freeze);
+            let freeze = Freeze { scope: scope.clone(), labels: Labels::NONE, at_ms: 1, cause };
+            book.freezes.insert((scope.clone(), Labels::NONE), freeze);
         }
         let found = |tenant: &str, user: Option<&str>| {
             let user = user.map(|user| user.parse().unwrap());
@@ -313,7 +367,7 @@ mod tests {
         assert!(found("b", None).is_empty());
 
         let is_frozen = |user: Option<&str>, route: Option<&str>, model: Option<&str>| {
-            book.is_frozen(&LineageKey {
+            book.is_frozen(&LineageId::from(crate::record::LineageKey {
                 limit: "limit".parse().unwrap(),
                 tenant: Some("a".parse().unwrap()),
                 user: user.map(|user| user.parse().unwrap()),
@@ -321,7 +375,7 @@ mod tests {
                 model: model.map(|model| model.parse().unwrap()),
                 region: None,
                 lane: Lane::Enforced,
-            })
+            }))
         };
         assert!(is_frozen(None, None, None) && is_frozen(None, Some("chat"), Some("m1")));
         assert!(!is_frozen(None, Some("chat"), Some("m2")), "only another route or another model is frozen");

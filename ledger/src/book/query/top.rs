@@ -7,11 +7,12 @@ use std::sync::Arc;
 use crate::book::{Book, fits};
 use crate::exact::Exact;
 use crate::ids::{LimitId, TenantId};
+use crate::labels::{Labels, LineageId};
 use crate::query::QuotaLine;
-use crate::record::{Lane, LineageKey};
+use crate::record::Lane;
 
 /// The largest usage first, then by name.
-type Rank = (Reverse<u128>, Arc<LineageKey>);
+type Rank = (Reverse<u128>, Arc<LineageId>);
 
 /// What [`Book::add_to_top`] has found so far.
 #[derive(Clone, Debug)]
@@ -19,6 +20,8 @@ pub struct Top {
     limit: LimitId,
     /// `None`: all tenants.
     tenant: Option<TenantId>,
+    /// Only subjects with these labels.
+    labels: Labels,
     /// The instant of the lines, ms.
     pub at_ms: u64,
     lines_max: usize,
@@ -38,7 +41,24 @@ impl Top {
     /// `at_ms`). `tenant`: only subjects of this tenant.
     pub fn new(limit: LimitId, tenant: Option<TenantId>, lines_max: usize, at_ms: u64) -> Top {
         let lines = BTreeMap::new();
-        Top { limit, tenant, at_ms, lines_max, lines, epoch_end_ms: None, subjects: 0, used: 0, held: 0 }
+        Top {
+            limit,
+            tenant,
+            labels: Labels::NONE,
+            at_ms,
+            lines_max,
+            lines,
+            epoch_end_ms: None,
+            subjects: 0,
+            used: 0,
+            held: 0,
+        }
+    }
+
+    /// Looks only for subjects with these labels.
+    #[must_use]
+    pub fn with_labels(self, labels: Labels) -> Top {
+        Top { labels, ..self }
     }
 
     /// The subjects with their tenants, the largest usage first.
@@ -46,10 +66,11 @@ impl Top {
         self.lines.iter().map(|((_, key), line)| (key.tenant.as_ref(), line))
     }
 
-    fn is_wanted(&self, key: &LineageKey) -> bool {
+    fn is_wanted(&self, key: &LineageId) -> bool {
         key.lane == Lane::Enforced
             && key.limit == self.limit
             && (self.tenant.is_none() || key.tenant == self.tenant)
+            && key.dimensions.contains(&self.labels)
     }
 }
 
@@ -62,7 +83,8 @@ impl Book {
         let limit = self.plan()?.plan.limit(&top.limit)?;
         let now_ms = top.at_ms.max(self.clock_ms());
         if top.epoch_end_ms.is_some_and(|end_ms| end_ms <= now_ms) {
-            *top = Top::new(top.limit.clone(), top.tenant.clone(), top.lines_max, now_ms);
+            *top = Top::new(top.limit.clone(), top.tenant.clone(), top.lines_max, now_ms)
+                .with_labels(top.labels.clone());
             return Some(0);
         }
         let mut work = 0;

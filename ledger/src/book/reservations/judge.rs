@@ -1,6 +1,6 @@
 //! The decision: whether a request fits every limit, which limit the refusal names, and how long to wait.
 
-use crate::answer::{Reason, Rejection, Tier};
+use crate::answer::{Reason, Refusal, Rejection, Tier};
 use crate::book::accounts::lineage::Sink;
 use crate::book::accounts::lineage::roll::carried_after;
 use crate::book::plans::calendars::Calendars;
@@ -30,8 +30,8 @@ struct No {
     retry_at_ms: Option<u64>,
 }
 
-/// Order of reporting: the reason's class, then the kind of limit, then the level, then the id.
-type Rank<'a> = (u8, LimitKind, Level, &'a LimitId);
+/// Order of reporting: the reason's class, then the kind of limit, then the breadth of the scope, then the id.
+type Rank<'a> = (u8, LimitKind, (u8, &'a str), &'a LimitId);
 
 /// The tier of an admission, or the rejection to report. The named limit is the first in the prescribed order; the wait is the
 /// longest over all limits that refuse, because a shorter one would be too early.
@@ -41,9 +41,9 @@ pub(crate) fn judge<'a>(
     now_ms: u64,
     generation: u64,
     calendars: &Calendars,
-) -> Result<Tier, Rejection> {
+) -> Result<Tier, Refusal> {
     if let Some(freeze) = freeze {
-        return Err(frozen(freeze, generation, asks));
+        return Err(Refusal::Rejected(frozen(freeze, generation, asks)));
     }
     let mut tier = Tier::Normal;
     let mut first: Option<(Rank<'a>, No, &'a Lineage)> = None;
@@ -54,7 +54,7 @@ pub(crate) fn judge<'a>(
             Err(no) => {
                 let lineage = ask.lineage;
                 retry_at_ms = retry_at_ms.zip(no.retry_at_ms).map(|(a, b): (u64, u64)| a.max(b));
-                let rank = (class(no.reason), lineage.kind, lineage.key.level(), &lineage.key.limit);
+                let rank = (class(no.reason), lineage.kind, lineage.key.breadth(), &lineage.key.limit);
                 if first.as_ref().is_none_or(|(known, ..)| rank < *known) {
                     first = Some((rank, no, lineage));
                 }
@@ -65,7 +65,7 @@ pub(crate) fn judge<'a>(
     if asks.clone().any(|ask| gives_less_later(ask.lineage)) {
         retry_at_ms = retry_at_ms.and_then(|at_ms| all_fit_at(asks, at_ms, calendars));
     }
-    Err(Rejection {
+    let rejection = Rejection {
         generation,
         limit: lineage.key.limit.clone(),
         level: lineage.key.level(),
@@ -73,6 +73,10 @@ pub(crate) fn judge<'a>(
         reason: no.reason,
         reset_at_ms: no.reset_at_ms,
         retry_after_ms: retry_at_ms.map(|at| at.saturating_sub(now_ms)),
+    };
+    Err(match lineage.key.has_labels() {
+        true => Refusal::RejectedFor { rejection, lineage: std::sync::Arc::clone(&lineage.key) },
+        false => Refusal::Rejected(rejection),
     })
 }
 

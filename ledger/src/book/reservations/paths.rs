@@ -1,20 +1,24 @@
-//! Admission paths. A path holds the plan's route and the lineages that apply to one (route, tenant, user, model, region), so
+//! Admission paths. A path holds the plan's route and the lineages that apply to one (route, tenant, user, model, region, labels),
+//! so
 //! that a reserve finds its accounts with one look-up. Derived, bounded, and valid for one plan only.
 
 use std::sync::Arc;
 
 use smallvec::SmallVec;
 
-use crate::answer::Hold;
+use crate::answer::{Hold, Refusal};
+use crate::apply::invalid;
+use crate::apply::reserve::{no_plan, no_route};
 use crate::book::accounts::names::LineageNames;
-use crate::book::plans::generations::PlanVersion;
-use crate::book::store::index_hash::hash_names;
+use crate::book::plans::generations::Generations;
+use crate::book::store::index_hash::{hash_more, hash_names};
 use crate::cache::prefetch;
 use crate::command::Request;
 use crate::exact::Exact;
 use crate::ids::{ModelName, RegionName, RouteName, UserId};
+use crate::labels::{Labels, SentLabels, dimensions_of};
 use crate::limits::{PATHS_AGE_MS_MAX, PATHS_MAX, PATHS_SWEPT_MAX};
-use crate::plan::{Level, Limit};
+use crate::plan::{LabelSource, Level, Limit, Plan};
 use crate::record::{Lane, Subject};
 use crate::unit::Unit;
 
@@ -38,7 +42,8 @@ impl PathLeg {
 /// What a reserve needs to know of the plan.
 #[derive(Clone, Debug)]
 pub(crate) struct Path {
-    generation: u64,
+    /// See [`Paths::outdate`].
+    edition: u64,
     /// The route that the request names.
     asked: RouteName,
     /// Place of the plan's route.
@@ -46,6 +51,14 @@ pub(crate) struct Path {
     pub(crate) subject: Arc<Subject>,
     pub(crate) model: Option<ModelName>,
     pub(crate) region: Option<RegionName>,
+    /// The labels that the request is sent with.
+    sent: SentLabels,
+    /// Those that count, and those of its tenant.
+    pub(crate) labels: Labels,
+    /// Route, model, region and labels, if a leg is keyed by one of them.
+    dimensions: Labels,
+    /// What is missing or not allowed among the labels. Shards and the shadow lane do not ask.
+    incomplete: Option<Box<str>>,
     /// The lane that the plan puts the subject in.
     pub(crate) lane: Lane,
     /// Sorted by limit id, as the plan's limits are.
@@ -56,27 +69,65 @@ pub(crate) struct Path {
 }
 
 impl Path {
-    /// The path of a request under a plan; `None`: no route fits.
-    pub(crate) fn of(plan: &PlanVersion, request: &Request) -> Option<Path> {
-        let generation = plan.published.generation;
-        let plan = &plan.published.plan;
-        let route = plan.routes.iter().position(|route| route.matches.matches(request))?;
+    /// The path of a request under the plan in force.
+    pub(crate) fn of(
+        generations: &Generations,
+        request: &Request,
+        sent: &SentLabels,
+    ) -> Result<Path, Refusal> {
+        let plan = &generations.plan().ok_or_else(no_plan)?.published.plan;
+        let route = plan
+            .routes
+            .iter()
+            .position(|route| route.matches.matches(request))
+            .ok_or_else(|| no_route(request))?;
         let subject = Arc::new(Subject {
             tenant: request.tenant.clone(),
             user: request.user.clone(),
             route: plan.routes[route].name.clone(),
         });
         let lane = plan.routes[route].rollout.lane(&subject.route, &subject.tenant, subject.user.as_ref());
-        let limits = plan.limits.iter().enumerate().filter(|(_, limit)| limit.applies_to(request));
-        let legs =
+        let labels = plan.accept_labels(sent).map_err(|problem| invalid("labels", problem))?;
+        let labels = labels.joined(&generations.labels_of(plan, &request.tenant));
+        let sources = [LabelSource::Tenant, LabelSource::Credential, LabelSource::Caller];
+        let incomplete = plan.check_complete(&labels, &sources).err().map(String::into_boxed_str);
+        let tier = generations.tier_to_match(plan, &request.tenant);
+        let limits =
+            plan.limits.iter().enumerate().filter(|(_, limit)| limit.applies_with(request, &labels, tier));
+        let legs: SmallVec<[PathLeg; 8]> =
             limits.map(|(place, limit)| PathLeg { limit: place, found: None, unit: limit.unit }).collect();
         let (model, region) = (request.model.clone(), request.region.clone());
-        let asked = request.route.clone();
-        Some(Path { generation, asked, route, subject, model, region, lane, legs, last: None })
+        let dimensions = match legs.iter().any(|leg| plan.limits[leg.limit].has_dimensions()) {
+            true => dimensions_of(Some(&subject.route), model.as_ref(), region.as_ref(), &labels),
+            false => Labels::NONE,
+        };
+        let (asked, sent) = (request.route.clone(), keyed_labels(plan, sent).clone());
+        Ok(Path {
+            edition: 0,
+            asked,
+            route,
+            subject,
+            model,
+            region,
+            sent,
+            labels,
+            dimensions,
+            incomplete,
+            lane,
+            legs,
+            last: None,
+        })
     }
 
-    fn is_for(&self, request: &Request) -> bool {
-        self.subject.user == request.user
+    /// Refuses a request that lacks a required label, or has a value that the plan does not allow.
+    #[inline]
+    pub(crate) fn check_labels(&self) -> Result<(), Refusal> {
+        self.incomplete.as_deref().map_or(Ok(()), |problem| Err(invalid("labels", problem)))
+    }
+
+    fn is_for(&self, request: &Request, sent: &SentLabels) -> bool {
+        self.sent == *sent
+            && self.subject.user == request.user
             && self.subject.tenant == request.tenant
             && self.asked == request.route
             && self.model == request.model
@@ -90,9 +141,8 @@ impl Path {
             limit: &limit.id,
             tenant: (scope.level >= Level::Tenant).then_some(&self.subject.tenant),
             user: self.subject.user.as_ref().filter(|_| scope.level == Level::User),
-            route: scope.route.then_some(&self.subject.route),
-            model: self.model.as_ref().filter(|_| scope.model),
-            region: self.region.as_ref().filter(|_| scope.region),
+            dimensions: if limit.has_dimensions() { &self.dimensions } else { Labels::none() },
+            keyed_as: Some(limit),
             lane: self.lane,
         }
     }
@@ -116,6 +166,7 @@ const WAYS: usize = 4;
 #[derive(Debug, Default)]
 pub(crate) struct Paths {
     now_ms: u64,
+    edition: u64,
     /// The length is a power of two.
     places: Vec<CacheSlot>,
     /// Where the search for old paths continues, and until when it has searched, ms.
@@ -142,25 +193,35 @@ impl Paths {
         }
     }
 
-    /// Lends the path of a request; give it back with [`Paths::give_back`]. `None`: no route fits.
-    pub(crate) fn lend(&mut self, plan: &PlanVersion, request: &Request) -> Option<(usize, Box<Path>)> {
-        let hash = hash_request(request);
+    /// Call it when requests may get other paths: after a change of the plan, or of what limits match of a tenant.
+    pub(crate) fn outdate(&mut self) {
+        self.edition.increase(1);
+    }
+
+    /// Lends the path of a request; give it back with [`Paths::give_back`].
+    pub(crate) fn lend(
+        &mut self,
+        generations: &Generations,
+        request: &Request,
+        sent: &SentLabels,
+    ) -> Result<(usize, Box<Path>), Refusal> {
+        let sent = keyed_labels(&generations.plan().ok_or_else(no_plan)?.published.plan, sent);
+        let hash = hash_request(request, sent);
         let known = self.ways(hash).find(|at| {
             let place = &self.places[*at];
-            place.hash == hash && place.path.as_ref().is_some_and(|path| path.is_for(request))
+            place.hash == hash && place.path.as_ref().is_some_and(|path| path.is_for(request, sent))
         });
         if let Some(at) = known {
             let place = &mut self.places[at];
             place.used_ms = self.now_ms;
-            let path = place.path.take()?;
-            if path.generation == plan.published.generation {
-                return Some((at, path));
+            if let Some(path) = place.path.take().filter(|path| path.edition == self.edition) {
+                return Ok((at, path));
             }
         }
-        let path = Path::of(plan, request)?;
+        let path = Path { edition: self.edition, ..Path::of(generations, request, sent)? };
         let at = known.unwrap_or_else(|| self.make_room(hash));
         self.places[at] = CacheSlot { hash, used_ms: self.now_ms, path: None };
-        Some((at, Box::new(path)))
+        Ok((at, Box::new(path)))
     }
 
     /// Begins to load the slots of a hash into the processor's cache.
@@ -219,12 +280,23 @@ impl Paths {
     }
 }
 
-pub(crate) fn hash_request(request: &Request) -> u64 {
-    hash_names(&[
+/// The labels that a path depends on. So under a plan without labels, all keys of a subject share one path.
+#[inline]
+pub(crate) fn keyed_labels<'a>(plan: &Plan, sent: &'a SentLabels) -> &'a SentLabels {
+    if plan.has_labels || !sent.named.is_empty() { sent } else { SentLabels::none() }
+}
+
+pub(crate) fn hash_request(request: &Request, sent: &SentLabels) -> u64 {
+    let hash = hash_names(&[
         Some(request.tenant.as_str()),
         request.user.as_ref().map(UserId::as_str),
         Some(request.route.as_str()),
         request.model.as_ref().map(ModelName::as_str),
         request.region.as_ref().map(RegionName::as_str),
-    ])
+    ]);
+    if sent.is_empty() {
+        hash
+    } else {
+        hash_more(hash_more(hash, sent.named.as_text()), sent.of_credential.as_text())
+    }
 }

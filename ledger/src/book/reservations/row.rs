@@ -8,10 +8,12 @@ use smallvec::SmallVec;
 use crate::answer::{Correction, Estimate, Extras, Hold, LegReceipt, Receipt, State, Tier};
 use crate::book::Book;
 use crate::book::store::bytes::{RowBytes, pair};
+use crate::book::store::hashing::write_labels;
 use crate::book::store::table::Row;
 use crate::dispute::Excess;
 use crate::exact::Exact;
 use crate::ids::{ActorName, IdempotencyKey, OperationId, ReservationId, UserId};
+use crate::labels::Labels;
 use crate::record::{Account, Lane, Leg, ReservationEnd, ReservationRow, Subject, Tombstone};
 use crate::shadow::ShadowDecision;
 use crate::unit::{Amounts, Unit};
@@ -111,6 +113,7 @@ impl<H: Deref<Target = Hold>> BookReservation<H> {
             id: self.id,
             request_digest: self.request_digest,
             subject: Arc::clone(&self.hold.subject),
+            labels: self.hold.labels.clone(),
             generation: self.generation,
             tier: self.tier,
             state: self.state,
@@ -160,7 +163,8 @@ impl BookReservation {
             return Arc::clone(&self.hold);
         }
         let legs = self.hold.legs.iter().map(|leg| LegReceipt { amount: self.amount_on(leg), ..leg.clone() });
-        Arc::new(Hold { subject: Arc::clone(&self.hold.subject), legs: legs.collect(), places: self.legs() })
+        let (subject, labels) = (Arc::clone(&self.hold.subject), self.hold.labels.clone());
+        Arc::new(Hold { subject, labels, legs: legs.collect(), places: self.legs() })
     }
 
     /// The receipt of a reservation, with its state at an instant.
@@ -289,9 +293,9 @@ impl Book {
     }
 
     /// The hold of these legs: what receipts say of them.
-    pub(crate) fn hold(&self, subject: &Arc<Subject>, places: Legs) -> Hold {
+    pub(crate) fn hold(&self, subject: &Arc<Subject>, labels: &Labels, places: Legs) -> Hold {
         let legs = places.iter().map(|leg| self.leg_receipt(leg)).collect();
-        Hold { subject: Arc::clone(subject), legs, places }
+        Hold { subject: Arc::clone(subject), labels: labels.clone(), legs, places }
     }
 
     pub(crate) fn receipt_of(&self, slot: u32) -> Arc<Receipt> {
@@ -404,6 +408,7 @@ impl Row for BookReservation {
         out.put_text(self.hold.subject.tenant.as_str());
         out.put_optional_text(self.hold.subject.user.as_ref().map(UserId::as_str));
         out.put_text(self.hold.subject.route.as_str());
+        write_labels(&self.hold.labels, out);
         if let Some(decision) = &self.shadow {
             write_decision(decision, out);
         }

@@ -4,11 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::answer::State;
+use crate::book::store::index_hash::hash_more;
 use crate::book::{Book, BookReservation};
 use crate::exact::Exact;
 use crate::ids::LimitId;
+use crate::labels::LineageId;
 use crate::query::{ViolatedRule, Violation};
-use crate::record::{Lane, LineageKey};
+use crate::record::Lane;
 use crate::unit::Unit;
 
 /// Reservations that one generation admitted.
@@ -59,7 +61,7 @@ impl OfGeneration {
 #[derive(Clone, Debug)]
 pub(crate) struct OfLimit {
     /// The key of one of these lineages.
-    pub(crate) like: Arc<LineageKey>,
+    pub(crate) like: Arc<LineageId>,
     pub(crate) unit: Unit,
     lineages: u64,
     /// Open reservations that hold something on them, and how much.
@@ -74,20 +76,13 @@ pub(crate) struct Sums {
     /// The tag of a lineage's row is an index into this list. `None`: the entry is free.
     limits: Vec<Option<OfLimit>>,
     /// For each limit, its key shapes with their indexes into `limits`.
-    places: BTreeMap<LimitId, Vec<(u8, u32)>>,
+    places: BTreeMap<LimitId, Vec<(u64, u32)>>,
 }
 
-/// Which names a lineage is keyed by, and its lane.
-pub(crate) fn shape(key: &LineageKey) -> u8 {
-    let names = [
-        key.tenant.is_some(),
-        key.user.is_some(),
-        key.route.is_some(),
-        key.model.is_some(),
-        key.region.is_some(),
-        key.lane == Lane::Shadow,
-    ];
-    names.into_iter().fold(0, |shape, has| shape << 1 | u8::from(has))
+/// The hash of which names a lineage is keyed by, and of its lane.
+pub(crate) fn shape(key: &LineageId) -> u64 {
+    let owner = (key.owner() as u64) << 1 | u64::from(key.lane == Lane::Shadow);
+    key.dimensions.iter().fold(owner, |shape, (name, _)| hash_more(shape, name))
 }
 
 impl Sums {
@@ -110,7 +105,7 @@ impl Sums {
     }
 
     /// Adds a lineage and returns its tag.
-    fn add_lineage(&mut self, key: &Arc<LineageKey>, unit: Unit) -> u32 {
+    fn add_lineage(&mut self, key: &Arc<LineageId>, unit: Unit) -> u32 {
         let shape = shape(key);
         let known = self.places.get(&key.limit).and_then(|places| places.iter().find(|(of, _)| *of == shape));
         if let Some((_, tag)) = known.copied() {
@@ -129,7 +124,7 @@ impl Sums {
         tag as u32
     }
 
-    fn remove_lineage(&mut self, key: &LineageKey, tag: u32) {
+    fn remove_lineage(&mut self, key: &LineageId, tag: u32) {
         let place = &mut self.limits[tag as usize];
         let Some(sums) = place else { return };
         sums.lineages.decrease(1);
@@ -195,6 +190,9 @@ impl Book {
         let tag = self.derived.sums.add_lineage(&row.key, row.unit);
         let seen = row.seen_generation;
         self.derived.seen.schedule(seen, slot, slot, |slot| slot);
+        if row.key.has_labels() {
+            self.enter_values(slot, &Arc::clone(&row.key));
+        }
         self.lineages.set_tag(slot, tag);
     }
 
@@ -204,6 +202,9 @@ impl Book {
         self.derived.seen.cancel(row.seen_generation, slot, slot);
         self.derived.remove_lineage(&row.key, slot);
         self.derived.sums.remove_lineage(&row.key, self.lineages.tag(slot));
+        if row.key.has_labels() {
+            self.leave_values(slot, &Arc::clone(&row.key));
+        }
     }
 
     /// Compares the sums with those of all rows.
@@ -228,6 +229,9 @@ impl Book {
         }
         if !self.are_shares_right() {
             return differ("the rows of each tenant", "their numbers are not those of the rows".to_owned());
+        }
+        if !self.are_values_right() {
+            return differ("the index of the values of labels", "it is not that of the rows".to_owned());
         }
         if !self.are_disputes_indexed() {
             return differ("the index of disputes", "it is not that of the rows".to_owned());

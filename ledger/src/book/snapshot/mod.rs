@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use crate::adjust::AdjustmentRow;
+use crate::book::plans::amounts::AmountRows;
 use crate::book::plans::generations::PlanVersion;
 use crate::book::reservations::ReservationsSnapshot;
 use crate::book::reservations::shadow::Shadows;
@@ -15,16 +16,17 @@ use crate::book::store::derived::Tally;
 use crate::book::store::shared_map::SharedMap;
 use crate::book::store::table::TableSnapshot;
 use crate::book::traffic::Traffic;
-use crate::book::{Book, LINEAGES_PER_LEAF};
+use crate::book::{Book, Freezes, LINEAGES_PER_LEAF};
 use crate::credential::CredentialRow;
 use crate::dispute::Dispute;
 use crate::event::{Event, Statement};
 use crate::exact::{Exact, ExactSum};
 use crate::ids::{AdjustmentId, CredentialId, GatewayName, ReservationId, TenantId};
+use crate::labels::{LiveValue, TenantLabels};
 use crate::member::RetiredMember;
 use crate::plan::Calendar;
 use crate::query::TenantVersion;
-use crate::record::{CalendarRow, ClosedAccount, Freeze, FreezeScope, Header, Lineage, Record, Tombstone};
+use crate::record::{CalendarRow, ClosedAccount, Header, Lineage, Record, Tombstone};
 use crate::shard::{GatewayRow, Shard, ShardKeyId, ShardKeyRow};
 use crate::webhook::WebhookRow;
 
@@ -39,7 +41,10 @@ pub struct BookSnapshot {
     pub(super) closed: TableSnapshot<ClosedAccount>,
     pub(super) reservations: ReservationsSnapshot,
     pub(super) tombstones: TableSnapshot<Tombstone>,
-    pub(super) freezes: SharedMap<FreezeScope, Freeze>,
+    pub(super) tenant_labels: SharedMap<TenantId, TenantLabels>,
+    pub(super) amounts: AmountRows,
+    pub(super) values: TableSnapshot<LiveValue>,
+    pub(super) freezes: Freezes,
     pub(super) disputes: SharedMap<ReservationId, Dispute>,
     pub(super) shadows: Arc<Shadows>,
     pub(super) adjustments: SharedMap<AdjustmentId, AdjustmentRow>,
@@ -62,7 +67,10 @@ impl Book {
         let mut snapshot = BookSnapshot {
             header: self.header.clone(),
             plans: self.generations.plans.clone(),
-            tenants: self.generations.tenants.clone(),
+            tenants: self.generations.tenants.rows.clone(),
+            tenant_labels: self.generations.tenant_labels.clone(),
+            amounts: self.generations.amounts.versions.rows.clone(),
+            values: self.values.snapshot(),
             calendars: self.calendars.rows.clone(),
             lineages: self.lineages.snapshot(),
             closed: self.closed.snapshot(),
@@ -103,7 +111,9 @@ impl BookSnapshot {
         let small = small.plus(self.credentials.len()).plus(self.events.len()).plus(self.statements.len());
         let small = small.plus(self.gateways.len()).plus(self.shard_keys.len()).plus(self.shards.len());
         let small = small.plus(self.traffic.records()).plus(self.retired.len());
-        let versions: usize = self.tenants.values().map(Vec::len).exact_sum();
+        let small = small.plus(self.tenant_labels.len()).plus(self.values.len());
+        let versions: usize =
+            self.tenants.values().map(Vec::len).chain(self.amounts.values().map(Vec::len)).exact_sum();
         let rows = self.lineages.len().plus(self.closed.len()).plus(self.tombstones.len());
         small.plus(versions).plus(rows).plus(self.reservations.all().len()) as u64
     }
@@ -136,7 +146,10 @@ impl BookSnapshot {
         std::iter::once(Record::Header(self.header.clone()))
             .chain(plans)
             .chain(tenants)
+            .chain(self.tenant_labels.values().map(|row| Record::TenantLabels(row.clone())))
+            .chain(self.amounts.values().flatten().map(|version| Record::Amount(version.clone())))
             .chain(calendars)
+            .chain(self.values.iter().map(|(slot, row)| Record::Value(slot, row.clone())))
             .chain(lineages)
             .chain(closed)
             .chain(reservations)

@@ -8,12 +8,13 @@ use smallvec::SmallVec;
 use crate::adjust::AdjustmentRow;
 use crate::answer::Hold;
 use crate::exact::Exact;
+use crate::labels::{AmountVersion, Labels, TenantLabels};
 
 use crate::book::accounts::statements::hash_statement;
 use crate::book::reservations::shadow::hash_shadow;
 use crate::book::store::hashing::{hash_calendar, hash_freeze, hash_plan, hash_tenant};
 use crate::book::store::index_hash::hash_names;
-use crate::book::{Book, BookReservation, Counted, Found, Kept, can_share};
+use crate::book::{Book, BookReservation, Counted, Found, Kept, Version, can_share};
 use crate::credential::CredentialRow;
 use crate::dispute::Dispute;
 use crate::ids::UserId;
@@ -53,8 +54,13 @@ impl Book {
     }
 }
 
-fn hash_subject(Subject { tenant, user, route }: &Subject) -> u64 {
-    hash_names(&[Some(tenant.as_str()), user.as_ref().map(UserId::as_str), Some(route.as_str())])
+fn hash_subject(Subject { tenant, user, route }: &Subject, labels: &Labels) -> u64 {
+    hash_names(&[
+        Some(tenant.as_str()),
+        user.as_ref().map(UserId::as_str),
+        Some(route.as_str()),
+        Some(labels.as_text()),
+    ])
 }
 
 impl Restoring {
@@ -63,6 +69,12 @@ impl Restoring {
             Record::Header(_) => Err(RestoreError::Header),
             Record::Plan(plan) => self.add_plan(plan),
             Record::Tenant(version) => self.add_tenant(version),
+            Record::TenantLabels(row) => self.add_tenant_labels(row),
+            Record::Amount(version) => self.add_amount(version),
+            Record::Value(slot, row) => match self.book.restore_value(slot, row) {
+                true => Ok(()),
+                false => Err(RestoreError::Duplicate(format!("the value in slot {slot}"))),
+            },
             Record::Calendar(row) => self.add_calendar(row),
             Record::Lineage(slot, row) => self.add_lineage(slot, *row),
             Record::ClosedAccount(slot, row) => self.add_closed(slot, *row),
@@ -107,14 +119,35 @@ impl Restoring {
     }
 
     fn add_tenant(&mut self, version: TenantVersion) -> Result<(), RestoreError> {
-        let versions = self.book.generations.tenants.get(&version.tenant);
-        let last = versions.and_then(|versions| versions.last()).map_or(0, |known| known.generation);
+        let last =
+            self.book.generations.tenants.of(&version.tenant).last().map_or(0, |known| known.generation);
         if version.generation <= last {
             let what = format!("tenant {} generation {}", version.tenant, version.generation);
             return Err(RestoreError::Duplicate(what));
         }
         self.sum(hash_tenant(&version));
-        self.book.generations.push_tenant(version);
+        self.book.generations.tenants.push(version);
+        Ok(())
+    }
+
+    fn add_tenant_labels(&mut self, row: TenantLabels) -> Result<(), RestoreError> {
+        self.sum(row.hash());
+        match self.book.generations.tenant_labels.insert(row.tenant.clone(), row) {
+            Some(known) => Err(RestoreError::Duplicate(format!("the labels of tenant {}", known.tenant))),
+            None => Ok(()),
+        }
+    }
+
+    fn add_amount(&mut self, version: AmountVersion) -> Result<(), RestoreError> {
+        let last = self.book.generations.amounts.versions.of(&version.subject).last();
+        if last.is_some_and(|known| version.generation <= known.generation) {
+            return Err(RestoreError::Duplicate(format!(
+                "amount {} generation {}",
+                version.subject, version.generation
+            )));
+        }
+        self.sum(version.hash());
+        self.book.generations.amounts.push(version);
         Ok(())
     }
 
@@ -212,10 +245,13 @@ impl Restoring {
     }
 
     fn share_hold(&mut self, row: &ReservationRow) -> Arc<Hold> {
-        let new = |subject: &Arc<Subject>| Arc::new(self.book.hold(subject, SmallVec::from_slice(&row.legs)));
-        let is_same = |known: &Arc<Hold>| known.subject == row.subject;
-        let found =
-            self.holds.entry(hash_subject(&row.subject), is_same, |known| hash_subject(&known.subject));
+        let new = |subject: &Arc<Subject>| {
+            Arc::new(self.book.hold(subject, &row.labels, SmallVec::from_slice(&row.legs)))
+        };
+        let is_same = |known: &Arc<Hold>| known.subject == row.subject && known.labels == row.labels;
+        let found = self.holds.entry(hash_subject(&row.subject, &row.labels), is_same, |known| {
+            hash_subject(&known.subject, &known.labels)
+        });
         let last = found.or_insert_with(|| new(&row.subject)).into_mut();
         if !can_share(last, row.shadow.is_some(), &row.legs) {
             *last = new(&last.subject);
@@ -252,7 +288,7 @@ impl Restoring {
         self.sum(hash_freeze(&freeze));
         self.book.derived.shares.count(Some(&freeze.scope.tenant), Kept::Freeze, Counted::In);
         let what = format!("freeze of {}", freeze.scope);
-        match self.book.freezes.insert(freeze.scope.clone(), freeze) {
+        match self.book.freezes.insert((freeze.scope.clone(), freeze.labels.clone()), freeze) {
             Some(_) => Err(RestoreError::Duplicate(what)),
             None => Ok(()),
         }

@@ -12,6 +12,7 @@ use crate::book::accounts::openings::Openings;
 use crate::book::check::Touched;
 use crate::book::expiry::timers::Timers;
 use crate::book::expiry::wakes::Wakes;
+use crate::book::labels::ValueIndex;
 use crate::book::neighbours::{DisputeIndex, Shares};
 use crate::book::reservations::Reservations;
 use crate::book::reservations::keys::Keys;
@@ -21,14 +22,15 @@ use crate::book::shards::ShardIndex;
 use crate::book::store::bytes::RowBytes;
 use crate::book::store::id_index::IdIndex;
 use crate::book::store::index::Index;
-use crate::book::store::index_hash::hash_names;
+use crate::book::store::index_hash::{hash_more, hash_names};
 use crate::book::store::table::Table;
 use crate::book::{BookReservation, Lineages};
 use crate::credential::SecretHash;
 use crate::event::Effect;
 use crate::exact::Exact;
 use crate::ids::{AdjustmentId, CredentialId, ReservationId, TenantId, UserId};
-use crate::record::{ClosedAccount, LineageKey, Tombstone};
+use crate::labels::{LineageId, is_label};
+use crate::record::{ClosedAccount, Tombstone};
 
 /// What a reservation id belongs to, with its slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -105,7 +107,8 @@ pub(crate) struct Derived {
     ids: IdIndex,
     pub(crate) keys: Keys,
     lineages: Index,
-    /// (hash of limit and subject, slot) of the lineages that are keyed by route, model or region. With it, a subject's
+    /// (hash of limit and subject, slot) of the lineages that are keyed by route, model, region or group.
+    /// With it, a subject's
     /// lineages of a limit are found without a search through all lineages.
     split: BTreeSet<(u64, u32)>,
     /// Closed accounts by the slot of their lineage and their number.
@@ -127,6 +130,7 @@ pub(crate) struct Derived {
     /// Generations of the old plans that untouched lineages depend on.
     pub(crate) formative_plans: BTreeSet<u64>,
     pub(crate) shares: Shares,
+    pub(crate) values: ValueIndex,
     pub(crate) disputes: DisputeIndex,
     pub(crate) wakes: Wakes,
     pub(crate) debts: Debts,
@@ -205,9 +209,9 @@ impl Derived {
     pub(crate) fn split_lineages<'a>(
         &'a self,
         lineages: &'a Lineages,
-        base: &'a LineageKey,
+        base: &'a LineageId,
         first: u32,
-    ) -> impl Iterator<Item = (u32, &'a Arc<LineageKey>)> {
+    ) -> impl Iterator<Item = (u32, &'a Arc<LineageId>)> {
         let hash = hash_subject(base);
         let keys = self
             .split
@@ -215,10 +219,11 @@ impl Derived {
             .map(|(_, slot)| (*slot, &lineages.get(*slot).key));
         keys.filter(|(_, key)| {
             (&key.limit, &key.tenant, &key.user) == (&base.limit, &base.tenant, &base.user)
+                && base.each_label().all(|(name, value)| key.dimensions.get(name) == Some(value))
         })
     }
 
-    pub(crate) fn remove_lineage(&mut self, key: &LineageKey, slot: u32) {
+    pub(crate) fn remove_lineage(&mut self, key: &LineageId, slot: u32) {
         self.lineages.remove(LineageNames::from(key).hash(), slot);
         if is_split(key) {
             self.split.remove(&(hash_subject(key), slot));
@@ -257,17 +262,19 @@ fn id_of(reservations: &Reservations, tombstones: &Table<Tombstone>, place: u32)
     }
 }
 
-/// Whether a lineage is keyed by route, model or region.
-fn is_split(key: &LineageKey) -> bool {
-    key.route.is_some() || key.model.is_some() || key.region.is_some()
+/// Whether a lineage is keyed by route, model or region, or is a group's.
+fn is_split(key: &LineageId) -> bool {
+    key.dimensions.iter().any(|(name, _)| key.tenant.is_none() || !is_label(name))
 }
 
-fn hash_subject(key: &LineageKey) -> u64 {
-    hash_names(&[
+/// Labels below a tenant are part of the subject, so that a tenant's runs and keys are never listed.
+fn hash_subject(key: &LineageId) -> u64 {
+    let owner = hash_names(&[
         Some(key.limit.as_str()),
         key.tenant.as_ref().map(TenantId::as_str),
         key.user.as_ref().map(UserId::as_str),
-    ])
+    ]);
+    key.each_label().filter(|_| key.tenant.is_some()).fold(owner, |hash, (_, value)| hash_more(hash, value))
 }
 
 const _: () = assert!(crate::limits::RESERVATIONS_KEPT_MAX < TOMBSTONE as usize);

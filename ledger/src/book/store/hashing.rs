@@ -5,6 +5,7 @@ use xxhash_rust::xxh3::xxh3_128;
 use crate::book::accounts::lineage::write_calendar;
 use crate::book::store::bytes::RowBytes;
 use crate::ids::{ModelName, RegionName, UserId};
+use crate::labels::Labels;
 use crate::plan::{Calendar, Override, Overrides};
 use crate::query::{PublishedPlan, RolledBack, TenantVersion};
 use crate::record::{Freeze, FreezeCause, FreezeScope, Header};
@@ -47,13 +48,17 @@ fn write_overrides(overrides: &Overrides, out: &mut RowBytes) {
     out.put_u32(overrides.len() as u32);
     for (limit, found) in overrides {
         out.put_text(limit.as_str());
-        match found {
-            Override::Unlimited => out.put_u8(0),
-            Override::Amount { amount, burst } => {
-                out.put_u8(1);
-                out.put_u64(*amount);
-                out.put_option(*burst);
-            }
+        write_override(found, out);
+    }
+}
+
+pub(crate) fn write_override(found: &Override, out: &mut RowBytes) {
+    match found {
+        Override::Unlimited => out.put_u8(0),
+        Override::Amount { amount, burst } => {
+            out.put_u8(1);
+            out.put_u64(*amount);
+            out.put_option(*burst);
         }
     }
 }
@@ -72,7 +77,7 @@ pub(crate) fn hash_calendar(calendar: &Calendar, bounds_ms: &[u64]) -> u128 {
 pub(crate) fn hash_freeze(freeze: &Freeze) -> u128 {
     let mut out = RowBytes::default();
     out.put_u8(9);
-    write_scope(&freeze.scope, &mut out);
+    write_scope(&freeze.scope, &freeze.labels, &mut out);
     out.put_u64(freeze.at_ms);
     match &freeze.cause {
         FreezeCause::Breach { reservation, limit, level, unit, used } => {
@@ -94,13 +99,23 @@ pub(crate) fn hash_freeze(freeze: &Freeze) -> u128 {
     xxh3_128(out.as_slice())
 }
 
-pub(crate) fn write_scope(scope: &FreezeScope, out: &mut RowBytes) {
+pub(crate) fn write_scope(scope: &FreezeScope, labels: &Labels, out: &mut RowBytes) {
     let FreezeScope { tenant, user, route, model, region } = scope;
     out.put_text(tenant.as_str());
     out.put_optional_text(user.as_ref().map(UserId::as_str));
     out.put_text(route.as_str());
     out.put_optional_text(model.as_ref().map(ModelName::as_str));
     out.put_optional_text(region.as_ref().map(RegionName::as_str));
+    write_labels(labels, out);
+}
+
+/// Writes nothing without labels, so that such a row has the same hash as under earlier rules versions.
+#[inline]
+pub(crate) fn write_labels(labels: &Labels, out: &mut RowBytes) {
+    if !labels.is_empty() {
+        out.put_u8(70);
+        out.put_text(labels.as_text());
+    }
 }
 
 /// The hash of the header. The log position is left out: two members may be at different entries without commands and still

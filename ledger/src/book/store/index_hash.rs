@@ -24,7 +24,13 @@ pub(crate) fn hash_pair(a: u32, b: u32) -> u64 {
 /// The hash of a list of names. A missing name and an empty name give different hashes.
 pub(crate) fn hash_names(names: &[Option<&str>]) -> u64 {
     names.iter().fold(LOW, |seed, name| match name {
-        Some(name) => xxh3_64_with_seed(name.as_bytes(), seed),
+        Some(name) => hash_more(seed, name),
         None => seed.rotate_left(17).wrapping_mul(HIGH),
     })
+}
+
+/// The hash of a list with one more name.
+#[inline]
+pub(crate) fn hash_more(hash: u64, name: &str) -> u64 {
+    xxh3_64_with_seed(name.as_bytes(), hash)
 }

@@ -13,11 +13,12 @@ use smallvec::SmallVec;
 use crate::answer::Hold;
 use crate::book::accounts::names::LineageNames;
 use crate::book::reservations::packed::Packed;
-use crate::book::reservations::paths::{Path, PathLeg, hash_request};
+use crate::book::reservations::paths::{Path, PathLeg, hash_request, keyed_labels};
 use crate::book::{Book, Lineages};
 use crate::cache::{prefetch, prefetch_shared};
 use crate::command::{Command, Request};
 use crate::exact::Exact;
+use crate::labels::Labels;
 use crate::plan::{Level, Limit};
 use crate::record::Lane;
 
@@ -121,10 +122,11 @@ impl Book {
     /// Loads the path or the reservation of each command. Returns them with the places of their commands.
     fn prefetch_firsts(&self, commands: &[Command]) -> PerCommand<(u8, First<'_>)> {
         let paths = &self.derived.paths;
+        let Some(plan) = self.plan().map(|published| &published.plan) else { return PerCommand::new() };
         let mut hashes = [0; PREFETCH_COMMANDS];
         for (hash, command) in hashes.iter_mut().zip(commands) {
             if let Command::Reserve(reserve) = command.plain() {
-                *hash = hash_request(&reserve.request);
+                *hash = hash_request(&reserve.request, keyed_labels(plan, command.labels()));
                 paths.prefetch(*hash);
             }
         }
@@ -161,8 +163,8 @@ impl Book {
         let replaced: PerCommand<&Path> =
             requests.iter().filter_map(|(_, hash)| self.derived.paths.next_to_go(*hash)).collect();
         replaced.iter().for_each(|path| prefetch(*path));
-        // The name of a lineage by route depends on the plan's routes, so these are left out.
-        let is_known = |limit: &&Limit| limit.scope.level > Level::Global && !limit.scope.route;
+        // Other names depend on the path, so these lineages are left out.
+        let is_known = |limit: &&Limit| limit.scope.level > Level::Global && !limit.has_dimensions();
         let mut slots = SmallVec::<[u32; 4 * PREFETCH_COMMANDS]>::new();
         for limit in published.plan.limits.iter().filter(is_known) {
             let applying = requests.iter().filter(|(request, _)| limit.applies_to(request));
@@ -183,9 +185,8 @@ fn names_of<'a>(limit: &'a Limit, request: &'a Request) -> LineageNames<'a> {
         limit: &limit.id,
         tenant: Some(&request.tenant),
         user: request.user.as_ref().filter(|_| limit.scope.level == Level::User),
-        route: None,
-        model: request.model.as_ref().filter(|_| limit.scope.model),
-        region: request.region.as_ref().filter(|_| limit.scope.region),
+        dimensions: Labels::none(),
+        keyed_as: None,
         lane: Lane::Enforced,
     }
 }

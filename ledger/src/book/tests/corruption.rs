@@ -454,7 +454,7 @@ fn old_generations_are_dropped_but_not_those_in_use() {
         });
         assert!(matches!(entry(&mut book, NOW_MS, set), crate::Answer::Published { changed: true, .. }));
     }
-    assert_eq!(book.generations.versions, 1);
+    assert_eq!(book.generations.tenants.count, 1);
     let report = book.audit();
     assert!(report.ok, "{:#?}", report.violations);
     let restored = Book::restore(book.snapshot().records()).unwrap();

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::labels::{read_labels, read_tenant_labels};
 use super::limits::read_limits;
 use super::prices::read_prices;
 use super::reader::{Fields, Place, Problems, shorten};
@@ -9,16 +10,17 @@ use super::records::{Declarations, read_overrides, read_record};
 use super::routes::read_routes;
 use super::scalars::{note_currency, read_duration_ms, read_name, read_percent, read_whole};
 use super::{PLAN_SCHEMA, ZoneData};
-use crate::ids::TierId;
+use crate::ids::{TenantId, TierId};
+use crate::labels::KEY;
 use crate::limits::{
     CEILING_MIN, DURATION_MS_MAX, EVENTS_KEPT_MS, EVENTS_KEPT_MS_MIN, EXPIRING_GRACE_MS,
     EXPIRING_GRACE_MS_MAX, ID_WINDOW_MS, ID_WINDOW_MS_MAX, ID_WINDOW_MS_MIN, STATEMENTS_KEPT_MS,
     STATEMENTS_KEPT_MS_MIN, TIERS_PER_PLAN_MAX, WEIGHT_MAX,
 };
-use crate::plan::{Ceilings, Overrides, Plan};
+use crate::plan::{Ceilings, Limit, Overrides, Plan};
 use crate::rules::{NEIGHBOURS, STATEMENTS_KEPT};
 
-const KEYS: [&str; 13] = [
+const KEYS: [&str; 14] = [
     "schema",
     "currency",
     "prices",
@@ -28,6 +30,7 @@ const KEYS: [&str; 13] = [
     "statements_kept",
     "ceilings",
     "routes",
+    "labels",
     "limits",
     "tiers",
     "tenants",
@@ -41,8 +44,12 @@ pub(super) fn read_plan(root: &Place<'_>, problems: &mut Problems, zones: &ZoneD
     let currency = fields.get("currency").and_then(|place| read_currency(place, problems));
     let currency_text = currency.as_deref();
 
+    let labels = fields
+        .get_since(problems, "labels", NEIGHBOURS)
+        .map(|place| read_labels(place, problems))
+        .unwrap_or_default();
     let declared = match fields.require(problems, "limits") {
-        Some(place) => read_limits(place, problems, currency_text, zones),
+        Some(place) => read_limits(place, problems, currency_text, zones, &labels),
         None => BTreeMap::new(),
     };
     let routes = match fields.require(problems, "routes") {
@@ -55,13 +62,18 @@ pub(super) fn read_plan(root: &Place<'_>, problems: &mut Problems, zones: &ZoneD
     let prices = fields.get("prices").and_then(|place| read_prices(place, problems, currency_text));
     let (tiers, weights) = read_tiers(&fields, problems, &known);
     let (default_tier, default_user) = read_defaults(&fields, problems, &known);
-    let mut tenants = BTreeMap::new();
+    let (mut tenants, mut tenant_labels) = (BTreeMap::new(), BTreeMap::new());
     if let Some(place) = fields.get("tenants") {
         for (entry, place) in place.entries(problems, "a mapping from tenants to their records") {
-            match entry.key.parse() {
+            match entry.key.parse::<TenantId>() {
                 Ok(tenant) => {
                     problems.note_name("tenant", &entry.key);
-                    tenants.insert(tenant, read_record(&place, problems, &known));
+                    let inner = place.fields(problems, &["tier", "limits", "users", "labels"]);
+                    let own = inner
+                        .get_since(problems, "labels", NEIGHBOURS)
+                        .map(|place| read_tenant_labels(place, problems, &labels));
+                    tenant_labels.extend(own.filter(|own| !own.is_empty()).map(|own| (tenant.clone(), own)));
+                    tenants.insert(tenant, read_record(&inner, problems, &known));
                 }
                 Err(error) => {
                     problems.add(entry.line, place.path, format!("is not a valid tenant id: it {error}"))
@@ -88,7 +100,9 @@ pub(super) fn read_plan(root: &Place<'_>, problems: &mut Problems, zones: &ZoneD
         .unwrap_or(STATEMENTS_KEPT_MS);
     let ceilings = fields.get_since(problems, "ceilings", NEIGHBOURS);
     let ceilings = ceilings.map(|place| read_ceilings(place, problems)).unwrap_or_default();
-    let limits = declared.into_values().flatten().collect();
+    let limits: Vec<Limit> = declared.into_values().flatten().collect();
+    let uses_key = |limit: &Limit| limit.is_keyed_by(KEY) || limit.audience.labels.contains_key(KEY);
+    let has_labels = !labels.is_empty() || limits.iter().any(uses_key);
     if currency.is_none() && fields.get("currency").is_some() {
         problems.forget("but the plan has no \"currency\"");
     }
@@ -96,6 +110,9 @@ pub(super) fn read_plan(root: &Place<'_>, problems: &mut Problems, zones: &ZoneD
         currency,
         prices,
         routes,
+        labels,
+        has_labels,
+        tenant_labels,
         limits,
         tiers,
         weights,

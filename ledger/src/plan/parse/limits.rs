@@ -3,13 +3,16 @@
 use std::collections::BTreeMap;
 
 use super::ZoneData;
-use super::matching::read_match;
+use super::labels::Declared;
+use super::matching::read_limit_match;
 use super::reader::{Fields, Place, Problems, shorten};
 use super::rules::read_rule;
 use super::scalars::{read_amount, read_percent, read_word};
 use crate::ids::LimitId;
+use crate::labels::KEY;
 use crate::limits::LIMITS_PER_PLAN_MAX;
-use crate::plan::{Ladder, Level, Limit, Match, Scope, Shape};
+use crate::plan::{LabelSource, Ladder, Level, Limit, Scope, Shape};
+use crate::rules::{NEIGHBOURS, Need};
 use crate::unit::Unit;
 
 const KEYS: [&str; 8] =
@@ -21,6 +24,7 @@ pub(super) fn read_limits(
     problems: &mut Problems,
     currency: Option<&str>,
     zones: &ZoneData<'_>,
+    declared: &Declared,
 ) -> BTreeMap<LimitId, Option<Limit>> {
     let mut limits = BTreeMap::new();
     let entries = place.entries(problems, "a mapping from limit ids to limits");
@@ -32,7 +36,7 @@ pub(super) fn read_limits(
     for (entry, place) in entries {
         match entry.key.parse::<LimitId>() {
             Ok(id) => {
-                let limit = read_limit(&place, problems, id.clone(), currency, zones);
+                let limit = read_limit(&place, problems, id.clone(), currency, zones, declared);
                 limits.insert(id, limit);
             }
             Err(error) => {
@@ -49,13 +53,15 @@ fn read_limit(
     id: LimitId,
     currency: Option<&str>,
     zones: &ZoneData<'_>,
+    declared: &Declared,
 ) -> Option<Limit> {
     let fields = place.fields(problems, &KEYS);
     let words = Unit::ALL.map(Unit::as_str);
     let unit = fields.require(problems, "unit").and_then(|place| read_word(place, problems, &words));
     let unit = unit.and_then(|word| word.parse::<Unit>().ok());
-    let scope = fields.require(problems, "scope").and_then(|place| read_scope(place, problems));
-    let matches = fields.get("match").map_or_else(Match::default, |place| read_match(place, problems));
+    let scope = fields.require(problems, "scope").and_then(|place| read_scope(place, problems, declared));
+    let (matches, audience) =
+        fields.get("match").map(|place| read_limit_match(place, problems, declared)).unwrap_or_default();
     if unit == Some(Unit::Micros) && currency.is_none() {
         place.complain(problems, "counts money (micros), but the plan has no \"currency\"");
     }
@@ -67,14 +73,25 @@ fn read_limit(
         _ => None,
     };
     let (shape, rule) = rule?;
-    Some(Limit { id, unit: unit?, scope: scope?, matches, shape, rule, ladder, overdraft_max })
+    let (scope, labels) = scope?;
+    Some(Limit { id, unit: unit?, scope, matches, labels, audience, shape, rule, ladder, overdraft_max })
 }
 
-/// `global`, `tenant` or `tenant+user`, each with any of `+route`, `+model`, `+region`; `user` is short for `tenant+user`.
-fn read_scope(place: &Place<'_>, problems: &mut Problems) -> Option<Scope> {
-    let wanted = "global, tenant or tenant+user, with any of +route, +model, +region";
+/// `global`, `tenant`, `tenant+user` or a label from the tenant, each with any of `+route`, `+model`, `+region` and further labels;
+/// `user` is short for `tenant+user`. Returns the labels sorted.
+fn read_scope(
+    place: &Place<'_>,
+    problems: &mut Problems,
+    declared: &Declared,
+) -> Option<(Scope, Vec<String>)> {
+    let wanted = match declared.is_empty() {
+        true => "global, tenant or tenant+user, with any of +route, +model, +region",
+        false => {
+            "global, tenant, tenant+user or a label from the tenant, with any of +route, +model, +region and +LABEL"
+        }
+    };
     let (text, _) = place.scalar(problems, wanted)?;
-    let mut scope = Scope::default();
+    let (mut scope, mut labels) = (Scope::default(), Vec::new());
     let mut seen = Vec::new();
     for (at, word) in text.split('+').map(str::trim).enumerate() {
         let known = match (at, word) {
@@ -94,17 +111,35 @@ fn read_scope(place: &Place<'_>, problems: &mut Problems) -> Option<Scope> {
             (1.., "route") => set_once(&mut scope.route),
             (1.., "model") => set_once(&mut scope.model),
             (1.., "region") => set_once(&mut scope.region),
+            _ if (word == KEY || declared.contains_key(word)) && !seen.contains(&word) => {
+                labels.push(word.to_owned());
+                true
+            }
             _ => false,
         };
         if !known {
-            let hint = problems.hint(word, ["global", "tenant", "user", "route", "model", "region"]);
+            let words = ["global", "tenant", "user", "route", "model", "region", KEY];
+            let hint = problems.hint(word, words.into_iter().chain(declared.keys().map(String::as_str)));
             let hint = if seen.contains(&word) { "; it appears twice".to_owned() } else { hint };
             place.complain(problems, format!("must be {wanted}, is {:?}{hint}", shorten(text)));
             return None;
         }
         seen.push(word);
     }
-    Some(scope)
+    labels.sort();
+    for name in &labels {
+        problems.needs.add(Need {
+            rules_version: NEIGHBOURS,
+            what: format!("the label {name} in {}", place.path).into(),
+        });
+        let is_tenants = declared.get(name).is_some_and(|label| label.source == LabelSource::Tenant);
+        match (scope.level, is_tenants) {
+(Level::Global, false) => place.complain(problems, format!("has the label {name}, which stands only below a tenant; write tenant+{name}")),
+(Level::Tenant | Level::User, true) => place.complain(problems, format!("has the label {name}, which is the same for a whole tenant; write {name} alone for a limit of each group")),
+_ => {}
+}
+    }
+    Some((scope, labels))
 }
 
 fn set_once(flag: &mut bool) -> bool {

@@ -1,14 +1,45 @@
 //! The `match` of routes and limits.
 
-use super::reader::{Place, Problems, shorten};
+use super::labels::Declared;
+use super::reader::{Fields, Place, Problems, shorten};
 use crate::ids::{check_beginning, check_text, is_within_id};
+use crate::labels::KEY;
 use crate::limits::{NAME_BYTES_MAX, PATTERNS_PER_MATCH_MAX};
-use crate::plan::Match;
-use crate::rules::Need;
+use crate::plan::{Audience, Match};
+use crate::rules::{NEIGHBOURS, Need};
 
 /// Reads `{route: …, model: …, region: …}`; each a pattern or a list of them.
 pub(super) fn read_match(place: &Place<'_>, problems: &mut Problems) -> Match {
-    let fields = place.fields(problems, &["route", "model", "region"]);
+    read_parts(&place.fields(problems, &["route", "model", "region"]), problems)
+}
+
+/// Reads the match of a limit, which may also have `tenant`, `tier` and `labels`.
+pub(super) fn read_limit_match(
+    place: &Place<'_>,
+    problems: &mut Problems,
+    declared: &Declared,
+) -> (Match, Audience) {
+    let fields = place.fields(problems, &["route", "model", "region", "tenant", "tier", "labels"]);
+    let mut part = |key| {
+        fields
+            .get_since(problems, key, NEIGHBOURS)
+            .map(|place| read_patterns(place, problems))
+            .unwrap_or_default()
+    };
+    let mut audience = Audience { tenant: part("tenant"), tier: part("tier"), ..Audience::default() };
+    if let Some(place) = fields.get_since(problems, "labels", NEIGHBOURS) {
+        for (entry, place) in place.entries(problems, "a mapping from labels to patterns") {
+            if entry.key != KEY && !declared.contains_key(&entry.key) {
+                let hint = problems.hint(&entry.key, declared.keys().map(String::as_str).chain([KEY]));
+                problems.add(entry.line, &place.path, format!("is not a label of the plan{hint}"));
+            }
+            audience.labels.insert(entry.key.clone(), read_patterns(&place, problems));
+        }
+    }
+    (read_parts(&fields, problems), audience)
+}
+
+fn read_parts(fields: &Fields<'_>, problems: &mut Problems) -> Match {
     let mut part = |key| fields.get(key).map(|place| read_patterns(place, problems)).unwrap_or_default();
     Match { route: part("route"), model: part("model"), region: part("region") }
 }

@@ -3,11 +3,14 @@
 //! Reading continues after a problem, and its work grows only with the length of the document. `reader` bounds the text and
 //! collects problems with their lines, and each topic has its own file.
 
-use crate::plan::{Plan, PlanError, TenantRecord};
+use crate::ids::LimitId;
+use crate::labels::Labels;
+use crate::plan::{Limit, Override, Plan, PlanError, TenantRecord};
 use crate::unit::Unit;
 
 mod document;
 mod gateway;
+mod labels;
 mod limits;
 mod matching;
 mod prices;
@@ -19,6 +22,7 @@ mod scalars;
 mod suggest;
 
 use reader::{Place, Problems, read_tree};
+pub(super) use suggest::did_you_mean;
 
 /// The schema word of a plan.
 pub const PLAN_SCHEMA: &str = "admissionBudget.v1";
@@ -55,16 +59,47 @@ impl Plan {
     pub fn check_record(&self, record: &TenantRecord) -> Vec<PlanError> {
         records::check_record(self, record)
     }
+
+    /// What to tell somebody who names a limit that the plan does not have.
+    pub fn no_limit(&self, id: &LimitId) -> String {
+        let hint = did_you_mean(id.as_str(), self.limits.iter().map(|limit| limit.id.as_str()));
+        format!("the plan in force has no limit {id}{hint}")
+    }
+}
+
+impl Limit {
+    /// What is wrong if a subject has this amount.
+    pub fn check_amount(&self, amount: Override) -> Result<(), String> {
+        records::check_override(self, amount)
+    }
 }
 
 impl TenantRecord {
     /// Reads the document of one tenant's record for use under a plan. It returns all problems at once, in the order of the
     /// lines.
     pub fn parse(document: &str, plan: &Plan) -> Result<TenantRecord, Vec<PlanError>> {
-        let root = read_tree(document).map_err(|error| vec![error])?;
-        let mut problems = Problems::default();
-        let known = records::Declarations::of_plan(plan);
-        let record = records::read_record_document(&Place::root(&root), &mut problems, &known);
-        if problems.is_empty() { Ok(record) } else { Err(problems.into_errors()) }
+        read_record(document, plan, &["schema", "tier", "limits", "users"]).map(|(record, _)| record)
     }
+
+    /// As [`TenantRecord::parse`], for a document that may have `labels` too. `None`: it does not have that key.
+    pub fn parse_with_labels(
+        document: &str,
+        plan: &Plan,
+    ) -> Result<(TenantRecord, Option<Labels>), Vec<PlanError>> {
+        read_record(document, plan, &["schema", "tier", "limits", "users", "labels"])
+    }
+}
+
+fn read_record(
+    document: &str,
+    plan: &Plan,
+    keys: &[&'static str],
+) -> Result<(TenantRecord, Option<Labels>), Vec<PlanError>> {
+    let root = read_tree(document).map_err(|error| vec![error])?;
+    let mut problems = Problems::default();
+    let fields = Place::root(&root).fields(&mut problems, keys);
+    let record = records::read_record_document(&fields, &mut problems, &records::Declarations::of_plan(plan));
+    let labels =
+        fields.get("labels").map(|place| labels::read_tenant_labels(place, &mut problems, &plan.labels));
+    if problems.is_empty() { Ok((record, labels)) } else { Err(problems.into_errors()) }
 }

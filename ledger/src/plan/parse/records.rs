@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::RECORD_SCHEMA;
 use super::document::read_schema;
-use super::reader::{Place, Problems};
+use super::reader::{Fields, Place, Problems};
 use super::scalars::{Quantity, read_name, read_quantity};
 use crate::ids::{LimitId, TierId};
 use crate::plan::{Level, Limit, Override, Overrides, Plan, PlanError, Shape, TenantRecord};
@@ -49,27 +49,17 @@ impl PlanDeclarations<'_> {
 
 /// Reads a record that is a whole document.
 pub(super) fn read_record_document(
-    root: &Place<'_>,
+    fields: &Fields<'_>,
     problems: &mut Problems,
     plan: &PlanDeclarations<'_>,
 ) -> TenantRecord {
-    let fields = root.fields(problems, &["schema", "tier", "limits", "users"]);
-    read_schema(&fields, problems, RECORD_SCHEMA, false);
-    read_record_fields(&fields, problems, &plan.known())
+    read_schema(fields, problems, RECORD_SCHEMA, false);
+    read_record(fields, problems, &plan.known())
 }
 
-/// Reads a record under `tenants` of a plan.
+/// Reads the tier, the limits and the users of a record.
 pub(super) fn read_record(
-    place: &Place<'_>,
-    problems: &mut Problems,
-    known: &Declarations<'_>,
-) -> TenantRecord {
-    let fields = place.fields(problems, &["tier", "limits", "users"]);
-    read_record_fields(&fields, problems, known)
-}
-
-fn read_record_fields(
-    fields: &super::reader::Fields<'_>,
+    fields: &Fields<'_>,
     problems: &mut Problems,
     known: &Declarations<'_>,
 ) -> TenantRecord {
@@ -163,6 +153,9 @@ fn read_override(
 
 fn check_level(limit: &Limit, of_user: bool) -> Result<(), String> {
     match limit.scope.level {
+        Level::Global if !limit.labels.is_empty() => {
+            Err("is a limit of groups; `holdfast limit set` gives one group another amount".to_owned())
+        }
         Level::Global => Err("is a limit of the global level, which has one amount for all".to_owned()),
         Level::Tenant if of_user => {
             Err("is a limit of the tenant level; users have limits of the user level".to_owned())
@@ -171,7 +164,7 @@ fn check_level(limit: &Limit, of_user: bool) -> Result<(), String> {
     }
 }
 
-fn check_override(limit: &Limit, found: Override) -> Result<(), String> {
+pub(super) fn check_override(limit: &Limit, found: Override) -> Result<(), String> {
     match (found, &limit.shape) {
         (Override::Unlimited, _) => Ok(()),
         (Override::Amount { burst: Some(_), .. }, Shape::Period { .. } | Shape::Concurrency) => {

@@ -1,7 +1,9 @@
 //! Who a call comes from, and whose data the caller may see.
 
-use holdfast_ledger::credential::{CredentialRow, Holder, SecretHash};
+use holdfast_ledger::credential::{CredentialRow, Holder, KeyOptions, SecretHash};
 use holdfast_ledger::ids::{ActorName, TenantId, UserId};
+use holdfast_ledger::plan::LabelSource;
+use holdfast_ledger::{Book, Labels};
 use holdfast_proto::access::Role;
 use holdfast_proto::{ErrorReason, Failure};
 use holdfast_tls::Peer;
@@ -45,7 +47,7 @@ impl Caller {
             role: holder.into(),
             name: ActorName::new(row.id.as_str()).ok()?,
             subject,
-            forward_only: row.forward_only,
+            forward_only: row.options.forward_only,
             secret: Some(row.credential.secret_hash),
         })
     }
@@ -123,6 +125,31 @@ impl Caller {
         match &self.subject {
             Some((own, _)) if own == tenant && user.is_none() => Ok(()),
             _ => self.check_subject(tenant, user),
+        }
+    }
+
+    /// The labels of a tenant's key, as they are now. None if the plan has no labels, or if a certificate proved the role.
+    pub(super) fn own_labels(&self, book: &Book) -> Labels {
+        let has_labels =
+            self.subject.is_some() && book.plan().is_some_and(|published| published.plan.has_labels);
+        // An open stream may outlast its secret by a moment, so this goes by the name.
+        let id = self.secret.filter(|_| has_labels).and_then(|_| self.name.as_str().parse().ok());
+        let labels = |id| {
+            book.credential(&id)
+                .map_or(KeyOptions::default().labels_of(&id), |row| row.options.labels_of(&id))
+        };
+        id.map_or(Labels::NONE, labels)
+    }
+
+    /// The labels whose quotas a caller gets if it asks for these. A tenant's key sees no other key or project than its own.
+    pub(in crate::api) fn labels_to_read(&self, asked: &Labels, book: &Book) -> Result<Labels, Failure> {
+        let own = self.own_labels(book);
+        let is_credentials = |name: &str| {
+            book.plan().and_then(|published| published.plan.source_of(name)) == Some(LabelSource::Credential)
+        };
+        match self.subject.is_none() || own.contains(&asked.filter(is_credentials)) {
+            true => Ok(asked.joined(&own)),
+            false => Err(Failure::new(ErrorReason::Denied, "the labels are those of another credential")),
         }
     }
 

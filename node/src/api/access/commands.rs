@@ -11,9 +11,9 @@ use holdfast_ledger::answer::{Answer, Refusal, State};
 use holdfast_ledger::credential::Holder;
 use holdfast_ledger::ids::{ActorName, CredentialId};
 use holdfast_ledger::shard::{ShardCloser, ShardHolder};
-use holdfast_ledger::{Adjustment, Book, Command, ReservationId};
+use holdfast_ledger::{Adjustment, Book, Command, ReservationId, SentLabels};
 use holdfast_proto::access::Role;
-use holdfast_proto::{ErrorReason, Failure};
+use holdfast_proto::{ErrorReason, Failure, FieldError};
 use openraft_rt::watch::WatchReceiver;
 
 use super::Caller;
@@ -57,7 +57,26 @@ impl Caller {
             let said = std::mem::replace(actor, self.name.clone());
             tracing::info!(who = %self.name, %said, "an operator's command");
         }
-        self.hide_others(command, cx)
+        let hidden = self.hide_others(command.plain_mut(), cx)?;
+        self.add_own_labels(command, cx)?;
+        Ok(hidden)
+    }
+
+    /// Gives a tenant's reserve or report the labels of its credential. It cannot state them itself.
+    fn add_own_labels(&self, command: &mut Command, cx: &Context) -> Result<(), Failure> {
+        if self.subject.is_none() || !matches!(command.plain(), Command::Reserve(_) | Command::Report(_)) {
+            return Ok(());
+        }
+        if !command.labels().of_credential.is_empty() {
+            let problem = "only gateways and operators can state them; the member knows those of a tenant's key by itself";
+            return Err(FieldError::new("credential_labels", problem).into());
+        }
+        let of_credential = cx.replica().read(|book| self.own_labels(book));
+        if !of_credential.is_empty() {
+            let labels = SentLabels { named: command.labels().named.clone(), of_credential };
+            *command = std::mem::replace(command, Command::Tick).with_labels(labels);
+        }
+        Ok(())
     }
 
     /// The role that a command requires, for calls that accept several kinds of commands.
@@ -67,11 +86,10 @@ impl Caller {
                 |book: &Book| book.credential(id).is_some_and(|row| row.credential.holder == Holder::Admin);
             cx.replica().read(is)
         };
-        match command {
+        match command.plain() {
+            Command::SetKey(key) if is_admins(&key.set.id) => Role::Admin,
             // Otherwise an operator could become an admin.
-            Command::SetCredential(set) | Command::SetForwardingCredential(set)
-                if set.credential.holder == Holder::Admin || is_admins(&set.id) =>
-            {
+            Command::SetCredential(set) if set.credential.holder == Holder::Admin || is_admins(&set.id) => {
                 Role::Admin
             }
             Command::RemoveCredential(remove) if is_admins(&remove.id) => Role::Admin,
@@ -152,7 +170,10 @@ fn actor_of(command: &mut Command) -> Option<&mut ActorName> {
         Command::Unfreeze(unfreeze) => Some(&mut unfreeze.actor),
         Command::Adjust(adjust) => Some(&mut adjust.actor),
         Command::SetWebhook(set) => Some(&mut set.actor),
-        Command::SetCredential(set) | Command::SetForwardingCredential(set) => Some(&mut set.actor),
+        Command::SetCredential(set) => Some(&mut set.actor),
+        Command::SetKey(key) => Some(&mut key.set.actor),
+        Command::SetAmount(set) => Some(&mut set.actor),
+        Command::SetTenantLabels(set) => Some(&mut set.actor),
         Command::ResolveDispute(resolve) => Some(&mut resolve.actor),
         Command::Sent { command, .. } => actor_of(command),
         Command::RemoveCredential(remove) => Some(&mut remove.actor),

@@ -1,38 +1,42 @@
 //! The part of the `Plans` service for credentials.
 
 use holdfast_ledger::Command;
-use holdfast_ledger::command::{RemoveCredential, SetCredential};
+
 use holdfast_ledger::ids::CredentialId;
 use holdfast_ledger::rules::{ACCESS_ROLES, NEIGHBOURS};
 use holdfast_proto::convert::answers::encode_credential_set;
 use holdfast_proto::convert::credentials::decode_secret_hash;
 use holdfast_proto::upgrades::RULES_METADATA;
-use holdfast_proto::{ErrorReason, Failure, v1};
+use holdfast_proto::{ErrorReason, Failure, FieldError, v1};
 use tonic::Request;
+use tonic::metadata::MetadataMap;
 
 use super::plans::PlansService;
-use crate::api::{deadline, failures, pages};
+use crate::api::{deadline, failures, fields, pages};
 
 impl PlansService {
     pub(super) async fn propose_credential(
         &self,
-        request: Request<v1::SetCredentialRequest>,
-        command: fn(SetCredential) -> Command,
+        metadata: &MetadataMap,
+        command: Result<Command, FieldError>,
     ) -> Result<v1::SetCredentialResponse, Failure> {
-        let at = deadline::of_call(request.metadata(), self.cx.bounds.deadline)?;
-        let set = SetCredential::try_from(request.get_ref())?;
-        let (answer, revision) = self.cx.propose_one(command(set), at).await?;
+        let at = deadline::of_call(metadata, self.cx.bounds.deadline)?;
+        let (answer, revision) = self.cx.propose_one(command?, at).await?;
         encode_credential_set(&answer, revision)
     }
 
-    pub(super) async fn propose_no_credential(
+    pub(super) async fn read_named_credential(
         &self,
-        request: Request<v1::RemoveCredentialRequest>,
-    ) -> Result<v1::SetCredentialResponse, Failure> {
+        request: Request<v1::GetCredentialRequest>,
+    ) -> Result<v1::FindCredentialResponse, Failure> {
         let at = deadline::of_call(request.metadata(), self.cx.bounds.deadline)?;
-        let remove = RemoveCredential::try_from(request.get_ref())?;
-        let (answer, revision) = self.cx.propose_one(Command::RemoveCredential(remove), at).await?;
-        encode_credential_set(&answer, revision)
+        let id: CredentialId = fields::name("id", &request.get_ref().id)?;
+        self.cx.point(request.get_ref().stale, at).await?;
+        let (revision, found) =
+            self.cx.replica().read(|book| (book.revision(), book.credential(&id).map(Into::into)));
+        let credential =
+            found.ok_or_else(|| failures::not_found(format!("credential {id}")).at_revision(revision))?;
+        Ok(v1::FindCredentialResponse { revision, credential: Some(credential) })
     }
 
     pub(super) async fn read_credentials(
@@ -68,8 +72,10 @@ impl PlansService {
         });
         // A gateway of an earlier release would treat every holder without a tenant as an operator.
         let found = found.filter(|found| found.role == 0 || supports(ACCESS_ROLES));
-        // It would also let a key for forwarded requests reserve.
-        let found = found.filter(|found| !found.forward_only || supports(NEIGHBOURS));
+        // It would also let a key for forwarded requests reserve, and leave out the labels and the users of a key.
+        let found = found.filter(|found| {
+            !(found.forward_only || found.names_users || !found.labels.is_empty()) || supports(NEIGHBOURS)
+        });
         let credential = found.ok_or_else(|| match self.cx.expired_at_ms(&hash) {
             // Gateways of earlier releases refuse the caller only for this reason.
             Some(end_ms) => {

@@ -6,6 +6,7 @@ use holdfast_ledger::Command;
 use holdfast_ledger::command::Sender;
 use holdfast_ledger::ids::ReservationId;
 use holdfast_proto::convert::answers::encode_answer;
+use holdfast_proto::convert::commands::{decode_report, decode_reserve};
 use holdfast_proto::{Failure, FieldError, v1};
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
@@ -42,7 +43,7 @@ impl LedgerService {
     ) -> Result<v1::CommandAnswer, Failure> {
         let at = deadline::of_call(request.metadata(), self.cx.bounds.deadline)?;
         let by = sender(&request, request.get_ref().by_gateway.then_some(Sender::Gateway))?;
-        let report = Command::Report(Box::new(request.get_ref().try_into()?));
+        let report = decode_report(request.get_ref())?;
         let (answer, revision) = self.cx.propose_sent(report, by, at).await?;
         encode_answer(&answer, revision, None)
     }
@@ -58,7 +59,7 @@ fn sender<T>(request: &Request<T>, said: Option<Sender>) -> Result<Option<Sender
 fn decode(wire: &v1::batch_command::Command) -> Result<Command, FieldError> {
     use v1::batch_command::Command as Wire;
     Ok(match wire {
-        Wire::Reserve(wire) => Command::Reserve(wire.try_into()?),
+        Wire::Reserve(wire) => decode_reserve(wire)?,
         Wire::Start(wire) => Command::Start(wire.try_into()?),
         Wire::Settle(wire) => Command::Settle(wire.try_into()?),
         Wire::Correct(wire) => Command::Correct(wire.try_into()?),

@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use holdfast_ledger::command::{Freeze, ResolveUnknown, Unfreeze};
 use holdfast_ledger::ids::TenantId;
-use holdfast_ledger::{Adjust, Command, ReservationId};
-use holdfast_proto::convert::adjust::encode_adjusted;
+use holdfast_ledger::{Command, ReservationId};
+use holdfast_proto::convert::adjust::{decode_adjust, encode_adjusted};
 use holdfast_proto::convert::answers::{encode_answer, encode_frozen, encode_unfrozen};
 use holdfast_proto::convert::disputes::{encode_dispute, encode_resolved};
+use holdfast_proto::convert::labels::decode_labels;
 use holdfast_proto::convert::operators::decode_place;
 use holdfast_proto::convert::queries::encode_audit;
 use holdfast_proto::{Failure, FieldError, v1};
@@ -103,8 +104,9 @@ impl OperationsService {
         request: Request<v1::FreezeRequest>,
     ) -> Result<v1::FreezeResponse, Failure> {
         let at = deadline::of_call(request.metadata(), self.cx.bounds.deadline)?;
-        let freeze = Freeze::try_from(request.get_ref())?;
-        let (answer, revision) = self.cx.propose_one(Command::Freeze(freeze), at).await?;
+        let labels = decode_labels("labels", &request.get_ref().labels)?;
+        let freeze = Command::Freeze(Freeze::try_from(request.get_ref())?).with_labels(labels.into());
+        let (answer, revision) = self.cx.propose_one(freeze, at).await?;
         encode_frozen(&answer, revision)
     }
 
@@ -207,8 +209,9 @@ impl OperationsService {
         request: Request<v1::UnfreezeRequest>,
     ) -> Result<v1::UnfreezeResponse, Failure> {
         let at = deadline::of_call(request.metadata(), self.cx.bounds.deadline)?;
-        let unfreeze = Unfreeze::try_from(request.get_ref())?;
-        let (answer, revision) = self.cx.propose_one(Command::Unfreeze(unfreeze), at).await?;
+        let labels = decode_labels("labels", &request.get_ref().labels)?;
+        let unfreeze = Command::Unfreeze(Unfreeze::try_from(request.get_ref())?).with_labels(labels.into());
+        let (answer, revision) = self.cx.propose_one(unfreeze, at).await?;
         encode_unfrozen(&answer, revision)
     }
 
@@ -217,8 +220,8 @@ impl OperationsService {
         request: Request<v1::AdjustRequest>,
     ) -> Result<v1::AdjustResponse, Failure> {
         let at = deadline::of_call(request.metadata(), self.cx.bounds.deadline)?;
-        let adjust = Adjust::try_from(request.get_ref())?;
-        let (answer, revision) = self.cx.propose_one(Command::Adjust(Box::new(adjust)), at).await?;
+
+        let (answer, revision) = self.cx.propose_one(decode_adjust(request.get_ref())?, at).await?;
         encode_adjusted(&answer, revision)
     }
 }

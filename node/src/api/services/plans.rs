@@ -89,21 +89,31 @@ impl v1::plans_server::Plans for PlansService {
         &self,
         request: Request<v1::SetCredentialRequest>,
     ) -> Result<Response<v1::SetCredentialResponse>, Status> {
-        self.cx.answer(self.propose_credential(request, Command::SetCredential).await)
+        let command = request.get_ref().try_into().map(Command::SetCredential);
+        self.cx.answer(self.propose_credential(request.metadata(), command).await)
     }
 
-    async fn set_forwarding_credential(
+    async fn set_key(
         &self,
-        request: Request<v1::SetCredentialRequest>,
+        request: Request<v1::SetKeyRequest>,
     ) -> Result<Response<v1::SetCredentialResponse>, Status> {
-        self.cx.answer(self.propose_credential(request, Command::SetForwardingCredential).await)
+        let command = request.get_ref().try_into().map(|set| Command::SetKey(Box::new(set)));
+        self.cx.answer(self.propose_credential(request.metadata(), command).await)
+    }
+
+    async fn get_credential(
+        &self,
+        request: Request<v1::GetCredentialRequest>,
+    ) -> Result<Response<v1::FindCredentialResponse>, Status> {
+        self.cx.answer(self.read_named_credential(request).await)
     }
 
     async fn remove_credential(
         &self,
         request: Request<v1::RemoveCredentialRequest>,
     ) -> Result<Response<v1::SetCredentialResponse>, Status> {
-        self.cx.answer(self.propose_no_credential(request).await)
+        let command = request.get_ref().try_into().map(Command::RemoveCredential);
+        self.cx.answer(self.propose_credential(request.metadata(), command).await)
     }
 
     async fn list_credentials(
@@ -220,16 +230,28 @@ impl PlansService {
         self.cx.point(wire.stale, at).await?;
         let from = self.side("from", wire.from)?;
         let to = self.side("to", wire.to)?;
-        let losses = self.cx.replica().read(|book| {
+        let in_force = self.cx.replica().read(|book| {
             let is_in_force = book.plan().is_some_and(|published| published.plan == from);
-            if is_in_force { book.losses(&to) } else { Vec::new() }
+            is_in_force.then(|| (book.losses(&to), book.set_by_commands()))
         });
+        let (losses, set) = in_force.unzip();
+        let plans = (Arc::clone(&from), Arc::clone(&to));
+        // There may be millions of amounts, which take too long for a thread that serves other calls.
+        let hidden = tokio::task::spawn_blocking(move || set.map(|set| set.hide(&plans.0, &plans.1))).await;
+        let hidden = hidden.map_err(|error| failures::node_failed(error.to_string()))?.unwrap_or_default();
         let changes = from.diff(&to).into_iter();
         let changes: Vec<_> = changes
             .map(|change| v1::PlanChange { path: change.path, before: change.before, after: change.after })
             .collect();
-        let losses = losses.iter().map(v1::LimitLoss::from).collect();
-        Ok(v1::DiffPlansResponse { same_content: from == to, changes, losses })
+        let losses = losses.iter().flatten().map(v1::LimitLoss::from).collect();
+        Ok(v1::DiffPlansResponse {
+            same_content: from == to,
+            changes,
+            losses,
+            hidden_amounts: hidden.amounts.iter().map(Into::into).collect(),
+            hidden_labels: hidden.labels.iter().map(Into::into).collect(),
+            hidden_more: hidden.more,
+        })
     }
 
     async fn read_tenant(

@@ -5,14 +5,16 @@ use std::sync::Arc;
 use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
 use holdfast_ledger::ids::{LimitId, ReservationId, TenantId, UserId};
+use holdfast_ledger::query::QuerySubject;
 use holdfast_ledger::record::Lane;
-use holdfast_proto::figures::line_order;
+use holdfast_proto::convert::labels::decode_labels;
+use holdfast_proto::figures::compare_lines;
 use holdfast_proto::{Failure, FieldError, v1};
 use prost::Message;
 use tonic::{Request, Response, Status};
 
 use super::events::watch_events;
-use super::statements::StatementPlace;
+use super::places::StatementPlace;
 use crate::api::pages::ENTRIES_BYTES_MAX;
 use crate::api::{Context, access, deadline, fields};
 use crate::limits::{
@@ -36,16 +38,20 @@ impl v1::quotas_server::Quotas for QuotasService {
         &self,
         request: Request<v1::ListStatementsRequest>,
     ) -> Result<Response<v1::ListStatementsResponse>, Status> {
-        self.cx.answer(self.read_statements(request.map(|list| (list, None))).await)
+        self.cx.answer(
+            self.read_statements(
+                request.map(|list| v1::ListStatementsPageRequest { list: Some(list), ..Default::default() }),
+            )
+            .await,
+        )
     }
 
     async fn list_statements_page(
         &self,
         request: Request<v1::ListStatementsPageRequest>,
     ) -> Result<Response<v1::ListStatementsResponse>, Status> {
-        let request = request.map(|v1::ListStatementsPageRequest { list, page }| {
-            (list.unwrap_or_default(), Some(page.unwrap_or_default()))
-        });
+        let request = request
+            .map(|wire| v1::ListStatementsPageRequest { page: Some(wire.page.unwrap_or_default()), ..wire });
         self.cx.answer(self.read_statements(request).await)
     }
 
@@ -62,19 +68,25 @@ impl v1::quotas_server::Quotas for QuotasService {
 impl QuotasService {
     async fn read_statements(
         &self,
-        request: Request<(v1::ListStatementsRequest, Option<v1::Page>)>,
+        request: Request<v1::ListStatementsPageRequest>,
     ) -> Result<v1::ListStatementsResponse, Failure> {
         let at = deadline::of_call(request.metadata(), self.cx.bounds.deadline)?;
-        let (wire, page) = request.into_inner();
-        let tenant: TenantId = fields::name("tenant", &wire.tenant)?;
-        let user: Option<UserId> = fields::optional_name("user", wire.user.as_deref())?;
+        let v1::ListStatementsPageRequest { list, page, labels, global } = request.into_inner();
+        let (wire, labels) = (list.unwrap_or_default(), decode_labels("labels", &labels)?);
+        let (tenant, user) = subject_of(global, &wire.tenant, wire.user.as_deref())?.unzip();
+        let subject = QuerySubject {
+            tenant: tenant.as_ref(),
+            user: user.as_ref().and_then(Option::as_ref),
+            labels: &labels,
+        };
         let limit: Option<LimitId> = fields::optional_name("limit", wire.limit.as_deref())?;
-        let after = StatementPlace::after(page.as_ref(), &tenant)?;
+        let after = StatementPlace::after(page.as_ref(), subject.tenant)?;
         self.cx.point(wire.stale, at).await?;
         let now_ms = self.cx.now_ms();
-        let (revision, complete_from_ms, mut found) = self.cx.replica().read(|book| {
-            (book.revision(), book.statements_from_ms(), book.statements(&tenant, user.as_ref(), now_ms))
-        });
+        let (revision, complete_from_ms, mut found) = self
+            .cx
+            .replica()
+            .read(|book| (book.revision(), book.statements_from_ms(), book.statements_of(subject, now_ms)));
         found.retain(|statement| {
             limit.as_ref().is_none_or(|limit| statement.lineage.limit == *limit)
                 && wire.epoch_start_ms.is_none_or(|start_ms| statement.epoch_start_ms == start_ms)
@@ -98,12 +110,14 @@ impl QuotasService {
     ) -> Result<v1::GetQuotaResponse, Failure> {
         let at = deadline::of_call(request.metadata(), self.cx.bounds.deadline)?;
         let wire = request.into_inner();
-        let subject = subject_of(&wire)?;
+        let subject = subject_of(wire.global, &wire.tenant, wire.user.as_deref())?;
+        let mut labels = decode_labels("labels", &wire.labels)?;
         if let Some(caller) = access::caller() {
             match &subject {
                 Some((tenant, user)) => caller.check_quota(tenant, user.as_ref())?,
                 None => caller.check_global()?,
             }
+            labels = self.cx.replica().read(|book| caller.labels_to_read(&labels, book))?;
         }
         let lane = if wire.shadow { Lane::Shadow } else { Lane::Enforced };
         let from = place_of(wire.page.as_ref())?;
@@ -111,6 +125,7 @@ impl QuotasService {
         let reservation = reservation.map_err(|error| FieldError::new("reservation", error.to_string()))?;
         let (tenant, user) =
             subject.as_ref().map_or((None, None), |(tenant, user)| (Some(tenant), user.as_ref()));
+        let whose = QuerySubject { tenant, user, labels: &labels };
         self.cx.point(wire.stale, at).await?;
         let now_ms = self.cx.now_ms();
         let (mut accounts_left, bytes_max) = match &wire.page {
@@ -126,10 +141,8 @@ impl QuotasService {
             });
             let part = match receipt {
                 Some(receipt) => (book.quota_of_hold(&receipt.hold, now_ms), None),
-                None if reservation.is_some() => {
-                    (book.quota_part(tenant, user, lane, now_ms, None, 0).0, None)
-                }
-                None => book.quota_part(tenant, user, lane, now_ms, from.as_ref(), most),
+                None if reservation.is_some() => (book.quota_part_of(whose, lane, now_ms, None, 0).0, None),
+                None => book.quota_part_of(whose, lane, now_ms, from.as_ref(), most),
             };
             let freezes = tenant.into_iter().flat_map(|tenant| book.freezes_of(tenant, user));
             let answer = v1::GetQuotaResponse {
@@ -153,9 +166,9 @@ impl QuotasService {
             // Entries are applied meanwhile, and other calls get the thread.
             tokio::task::yield_now().await;
             (lines, next) =
-                self.cx.replica().read(|book| book.quota_part(tenant, user, lane, now_ms, Some(from), most));
+                self.cx.replica().read(|book| book.quota_part_of(whose, lane, now_ms, Some(from), most));
         }
-        answer.lines.sort_by(|one, other| line_order(one).cmp(&line_order(other)));
+        answer.lines.sort_by(compare_lines);
         answer.next = next.map(|(limit, slot)| format!("{slot}.{limit}")).unwrap_or_default();
         Ok(answer)
     }
@@ -171,13 +184,15 @@ fn place_of(page: Option<&v1::Page>) -> Result<Option<(LimitId, u32)>, FieldErro
 }
 
 /// The tenant and the user whose limits are asked for. `None`: the global ones.
-fn subject_of(wire: &v1::GetQuotaRequest) -> Result<Option<(TenantId, Option<UserId>)>, FieldError> {
-    if !wire.global {
-        let tenant = fields::name("tenant", &wire.tenant)?;
-        return Ok(Some((tenant, fields::optional_name("user", wire.user.as_deref())?)));
+fn subject_of(
+    global: bool,
+    tenant: &str,
+    user: Option<&str>,
+) -> Result<Option<(TenantId, Option<UserId>)>, FieldError> {
+    if !global {
+        return Ok(Some((fields::name("tenant", tenant)?, fields::optional_name("user", user)?)));
     }
-    let user = wire.user.as_deref().unwrap_or_default();
-    for (field, name) in [("tenant", wire.tenant.as_str()), ("user", user)] {
+    for (field, name) in [("tenant", tenant), ("user", user.unwrap_or_default())] {
         if !name.is_empty() {
             return Err(FieldError::new(field, "must be empty, since the global limits are asked for"));
         }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use holdfast_ledger::ids::{LimitId, TenantId};
 use holdfast_ledger::traffic::{ReportTraffic, TRAFFIC_HOUR_MS, TrafficHour};
 use holdfast_ledger::{Answer, Book, Command, QuotaLine, Top};
+use holdfast_proto::convert::labels::decode_labels;
 use holdfast_proto::limits::MESSAGE_TEXT_BYTES_MAX;
 use holdfast_proto::{Failure, FieldError, v1};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -55,7 +56,8 @@ impl UsageService {
 
     async fn read_top(&self, request: Request<v1::ListTopRequest>) -> Result<v1::ListTopResponse, Failure> {
         let at = deadline::of_call(request.metadata(), self.cx.bounds.deadline)?;
-        let v1::ListTopRequest { limit, tenant, most, stale } = request.into_inner();
+        let v1::ListTopRequest { limit, tenant, most, stale, labels } = request.into_inner();
+        let labels = decode_labels("labels", &labels)?;
         let limit: LimitId = fields::name("limit", &limit)?;
         let tenant: Option<TenantId> = fields::optional_name("tenant", tenant.as_deref())?;
         let lines_max = match usize::try_from(most) {
@@ -79,7 +81,7 @@ impl UsageService {
         // The search reads all subjects, which takes too long for a thread that serves other calls.
         let search = move || {
             let _turn = turn;
-            let mut top = Top::new(limit, tenant, lines_max, at_ms);
+            let mut top = Top::new(limit, tenant, lines_max, at_ms).with_labels(labels);
             let mut from = Some(0);
             while let Some(slot) = from {
                 if Instant::now() >= at {

@@ -183,6 +183,9 @@ impl<W: Wire> Batch<W> {
         for (place, asked) in asked.enumerate() {
             let DecodedCommand { mut head, mut command } = asked?;
             head.by = self.admitted.sender(head.by);
+            if !head.labels.is_empty() {
+                command = command.map(|command| command.with_labels(std::mem::take(&mut head.labels)));
+            }
             let checked = match &mut command {
                 _ if count > BATCH_COMMANDS_MAX => Err(too_many_commands(count).into()),
                 Ok(command) => self.check(command, lapsed.as_ref()),

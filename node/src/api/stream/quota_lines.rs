@@ -1,7 +1,7 @@
 //! Quota lines in answers of the batched stream. Gateways use them to report the remaining quota with every response.
 
 use holdfast_ledger::command::Request;
-use holdfast_ledger::{Answer, Command};
+use holdfast_ledger::{Answer, Command, SentLabels};
 use holdfast_proto::v1;
 
 use crate::api::{Context, pages};
@@ -10,14 +10,14 @@ use crate::limits::ANSWER_QUOTA_BYTES_MAX;
 /// A request for quota lines.
 pub(super) struct QuotaWanted {
     /// The request of a reserve. For other commands the reservation's receipt says which lines are meant.
-    request: Option<Box<Request>>,
+    request: Option<Box<(Request, SentLabels)>>,
 }
 
 impl QuotaWanted {
     /// A request for the lines after `command`.
     pub(crate) fn after(command: &Command) -> QuotaWanted {
-        let request = match command {
-            Command::Reserve(reserve) => Some(Box::new(reserve.request.clone())),
+        let request = match command.plain() {
+            Command::Reserve(reserve) => Some(Box::new((reserve.request.clone(), command.labels().clone()))),
             _ => None,
         };
         QuotaWanted { request }
@@ -27,7 +27,9 @@ impl QuotaWanted {
     pub(crate) fn lines(&self, cx: &Context, answer: &Answer) -> Vec<v1::QuotaLine> {
         let now_ms = cx.now_ms();
         let lines = match (self.request.as_deref(), answer) {
-            (Some(request), _) => cx.replica().read(|book| book.quota_of_request(request, now_ms)),
+            (Some((request, labels)), _) => {
+                cx.replica().read(|book| book.quota_of_request_with(request, labels, now_ms))
+            }
             (None, Answer::Reservation(receipt)) => {
                 cx.replica().read(|book| book.quota_of_hold(&receipt.hold, now_ms))
             }

@@ -77,8 +77,7 @@ impl Wire for BatchWire {
                 correlation: wire.correlation,
                 deadline_ms: wire.deadline_ms,
                 want,
-                start: None,
-                by: None,
+                ..Head::default()
             };
             let command = decode_sender(wire.by_gateway, wire.caller_tenant.as_deref()).and_then(|by| {
                 head.by = by;

@@ -6,8 +6,9 @@ use crate::book::accounts::lineage::credit::Source;
 use crate::book::accounts::lineage::{Sink, Terms};
 use crate::book::plans::calendars::{Calendars, Uncovered};
 use crate::exact::Exact;
+use crate::labels::LineageId;
 use crate::plan::{Period, Rule};
-use crate::record::{Account, Columns, LimitKind, Lineage, LineageKey};
+use crate::record::{Account, Columns, LimitKind, Lineage};
 use crate::unit::{Unit, saturate};
 
 /// An instant at which a lineage may have got new terms.
@@ -30,7 +31,7 @@ pub(crate) enum News {
 impl Lineage {
     /// Opens an untouched lineage, as of the change that first gives it terms.
     pub(crate) fn open(
-        key: Arc<LineageKey>,
+        key: Arc<LineageId>,
         unit: Unit,
         generation: u64,
         at_ms: u64,

@@ -5,12 +5,14 @@ use std::sync::Arc;
 use smallvec::SmallVec;
 
 use crate::book::store::bytes::{RowBytes, pair};
+use crate::book::store::hashing::write_labels;
 use crate::book::store::table::Row;
 use crate::event::{EventKind, Statement};
 use crate::exact::Exact;
-use crate::ids::{ModelName, RegionName, RouteName, TenantId, UserId};
+use crate::ids::{TenantId, UserId};
+use crate::labels::LineageId;
 use crate::plan::{Ladder, Rule};
-use crate::record::{Account, ClosedAccount, Columns, Lane, LimitKind, Lineage, LineageKey};
+use crate::record::{Account, ClosedAccount, Columns, Lane, LimitKind, Lineage};
 use crate::unit::saturate;
 
 pub(crate) mod adjust;
@@ -303,13 +305,14 @@ pub(crate) fn write_columns(columns: &Columns, out: &mut RowBytes) {
     }
 }
 
-pub(crate) fn write_key(key: &LineageKey, out: &mut RowBytes) {
+pub(crate) fn write_key(key: &LineageId, out: &mut RowBytes) {
     out.put_text(key.limit.as_str());
     out.put_optional_text(key.tenant.as_ref().map(TenantId::as_str));
     out.put_optional_text(key.user.as_ref().map(UserId::as_str));
-    out.put_optional_text(key.route.as_ref().map(RouteName::as_str));
-    out.put_optional_text(key.model.as_ref().map(ModelName::as_str));
-    out.put_optional_text(key.region.as_ref().map(RegionName::as_str));
+    key.built_in().into_iter().for_each(|name| out.put_optional_text(name));
+    if key.has_labels() {
+        write_labels(&key.labels(), out);
+    }
     out.put_u8(u8::from(key.lane == Lane::Shadow));
 }
 

@@ -1,4 +1,4 @@
-//! Forgetting old plans and versions of tenant records bit by bit, since rules version 6.
+//! Forgetting old plans and versions of tenant records and amounts bit by bit, since rules version 6.
 //!
 //! A lineage that nobody uses needs every plan and record since its last touch. So while there are too many of them, each entry
 //! touches some of the lineages that are furthest behind, and drops what no lineage needs any more.
@@ -6,8 +6,8 @@
 mod kept_plans;
 
 use crate::answer::Refusal;
-use crate::book::plans::generations::weight;
-use crate::book::{Book, hash_plan, hash_tenant};
+use crate::book::plans::generations::Generations;
+use crate::book::{Book, Version, hash_plan};
 use crate::exact::Exact;
 use crate::limits::{
     CATCH_UPS_PER_ENTRY_MAX, PLANS_DROPPED_PER_ENTRY_MAX, PLANS_KEPT_MAX, PLANS_WAITING_MAX,
@@ -23,7 +23,7 @@ impl Book {
         }
         let seen = self.derived.seen.next_ms().unwrap_or(self.header.generation);
         self.forget_plans(seen);
-        self.forget_tenant_versions(seen);
+        self.forget_versions(seen);
         if self.has_old_generations() {
             self.catch_up();
         }
@@ -32,8 +32,7 @@ impl Book {
     /// Whether there is a plan or a version of a tenant's record to drop, now or once all lineages have caught up.
     pub(crate) fn has_old_generations(&self) -> bool {
         self.header.rules_version >= BOUNDED_WORK
-            && (self.generations.superseded.len() > TENANT_VERSIONS_KEPT_MAX
-                || self.old_plans().next().is_some())
+            && (self.generations.superseded() > TENANT_VERSIONS_KEPT_MAX || self.old_plans().next().is_some())
     }
 
     /// Indexes of plans that are neither in use, nor formative, nor among the newest.
@@ -64,21 +63,25 @@ impl Book {
         }
     }
 
-    /// Like `forget_plans`, for versions of tenant records. Drops them only while there are too many.
-    fn forget_tenant_versions(&mut self, seen: u64) {
+    /// Like `forget_plans`, for versions of tenant records and amounts. Drops them only while there are too many.
+    fn forget_versions(&mut self, seen: u64) {
         let mut work = 0;
-        while self.generations.superseded.len() > TENANT_VERSIONS_KEPT_MAX
+        while self.generations.superseded() > TENANT_VERSIONS_KEPT_MAX
             && work < TENANT_VERSIONS_DROPPED_PER_ENTRY_MAX
         {
             let most = TENANT_VERSIONS_DROPPED_PER_ENTRY_MAX.minus(work);
-            let dropped = self.generations.drop_superseded(seen, most);
-            if dropped.is_empty() {
+            let Generations { tenants, amounts, .. } = &mut self.generations;
+            let oldest_amount = amounts.versions.superseded.keys().next().unwrap_or(&u64::MAX);
+            let (weight, hash) =
+                match tenants.superseded.keys().next().is_some_and(|oldest| oldest < oldest_amount) {
+                    true => sum_of(&tenants.drop_superseded(seen, most)),
+                    false => sum_of(&amounts.drop_superseded(seen, most)),
+                };
+            if weight == 0 {
                 return;
             }
-            for version in dropped {
-                work.increase(weight(&version));
-                self.small_sum = self.small_sum.wrapping_sub(hash_tenant(&version));
-            }
+            work.increase(weight);
+            self.small_sum = self.small_sum.wrapping_sub(hash);
         }
     }
 
@@ -113,14 +116,21 @@ impl Book {
         }
     }
 
-    /// Like `check_old_plans`, for a tenant's record.
+    /// Like `check_old_plans`, for a tenant's record or an amount.
     pub(crate) fn check_old_versions(&self) -> Result<(), Refusal> {
-        let waiting = self.generations.superseded.len();
+        let waiting = self.generations.superseded();
         match self.header.rules_version >= BOUNDED_WORK && waiting >= TENANT_VERSIONS_WAITING_MAX {
             true => Err(Refusal::Overloaded { ceiling: "old_tenant_records" }),
             false => Ok(()),
         }
     }
+}
+
+/// The weight and the hash of versions.
+fn sum_of(versions: &[impl Version]) -> (usize, u128) {
+    versions.iter().fold((0, 0), |(weight, hash), version| {
+        (weight.plus(version.weight()), hash.wrapping_add(version.hash()))
+    })
 }
 
 #[cfg(test)]
@@ -171,14 +181,14 @@ mod tests {
                 (first..first + 500).map(|record| record_with(record % 3, 1_000 + record)).collect();
             crowd.done(&records);
         }
-        let (kept, last) = (crowd.book.generations.versions, crowd.book.generation());
+        let (kept, last) = (crowd.book.generations.tenants.count, crowd.book.generation());
         assert!(kept > TENANT_VERSIONS_KEPT_MAX);
         let ticks = crowd.settle_down();
         // About 300 lineages replay 1 500 records each.
         let needed = (300 * 1_500 / crowd.book.entry_work().generations) as u32;
         assert!((needed..=needed + 5).contains(&ticks), "{ticks}");
         let generations = &crowd.book.generations;
-        assert!(generations.superseded.len() <= TENANT_VERSIONS_KEPT_MAX && generations.versions < kept);
+        assert!(generations.superseded() <= TENANT_VERSIONS_KEPT_MAX && generations.tenants.count < kept);
         assert!(
             crowd.book.tenants_after(None).count() == 3
                 && crowd.book.tenants_after(None).any(|of| of.generation == last)

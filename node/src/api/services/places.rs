@@ -1,16 +1,61 @@
-//! Where a page of statements begins.
+//! Where a page of statements or of amounts begins.
 
 use std::sync::Arc;
 
 use holdfast_ledger::ids::TenantId;
+use holdfast_ledger::labels::LineageId;
 use holdfast_ledger::query::EpochStatement;
-use holdfast_ledger::record::LineageKey;
 use holdfast_proto::{FieldError, v1};
+
+fn foreign() -> FieldError {
+    FieldError::new("page.after", "is not `next` of the answer with the page before")
+}
+
+/// A subject as text: its tenant, and the lines of [`write_names`].
+pub(super) fn write_subject(subject: &v1::LimitSubject) -> String {
+    format!("{}\n{}", subject.tenant.as_deref().unwrap_or_default(), write_names(subject))
+}
+
+pub(super) fn read_subject(text: &str) -> Result<LineageId, FieldError> {
+    let (tenant, names) = text.split_once('\n').ok_or_else(foreign)?;
+    read_names(tenant, names)
+}
+
+/// The limit and the names of its scope without the tenant, one a line. Names have no line breaks.
+fn write_names(
+    v1::LimitSubject { limit, tenant: _, user, route, model, region, labels }: &v1::LimitSubject,
+) -> String {
+    let names = [user, route, model, region].map(|name| name.as_deref().unwrap_or_default());
+    let labels = labels.iter().flat_map(|label| [label.name.as_str(), label.value.as_str()]);
+    [limit.as_str()].into_iter().chain(names).chain(labels).collect::<Vec<_>>().join("\n")
+}
+
+fn read_names(tenant: &str, text: &str) -> Result<LineageId, FieldError> {
+    let parts: Vec<&str> = text.split('\n').collect();
+    let [limit, user, route, model, region, ref labels @ ..] = parts[..] else { return Err(foreign()) };
+    let (labels, []) = labels.as_chunks() else { return Err(foreign()) };
+    let labels = labels
+        .iter()
+        .map(|&[name, value]| v1::Label { name: name.to_owned(), value: value.to_owned() })
+        .collect();
+    let [tenant, user, route, model, region] =
+        [tenant, user, route, model, region].map(|name| (!name.is_empty()).then(|| name.to_owned()));
+    LineageId::try_from(&v1::LimitSubject {
+        limit: limit.to_owned(),
+        tenant,
+        user,
+        route,
+        model,
+        region,
+        labels,
+    })
+    .map_err(|_| foreign())
+}
 
 /// The place of a statement among those of its subject. Places have the order of the list.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct StatementPlace {
-    lineage: Arc<LineageKey>,
+    lineage: Arc<LineageId>,
     epoch_start_ms: u64,
 }
 
@@ -20,37 +65,26 @@ impl StatementPlace {
         StatementPlace { lineage: Arc::clone(lineage), epoch_start_ms: *epoch_start_ms }
     }
 
-    /// The place as text, for `next`: the start of the epoch and the names of the limit's scope, one a line. Names have no line
-    /// breaks.
+    /// The place as text, for `next`.
     pub(crate) fn text(statement: &v1::EpochStatement) -> String {
-        let subject = statement.subject.clone().unwrap_or_default();
-        let v1::LimitSubject { limit, tenant: _, user, route, model, region } = subject;
-        let names = [Some(limit), user, route, model, region].map(Option::unwrap_or_default);
-        format!("{}\n{}", statement.epoch_start_ms, names.join("\n"))
+        format!(
+            "{}\n{}",
+            statement.epoch_start_ms,
+            statement.subject.as_ref().map(write_names).unwrap_or_default()
+        )
     }
 
     /// The place in `page.after`, for statements of this tenant. `None`: the first page.
     pub(crate) fn after(
         page: Option<&v1::Page>,
-        tenant: &TenantId,
+        tenant: Option<&TenantId>,
     ) -> Result<Option<StatementPlace>, FieldError> {
         let text = page.map(|page| page.after.as_str()).unwrap_or_default();
         if text.is_empty() {
             return Ok(None);
         }
-        let foreign = || FieldError::new("page.after", "is not `next` of the answer with the page before");
-        let parts: Vec<&str> = text.split('\n').collect();
-        let [epoch, limit, user, route, model, region] = parts[..] else { return Err(foreign()) };
-        let name = |text: &str| Some(text.to_owned()).filter(|name| !name.is_empty());
-        let subject = v1::LimitSubject {
-            limit: limit.to_owned(),
-            tenant: Some(tenant.to_string()),
-            user: name(user),
-            route: name(route),
-            model: name(model),
-            region: name(region),
-        };
-        let lineage = LineageKey::try_from(&subject).map_err(|_| foreign())?;
+        let (epoch, names) = text.split_once('\n').ok_or_else(foreign)?;
+        let lineage = read_names(tenant.map_or("", TenantId::as_str), names)?;
         let epoch_start_ms = epoch.parse().map_err(|_| foreign())?;
         Ok(Some(StatementPlace { lineage: Arc::new(lineage), epoch_start_ms }))
     }
@@ -63,6 +97,9 @@ mod tests {
     use rand::rngs::StdRng;
     use rand::{RngExt, SeedableRng};
 
+    use holdfast_ledger::Labels;
+    use holdfast_ledger::record::LineageKey;
+
     use super::*;
 
     #[test]
@@ -70,10 +107,10 @@ mod tests {
         let tenant: TenantId = "acme".parse().unwrap();
         let read = |after: &str| {
             let page = v1::Page { after: after.to_owned(), entries_max: 0 };
-            StatementPlace::after(Some(&page), &tenant)
+            StatementPlace::after(Some(&page), Some(&tenant))
         };
         assert_eq!(read(""), Ok(None));
-        assert_eq!(StatementPlace::after(None, &tenant), Ok(None));
+        assert_eq!(StatementPlace::after(None, Some(&tenant)), Ok(None));
         let mut random = StdRng::seed_from_u64(16_384);
         for _ in 0..1_000 {
             let mut name = || match random.random_range(0..3_u32) {
@@ -90,6 +127,9 @@ mod tests {
                 region: name().map(|name| name.parse().unwrap()),
                 lane: Lane::Enforced,
             };
+            let labels = ["key", "run"].into_iter().filter_map(|label| Some((label, name()?)));
+            let lineage = LineageId::new(&lineage, &Labels::new(labels).unwrap());
+            assert_eq!(read_subject(&write_subject(&(&lineage).into())).as_ref(), Ok(&lineage));
             let epoch_start_ms = random.random::<u64>();
             let subject = Some(v1::LimitSubject::from(&lineage));
             let wire = v1::EpochStatement { subject, epoch_start_ms, ..Default::default() };

@@ -1,0 +1,97 @@
+//! Amounts for one subject, the labels of tenants, keys with options, and explanations. Changes need rules version 10.
+
+use holdfast_proto::convert::labels::encode_labels;
+use holdfast_proto::ledger::answer::Refusal;
+use holdfast_proto::ledger::command::SetKey;
+use holdfast_proto::ledger::labels::{SetAmount, SetTenantLabels};
+use holdfast_proto::ledger::rules::need_of_labels;
+use holdfast_proto::v1::{self, methods};
+use holdfast_proto::{Failure, FieldError};
+
+use crate::admin::lists::page;
+use crate::client::Client;
+use crate::core::Kind;
+use crate::error::CallError;
+use crate::reserve::request::Request;
+
+impl Client {
+    /// Sets or removes the amount of a limit for one subject. Repeating the call changes nothing.
+    pub async fn set_amount(&self, set: &SetAmount) -> Result<v1::PublishResponse, CallError> {
+        self.later_unary(Kind::Once, set.into(), methods::LIMITS_SET_AMOUNT).await
+    }
+
+    /// A page of the amounts that were set for subjects with all values of `filter`. `after`: `next` of the page before; empty: the
+    /// first page. A page may be empty and still have a next one.
+    pub async fn amounts_page(
+        &self,
+        filter: &v1::LimitSubject,
+        after: &str,
+    ) -> Result<v1::ListAmountsResponse, CallError> {
+        let request = v1::ListAmountsRequest {
+            filter: Some(filter.clone()),
+            page: page(after),
+            stale: self.options.stale,
+        };
+        self.later_unary(Kind::Read, request, methods::LIMITS_LIST_AMOUNTS).await
+    }
+
+    /// Sets or removes labels of a tenant, which moves it between groups. Repeating the call changes nothing.
+    pub async fn set_tenant_labels(&self, set: &SetTenantLabels) -> Result<v1::PublishResponse, CallError> {
+        self.later_unary(Kind::Once, set.into(), methods::LIMITS_SET_TENANT_LABELS).await
+    }
+
+    /// The labels of one tenant, or a page of all tenants that have some. `after`: `next` of the page before; empty: the first page.
+    pub async fn tenant_labels_page(
+        &self,
+        tenant: Option<&str>,
+        after: &str,
+    ) -> Result<v1::ListTenantLabelsResponse, CallError> {
+        let tenant = tenant.map(str::to_owned);
+        let request = v1::ListTenantLabelsRequest { tenant, page: page(after), stale: self.options.stale };
+        self.later_unary(Kind::Read, request, methods::LIMITS_LIST_TENANT_LABELS).await
+    }
+
+    /// As [`Client::set_credential`], for a tenant's key with its options and its own amounts. All of it is set, or nothing.
+    /// [`Client::set_credential`] keeps the options.
+    pub async fn set_key(&self, set: &SetKey) -> Result<v1::SetCredentialResponse, CallError> {
+        self.later_unary(Kind::Once, set.into(), methods::PLANS_SET_KEY).await
+    }
+
+    /// The credential with a name, also if it has expired.
+    ///
+    /// # Errors
+    /// *Rejected* with NOT_FOUND if there is none. UNSUPPORTED if the member is of an earlier release.
+    pub async fn credential(&self, id: &str) -> Result<v1::CredentialEntry, CallError> {
+        let request = v1::GetCredentialRequest { id: id.to_owned(), stale: self.options.stale };
+        let found = self.later_unary(Kind::Read, request, methods::PLANS_GET_CREDENTIAL).await?;
+        found.credential.ok_or_else(|| FieldError::missing("credential").into())
+    }
+
+    /// Every limit that applies to a request, where its amount comes from, what is left, and the decision. Changes nothing.
+    pub async fn explain(&self, request: &Request) -> Result<v1::ExplainResponse, CallError> {
+        let labels = request.labels_beside(&self.labels)?;
+        let request = v1::ExplainRequest {
+            request: Some((&request.to_reserve(0, 0)?.request).into()),
+            labels: encode_labels(&labels.named),
+            credential_labels: encode_labels(&labels.of_credential),
+            stale: self.options.stale,
+        };
+        self.later_unary(Kind::Read, request, methods::LIMITS_EXPLAIN).await
+    }
+
+    /// The labels of this handle, for a call that names a subject.
+    pub(crate) fn subject_labels(&self) -> Vec<v1::Label> {
+        encode_labels(&self.labels.all())
+    }
+
+    /// As [`Client::subject_labels`], for a change. A member of an earlier release would skip them, and change the whole tenant.
+    pub(crate) async fn labels_to_change(&self) -> Result<Vec<v1::Label>, CallError> {
+        if !self.labels.is_empty() {
+            let in_force = self.upgrade_status().await?.rules_version;
+            if let Some(need) = need_of_labels(&self.labels.all().into(), in_force) {
+                return Err(CallError::Invalid(Failure::from(&Refusal::NeedsRules { need, in_force })));
+            }
+        }
+        Ok(self.subject_labels())
+    }
+}

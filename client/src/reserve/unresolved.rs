@@ -1,0 +1,64 @@
+//! The labels of reserves whose outcome is unknown.
+//!
+//! [`Unknown`](crate::Unknown) has the command but no place for its labels. A reserve that is repeated without them would pass
+//! their limits. So such a command is marked, and the client keeps its labels until it is repeated.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex};
+
+use holdfast_proto::FieldError;
+use holdfast_proto::ledger::{ReservationId, SentLabels};
+
+use crate::command::Command;
+use crate::limits::UNRESOLVED_LABELS_MAX;
+use crate::transport::dial::lock;
+
+/// Stands in place of the digest, which is never sent.
+const HAS_LABELS: [u8; 32] = [0xff; 32];
+
+/// Oldest first.
+#[derive(Debug, Default)]
+pub(crate) struct Unresolved(Mutex<VecDeque<(ReservationId, SentLabels)>>);
+
+impl Unresolved {
+    /// Marks a reserve that has labels, or gives a marked one its labels again. Other commands have none.
+    #[inline]
+    pub(crate) fn complete(
+        &self,
+        command: &mut Arc<Command>,
+        labels: &mut SentLabels,
+    ) -> Result<(), FieldError> {
+        let Command::Reserve(reserve) = command.as_ref() else {
+            *labels = SentLabels::NONE;
+            return Ok(());
+        };
+        if reserve.request_digest == HAS_LABELS {
+            let kept = lock(&self.0);
+            match kept.iter().rfind(|(id, _)| *id == reserve.id) {
+                Some((_, own)) => *labels = own.clone(),
+                None if labels.is_empty() => {
+                    let problem = "had labels that this client no longer knows; repeat it with `with_labels`, or release its id";
+                    return Err(FieldError::new("command", problem));
+                }
+                None => {}
+            }
+        } else if !labels.is_empty()
+            && let Command::Reserve(reserve) = Arc::make_mut(command)
+        {
+            reserve.request_digest = HAS_LABELS;
+        }
+        Ok(())
+    }
+
+    /// Keeps the labels of a reserve whose outcome is unknown.
+    pub(crate) fn keep(&self, id: ReservationId, labels: &SentLabels) {
+        if labels.is_empty() {
+            return;
+        }
+        let mut kept = lock(&self.0);
+        if kept.len() >= UNRESOLVED_LABELS_MAX {
+            kept.pop_front();
+        }
+        kept.push_back((id, labels.clone()));
+    }
+}

@@ -1,0 +1,96 @@
+//! Set or remove the amount of a limit for one subject: this opens the next generation, unless the amount is set already.
+
+use std::sync::Arc;
+
+use crate::answer::{Answer, Refusal};
+use crate::apply::invalid;
+use crate::apply::reserve::no_plan;
+use crate::book::{Book, Version};
+use crate::event::EventKind;
+use crate::labels::{AmountVersion, KEY, LineageId, MODEL, REGION, ROUTE, SetAmount};
+use crate::limits::AMOUNTS_MAX;
+use crate::plan::{Level, Limit, Override, Plan};
+use crate::record::Lane;
+
+impl Book {
+    pub(super) fn apply_set_amount(&mut self, set: &SetAmount) -> Result<Answer, Refusal> {
+        self.check_amount(set)?;
+        let changed = self.set_amount(set);
+        Ok(Answer::Published { generation: self.header.generation, changed })
+    }
+
+    /// An amount can always be removed, also if the plan no longer has its limit.
+    pub(super) fn check_amount(&self, set: &SetAmount) -> Result<(), Refusal> {
+        let plan = &self.plan().ok_or_else(no_plan)?.plan;
+        if let Some(amount) = set.amount {
+            check_subject(plan, &set.subject, amount)?;
+            let rows = &self.generations.amounts.versions.rows;
+            if rows.len() >= AMOUNTS_MAX && !rows.contains_key(&set.subject) {
+                return Err(Refusal::Overloaded { ceiling: "amounts" });
+            }
+        }
+        self.check_old_versions()
+    }
+
+    /// Sets an amount that was checked. False: it is set already.
+    pub(super) fn set_amount(&mut self, set: &SetAmount) -> bool {
+        let standing = self.generations.amounts.versions.in_force(&set.subject);
+        if standing.and_then(|version| version.amount) == set.amount {
+            return false;
+        }
+        let subject = Arc::clone(standing.map_or(&set.subject, |version| &version.subject));
+        let (generation, set_at_ms) = (self.next_generation(), self.header.clock_ms);
+        let version =
+            AmountVersion { subject, generation, amount: set.amount, set_at_ms, actor: set.actor.clone() };
+        self.small_sum = self.small_sum.wrapping_add(version.hash());
+        self.push_event(EventKind::AmountSet(Box::new(version.clone())));
+        self.generations.amounts.push(version);
+        true
+    }
+}
+
+/// Checks that the limit can have the amount, and is keyed by every value of the subject.
+fn check_subject(plan: &Plan, subject: &LineageId, amount: Override) -> Result<(), Refusal> {
+    let limit = plan.limit(&subject.limit);
+    let limit = limit.ok_or_else(|| invalid("limit", plan.no_limit(&subject.limit)))?;
+    limit.check_amount(amount).map_err(|problem| invalid("amount", problem))?;
+    if let Some(problem) = misfit(limit, subject) {
+        return Err(invalid(
+            "subject",
+            format!("limit {} is keyed by {}: {problem}", limit.id, limit.scope_text()),
+        ));
+    }
+    if let Some(route) = subject.route().filter(|route| plan.route(route).is_none()) {
+        return Err(invalid("route", format!("the plan in force has no route {route:?}")));
+    }
+    let check_value =
+        |(name, value)| plan.labels.get(name).map_or(Ok(()), |label| label.check_value(name, value));
+    subject
+        .each_label()
+        .filter(|(name, _)| *name != KEY)
+        .try_for_each(check_value)
+        .map_err(|problem| invalid("labels", problem))
+}
+
+/// What is wrong with the values that a subject has.
+fn misfit(limit: &Limit, subject: &LineageId) -> Option<String> {
+    let foreign = match subject.dimensions.iter().find(|(name, _)| !limit.is_keyed_by(name)) {
+        _ if subject.owner() > limit.scope.level => Some(subject.owner().as_str()),
+        Some((ROUTE, _)) => Some("route"),
+        Some((MODEL, _)) => Some("model"),
+        Some((REGION, _)) => Some("region"),
+        found => found.map(|(name, _)| name),
+    };
+    let is_below_tenant =
+        subject.user.is_some() || (subject.has_labels() && limit.scope.level > Level::Global);
+    let has_scope = limit.scope.level > Level::Global || limit.has_dimensions();
+    match foreign {
+        Some(name) => Some(format!("leave out the {name}")),
+        None if subject.lane != Lane::Enforced => Some("an amount is for both lanes".to_owned()),
+        None if is_below_tenant && subject.tenant.is_none() => Some("name the tenant too".to_owned()),
+        None if has_scope && subject.narrowness().0 == 0 => {
+            Some("name a subject; the amount for all stands in the plan".to_owned())
+        }
+        None => None,
+    }
+}

@@ -1,0 +1,112 @@
+//! The changes of a plan that have no effect, because commands have set records, amounts or labels.
+
+use std::collections::BTreeSet;
+
+use crate::book::Book;
+use crate::book::plans::generations::{Generations, rule_under};
+use crate::exact::Exact;
+use crate::ids::{TenantId, UserId};
+use crate::labels::{HiddenAmount, HiddenChanges, HiddenLabel, Labels, LineageId};
+use crate::limits::HIDDEN_SHOWN_MAX;
+use crate::plan::{Level, Limit, Override, Plan, TenantRecord};
+use crate::record::Lane;
+
+/// All that commands have set beside the plan. It shares its rows with the book, and can be read while the book goes on.
+#[derive(Clone, Debug)]
+pub struct SetByCommands(Generations);
+
+impl Book {
+    /// What commands have set up to now.
+    pub fn set_by_commands(&self) -> SetByCommands {
+        SetByCommands(self.generations.clone())
+    }
+}
+
+fn add<T>(list: &mut Vec<T>, more: &mut u64, change: T) {
+    if list.len() < HIDDEN_SHOWN_MAX { list.push(change) } else { more.increase(1) }
+}
+
+/// What a plan gives a subject if no command has set anything.
+fn planned(plan: &Plan, subject: &LineageId) -> Option<Override> {
+    Some(rule_under(plan, plan.limit(&subject.limit)?, subject, None, None).amount())
+}
+
+impl SetByCommands {
+    /// The changes from one plan to another that would have no effect. The time grows with what commands have set.
+    pub fn hide(&self, from: &Plan, to: &Plan) -> HiddenChanges {
+        let mut hidden = HiddenChanges::default();
+        let SetByCommands(Generations { tenants, amounts, tenant_labels, .. }) = self;
+        for version in tenants.rows.values().filter_map(|versions| versions.last()) {
+            let Some(record) = version.record.as_deref() else { continue };
+            for subject in subjects_of(&version.tenant, record, from, to) {
+                // An amount for exactly this subject is named below.
+                if amounts.versions.rows.get(&subject).and_then(|versions| versions.last()?.amount).is_none()
+                {
+                    self.compare(subject, true, from, to, &mut hidden);
+                }
+            }
+        }
+        for version in amounts.versions.rows.values().filter_map(|versions| versions.last()) {
+            if version.amount.is_some() {
+                self.compare(LineageId::clone(&version.subject), false, from, to, &mut hidden);
+            }
+        }
+        for row in tenant_labels.values() {
+            for (label, in_force) in row.labels.iter() {
+                let [before, after] = [from, to].map(|plan| plan.tenant_labels.get(&row.tenant)?.get(label));
+                if before != after && after != Some(in_force) && to.labels.contains_key(label) {
+                    let (tenant, after) = (row.tenant.clone(), after.map(str::to_owned));
+                    let change =
+                        HiddenLabel { tenant, label: label.to_owned(), after, in_force: in_force.to_owned() };
+                    add(&mut hidden.labels, &mut hidden.more, change);
+                }
+            }
+        }
+        hidden
+    }
+
+    fn compare(
+        &self,
+        subject: LineageId,
+        by_record: bool,
+        from: &Plan,
+        to: &Plan,
+        hidden: &mut HiddenChanges,
+    ) {
+        let before = planned(from, &subject);
+        let changed = planned(to, &subject).filter(|after| Some(*after) != before);
+        let (Some(after), Some(limit)) = (changed, to.limit(&subject.limit)) else { return };
+        let set =
+            subject.tenant.as_ref().and_then(|tenant| self.0.tenants.in_force(tenant)?.record.as_deref());
+        let amount = self.0.amounts.for_lineage(&subject).at(u64::MAX).filter(|_| !by_record);
+        let in_force = rule_under(to, limit, &subject, set, amount).amount();
+        if in_force != after {
+            add(
+                &mut hidden.amounts,
+                &mut hidden.more,
+                HiddenAmount { subject, before, after, in_force, by_record },
+            );
+        }
+    }
+}
+
+/// The tenant on each of its limits, and each user that a record names on each limit of users.
+fn subjects_of(tenant: &TenantId, record: &TenantRecord, from: &Plan, to: &Plan) -> Vec<LineageId> {
+    let records = || [Some(record), from.tenants.get(tenant), to.tenants.get(tenant)].into_iter().flatten();
+    let of_limit = |limit: &Limit| {
+        let entries = records().flat_map(|record| &record.users);
+        let users: BTreeSet<&UserId> = entries
+            .filter(|(_, overrides)| overrides.contains_key(&limit.id))
+            .map(|(user, _)| user)
+            .collect();
+        let subject = |user: Option<&UserId>| LineageId {
+            limit: limit.id.clone(),
+            tenant: Some(tenant.clone()),
+            user: user.cloned(),
+            dimensions: Labels::NONE,
+            lane: Lane::Enforced,
+        };
+        [None].into_iter().chain(users.into_iter().map(Some)).map(subject).collect::<Vec<_>>()
+    };
+    to.limits.iter().filter(|limit| limit.scope.level > Level::Global).flat_map(of_limit).collect()
+}

@@ -1,0 +1,236 @@
+//! The values of labels that lineages of tenants are keyed by: how many a tenant has, and when one ends.
+//!
+//! A value ends as a whole. So a run that uses one model for a day keeps what it has spent on another.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use smallvec::SmallVec;
+use smol_str::SmolStr;
+
+use crate::answer::Refusal;
+use crate::book::store::bytes::RowBytes;
+use crate::book::store::index::Index;
+use crate::book::store::index_hash::hash_names;
+use crate::book::store::table::Row;
+use crate::book::{Book, Counted};
+use crate::exact::Exact;
+use crate::ids::TenantId;
+use crate::labels::{KEY, Labels, LineageId, LiveValue};
+use crate::limits::{IDLE_MS_UNDECLARED, VALUE_LINEAGES_PER_STEP_MAX};
+use crate::record::Lane;
+
+impl Row for LiveValue {
+    const TAG: u8 = 72;
+
+    fn write_fixed(&self, out: &mut RowBytes) {
+        out.put_text(self.tenant.as_str());
+        out.put_text(self.label.as_text());
+        out.put_u8(u8::from(self.lane == Lane::Shadow));
+    }
+
+    fn write(&self, out: &mut RowBytes) {
+        out.put_u64(self.used_ms);
+    }
+}
+
+/// The names in a [`LiveValue`].
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct ValueNames<'a> {
+    tenant: &'a TenantId,
+    label: (&'a str, &'a str),
+    lane: Lane,
+}
+
+impl<'a> ValueNames<'a> {
+    fn of(row: &'a LiveValue) -> Self {
+        ValueNames { tenant: &row.tenant, label: row.label.iter().next().unwrap_or_default(), lane: row.lane }
+    }
+
+    /// The values of a lineage. Groups are few, and keys have their own ceiling, so neither has values.
+    fn of_lineage(key: &'a LineageId) -> impl Iterator<Item = ValueNames<'a>> {
+        let labels = key.each_label().filter(|(name, _)| *name != KEY);
+        labels.filter_map(|label| Some(ValueNames { tenant: key.tenant.as_ref()?, label, lane: key.lane }))
+    }
+
+    fn hash(&self) -> u64 {
+        hash_names(&[Some(self.tenant.as_str()), Some(self.label.0), Some(self.label.1)])
+    }
+
+    fn counter(&self) -> Counter {
+        (self.tenant.clone(), self.label.0.into(), self.lane)
+    }
+}
+
+/// The values of a tenant's label in a lane are counted together.
+type Counter = (TenantId, SmolStr, Lane);
+
+/// Derived from the values and the lineages.
+#[derive(Debug, Default)]
+pub(crate) struct ValueIndex {
+    slots: Index,
+    /// The slot of each value with those of its lineages.
+    lineages: BTreeSet<(u32, u32)>,
+    counts: BTreeMap<Counter, usize>,
+}
+
+impl ValueIndex {
+    fn lineages_of(&self, value: u32) -> impl Iterator<Item = u32> {
+        self.lineages.range((value, 0)..=(value, u32::MAX)).map(|(_, lineage)| *lineage)
+    }
+
+    fn count(&mut self, names: ValueNames<'_>, slot: u32, counted: Counted) {
+        let count = self.counts.entry(names.counter()).or_default();
+        if counted == Counted::In {
+            count.increase(1);
+            return self.slots.insert(names.hash(), slot);
+        }
+        count.decrease(1);
+        if *count == 0 {
+            self.counts.remove(&names.counter());
+        }
+        self.slots.remove(names.hash(), slot);
+    }
+}
+
+impl Book {
+    fn find_value(&self, names: ValueNames<'_>) -> Option<u32> {
+        self.derived.values.slots.find(names.hash(), |slot| ValueNames::of(self.values.get(slot)) == names)
+    }
+
+    /// Puts the row of a snapshot into its slot. False: the slot or the value is taken.
+    pub(crate) fn restore_value(&mut self, slot: u32, row: LiveValue) -> bool {
+        let is_new = self.find_value(ValueNames::of(&row)).is_none() && self.values.insert_at(slot, row);
+        if is_new {
+            self.derived.values.count(ValueNames::of(self.values.get(slot)), slot, Counted::In);
+        }
+        is_new
+    }
+
+    /// Adds a lineage to its values. Those that are new begin now.
+    pub(crate) fn enter_values(&mut self, lineage: u32, key: &LineageId) {
+        for names in ValueNames::of_lineage(key) {
+            let value = self.find_value(names).unwrap_or_else(|| {
+                let (tenant, label) =
+                    (names.tenant.clone(), key.dimensions.filter(|name| name == names.label.0));
+                let slot = self.values.insert(LiveValue {
+                    tenant,
+                    label,
+                    lane: key.lane,
+                    used_ms: self.header.clock_ms,
+                });
+                self.derived.values.count(names, slot, Counted::In);
+                slot
+            });
+            self.derived.values.lineages.insert((value, lineage));
+        }
+    }
+
+    /// Takes a lineage from its values. A value goes with its last lineage.
+    pub(crate) fn leave_values(&mut self, lineage: u32, key: &LineageId) {
+        for names in ValueNames::of_lineage(key) {
+            let Some(value) = self.find_value(names) else { continue };
+            self.derived.values.lineages.remove(&(value, lineage));
+            if self.derived.values.lineages_of(value).next().is_none() {
+                self.derived.values.count(names, value, Counted::Out);
+                self.values.remove(value);
+            }
+        }
+    }
+
+    /// Notes that a tenant uses these labels now.
+    #[inline]
+    pub(crate) fn use_values(&mut self, tenant: &TenantId, labels: &Labels, lane: Lane) {
+        if labels.is_empty() || self.values.len() == 0 {
+            return;
+        }
+        let now_ms = self.header.clock_ms;
+        for label in labels.iter().filter(|(name, _)| *name != KEY) {
+            let found = self.find_value(ValueNames { tenant, label, lane });
+            if let Some(slot) = found.filter(|slot| self.values.get(*slot).used_ms != now_ms) {
+                self.values.get_mut(slot).used_ms = now_ms;
+            }
+        }
+    }
+
+    /// Refuses a new lineage that would give its tenant more values of a label than the plan allows.
+    pub(crate) fn check_new_values(&self, key: &LineageId) -> Result<(), Refusal> {
+        for names in ValueNames::of_lineage(key).filter(|names| self.find_value(*names).is_none()) {
+            let Some(label) = self.plan().and_then(|published| published.plan.labels.get(names.label.0))
+            else {
+                continue;
+            };
+            if self
+                .derived
+                .values
+                .counts
+                .get(&names.counter())
+                .is_some_and(|count| *count >= label.values_max)
+            {
+                return Err(Refusal::TooManyValues {
+                    label: names.label.0.to_owned(),
+                    most: label.values_max,
+                });
+            }
+        }
+        Ok(())
+    }
+
+    /// The values of a lineage that can end: when each will have been unused for long enough, ms, and its slot.
+    fn value_ends(&self, key: &LineageId) -> impl Iterator<Item = (u64, u32)> {
+        ValueNames::of_lineage(key).filter_map(|names| {
+            let idle_ms = match self.plan()?.plan.labels.get(names.label.0) {
+                Some(label) => label.idle_ms?,
+                None => IDLE_MS_UNDECLARED,
+            };
+            let slot = self.find_value(names)?;
+            Some((self.values.get(slot).used_ms.saturating_add(idle_ms), slot))
+        })
+    }
+
+    /// The first instant from `from_ms` on at which a value of a lineage may end, ms. An instant in the past counts if `from_ms` is 0.
+    pub(crate) fn next_value_end_ms(&self, lineage: u32, from_ms: u64) -> Option<u64> {
+        let ends = self.value_ends(&self.lineages.get(lineage).key).map(|(at_ms, _)| at_ms);
+        ends.filter(|at_ms| *at_ms >= from_ms).min()
+    }
+
+    /// If a value of this lineage ends now: the lineages to drop, this one included. They are touched.
+    pub(crate) fn ending_lineages(&mut self, lineage: u32) -> Option<Vec<u32>> {
+        let now_ms = self.header.clock_ms;
+        let ends = self.value_ends(&self.lineages.get(lineage).key);
+        let idle: SmallVec<[u32; 2]> =
+            ends.filter(|(at_ms, _)| *at_ms <= now_ms).map(|(_, value)| value).collect();
+        idle.into_iter().find_map(|value| {
+            let others = self.derived.values.lineages_of(value).filter(|other| *other != lineage);
+            let all: Vec<u32> =
+                [lineage].into_iter().chain(others).take(VALUE_LINEAGES_PER_STEP_MAX).collect();
+            all.iter().all(|slot| self.can_end(*slot)).then_some(all)
+        })
+    }
+
+    /// Whether a lineage has no legs, no debt and no boost.
+    fn can_end(&mut self, slot: u32) -> bool {
+        self.lineages.get(slot).legs == 0 && self.touch(slot).is_ok() && {
+            let row = self.lineages.get(slot);
+            row.debt == 0 && row.next_boost_end_ms().is_none()
+        }
+    }
+
+    /// Compares the index with the values and the lineages.
+    pub(crate) fn are_values_right(&self) -> bool {
+        let (mut lineages, mut counts) = (BTreeSet::new(), BTreeMap::<Counter, usize>::new());
+        for (slot, row) in self.lineages.iter() {
+            for names in ValueNames::of_lineage(&row.key) {
+                let Some(value) = self.find_value(names) else { return false };
+                lineages.insert((value, slot));
+            }
+        }
+        let index = &self.derived.values;
+        for (slot, row) in self.values.iter() {
+            counts.entry(ValueNames::of(row).counter()).or_default().increase(1);
+            if index.lineages_of(slot).next().is_none() {
+                return false;
+            }
+        }
+        (&lineages, &counts) == (&index.lineages, &index.counts)
+    }
+}

@@ -1,0 +1,184 @@
+//! Amounts for one subject. Each is a row of its own, and a lineage finds those for it without a search through the others.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use smallvec::SmallVec;
+use smol_str::SmolStr;
+use xxhash_rust::xxh3::xxh3_128;
+
+use crate::book::Book;
+use crate::book::accounts::lineage::write_key;
+use crate::book::plans::versions::{Version, Versions, version_at};
+use crate::book::store::bytes::RowBytes;
+use crate::book::store::hashing::write_override;
+use crate::book::store::shared_map::SharedMap;
+use crate::exact::Exact;
+use crate::ids::{LimitId, TenantId};
+use crate::labels::{AmountVersion, Labels, LineageId};
+use crate::record::Lane;
+
+impl Version for AmountVersion {
+    type Of = Arc<LineageId>;
+
+    fn of(&self) -> &Arc<LineageId> {
+        &self.subject
+    }
+
+    fn generation(&self) -> u64 {
+        self.generation
+    }
+
+    fn is_removal(&self) -> bool {
+        self.amount.is_none()
+    }
+
+    fn weight(&self) -> usize {
+        1
+    }
+
+    fn hash(&self) -> u128 {
+        let mut out = RowBytes::default();
+        out.put_u8(70);
+        write_amount(self, &mut out);
+        xxh3_128(out.as_slice())
+    }
+}
+
+pub(crate) fn write_amount(version: &AmountVersion, out: &mut RowBytes) {
+    let AmountVersion { subject, generation, amount, set_at_ms, actor } = version;
+    write_key(subject, out);
+    out.put_words([*generation, *set_at_ms]);
+    out.put_text(actor.as_str());
+    amount.iter().for_each(|amount| write_override(amount, out));
+}
+
+/// The versions of each amount.
+pub(crate) type AmountRows = SharedMap<Arc<LineageId>, Vec<AmountVersion>>;
+
+/// Which values a subject has: tenant, user, and the names of the others.
+type Shape = (bool, bool, Vec<SmolStr>);
+
+fn shape_of(subject: &LineageId) -> Shape {
+    (
+        subject.tenant.is_some(),
+        subject.user.is_some(),
+        subject.dimensions.iter().map(|(name, _)| name.into()).collect(),
+    )
+}
+
+/// The amounts that commands have set, with their history.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct SetAmounts {
+    pub(crate) versions: Versions<AmountVersion>,
+    /// The number of versions by limit and shape. Derived from them.
+    shapes: BTreeMap<LimitId, BTreeMap<Shape, usize>>,
+}
+
+/// The versions of each amount that is for a lineage.
+#[derive(Debug, Default)]
+pub(crate) struct AmountsFor<'a>(SmallVec<[&'a [AmountVersion]; 2]>);
+
+impl SetAmounts {
+    pub(crate) fn push(&mut self, version: AmountVersion) {
+        let shapes = self.shapes.entry(version.subject.limit.clone()).or_default();
+        shapes.entry(shape_of(&version.subject)).or_default().increase(1);
+        self.versions.push(version);
+    }
+
+    /// As [`Versions::drop_superseded`].
+    pub(crate) fn drop_superseded(&mut self, seen: u64, most: usize) -> Vec<AmountVersion> {
+        let dropped = self.versions.drop_superseded(seen, most);
+        let Some(AmountVersion { subject, .. }) = dropped.first() else { return dropped };
+        if let Some(shapes) = self.shapes.get_mut(&subject.limit) {
+            shapes.entry(shape_of(subject)).or_default().decrease(dropped.len());
+            shapes.retain(|_, versions| *versions > 0);
+            if shapes.is_empty() {
+                self.shapes.remove(&subject.limit);
+            }
+        }
+        dropped
+    }
+
+    /// The amounts whose subjects have only values of this lineage.
+    pub(crate) fn for_lineage(&self, key: &LineageId) -> AmountsFor<'_> {
+        let Some(shapes) = self.shapes.get(&key.limit) else { return AmountsFor::default() };
+        let versions = shapes.keys().filter_map(|(tenant, user, names)| {
+            let subject = LineageId {
+                limit: key.limit.clone(),
+                tenant: if *tenant { Some(key.tenant.clone()?) } else { None },
+                user: if *user { Some(key.user.clone()?) } else { None },
+                dimensions: key.dimensions.filter(|name| names.iter().any(|wanted| wanted == name)),
+                lane: Lane::Enforced,
+            };
+            let has_all = subject.dimensions.iter().count() == names.len();
+            has_all.then(|| self.versions.rows.get(&subject)).flatten().map(Vec::as_slice)
+        });
+        AmountsFor(versions.collect())
+    }
+}
+
+impl<'a> AmountsFor<'a> {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// The narrowest amount that was in force at a generation.
+    pub(crate) fn at(&self, generation: u64) -> Option<&'a AmountVersion> {
+        let in_force = self.0.iter().filter_map(|versions| version_at(versions, generation));
+        let set = in_force.filter(|version| version.amount.is_some());
+        set.max_by_key(|version| (version.subject.narrowness(), Reverse(&version.subject)))
+    }
+
+    /// The first version after a generation.
+    pub(crate) fn after(&self, generation: u64) -> Option<&'a AmountVersion> {
+        let next = |versions: &&'a [AmountVersion]| {
+            versions.get(versions.partition_point(|version| version.generation <= generation))
+        };
+        self.0.iter().filter_map(next).min_by_key(|version| version.generation)
+    }
+
+    /// The number of versions after a generation.
+    pub(crate) fn count_after(&self, generation: u64) -> usize {
+        let later = |versions: &[AmountVersion]| {
+            versions.len().minus(versions.partition_point(|version| version.generation <= generation))
+        };
+        self.0.iter().fold(0, |count, versions| count.plus(later(versions)))
+    }
+}
+
+impl Book {
+    /// The amounts that commands have set, ordered by subject, with those that were removed lately.
+    ///
+    /// `after`: continues after this subject. `within`: only those of a limit, or of a limit and a tenant.
+    pub fn amounts_after<'a>(
+        &'a self,
+        after: Option<&LineageId>,
+        within: Option<(&'a LimitId, Option<&'a TenantId>)>,
+    ) -> impl Iterator<Item = &'a AmountVersion> + use<'a> {
+        let first = within.map(|(limit, tenant)| LineageId {
+            limit: limit.clone(),
+            tenant: tenant.cloned(),
+            user: None,
+            dimensions: Labels::NONE,
+            lane: Lane::Enforced,
+        });
+        let rows = &self.generations.amounts.versions.rows;
+        let after = after.cloned();
+        let from = first
+            .max(after.clone())
+            .map(Arc::new)
+            .or_else(|| rows.first().map(|(first, _)| Arc::clone(first)));
+        let is_within = move |subject: &LineageId| {
+            within.is_none_or(|(limit, tenant)| {
+                subject.limit == *limit && tenant.is_none_or(|tenant| subject.tenant.as_ref() == Some(tenant))
+            })
+        };
+        from.into_iter()
+            .flat_map(|from| rows.from(from))
+            .skip_while(move |(subject, _)| Some(subject.as_ref()) == after.as_ref())
+            .take_while(move |(subject, _)| is_within(subject))
+            .filter_map(|(_, versions)| versions.last())
+    }
+}

@@ -1,0 +1,160 @@
+//! The decision that a request would get, and its reasons.
+
+use std::sync::Arc;
+
+use crate::answer::{Refusal, State, Tier};
+use crate::apply::reserve::{check_form, check_request, no_plan};
+use crate::book::plans::generations::source_under;
+use crate::book::{Ask, Book, Found, Path, judge};
+use crate::command::{Request, Reserve};
+use crate::labels::{ExplainedLimit, Explanation, LineageId, SentLabels};
+use crate::plan::{Level, Limit, Plan};
+use crate::record::{Lane, Lineage};
+use crate::rules::need_of_labels;
+
+/// A lineage of a path at an instant.
+struct Projected {
+    lineage: Lineage,
+    amount: Option<u64>,
+    held_before: u128,
+}
+
+impl Projected {
+    fn ask(&self) -> Ask<'_> {
+        Ask { lineage: &self.lineage, amount: self.amount, held_before: self.held_before }
+    }
+}
+
+impl Book {
+    /// The refusal that a reserve would get at max(book time, `at_ms`); `None`: it would be admitted. Changes nothing.
+    pub fn preview(&self, reserve: &Reserve, at_ms: u64) -> Option<Refusal> {
+        self.preview_with(reserve, SentLabels::none(), at_ms)
+    }
+
+    /// As [`Book::preview`], for a reserve with labels.
+    pub fn preview_with(&self, reserve: &Reserve, labels: &SentLabels, at_ms: u64) -> Option<Refusal> {
+        let in_force = self.header.rules_version;
+        let need = reserve.request.need_beyond(in_force).or_else(|| need_of_labels(labels, in_force));
+        if let Some(need) = need {
+            return Some(Refusal::NeedsRules { need, in_force });
+        }
+        self.try_preview(reserve, labels, at_ms.max(self.header.clock_ms)).err()
+    }
+
+    fn try_preview(&self, reserve: &Reserve, labels: &SentLabels, now_ms: u64) -> Result<(), Refusal> {
+        if let Some(found) = self.find_reserved(reserve) {
+            return match found {
+                Found::Tombstone(_) => Err(Refusal::WrongState { state: State::Released }),
+                Found::Reservation(slot) => {
+                    let row = self.reservations.get(slot);
+                    match row.request_digest == labels.named.digest_with(reserve.request_digest) {
+                        true => Ok(()),
+                        false => Err(Refusal::Conflict { state: row.state_at(now_ms) }),
+                    }
+                }
+            };
+        }
+        self.check_fresh_at(reserve.id, now_ms)?;
+        let plan = &self.plan().ok_or_else(no_plan)?.plan;
+        let path = Path::of(&self.generations, &reserve.request, labels)?;
+        if path.lane == Lane::Shadow {
+            return check_form(&reserve.request, &plan.routes[path.route]).map(|_| ());
+        }
+        self.check_on(plan, &path, &reserve.request)?;
+        self.judge_projected(&path, &self.project_path(plan, &path, &reserve.request, now_ms)?, now_ms)
+            .map(|_| ())
+    }
+
+    /// What the enforced lane checks before it looks at a balance.
+    fn check_on(&self, plan: &Plan, path: &Path, request: &Request) -> Result<(), Refusal> {
+        check_request(request, &plan.routes[path.route])?;
+        path.check_labels()?;
+        self.check_legs(path)
+    }
+
+    fn project_path(
+        &self,
+        plan: &Plan,
+        path: &Path,
+        request: &Request,
+        now_ms: u64,
+    ) -> Result<Vec<Projected>, Refusal> {
+        let (amounts, mut projected) = (request.amounts_least(), Vec::with_capacity(path.legs.len()));
+        for leg in &path.legs {
+            let key = Arc::new(path.names(&plan.limits[leg.limit]).to_key());
+            if let Some((lineage, held_before)) = self.project(&key, leg.unit, now_ms)? {
+                projected.push(Projected { lineage, amount: amounts.get(leg.unit), held_before });
+            }
+        }
+        Ok(projected)
+    }
+
+    fn judge_projected(&self, path: &Path, projected: &[Projected], now_ms: u64) -> Result<Tier, Refusal> {
+        let asks = projected.iter().map(Projected::ask);
+        judge(asks, self.freeze_on(path), now_ms, self.header.generation, &self.calendars)
+    }
+
+    /// The limits that apply to a request at max(book time, `at_ms`), and the decision that it would get. Changes nothing.
+    ///
+    /// # Errors
+    /// There is no plan, no route takes the request, or it names a label that a caller cannot set.
+    pub fn explain(
+        &self,
+        request: &Request,
+        labels: &SentLabels,
+        at_ms: u64,
+    ) -> Result<Explanation, Refusal> {
+        let now_ms = at_ms.max(self.header.clock_ms);
+        let plan = &self.plan().ok_or_else(no_plan)?.plan;
+        let path = Path::of(&self.generations, request, labels)?;
+        let mut projected = self.project_path(plan, &path, request, now_ms)?;
+        let decision = self.check_on(plan, &path, request).and_then(|()| {
+            let tier = self.judge_projected(&path, &projected, now_ms)?;
+            let mut asked = projected.iter().filter(|of| of.amount.is_some());
+            asked.try_for_each(|of| self.check_new_values(&of.lineage.key)).map(|()| tier)
+        });
+        projected.sort_by(|a, b| a.lineage.key.breadth().cmp(&b.lineage.key.breadth()));
+        let skipped = plan
+            .limits
+            .iter()
+            .filter_map(|limit| Some((limit.id.clone(), self.why_not(plan, limit, request, &path)?)));
+        Ok(Explanation {
+            route: path.subject.route.clone(),
+            lane: path.lane,
+            labels: path.labels.clone(),
+            limits: projected.iter().filter_map(|of| self.explain_limit(plan, of, now_ms)).collect(),
+            skipped: skipped.collect(),
+            decision,
+        })
+    }
+
+    fn explain_limit(&self, plan: &Plan, of: &Projected, now_ms: u64) -> Option<ExplainedLimit> {
+        let key = &of.lineage.key;
+        let set = key.tenant.as_ref().and_then(|tenant| self.tenant(tenant)?.record.as_deref());
+        let amount = self.generations.amounts.for_lineage(key).at(u64::MAX);
+        let alone = judge([of.ask()].into_iter(), None, now_ms, self.header.generation, &self.calendars);
+        Some(ExplainedLimit {
+            lineage: LineageId::clone(key),
+            line: self.quota_line(&of.lineage, of.held_before, now_ms),
+            asked: of.amount,
+            source: source_under(plan, plan.limit(&key.limit)?, key, set, amount),
+            refuses: alone.err().and_then(|refusal| Some(refusal.rejection()?.reason)),
+        })
+    }
+
+    /// Why a limit does not apply to a request; `None`: it applies.
+    fn why_not(&self, plan: &Plan, limit: &Limit, request: &Request, path: &Path) -> Option<String> {
+        if !limit.matches.matches(request) {
+            return Some("it matches another route, model or region".to_owned());
+        }
+        let tier = self.generations.tier_to_match(plan, &request.tenant);
+        if let Some(part) = limit.audience.mismatch(&request.tenant, tier, &path.labels, |_| true) {
+            return Some(format!("it matches another {part}"));
+        }
+        if limit.scope.level == Level::User && request.user.is_none() {
+            return Some("the request has no user".to_owned());
+        }
+        let missing = limit.labels.iter().find(|name| path.labels.get(name).is_none())?;
+        Some(format!("the request has no label {missing}"))
+    }
+}

@@ -1,0 +1,187 @@
+//! The `Limits` service: amounts for one subject, the labels of tenants, and explanations of decisions.
+
+use std::collections::BTreeSet;
+use std::ops::Bound;
+use std::sync::Arc;
+
+use holdfast_ledger::command::Request as LedgerRequest;
+use holdfast_ledger::ids::{LimitId, TenantId};
+use holdfast_ledger::labels::{Labels, LineageId};
+use holdfast_ledger::{Book, Command};
+use holdfast_proto::convert::answers::encode_published;
+use holdfast_proto::convert::labels::{decode_labels, decode_sent, encode_labels};
+use holdfast_proto::{Failure, FieldError, v1};
+use tonic::{Request, Response, Status};
+
+use super::places::{read_subject, write_subject};
+use crate::api::{Context, deadline, fields, pages};
+use crate::limits::{AMOUNTS_PER_LOOK, PAGE_BYTES_MAX};
+
+pub(crate) struct LimitsService {
+    pub(crate) cx: Arc<Context>,
+}
+
+#[tonic::async_trait]
+impl v1::limits_server::Limits for LimitsService {
+    async fn set_amount(
+        &self,
+        request: Request<v1::SetAmountRequest>,
+    ) -> Result<Response<v1::PublishResponse>, Status> {
+        let command = request.get_ref().try_into().map(Command::SetAmount);
+        self.cx.answer(self.propose(&request, command).await)
+    }
+
+    async fn list_amounts(
+        &self,
+        request: Request<v1::ListAmountsRequest>,
+    ) -> Result<Response<v1::ListAmountsResponse>, Status> {
+        self.cx.answer(self.read_amounts(request).await)
+    }
+
+    async fn set_tenant_labels(
+        &self,
+        request: Request<v1::SetTenantLabelsRequest>,
+    ) -> Result<Response<v1::PublishResponse>, Status> {
+        let command = request.get_ref().try_into().map(|set| Command::SetTenantLabels(Box::new(set)));
+        self.cx.answer(self.propose(&request, command).await)
+    }
+
+    async fn list_tenant_labels(
+        &self,
+        request: Request<v1::ListTenantLabelsRequest>,
+    ) -> Result<Response<v1::ListTenantLabelsResponse>, Status> {
+        self.cx.answer(self.read_tenant_labels(request).await)
+    }
+
+    async fn explain(
+        &self,
+        request: Request<v1::ExplainRequest>,
+    ) -> Result<Response<v1::ExplainResponse>, Status> {
+        self.cx.answer(self.read_explanation(request).await)
+    }
+}
+
+impl LimitsService {
+    async fn propose<T: Sync>(
+        &self,
+        request: &Request<T>,
+        command: Result<Command, FieldError>,
+    ) -> Result<v1::PublishResponse, Failure> {
+        let at = deadline::of_call(request.metadata(), self.cx.bounds.deadline)?;
+        let (answer, revision) = self.cx.propose_one(command?, at).await?;
+        encode_published(&answer, revision)
+    }
+
+    async fn read_amounts(
+        &self,
+        request: Request<v1::ListAmountsRequest>,
+    ) -> Result<v1::ListAmountsResponse, Failure> {
+        let at = deadline::of_call(request.metadata(), self.cx.bounds.deadline)?;
+        let v1::ListAmountsRequest { filter, page, stale } = request.into_inner();
+        let (filter, page) = (filter.unwrap_or_default(), page.unwrap_or_default());
+        let limit: Option<LimitId> =
+            fields::optional_name("filter.limit", Some(filter.limit.as_str()).filter(|id| !id.is_empty()))?;
+        let tenant: Option<TenantId> = fields::optional_name("filter.tenant", filter.tenant.as_deref())?;
+        decode_labels("filter.labels", &filter.labels)?;
+        let after = (!page.after.is_empty()).then(|| read_subject(&page.after)).transpose()?;
+        self.cx.point(stale, at).await?;
+        let (revision, seen) = self.cx.replica().read(|book| {
+            let versions =
+                book.amounts_after(after.as_ref(), limit.as_ref().map(|limit| (limit, tenant.as_ref())));
+            (book.revision(), versions.take(AMOUNTS_PER_LOOK).cloned().collect::<Vec<_>>())
+        });
+        let wanted = seen.iter().filter(|version| version.amount.is_some()).map(v1::AmountEntry::from);
+        let wanted =
+            wanted.filter(|entry| entry.subject.as_ref().is_some_and(|subject| has_all(subject, &filter)));
+        let (amounts, more) = pages::first(wanted, self.cx.entries_max(page.entries_max), PAGE_BYTES_MAX);
+        let last = match more {
+            true => amounts.last().and_then(|entry| entry.subject.clone()),
+            false => seen
+                .get(AMOUNTS_PER_LOOK - 1)
+                .map(|version| LineageId::clone(&version.subject))
+                .as_ref()
+                .map(Into::into),
+        };
+        Ok(v1::ListAmountsResponse {
+            revision,
+            amounts,
+            next: last.as_ref().map(write_subject).unwrap_or_default(),
+        })
+    }
+
+    async fn read_tenant_labels(
+        &self,
+        request: Request<v1::ListTenantLabelsRequest>,
+    ) -> Result<v1::ListTenantLabelsResponse, Failure> {
+        let at = deadline::of_call(request.metadata(), self.cx.bounds.deadline)?;
+        let v1::ListTenantLabelsRequest { tenant, page, stale } = request.into_inner();
+        let tenant: Option<TenantId> = fields::optional_name("tenant", tenant.as_deref())?;
+        let page = page.unwrap_or_default();
+        let (after, most) = (pages::after::<TenantId>(Some(&page))?, self.cx.entries_max(page.entries_max));
+        self.cx.point(stale, at).await?;
+        let (revision, listed) = self.cx.replica().read(|book| {
+            let tenants = tenant
+                .as_ref()
+                .map_or_else(|| labelled(book, after.as_ref(), most + 1), |tenant| [tenant].into());
+            let entry = |tenant: &TenantId| v1::TenantLabelsEntry {
+                tenant: tenant.to_string(),
+                labels: encode_labels(&book.labels_of(tenant)),
+                set: encode_labels(book.tenant_labels(tenant).map_or(Labels::none(), |row| &row.labels)),
+            };
+            (
+                book.revision(),
+                self.cx.listed(Some(&page), tenants.into_iter().map(entry), |entry| entry.tenant.clone()),
+            )
+        });
+        let (tenants, next) = listed?;
+        Ok(v1::ListTenantLabelsResponse { revision, tenants, next })
+    }
+
+    async fn read_explanation(
+        &self,
+        request: Request<v1::ExplainRequest>,
+    ) -> Result<v1::ExplainResponse, Failure> {
+        let at = deadline::of_call(request.metadata(), self.cx.bounds.deadline)?;
+        let wire = request.into_inner();
+        let described = wire.request.as_ref().ok_or_else(|| FieldError::missing("request"))?;
+        let described = LedgerRequest::try_from(described).map_err(|error| error.inside("request"))?;
+        let labels = decode_sent(&wire.labels, &wire.credential_labels)?;
+        self.cx.point(wire.stale, at).await?;
+        let now_ms = self.cx.now_ms();
+        self.cx.replica().read(|book| {
+            let (revision, at_ms, generation) =
+                (book.revision(), now_ms.max(book.clock_ms()), book.generation());
+            match book.explain(&described, &labels, now_ms) {
+                Ok(explanation) => {
+                    Ok(v1::ExplainResponse { revision, at_ms, generation, ..(&explanation).into() })
+                }
+                Err(refusal) => Err(Failure::from(&refusal).at_revision(revision)),
+            }
+        })
+    }
+}
+
+/// Whether a subject has every value that a filter has.
+fn has_all(subject: &v1::LimitSubject, filter: &v1::LimitSubject) -> bool {
+    let v1::LimitSubject { limit: _, tenant, user, route, model, region, labels } = filter;
+    let names = [
+        (tenant, &subject.tenant),
+        (user, &subject.user),
+        (route, &subject.route),
+        (model, &subject.model),
+        (region, &subject.region),
+    ];
+    names.into_iter().all(|(wanted, own)| wanted.is_none() || wanted == own)
+        && labels.iter().all(|label| subject.labels.contains(label))
+}
+
+/// At least the first `most` tenants after one that have labels in the plan or by a command.
+fn labelled<'a>(book: &'a Book, after: Option<&TenantId>, most: usize) -> BTreeSet<&'a TenantId> {
+    let later = (after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
+    let planned = book
+        .plan()
+        .into_iter()
+        .flat_map(|published| published.plan.tenant_labels.range::<TenantId, _>(later));
+    let set = book.tenant_labels_after(after).map(|row| &row.tenant);
+    planned.map(|(tenant, _)| tenant).take(most).chain(set.take(most)).collect()
+}
