@@ -6,7 +6,7 @@
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::{Duration, Instant};
 
-use holdfast_client::{Brief, CallError, ErrorReason, ReservationId};
+use holdfast_client::{Brief, CallError, ErrorReason, ReservationId, SentLabels};
 use holdfast_proto::ledger::command::Request;
 use tokio::time::timeout;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
@@ -23,7 +23,8 @@ pub(crate) struct AtOnce {
     pub(crate) operation: Announced,
 }
 
-/// For each caller, the number of admissions that still take two steps. Callers with the same hash share a counter.
+/// For each caller, the number of admissions that still take two steps. Each run and each key is a caller of its own.
+/// Callers with the same hash share a counter.
 pub(super) struct RefusedCallers(Box<[AtomicU8]>);
 
 impl RefusedCallers {
@@ -31,32 +32,39 @@ impl RefusedCallers {
         RefusedCallers((0..REFUSED_CALLERS).map(|_| AtomicU8::new(0)).collect())
     }
 
-    fn of(&self, request: &Request) -> &AtomicU8 {
+    fn of(&self, request: &Request, labels: &SentLabels) -> &AtomicU8 {
         let user = request.user.as_ref().map_or("", |user| user.as_str());
-        let hash = xxh3_64_with_seed(user.as_bytes(), xxh3_64(request.tenant.as_str().as_bytes()));
+        let values = labels.named.iter().chain(labels.of_credential.iter()).map(|(_, value)| value);
+        let of_tenant = xxh3_64(request.tenant.as_str().as_bytes());
+        let hash =
+            values.chain([user]).fold(of_tenant, |hash, name| xxh3_64_with_seed(name.as_bytes(), hash));
         &self.0[hash as usize % REFUSED_CALLERS]
     }
 
-    pub(super) fn note(&self, request: &Request, is_refused: bool) {
+    pub(super) fn note(&self, request: &Request, labels: &SentLabels, is_refused: bool) {
         let next = |left: u8| if is_refused { Some(TWO_STEPS_AFTER_REFUSAL) } else { left.checked_sub(1) };
         // Fails if the counter stays 0.
-        let _ = self.of(request).fetch_update(Ordering::Relaxed, Ordering::Relaxed, next);
+        let _ = self.of(request, labels).fetch_update(Ordering::Relaxed, Ordering::Relaxed, next);
     }
 }
 
 impl Admission {
     /// Whether the ledger will probably admit a request.
-    pub(crate) fn expects_to_admit(&self, request: &Request) -> bool {
-        self.refused.of(request).load(Ordering::Relaxed) == 0 && self.reach.is_reachable()
+    pub(crate) fn expects_to_admit(&self, request: &Request, labels: &SentLabels) -> bool {
+        self.refused.of(request, labels).load(Ordering::Relaxed) == 0 && self.reach.is_reachable()
     }
 
     /// As [`Admission::admit`], in one step if that is possible.
-    pub(crate) async fn admit_at_once(&self, request: &Request) -> Result<Admitted, Refusal> {
-        match self.ask_at_once(request, self.reach.deadline).await {
+    pub(crate) async fn admit_at_once(
+        &self,
+        request: &Request,
+        labels: &SentLabels,
+    ) -> Result<Admitted, Refusal> {
+        match self.ask_at_once(request, labels, self.reach.deadline).await {
             Err(Refusal::Unavailable(why)) => {
                 // The journal should know that the operation has not run. Otherwise the caller would pay for it after a crash.
                 let _ = timeout(self.reach.deadline / JOURNAL_SHARE_OF_DEADLINE, self.journal.flush()).await;
-                self.out_of_reach(request, why)
+                self.out_of_reach(request, labels, why)
             }
             decided => decided,
         }
@@ -66,19 +74,21 @@ impl Admission {
     pub(crate) async fn ask_at_once(
         &self,
         request: &Request,
+        labels: &SentLabels,
         deadline: Duration,
     ) -> Result<Admitted, Refusal> {
         let began = Instant::now();
-        if let Some(decided) = self.try_at_once(request, began, deadline).await {
+        if let Some(decided) = self.try_at_once(request, labels, began, deadline).await {
             return decided;
         }
-        Box::pin(self.ask(request, None, deadline.saturating_sub(began.elapsed()))).await
+        Box::pin(self.ask(request, labels, None, deadline.saturating_sub(began.elapsed()))).await
     }
 
     /// `None`: nothing is held, and the request has to take the two steps.
     async fn try_at_once(
         &self,
         request: &Request,
+        labels: &SentLabels,
         began: Instant,
         deadline: Duration,
     ) -> Option<Result<Admitted, Refusal>> {
@@ -93,7 +103,7 @@ impl Admission {
         let name = operation_id(&self.name, id).ok()?;
         let mut operation =
             timeout(journal_timeout, self.operations.announce(id, name.clone())).await.ok()?.ok()?;
-        let client = self.client.with_deadline(deadline.saturating_sub(began.elapsed()));
+        let client = self.client_for(labels, deadline.saturating_sub(began.elapsed()));
         operation.may_be_held = true;
         let outcome = client.reserve_started_brief(id, request.clone(), name).await;
         operation.may_be_held = matches!(outcome, Ok(_) | Err(CallError::Unknown(_)));
@@ -104,7 +114,7 @@ impl Admission {
         ) {
             return None;
         }
-        let answer = self.observe(outcome.into(), began, request, &policy);
+        let answer = self.observe(outcome.into(), began, request, labels, &policy);
         let at_once = answer.map(|answer| Some(Box::new(AtOnce { answer, operation })));
         Some(at_once.map(|at_once| Admitted { at_once, ..Admitted::uncounted(policy) }))
     }

@@ -21,7 +21,9 @@ use std::time::{Duration, Instant};
 
 use holdfast_ceiling::Full;
 use holdfast_client::core::Asked;
-use holdfast_client::{Amounts, Client, ErrorReason, Failure, Request, Reservation, Tier};
+use holdfast_client::{
+    Amounts, Client, ErrorReason, Failure, FieldError, Request, Reservation, SentLabels, Tier,
+};
 use holdfast_proto::ledger::command;
 use holdfast_proto::ledger::plan::OnUnavailable;
 use holdfast_proto::v1::QuotaLine;
@@ -155,17 +157,23 @@ impl Admission {
     pub(crate) async fn admit(
         &self,
         request: &command::Request,
+        labels: &SentLabels,
         key: Option<String>,
     ) -> Result<Admitted, Refusal> {
-        match self.ask(request, key, self.reach.deadline).await {
-            Err(Refusal::Unavailable(why)) => self.out_of_reach(request, why),
+        match self.ask(request, labels, key, self.reach.deadline).await {
+            Err(Refusal::Unavailable(why)) => self.out_of_reach(request, labels, why),
             decided => decided,
         }
     }
 
-    fn out_of_reach(&self, request: &command::Request, why: String) -> Result<Admitted, Refusal> {
+    fn out_of_reach(
+        &self,
+        request: &command::Request,
+        labels: &SentLabels,
+        why: String,
+    ) -> Result<Admitted, Refusal> {
         match self.policy() {
-            Some(policy) => self.without_ledger(request, policy, why),
+            Some(policy) => self.without_ledger(request, labels, policy, why),
             None => Err(Refusal::Unavailable(why)),
         }
     }
@@ -174,6 +182,7 @@ impl Admission {
     pub(crate) async fn ask(
         &self,
         request: &command::Request,
+        labels: &SentLabels,
         key: Option<String>,
         deadline: Duration,
     ) -> Result<Admitted, Refusal> {
@@ -185,13 +194,13 @@ impl Admission {
         })?;
         let (began, asked) =
             (Instant::now(), key.into_iter().fold(request.clone().into(), Request::idempotency_key));
-        let outcome = Asked::from(self.client.with_deadline(deadline).reserve(asked).await);
+        let outcome = Asked::from(self.client_for(labels, deadline).reserve(asked).await);
         if let Asked::OutOfReach { release: Some(id), .. } = outcome
             && !self.client.release_later(id)
         {
             tracing::warn!(%id, "too many reservations wait to be released; this one ends after its hold TTL");
         }
-        let reservation = self.observe(outcome, began, request, &policy)?;
+        let reservation = self.observe(outcome, began, request, labels, &policy)?;
         Ok(Admitted {
             is_new: reservation.is_new(),
             reservation: Some(reservation),
@@ -199,13 +208,20 @@ impl Admission {
         })
     }
 
+    fn client_for(&self, labels: &SentLabels, deadline: Duration) -> Client {
+        self.client.with_deadline(deadline).with_labels(labels.clone())
+    }
+
     /// Does what the plan says for requests while the ledger does not answer. `why`: the reason why it did not answer.
     pub(crate) fn without_ledger(
         &self,
         request: &command::Request,
+        labels: &SentLabels,
         policy: Arc<Policy>,
         why: String,
     ) -> Result<Admitted, Refusal> {
+        let checked = policy.check_labels(request, labels);
+        checked.map_err(|problem| Refusal::Invalid(FieldError::new("labels", problem).into()))?;
         match policy.route_for(request).map(|route| route.on_unavailable) {
             Some(OnUnavailable::Open) => {
                 self.metrics.uncounted.inc();
@@ -217,7 +233,7 @@ impl Admission {
                 );
                 Ok(Admitted::uncounted(policy))
             }
-            Some(OnUnavailable::Shard) => match self.shards.admit(request, &policy) {
+            Some(OnUnavailable::Shard) => match self.shards.admit(request, labels, &policy) {
                 Ok(run) => Ok(Admitted { shard: Some(run), ..Admitted::uncounted(policy) }),
                 Err(no_shard) => Err(Refusal::Unavailable(format!("{why}; {no_shard}"))),
             },
@@ -240,10 +256,11 @@ impl Admission {
         asked: Asked<T>,
         began: Instant,
         request: &command::Request,
+        labels: &SentLabels,
         policy: &Arc<Policy>,
     ) -> Result<T, Refusal> {
         self.metrics.admission_seconds.observe(began.elapsed().as_secs_f64());
-        self.refused.note(request, !matches!(asked, Asked::Held(_)));
+        self.refused.note(request, labels, !matches!(asked, Asked::Held(_)));
         match &asked {
             Asked::OutOfReach { why, .. } => self.reach.failed(why),
             _ => self.reach.answered(),

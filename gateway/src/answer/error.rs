@@ -7,7 +7,7 @@ use axum::http::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, RETRY
 use axum::response::{IntoResponse, Response};
 use holdfast_ceiling::Full;
 use holdfast_client::{ErrorReason, Failure, ReservationId};
-use holdfast_proto::json::instant;
+use holdfast_proto::json::{instant, refusal_members};
 use holdfast_proto::ledger::answer::{Reason, Rejection};
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::{Amounts, Unit};
@@ -22,6 +22,9 @@ use crate::llm::{Api, BodyError, ErrorFacts};
 /// The message for frozen requests. It names both possible reasons, since the ledger does not say which one applies.
 const FROZEN: &str = "such requests are frozen for you, by an operator or after a breach of the plan; an operator has to lift \
                       the freeze, and waiting does not help";
+
+/// The code for a tenant that has as many values of a label as the plan allows.
+const TOO_MANY_VALUES: &str = "too_many_values";
 
 /// Why a request was not served.
 #[derive(Clone, Debug)]
@@ -50,6 +53,8 @@ struct LimitRefusal {
     rejection: Option<Rejection>,
     /// What is left of the caller's quotas.
     standing: Standing,
+    /// If the limit is keyed by labels: their values, and the command that raises it.
+    of_labels: Map<String, Value>,
 }
 
 impl ErrorAnswer {
@@ -111,7 +116,13 @@ impl ErrorAnswer {
 
     /// A ceiling of the ledger, or one on the way to it, has refused the request.
     pub(crate) fn limiter_busy(failure: &Failure) -> Self {
-        ErrorAnswer::overloaded("limiter_unavailable", "the rate limiter", failure)
+        let busy = ErrorAnswer::overloaded("limiter_unavailable", "the rate limiter", failure);
+        if !failure.facts.metadata.contains_key("label") {
+            return busy;
+        }
+        // A value may take a day to end, so a retry by an SDK does not help.
+        let (code, detail) = (TOO_MANY_VALUES, failure.message.clone());
+        ErrorAnswer { code, detail, retry_after_ms: None, should_retry: Some(false), ..busy }
     }
 
     fn overloaded(code: &'static str, who: &str, failure: &Failure) -> Self {
@@ -201,7 +212,13 @@ impl ErrorAnswer {
         match refusal {
             Refusal::Limit(failure) => ErrorAnswer::of_limit(failure, request, policy),
             Refusal::Unavailable(why) => ErrorAnswer::ledger_unavailable(&why),
-            Refusal::Busy(failure) => ErrorAnswer::limiter_busy(&failure),
+            Refusal::Busy(failure) => match ErrorAnswer::limiter_busy(&failure) {
+                // After a 503, routers in front of the gateway would try another way to the provider.
+                own if own.code == TOO_MANY_VALUES => {
+                    ErrorAnswer { status: StatusCode::TOO_MANY_REQUESTS, ..own }
+                }
+                busy => busy,
+            },
             Refusal::Full(full) => ErrorAnswer::limiter_busy(&full.into()),
             Refusal::KeyConflict => ErrorAnswer::key_conflict(),
             Refusal::Invalid(failure) => ErrorAnswer::invalid(&failure.message),
@@ -216,6 +233,11 @@ impl ErrorAnswer {
 
     /// The refusal of a limit. Totals and rates have different codes.
     fn of_limit(failure: Failure, request: &Request, policy: Option<Arc<Policy>>) -> Self {
+        let mut of_labels = Map::new();
+        if !failure.facts.metadata.is_empty() {
+            of_labels = refusal_members(&failure, None, None);
+            of_labels.retain(|name, _| name == "labels" || name == "raise");
+        }
         let Failure { mut message, facts, .. } = failure;
         let refused_by = facts.rejection.as_ref().filter(|no| !is_freeze(no));
         if refused_by.is_none() && facts.rejection.is_some() {
@@ -227,7 +249,7 @@ impl ErrorAnswer {
         problem.retry_after_ms = facts.retry_after_ms;
         problem.should_retry = facts.retry_after_ms.is_none().then_some(false);
         let standing = Standing::of_refusal(&facts.quota, refused_by, request, policy);
-        problem.refusal = Some(Box::new(LimitRefusal { rejection: facts.rejection, standing }));
+        problem.refusal = Some(Box::new(LimitRefusal { rejection: facts.rejection, standing, of_labels }));
         problem
     }
 
@@ -319,6 +341,7 @@ impl ErrorAnswer {
             members.insert("limit".into(), no.limit.as_str().into());
             members.insert("level".into(), no.level.as_str().into());
             members.insert("unit".into(), no.unit.as_str().into());
+            members.extend(self.refusal.iter().flat_map(|refusal| refusal.of_labels.clone()));
         }
         members.insert("reason".into(), no.reason.as_str().into());
         members.insert("resetAt".into(), no.reset_at_ms.map(instant).into());

@@ -43,7 +43,7 @@ pub(super) struct Line {
 
 impl Line {
     fn of(Counted { limit, line }: Counted<'_>, policy: &Policy, request: &Request) -> Line {
-        let bucket = policy.rate(limit, request).zip(line.limit);
+        let bucket = line.limit.and_then(|burst| Some((policy.rate(limit, request, burst)?, burst)));
         let (amount, window_s) = match bucket {
             Some(((amount, per_ms), burst)) => {
                 let (amount, window_s) = rate_of(amount, per_ms, burst);

@@ -21,6 +21,8 @@ fn cell(value: &Value) -> String {
     match value {
         Value::Null => String::new(),
         Value::String(text) => quoted(text),
+        // It begins with a brace, and has commas and quotes.
+        Value::Object(_) => quoted(&value.to_string()),
         value => value.to_string(),
     }
 }

@@ -2,6 +2,7 @@
 //! health checks, metrics and the API description.
 
 mod csv;
+mod labels;
 mod page;
 mod probes;
 mod quota;

@@ -5,46 +5,95 @@ use std::sync::Arc;
 use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
 use axum::{Extension, Json};
-use holdfast_client::{CallError, ErrorReason, Tier, v1};
+use holdfast_client::{CallError, ErrorReason, Labels, Tier, v1};
 use holdfast_proto::figures::main_line;
 use holdfast_proto::json::{instant, put_u64, quota_document};
 use holdfast_proto::ledger::ids::{TenantId, UserId};
 use holdfast_proto::words::Word;
-use serde::Deserialize;
 use serde_json::{Map, Value};
 
-use super::JsonApi;
-use crate::answer::ErrorAnswer;
+use super::{JsonApi, labels};
+use crate::answer::{ErrorAnswer, shown};
 use crate::identity::Caller;
 
 /// The query parameters.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(super) struct Options {
+struct Options<'a> {
     /// Adds the limits of this user.
-    user: Option<String>,
+    user: Option<&'a str>,
+    /// Adds the limits that are keyed by these labels.
+    labels: Labels,
     /// `next` of the page before.
-    #[serde(default)]
-    after: String,
+    after: &'a str,
 }
 
-/// A tenant sees only its own quota. A user sees their own quota and their tenant's. An operator sees all quotas.
+impl Options<'_> {
+    fn read(query: &[(String, String)]) -> Result<Options<'_>, String> {
+        let (mut user, mut after, mut labels) = (None, None, Vec::new());
+        for (name, value) in query {
+            let earlier = match name.as_str() {
+                "user" => user.replace(value.as_str()),
+                "after" => after.replace(value.as_str()),
+                "label" => {
+                    labels.push(value.split_once('=').ok_or("label must be NAME=VALUE")?);
+                    None
+                }
+                _ => {
+                    return Err(format!(
+                        "{:?} is an unknown parameter; use user, label or after",
+                        shown(name)
+                    ));
+                }
+            };
+            if earlier.is_some() {
+                return Err(format!("the parameter {name} comes twice"));
+            }
+        }
+        let labels = Labels::new(labels).map_err(|error| error.to_string())?;
+        Ok(Options { user, labels, after: after.unwrap_or_default() })
+    }
+}
+
+/// A tenant sees only its own quota. A user sees their own quota and their tenant's. A key sees the limits of its own labels
+/// without asking. An operator sees all quotas.
 pub(super) async fn get(
     State(api): State<Arc<JsonApi>>,
     tenant: Result<Path<String>, PathRejection>,
-    options: Result<Query<Options>, QueryRejection>,
+    query: Result<Query<Vec<(String, String)>>, QueryRejection>,
     Extension(caller): Extension<Arc<Caller>>,
 ) -> Result<Json<Value>, ErrorAnswer> {
-    let Query(options) = options.map_err(|error| ErrorAnswer::invalid(&error.body_text()))?;
+    let Query(query) = query.map_err(|error| ErrorAnswer::invalid(&error.body_text()))?;
+    let options = Options::read(&query).map_err(|problem| ErrorAnswer::invalid(&problem))?;
     let tenant = tenant.ok().and_then(|Path(tenant)| tenant.parse::<TenantId>().ok());
     let tenant = tenant.ok_or_else(ErrorAnswer::not_found)?;
-    let user = options.user.map(|user| user.parse::<UserId>());
+    let user = options.user.map(str::parse::<UserId>);
     let user = user.transpose().map_err(|error| ErrorAnswer::invalid(&format!("user {error}")))?;
     if !may_see(&caller, &tenant, user.as_ref()) {
         return Err(ErrorAnswer::not_found());
     }
     let _permit = api.quota_reads.take(caller.tenant(), 1).map_err(ErrorAnswer::gateway_busy)?;
-    Ok(Json(document(&api, &tenant, user.as_ref(), &options.after).await?.into()))
+    let labels = labels_to_read(&api, &caller, options.labels).await?;
+    Ok(Json(document(&api, &caller, &tenant, user.as_ref(), labels, options.after).await?.into()))
+}
+
+/// The labels that a caller asks for, and those of its key.
+pub(super) async fn labels_to_read(
+    api: &JsonApi,
+    caller: &Caller,
+    asked: Labels,
+) -> Result<Labels, ErrorAnswer> {
+    if !asked.is_empty() {
+        let policy = api.admission.awaited_policy().await;
+        let policy = policy.ok_or_else(|| ErrorAnswer::ledger_unavailable("the plan was not read yet"))?;
+        let accepted = policy.plan().accept_labels(&policy.plan().sort_labels(&asked));
+        accepted.map_err(|problem| ErrorAnswer::invalid(&problem))?;
+        if !asked.iter().all(|(name, value)| labels::may_see(caller, name, value, Some(&policy))) {
+            return Err(ErrorAnswer::not_found());
+        }
+    }
+    Ok(match caller {
+        Caller::Tenant { labels, .. } => asked.joined(labels),
+        _ => asked,
+    })
 }
 
 /// If this is false, the answer is the same as for a tenant that does not exist.
@@ -60,13 +109,19 @@ fn may_see(caller: &Caller, tenant: &TenantId, user: Option<&UserId>) -> bool {
 /// A page of the limits, and before them the figures of the tenant's main limit.
 pub(super) async fn document(
     api: &JsonApi,
+    caller: &Caller,
     tenant: &TenantId,
     user: Option<&UserId>,
+    labels: Labels,
     after: &str,
 ) -> Result<Map<String, Value>, ErrorAnswer> {
     let user = user.map(UserId::as_str);
-    let quota =
-        api.client.with_fast_failure().quota_page(tenant.as_str(), user, after).await.map_err(of_call)?;
+    let client = api.client.with_fast_failure().with_labels(labels);
+    let mut quota = client.quota_page(tenant.as_str(), user, after).await.map_err(of_call)?;
+    let policy = api.admission.policy();
+    quota.freezes.retain(|freeze| {
+        freeze.scope.iter().all(|scope| labels::may_see_all(caller, &scope.labels, policy.as_deref()))
+    });
     let mut document = quota_document(tenant.as_str(), user, &quota);
     if !quota.next.is_empty() {
         document.insert("next".into(), quota.next.as_str().into());
@@ -129,10 +184,8 @@ mod tests {
 
     #[test]
     fn everybody_sees_what_is_theirs() {
-        let caller = |user: Option<&str>| Caller::Tenant {
-            forward_only: false,
-            tenant: "acme".parse().unwrap(),
-            user: user.map(|user| user.parse().unwrap()),
+        let caller = |user: Option<&str>| {
+            Caller::without_key("acme".parse().unwrap(), user.map(|user| user.parse().unwrap()))
         };
         let sees = |caller: &Caller, tenant: &str, user: Option<&str>| {
             may_see(caller, &tenant.parse().unwrap(), user.map(|user| user.parse().unwrap()).as_ref())

@@ -1,4 +1,4 @@
-//! `POST /admin/quota/set`: an operator sets the usage or the limit of a tenant.
+//! `POST /admin/quota/set`: an operator sets the usage or the limit of a tenant, or of a key or a run in it.
 
 use std::sync::Arc;
 
@@ -7,17 +7,19 @@ use axum::extract::State;
 use axum::extract::rejection::BytesRejection;
 use axum::http::{HeaderMap, StatusCode};
 use axum::{Extension, Json};
-use holdfast_client::v1::{Level, QuotaLine, Unit};
-use holdfast_client::{CallError, Client, ErrorReason};
+use holdfast_client::v1::{Level, LimitSubject, QuotaLine, Unit};
+use holdfast_client::{CallError, Client, ErrorReason, Labels};
+use holdfast_proto::convert::labels::encode_labels;
 use holdfast_proto::convert::operators::checked_reason;
 use holdfast_proto::ledger::ids::{ActorName, AdjustmentId, LimitId, TenantId};
+use holdfast_proto::ledger::labels::{LineageId, SetAmount};
 use holdfast_proto::ledger::plan::Override;
 use holdfast_proto::ledger::record::{Lane, LineageKey};
 use holdfast_proto::ledger::{Adjust, Adjustment};
 use serde_json::Value;
 
-use super::JsonApi;
-use super::quota::{document, of_call, outcome_unknown};
+use super::quota::{document, labels_to_read, of_call, outcome_unknown};
+use super::{JsonApi, labels};
 use crate::answer::ErrorAnswer;
 use crate::identity::Caller;
 use crate::llm::Body;
@@ -25,6 +27,8 @@ use crate::llm::Body;
 /// The body of the request.
 struct Set {
     tenant: TenantId,
+    /// All labels by which the limit is keyed.
+    labels: Labels,
     /// The new usage in the current epoch.
     used: Option<u64>,
     /// The new amount of the limit for this tenant.
@@ -38,7 +42,7 @@ struct Set {
 impl Set {
     /// Reads a body. Ignores the content type, since `curl -d` always sends the content type of a form.
     fn read(text: &[u8]) -> Result<Set, ErrorAnswer> {
-        const FIELDS: [&str; 5] = ["tenantId", "used", "limit", "limitId", "reason"];
+        const FIELDS: [&str; 6] = ["tenantId", "labels", "used", "limit", "limitId", "reason"];
         let body = Body::parse(text)?;
         if let Some(unknown) = body.fields().find(|field| !FIELDS.contains(field)) {
             let known = FIELDS.join(", ");
@@ -50,7 +54,9 @@ impl Set {
             body.read("tenantId")?.ok_or_else(|| ErrorAnswer::invalid("tenantId is missing"))?;
         let reason: Option<String> = body.read("reason")?;
         let reason = reason.as_deref().unwrap_or("set by POST /admin/quota/set");
+        let labels = body.raw("labels").map_or(Ok(Labels::NONE), labels::of_json);
         let set = Set {
+            labels: labels.map_err(|problem| ErrorAnswer::invalid(&problem))?,
             tenant: tenant.parse().map_err(|error| ErrorAnswer::invalid(&format!("tenantId {error}")))?,
             used: body.read_whole("used")?,
             limit: body.read_whole("limit")?,
@@ -80,8 +86,9 @@ pub(super) async fn post(
     let client = client_of_operator(&api, &headers)?;
     let set = Set::read(&body.map_err(|error| ErrorAnswer::invalid(&error.body_text()))?)?;
     let tenant = set.tenant;
-    let quota = api.client.quota(tenant.as_str(), None).await.map_err(of_call)?;
-    let line = line_for(&quota.lines, set.limit_id.as_deref())?;
+    let labels = labels_to_read(&api, &caller, set.labels).await?;
+    let quota = api.client.with_labels(labels.clone()).quota(tenant.as_str(), None).await.map_err(of_call)?;
+    let line = line_for(&quota.lines, set.limit_id.as_deref(), &labels)?;
     if set.used.is_some() && line.epoch_start_ms.is_none() {
         let detail = format!("{} is not a total: you can set `limit`, but not `used`", line.limit_id);
         return Err(ErrorAnswer::invalid(&detail));
@@ -97,9 +104,10 @@ pub(super) async fn post(
         line.limit_id.parse().map_err(|error| ErrorAnswer::invalid(&format!("limitId {error}")))?;
     let new_limit = set.limit.filter(|amount| line.limit != Some(*amount));
     if let Some(amount) = new_limit {
-        set_limit(&client, &tenant, &limit, amount, actor).await.map_err(of_change)?;
+        set_limit(&client, &tenant, &limit, &labels, amount, actor).await.map_err(of_change)?;
     }
     if let Some(used) = set.used {
+        let client = client.with_labels(labels.clone());
         let booked = set_used(&client, &tenant, limit.clone(), used, actor.clone(), set.reason).await;
         booked.map_err(|error| match new_limit {
             Some(_) => only_limit_set(&limit, &error),
@@ -107,10 +115,11 @@ pub(super) async fn post(
         })?;
     }
     let has_changed = new_limit.is_some() || set.used.is_some();
-    let quota = document(&api, &tenant, None, "").await.map_err(|problem| match has_changed {
-        true => outcome_unknown("everything is set, but the new figures cannot be read".to_owned()),
-        false => problem,
-    })?;
+    let quota =
+        document(&api, &caller, &tenant, None, labels, "").await.map_err(|problem| match has_changed {
+            true => outcome_unknown("everything is set, but the new figures cannot be read".to_owned()),
+            false => problem,
+        })?;
     Ok(Json(quota.into()))
 }
 
@@ -142,18 +151,40 @@ fn only_limit_set(limit: &LimitId, error: &CallError) -> ErrorAnswer {
     outcome_unknown(format!("limit {limit} is set, and {usage} ({error}); send the request again"))
 }
 
-/// The quota line of the named limit, or of the tenant's only total in tokens.
-fn line_for<'a>(lines: &'a [QuotaLine], named: Option<&str>) -> Result<&'a QuotaLine, ErrorAnswer> {
+/// The quota line of the named limit. Without a name: of the only limit that is keyed by the labels, or without labels, of the
+/// tenant's only total in tokens.
+fn line_for<'a>(
+    lines: &'a [QuotaLine],
+    named: Option<&str>,
+    labels: &Labels,
+) -> Result<&'a QuotaLine, ErrorAnswer> {
+    if !labels.is_empty() {
+        let wanted = encode_labels(labels);
+        let fits =
+            |line: &&QuotaLine| line.labels == wanted && named.is_none_or(|named| line.limit_id == named);
+        let limit = named.map_or("limit".to_owned(), |named| format!("limit {named:?}"));
+        return only(
+            lines.iter().filter(fits),
+            &format!("the tenant has no {limit} that is keyed by exactly these labels"),
+        );
+    }
     let of_tenant = || lines.iter().filter(|line| line.level() == Level::Tenant);
     if let Some(named) = named {
         let missing = || ErrorAnswer::invalid(&format!("there is no limit {named:?} at the tenant level"));
         return of_tenant().find(|line| line.limit_id == named).ok_or_else(missing);
     }
-    let totals: Vec<_> =
-        of_tenant().filter(|line| line.unit() == Unit::Tokens && line.epoch_start_ms.is_some()).collect();
-    match totals.as_slice() {
+    let totals = of_tenant().filter(|line| line.unit() == Unit::Tokens && line.epoch_start_ms.is_some());
+    only(totals, "the tenant has no total in tokens: name a limit with `limitId`")
+}
+
+/// The only one of some lines. `none`: the message if there is none.
+fn only<'a>(lines: impl Iterator<Item = &'a QuotaLine>, none: &str) -> Result<&'a QuotaLine, ErrorAnswer> {
+    let mut lines: Vec<_> = lines.collect();
+    // A limit has a line for each of its routes, models and regions.
+    lines.dedup_by_key(|line| &line.limit_id);
+    match lines.as_slice() {
         [line] => Ok(line),
-        [] => Err(ErrorAnswer::invalid("the tenant has no total in tokens: name a limit with `limitId`")),
+        [] => Err(ErrorAnswer::invalid(none)),
         several => {
             let names: Vec<_> = several.iter().map(|line| line.limit_id.as_str()).collect();
             Err(ErrorAnswer::invalid(&format!("which limit? name one with `limitId`: {}", names.join(", "))))
@@ -161,18 +192,46 @@ fn line_for<'a>(lines: &'a [QuotaLine], named: Option<&str>) -> Result<&'a Quota
     }
 }
 
-/// Overrides the amount of one limit for the tenant. The rest of its record stays as it is.
+/// Overrides the amount of one limit. The rest of the tenant's record stays as it is.
 async fn set_limit(
     client: &Client,
     tenant: &TenantId,
     limit: &LimitId,
+    labels: &Labels,
     amount: u64,
     actor: &ActorName,
 ) -> Result<(), CallError> {
+    let amount = Override::Amount { amount, burst: None };
+    let subject = LineageId::new(&lineage(tenant, limit.clone()), labels);
+    if !labels.is_empty() || has_amount(client, &(&subject).into()).await? {
+        let set = SetAmount { subject: Arc::new(subject), amount: Some(amount), actor: actor.clone() };
+        return client.set_amount(&set).await.map(drop);
+    }
     let change = client.change_tenant(tenant.as_str(), None, actor.as_str(), |record| {
-        record.overrides.insert(limit.clone(), Override::Amount { amount, burst: None });
+        record.overrides.insert(limit.clone(), amount);
     });
     change.await.map(drop)
+}
+
+/// Whether an amount was set for exactly this subject. It would hide a change of the tenant's record.
+async fn has_amount(client: &Client, subject: &LimitSubject) -> Result<bool, CallError> {
+    let mut after = String::new();
+    loop {
+        let page = match client.amounts_page(subject, &after).await {
+            Err(error) if error.reason() == Some(ErrorReason::Unsupported) => return Ok(false),
+            page => page?,
+        };
+        let is_found = page.amounts.iter().any(|entry| entry.subject.as_ref() == Some(subject));
+        if is_found || page.next.is_empty() {
+            return Ok(is_found);
+        }
+        after = page.next;
+    }
+}
+
+fn lineage(tenant: &TenantId, limit: LimitId) -> LineageKey {
+    let tenant = Some(tenant.clone());
+    LineageKey { limit, tenant, user: None, route: None, model: None, region: None, lane: Lane::Enforced }
 }
 
 async fn set_used(
@@ -183,18 +242,10 @@ async fn set_used(
     actor: ActorName,
     reason: String,
 ) -> Result<(), CallError> {
-    let lineage = LineageKey {
-        limit,
-        tenant: Some(tenant.clone()),
-        user: None,
-        route: None,
-        model: None,
-        region: None,
-        lane: Lane::Enforced,
-    };
     let id = AdjustmentId::from_parts(client.ledger_ms(), rand::random());
     let what = Adjustment::SetUsed(used);
-    let adjust = Adjust { id, lineage: Arc::new(lineage), epoch_start_ms: None, what, actor, reason };
+    let adjust =
+        Adjust { id, lineage: Arc::new(lineage(tenant, limit)), epoch_start_ms: None, what, actor, reason };
     client.adjust(&adjust).await.map(drop)
 }
 

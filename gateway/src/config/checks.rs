@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 
+use axum::http::HeaderName;
 use holdfast_client::limits::SHARDS_MAX;
 use holdfast_config::Findings;
 use holdfast_proto::ledger::ReservationId;
@@ -63,6 +64,12 @@ impl GatewayConfig {
         if let Some(problem) = wrong_log_level(&self.log_level) {
             findings.say("log_level", problem);
         }
+        let user_header = &self.requests.user_header;
+        if user_header.parse::<HeaderName>().is_err() {
+            let problem =
+                format!("is {user_header:?}; must be the name of a header, such as x-holdfast-user");
+            findings.say("requests.user_header", problem);
+        }
         if let Err(problem) = self.ledger.token() {
             findings.say("ledger.token_env", problem);
         }
@@ -80,6 +87,11 @@ impl GatewayConfig {
         let Envoy { tenant, user, route, model, default_route, request_id, counts, .. } = &self.envoy;
         if let Err(error) = default_route.parse::<RouteName>() {
             findings.say("envoy.default_route", error.to_string());
+        }
+        if !self.envoy.default_tenant.is_empty()
+            && let Err(error) = self.envoy.default_tenant.parse::<TenantId>()
+        {
+            findings.say("envoy.default_tenant", error.to_string());
         }
         // If two of these keys were equal, a user could be read as a tenant.
         let keys = [

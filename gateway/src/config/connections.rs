@@ -101,6 +101,8 @@ pub struct Requests {
     pub drain_ms: u64,
     /// A tenant's share of each ceiling of the gateway, percent. It binds while more than half of the ceiling is used. 100: no shares.
     pub tenant_share_percent: u64,
+    /// The header in which a key that may name users names the user of a forwarded request.
+    pub user_header: String,
 }
 
 impl Default for Ledger {
@@ -135,6 +137,7 @@ impl Default for Requests {
             completion_tokens: 4_096,
             drain_ms: 30_000,
             tenant_share_percent: SHARE_PERCENT,
+            user_header: "x-holdfast-user".into(),
         }
     }
 }

@@ -17,6 +17,10 @@ pub struct Envoy {
     pub model: String,
     /// The route of requests whose descriptors name none.
     pub default_route: String,
+    /// The tenant of requests whose descriptors name none. Empty: such requests are invalid.
+    pub default_tenant: String,
+    /// Whether descriptors may state `key` and the other labels of credentials, since Envoy has checked the caller's credential.
+    pub credential_labels: bool,
     /// How long an admission may take, ms. It must be less than Envoy waits (20 ms by default), because Envoy lets a request
     /// through when it gives up.
     pub deadline_ms: u64,
@@ -79,6 +83,8 @@ impl Default for Envoy {
             route: "route".into(),
             model: "model".into(),
             default_route: "http".into(),
+            default_tenant: String::new(),
+            credential_labels: false,
             deadline_ms: 15,
             request_id: "request_id".into(),
             allow_invalid: false,

@@ -12,7 +12,7 @@ use super::api::config::core::v3::HeaderValue;
 use super::api::service::ratelimit::v3::RateLimitResponse;
 use super::api::service::ratelimit::v3::rate_limit_response::{Code, DescriptorStatus};
 use super::descriptors::DescribedRequest;
-use super::statuses::statuses;
+use super::statuses::{Refused, statuses};
 use crate::admission::policy::Policy;
 use crate::admission::{Admitted, Refusal};
 use crate::answer::{ErrorAnswer, Standing, Style};
@@ -119,7 +119,11 @@ fn of_each(
 ) -> Vec<DescriptorStatus> {
     let counted: Vec<_> =
         policy.into_iter().flat_map(|policy| policy.counting(&asked.request, lines)).collect();
-    statuses(&asked.shown, &counted, refused_by, unix_ms())
+    let refused = refused_by.map(|rejection| {
+        let limit = policy.and_then(|policy| policy.limit(&rejection.limit));
+        Refused { rejection, limit, asked: asked.request.amounts_asked() }
+    });
+    statuses(&asked.shown, &counted, refused, unix_ms())
 }
 
 fn added(headers: &HeaderMap) -> Vec<HeaderValue> {

@@ -4,15 +4,17 @@ use std::fmt::Display;
 use std::hash::{BuildHasher, RandomState};
 use std::str::FromStr;
 
-use holdfast_client::{Amounts, ErrorReason, Failure, Unit};
+use holdfast_client::{Amounts, ErrorReason, Failure, Labels, SentLabels, Unit};
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::RegionName;
-use holdfast_proto::ledger::plan::Level;
+use holdfast_proto::ledger::labels::KEY;
+use holdfast_proto::ledger::plan::{LabelSource, Level, Plan};
 use quick_cache::sync::Cache;
 use sha2::{Digest, Sha256};
 
 use super::api::extensions::common::ratelimit::v3::RateLimitDescriptor;
 use super::api::service::ratelimit::v3::RateLimitRequest;
+use super::statuses::Shown;
 use crate::admission::names::use_ids;
 use crate::config::{Envoy, EnvoyCount};
 use crate::limits::ENVOY_QUESTIONS_MAX;
@@ -22,6 +24,7 @@ use crate::limits::ENVOY_QUESTIONS_MAX;
 pub(super) struct DescribedRequest {
     /// What is reserved. The ledger reserves at least 1 of a unit, even for a question that counts nothing.
     pub(super) request: Request,
+    pub(super) labels: SentLabels,
     /// What is booked.
     pub(super) used: Amounts,
     /// The part of `used` that Envoy reports after the answer. It is booked even if a limit refuses.
@@ -29,8 +32,8 @@ pub(super) struct DescribedRequest {
     /// A hash of the id of the request that Envoy serves, if a descriptor has this id. The id itself may be as long as a header,
     /// and many reports may wait for the ledger.
     pub(super) request_id: Option<[u8; 32]>,
-    /// The narrowest level that each descriptor names and the unit that it counts, in the order of the descriptors.
-    pub(super) shown: Vec<(Level, Unit)>,
+    /// What each descriptor is about, in their order.
+    pub(super) shown: Vec<Shown>,
 }
 
 /// Why the ledger cannot count a request.
@@ -79,9 +82,10 @@ impl Questions {
 }
 
 impl DescribedRequest {
-    /// Makes one request from all descriptors. The error names the key that is wrong.
+    /// Makes one request from all descriptors. The error names the key that is wrong. Without a plan, no entry is a label.
     pub(super) fn read(
         names: &Envoy,
+        plan: Option<&Plan>,
         region: Option<RegionName>,
         questions: &Questions,
         request: &RateLimitRequest,
@@ -92,13 +96,17 @@ impl DescribedRequest {
             return Err(Invalid::new("negative_hits", detail));
         }
         let tenant = value(descriptors, &names.tenant)?;
-        let tenant = tenant.ok_or_else(|| {
+        let widest = if tenant.is_some() { Level::Global } else { Level::Tenant };
+        let tenant = tenant.or_else(|| names.default_tenant.parse().ok()).ok_or_else(|| {
             let detail = format!("no descriptor has the key {:?}, which names the tenant", names.tenant);
             Invalid::new("no_tenant", detail)
         })?;
         let route = value(descriptors, &names.route)?;
         let route = route.map_or_else(|| parse(&names.route, &names.default_route), Ok)?;
         let (user, model) = (value(descriptors, &names.user)?, value(descriptors, &names.model)?);
+        let plan = plan.filter(|plan| plan.has_labels);
+        let labels = plan.map_or(Ok(SentLabels::NONE), |plan| labels(names, plan, descriptors))?;
+        let all = labels.all();
         let (used, reported) = hits(names, questions, request);
         let mut amounts = Amounts::NONE;
         for (unit, hits) in used.iter() {
@@ -116,7 +124,8 @@ impl DescribedRequest {
             request_id: entry(descriptors, &names.request_id)
                 .filter(|id| !id.is_empty())
                 .map(|id| Sha256::digest(id).into()),
-            shown: descriptors.iter().map(|descriptor| shown(names, descriptor)).collect(),
+            shown: descriptors.iter().map(|descriptor| shown(names, &all, widest, descriptor)).collect(),
+            labels,
         })
     }
 
@@ -131,6 +140,27 @@ impl DescribedRequest {
     pub(super) fn is_question(&self) -> bool {
         self.used.iter().all(|(_, amount)| amount == 0)
     }
+}
+
+/// The entries whose keys are labels of the plan. Other entries are ignored.
+fn labels(names: &Envoy, plan: &Plan, descriptors: &[RateLimitDescriptor]) -> Result<SentLabels, Invalid> {
+    let mut pairs = Vec::new();
+    for name in plan.labels.keys().map(String::as_str).chain([KEY]) {
+        let Some(value) = value::<String>(descriptors, name)? else { continue };
+        let from = match plan.source_of(name) {
+            Some(LabelSource::Tenant) => "the tenant; a descriptor cannot set it",
+            Some(LabelSource::Credential) if !names.credential_labels => {
+                "the credential; a descriptor can set it only with envoy.credential_labels"
+            }
+            _ => {
+                pairs.push((name, value));
+                continue;
+            }
+        };
+        return Err(Invalid::new("wrong_label", format!("the label {name} comes from {from}")));
+    }
+    let labels = Labels::new(pairs).map_err(|error| Invalid::new("wrong_name", error.to_string()))?;
+    Ok(plan.sort_labels(&labels))
 }
 
 /// The first value of a key.
@@ -195,14 +225,15 @@ fn unit(rule: Option<&EnvoyCount>) -> Unit {
     rule.map_or(Unit::Requests, |rule| rule.unit.into())
 }
 
-fn shown(names: &Envoy, descriptor: &RateLimitDescriptor) -> (Level, Unit) {
+/// `labels`: those of the whole request. `widest`: the level of a descriptor that names neither tenant nor user.
+fn shown(names: &Envoy, labels: &Labels, widest: Level, descriptor: &RateLimitDescriptor) -> Shown {
     let has = |key: &str| descriptor.entries.iter().any(|entry| entry.key == key);
     let level = match (has(&names.user), has(&names.tenant)) {
         (true, _) => Level::User,
         (false, true) => Level::Tenant,
-        (false, false) => Level::Global,
+        (false, false) => widest,
     };
-    (level, unit(rule(names, descriptor)))
+    Shown { level, unit: unit(rule(names, descriptor)), labels: labels.filter(has) }
 }
 
 #[cfg(test)]
@@ -222,7 +253,7 @@ mod tests {
 
     fn read_all(descriptors: Vec<RateLimitDescriptor>) -> Result<DescribedRequest, Invalid> {
         let request = RateLimitRequest { descriptors, hits_addend: 0 };
-        DescribedRequest::read(&Envoy::default(), None, &Questions::new(), &request)
+        DescribedRequest::read(&Envoy::default(), None, None, &Questions::new(), &request)
     }
 
     fn read(descriptors: &[&[(&str, &str)]]) -> Result<DescribedRequest, Invalid> {
@@ -241,7 +272,7 @@ mod tests {
         assert_eq!((tenant.as_str(), route.as_str()), ("acme", "search"));
         assert_eq!((user.as_ref().unwrap().as_str(), model.as_ref().unwrap().as_str()), ("ada", "large"));
         assert_eq!(
-            asked.shown.iter().map(|(level, _)| *level).collect::<Vec<_>>(),
+            asked.shown.iter().map(|shown| shown.level).collect::<Vec<_>>(),
             [Level::Tenant, Level::Global, Level::User]
         );
 
@@ -336,7 +367,7 @@ mod tests {
         };
         let read = |descriptors: Vec<RateLimitDescriptor>| {
             let request = RateLimitRequest { descriptors, hits_addend: 0 };
-            DescribedRequest::read(&names, None, &Questions::new(), &request).unwrap()
+            DescribedRequest::read(&names, None, None, &Questions::new(), &request).unwrap()
         };
         let asked = read(vec![with("other", None), with("tokens", Some(0)), with("estimate", Some(70))]);
         let amounts = |requests, tokens, micros| {
@@ -358,7 +389,7 @@ mod tests {
             let entries = [("tenant", "acme"), ("user", user), ("request_id", id)];
             let descriptor = RateLimitDescriptor { hits_addend: Some(hits), ..descriptor(&entries) };
             let request = RateLimitRequest { descriptors: vec![descriptor], hits_addend: 0 };
-            DescribedRequest::read(&Envoy::default(), None, &questions, &request).unwrap()
+            DescribedRequest::read(&Envoy::default(), None, None, &questions, &request).unwrap()
         };
         assert!(read("ada", "1", 5).reported.is_empty());
         assert!(read("ada", "2", 0).is_question());

@@ -66,14 +66,15 @@ fn set_aside(door: &EnvoyDoor, asked: &DescribedRequest) {
 }
 
 fn usage(door: &EnvoyDoor, asked: &DescribedRequest) -> Usage {
-    door.reports.usage(Request { amounts: asked.used, ..asked.request.clone() }, key(asked), Origin::Envoy)
+    let request = Request { amounts: asked.used, ..asked.request.clone() };
+    door.reports.usage(request, asked.labels.clone(), key(asked), Origin::Envoy)
 }
 
 /// The same for each repetition of a report, also in earlier releases. `None` if Envoy sends no request id.
 fn key(asked: &DescribedRequest) -> Option<IdempotencyKey> {
     let request_id = asked.request_id.as_ref()?;
     let mut hash = Sha256::new();
-    hash.update(asked.request.digest());
+    hash.update(asked.labels.all().digest_with(asked.request.digest()));
     for unit in Unit::ALL {
         hash.update(asked.used.get(unit).unwrap_or(0).to_le_bytes());
     }

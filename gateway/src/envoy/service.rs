@@ -64,9 +64,11 @@ impl Decisions {
         request: &RateLimitRequest,
         until: Instant,
     ) -> Result<RateLimitResponse, Undecided> {
-        let region = self.door.region.clone();
-        let mut asked = DescribedRequest::read(&self.door.config.envoy, region, &self.questions, request)
-            .map_err(Undecided::Invalid)?;
+        let (region, policy) = (self.door.region.clone(), self.door.admission.policy());
+        let plan = policy.as_ref().map(|policy| policy.plan());
+        let mut asked =
+            DescribedRequest::read(&self.door.config.envoy, plan, region, &self.questions, request)
+                .map_err(Undecided::Invalid)?;
         let permit = match self.booking.take(Some(&asked.request.tenant), 1) {
             Ok(permit) => permit,
             Err(full) => {
@@ -79,8 +81,9 @@ impl Decisions {
         if !asked.reported.is_empty() {
             return self.report(asked, until, permit).await;
         }
-        let _slots =
-            self.door.admission.policy().and_then(|policy| self.door.shards.running(&asked.request, &policy));
+        // The request may have labels, which were not read then.
+        let policy = policy.ok_or_else(|| Undecided::Unavailable("the plan was not read yet".to_owned()))?;
+        let _slots = self.door.shards.running(&asked.request, &policy);
         if self.door.outage.lasts().is_some() {
             return self.without_ledger(&asked, until, permit).await;
         }
@@ -134,9 +137,9 @@ impl Decisions {
 
     async fn ask_once(&self, asked: &DescribedRequest, until: Instant) -> Result<Admitted, Refusal> {
         let left = until.saturating_duration_since(Instant::now());
-        match !asked.is_question() && self.door.admission.expects_to_admit(&asked.request) {
-            true => self.door.admission.ask_at_once(&asked.request, left).await,
-            false => self.door.admission.ask(&asked.request, None, left).await,
+        match !asked.is_question() && self.door.admission.expects_to_admit(&asked.request, &asked.labels) {
+            true => self.door.admission.ask_at_once(&asked.request, &asked.labels, left).await,
+            false => self.door.admission.ask(&asked.request, &asked.labels, None, left).await,
         }
     }
 
@@ -149,11 +152,13 @@ impl Decisions {
     ) -> Result<RateLimitResponse, Undecided> {
         let why = "the ledger is out of reach".to_owned();
         let Some(policy) = self.door.admission.policy() else { return Err(Undecided::Unavailable(why)) };
-        let mut admission = match self.door.admission.without_ledger(&asked.request, policy, why) {
-            Ok(admission) => admission,
-            Err(Refusal::Unavailable(why)) => return self.without_decision(asked, why),
-            Err(other) => return self.without_decision(asked, format!("{other:?}")),
-        };
+        let mut admission =
+            match self.door.admission.without_ledger(&asked.request, &asked.labels, policy, why) {
+                Ok(admission) => admission,
+                Err(Refusal::Unavailable(why)) => return self.without_decision(asked, why),
+                Err(Refusal::Invalid(failure)) => return Err(wrong_label(failure)),
+                Err(other) => return self.without_decision(asked, format!("{other:?}")),
+            };
         let answer = admitted(asked, &admission);
         // A request with 0 hits uses nothing. Dropping its run returns the amounts to the shard.
         if let Some(run) = admission.shard.take().filter(|_| !asked.is_question()) {
@@ -195,8 +200,10 @@ impl Decisions {
         let Some(policy) = policy else { return Err(Undecided::Unavailable(why)) };
         let answer = match policy.lane(&asked.request) {
             Some(Lane::Shadow) => without_numbers(Code::Ok, asked.shown.len()),
-            _ => match self.door.admission.without_ledger(&asked.request, policy, why.clone()) {
+            _ => match self.door.admission.without_ledger(&asked.request, &asked.labels, policy, why.clone())
+            {
                 Ok(admission) => admitted(asked, &admission),
+                Err(Refusal::Invalid(failure)) => return Err(wrong_label(failure)),
                 Err(_) => return Err(Undecided::Unavailable(why)),
             },
         };
@@ -343,6 +350,11 @@ impl Decisions {
             Ok(unavailable(request.descriptors.len(), &why))
         }
     }
+}
+
+/// Without the ledger, only its labels can make a request invalid.
+fn wrong_label(failure: Failure) -> Undecided {
+    Undecided::Invalid(Invalid::new("wrong_label", failure.message))
 }
 
 /// Whether a request is allowed without a decision. It is allowed if the plan says so for its route, or if it is in the shadow

@@ -1,54 +1,108 @@
 //! The status of each descriptor: one limit, and what is left of it.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use holdfast_client::{Amounts, Labels};
 use holdfast_proto::figures::room;
 use holdfast_proto::ledger;
 use holdfast_proto::ledger::answer::Rejection;
-use holdfast_proto::ledger::plan::{Level, Period, Shape};
+use holdfast_proto::ledger::plan::{Level, Limit, Period, Shape};
 
 use super::api::service::ratelimit::v3::rate_limit_response::rate_limit::Unit;
 use super::api::service::ratelimit::v3::rate_limit_response::{Code, DescriptorStatus, RateLimit};
 use crate::admission::policy::Counted;
 
-/// Returns one status for each descriptor. `shown` has the narrowest level that each descriptor names and the unit that it
-/// counts.
+/// What a descriptor is about.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Shown {
+    /// The narrowest level that it names.
+    pub(super) level: Level,
+    /// The unit that it counts.
+    pub(super) unit: ledger::Unit,
+    /// Its entries that are labels.
+    pub(super) labels: Labels,
+}
+
+/// A refusal by a limit.
+#[derive(Clone, Copy)]
+pub(super) struct Refused<'a> {
+    pub(super) rejection: &'a Rejection,
+    /// `None` if the gateway's plan lacks it.
+    pub(super) limit: Option<&'a Limit>,
+    /// What the request has asked for.
+    pub(super) asked: Amounts,
+}
+
+impl Shown {
+    /// How badly the descriptor fits a limit: the labels of the limit that it lacks, whether it is too wide, whether it counts
+    /// another unit, its other labels, and how narrow it is.
+    fn distance(&self, level: Level, unit: ledger::Unit, limit: Option<&Limit>) -> impl Ord + use<> {
+        let uses = |name: &str| {
+            limit.is_some_and(|limit| {
+                limit.labels.iter().any(|own| own == name) || limit.audience.labels.contains_key(name)
+            })
+        };
+        let used = self.labels.iter().filter(|(name, _)| uses(name)).count();
+        (
+            Reverse(used),
+            self.level < level,
+            self.unit != unit,
+            self.labels.iter().count() - used,
+            self.level,
+            self.unit,
+        )
+    }
+}
+
+/// Returns one status for each descriptor.
 ///
-/// Each limit is reported by the descriptors of its own level and unit. If there are none, the next narrower level reports it. So
-/// with `[tenant]` and `[tenant, user]`, each reports its own limits, and a single `[tenant, user]` reports both. If a descriptor
-/// has several limits, its status shows the one that refused, else the one with the least left. A refusal by a limit of a unit
-/// that no descriptor counts is reported by the descriptors of its level.
+/// Each limit is reported by the descriptors that have its labels, its level and its unit. If there are none, the next narrower
+/// level reports it. So with `[tenant]` and `[tenant, user]`, each reports its own limits, and a single `[tenant, user]` reports
+/// both. If a descriptor has several limits, its status shows the one that refused, else the one with the least left. A refusal by
+/// a limit of a unit that no descriptor counts is reported by the descriptors of its level.
 pub(super) fn statuses(
-    shown: &[(Level, ledger::Unit)],
+    shown: &[Shown],
     counted: &[Counted<'_>],
-    refused_by: Option<&Rejection>,
+    refused: Option<Refused<'_>>,
     now_ms: u64,
 ) -> Vec<DescriptorStatus> {
     // Many descriptors show the same, so each status is made once.
-    let kinds: BTreeSet<(Level, ledger::Unit)> = shown.iter().copied().collect();
-    let speaker = |of: Level, unit: ledger::Unit| {
-        let able = || kinds.iter().copied().filter(|(level, _)| *level >= of);
-        able().filter(|(_, own)| *own == unit).min().or_else(|| able().min())
+    let kinds: BTreeSet<&Shown> = shown.iter().collect();
+    let nearest = |level, unit, limit| kinds.iter().map(|kind| kind.distance(level, unit, limit)).min();
+    let refusing = refused.map(|Refused { rejection, limit, .. }| {
+        let level = limit.map_or(rejection.level, |limit| limit.scope.level);
+        (rejection, level, limit, nearest(level, rejection.unit, limit))
+    });
+    let of_counted: Vec<_> = counted
+        .iter()
+        .map(|Counted { limit, .. }| nearest(limit.scope.level, limit.unit, Some(limit)))
+        .collect();
+    // The ledger names only the widest limit that refuses. Descriptors with labels are not wider or narrower than each other.
+    let refuses_too = |Counted { limit, line }: &&Counted<'_>| {
+        let asked = refused.and_then(|refused| refused.asked.get(limit.unit));
+        let has_labels = !limit.labels.is_empty() || !limit.audience.labels.is_empty();
+        has_labels && line.remaining.zip(asked).is_some_and(|(left, asked)| left < asked)
     };
-    let status = |own: &(Level, ledger::Unit)| match refused_by
-        .filter(|no| speaker(no.level, no.unit) == Some(*own))
-    {
-        Some(no) => {
+    let status = |own: &Shown| {
+        if let Some((no, level, limit, nearest)) = &refusing
+            && *nearest == Some(own.distance(*level, no.unit, *limit))
+        {
             let found = counted.iter().find(|counted| counted.limit.id == no.limit);
             let reset_at_ms = no.reset_at_ms.or(found.and_then(|counted| counted.line.reset_at_ms));
-            told(Code::OverLimit, found, 0, reset_at_ms, now_ms)
+            return told(Code::OverLimit, found, 0, reset_at_ms, now_ms);
         }
-        None => {
-            let spoken_for = |counted: &&Counted<'_>| {
-                let Counted { limit, line } = counted;
-                limit.unit == own.1
-                    && speaker(limit.scope.level, limit.unit) == Some(*own)
-                    && line.limit.is_some()
-            };
-            let tightest = counted.iter().filter(spoken_for).min_by_key(|counted| room(counted.line));
-            let reset_at_ms = tightest.and_then(|counted| counted.line.reset_at_ms);
-            told(Code::Ok, tightest, u32::MAX, reset_at_ms, now_ms)
-        }
+        let spoken_for = counted.iter().zip(&of_counted).filter(|(Counted { limit, line }, nearest)| {
+            limit.unit == own.unit
+                && line.limit.is_some()
+                && **nearest == Some(own.distance(limit.scope.level, limit.unit, Some(limit)))
+        });
+        let spoken_for = spoken_for.map(|(counted, _)| counted);
+        let (code, tightest) = match spoken_for.clone().find(refuses_too) {
+            Some(over) => (Code::OverLimit, Some(over)),
+            None => (Code::Ok, spoken_for.min_by_key(|counted| room(counted.line))),
+        };
+        told(code, tightest, u32::MAX, tightest.and_then(|counted| counted.line.reset_at_ms), now_ms)
     };
     let statuses: BTreeMap<_, _> = kinds.iter().map(|own| (*own, status(own))).collect();
     shown.iter().map(|own| statuses[own].clone()).collect()
@@ -151,8 +205,12 @@ limits:
     }
 
     /// Descriptors that count requests.
-    fn of_requests(levels: &[Level]) -> Vec<(Level, ledger::Unit)> {
-        levels.iter().map(|level| (*level, ledger::Unit::Requests)).collect()
+    fn of_requests(levels: &[Level]) -> Vec<Shown> {
+        levels.iter().map(|level| shown(*level, ledger::Unit::Requests)).collect()
+    }
+
+    fn shown(level: Level, unit: ledger::Unit) -> Shown {
+        Shown { level, unit, labels: Labels::NONE }
     }
 
     fn rejection(limit: &str, level: Level) -> Rejection {
@@ -199,7 +257,7 @@ limits:
             [(Code::Ok, "minute", 1)],
             "a single descriptor reports all limits"
         );
-        let tokens = [(Level::User, ledger::Unit::Requests), (Level::User, ledger::Unit::Tokens)];
+        let tokens = [shown(Level::User, ledger::Unit::Requests), shown(Level::User, ledger::Unit::Tokens)];
         let by_unit = statuses(&tokens, &counted, None, 1_000);
         assert_eq!(names(&by_unit), [(Code::Ok, "minute", 1), (Code::Ok, "tokens", 0)]);
         let with_route = told(&[Level::Global, Level::User]);
@@ -212,7 +270,8 @@ limits:
         let lines = lines(&[("minute", 10, 2), ("second", 5, 0)]);
         let counted = counted(&plan, &lines);
         let told = |levels: &[Level], limit: &str, level| {
-            statuses(&of_requests(levels), &counted, Some(&rejection(limit, level)), 1_000)
+            let refused = Refused { rejection: &rejection(limit, level), limit: None, asked: Amounts::NONE };
+            statuses(&of_requests(levels), &counted, Some(refused), 1_000)
         };
         let both = [Level::Tenant, Level::User];
         let by_user = told(&both, "second", Level::User);

@@ -3,6 +3,7 @@
 mod certificates;
 mod seat;
 
+use std::collections::BTreeSet;
 use std::str::FromStr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,9 +12,11 @@ use std::time::Instant;
 use axum::http::HeaderMap;
 use axum::http::header::{AUTHORIZATION, ORIGIN};
 use holdfast_client::v1::{CredentialEntry, HolderRole};
-use holdfast_client::{CallError, Client, ErrorReason};
+use holdfast_client::{CallError, Client, ErrorReason, Labels};
 use holdfast_proto::access::Role;
+use holdfast_proto::ledger::credential::KeyOptions;
 use holdfast_proto::ledger::ids::{ActorName, IdError, TenantId, UserId};
+use holdfast_proto::ledger::labels::KEY;
 use holdfast_tls::Peer;
 use quick_cache::sync::Cache;
 use sha2::{Digest, Sha256};
@@ -38,6 +41,10 @@ pub enum Caller {
         user: Option<UserId>,
         /// Whether its key is for forwarded requests only, so that it can neither reserve nor report.
         forward_only: bool,
+        /// Whether it may name the user of a forwarded request.
+        names_users: bool,
+        /// The labels of its key, with the key's name. A certificate has none.
+        labels: Labels,
     },
     /// An operator of the platform. Operators cannot use forwarded paths.
     Operator(ActorName),
@@ -48,6 +55,19 @@ pub enum Caller {
 }
 
 impl Caller {
+    /// A tenant or a user that has no key.
+    pub(crate) fn without_key(tenant: TenantId, user: Option<UserId>) -> Caller {
+        Caller::Tenant { tenant, user, forward_only: false, names_users: false, labels: Labels::NONE }
+    }
+
+    /// The name of the caller's credential.
+    fn name(&self) -> Option<&str> {
+        match self {
+            Caller::Tenant { labels, .. } => labels.get(KEY),
+            Caller::Operator(name) | Caller::Gateway(name) | Caller::Observer(name) => Some(name.as_str()),
+        }
+    }
+
     /// The tenant whose shares the caller uses. `None` for the platform's own callers.
     pub(crate) fn tenant(&self) -> Option<&TenantId> {
         match self {
@@ -75,6 +95,8 @@ pub(crate) struct Credentials {
     known: Cache<[u8; 32], CachedCaller>,
     /// Increased when all answers have to be checked again.
     doubted: AtomicU64,
+    /// Increased when credentials have changed.
+    changes: AtomicU64,
     dev_identity: bool,
     /// The cluster that the gateway's own certificates name. Client certificates count only there.
     cluster: Option<String>,
@@ -114,6 +136,7 @@ impl Credentials {
             reach,
             known: Cache::new(CREDENTIALS_CACHED_MAX),
             doubted: AtomicU64::new(0),
+            changes: AtomicU64::new(0),
             dev_identity,
             cluster,
         }
@@ -166,7 +189,7 @@ impl Credentials {
             holdfast_tls::Role::Caller => {
                 let tenant = peer.name.parse::<TenantId>();
                 let tenant = tenant.map_err(|error| refused(format!("names a tenant that {error}")))?;
-                Caller::Tenant { tenant, user: None, forward_only: false }
+                Caller::without_key(tenant, None)
             }
             holdfast_tls::Role::Operator | holdfast_tls::Role::Admin => Caller::Operator(name()?),
             holdfast_tls::Role::Gateway => Caller::Gateway(name()?),
@@ -183,7 +206,7 @@ impl Credentials {
     /// The holder of a secret.
     pub(crate) async fn by_secret(&self, secret: &str) -> Result<Arc<Caller>, ErrorAnswer> {
         let hash: [u8; 32] = Sha256::digest(secret).into();
-        let doubted = self.doubted.load(Ordering::Relaxed);
+        let (doubted, changes) = (self.doubted.load(Ordering::Relaxed), self.changes.load(Ordering::SeqCst));
         let found = match self.known.get(&hash) {
             Some(known) if Instant::now() < known.until && known.doubted == doubted => known.found,
             known => match (self.find(secret).await, known.map(|known| known.found)) {
@@ -193,6 +216,10 @@ impl Credentials {
                     let until =
                         Instant::now() + if is_valid { CREDENTIAL_TTL } else { UNKNOWN_CREDENTIAL_TTL };
                     self.known.insert(hash, CachedCaller { until, doubted, found: found.clone() });
+                    // The answer may be older than a change that became known meanwhile.
+                    if self.changes.load(Ordering::SeqCst) != changes {
+                        self.known.remove(&hash);
+                    }
                     found
                 }
                 (Err(problem), None | Some(Found::Nobody)) => return Err(problem),
@@ -242,10 +269,14 @@ fn caller_of(found: &CredentialEntry) -> Result<Caller, ErrorAnswer> {
         |error: IdError| ErrorAnswer::ledger_unavailable(&format!("the credential {:?} {error}", found.id));
     if let Some(tenant) = &found.tenant {
         let user = found.user.as_ref().map(|user| user.parse().map_err(strange)).transpose()?;
+        let options = KeyOptions::try_from(found);
+        let options = options.map_err(|error| ErrorAnswer::ledger_unavailable(&error.to_string()))?;
         return Ok(Caller::Tenant {
             tenant: tenant.parse().map_err(strange)?,
             user,
-            forward_only: found.forward_only,
+            forward_only: options.forward_only,
+            names_users: options.names_users,
+            labels: options.labels_of(&found.id.parse().map_err(strange)?),
         });
     }
     let name: ActorName = found.id.parse().map_err(strange)?;
@@ -266,8 +297,13 @@ impl CredentialCache for Credentials {
         self.doubted.fetch_add(1, Ordering::Relaxed);
     }
 
-    fn forget_all(&self) {
-        self.known.clear();
+    fn forget(&self, names: &BTreeSet<&str>) {
+        self.changes.fetch_add(1, Ordering::SeqCst);
+        // A secret that was refused may be one of these credentials now.
+        self.known.retain(|_, known| match &known.found {
+            Found::Caller(caller, _) => caller.name().is_some_and(|name| !names.contains(name)),
+            Found::Expired | Found::Nobody => false,
+        });
     }
 }
 
@@ -290,7 +326,7 @@ fn bearer(headers: &HeaderMap) -> Option<&str> {
 /// Only in dev mode: the headers name the tenant and the user. A caller without them is an operator.
 fn by_headers(headers: &HeaderMap) -> Result<Arc<Caller>, ErrorAnswer> {
     let caller = match name_in(headers, "X-Tenant")? {
-        Some(tenant) => Caller::Tenant { tenant, user: name_in(headers, "X-User")?, forward_only: false },
+        Some(tenant) => Caller::without_key(tenant, name_in(headers, "X-User")?),
         None => Caller::Operator("dev".parse().map_err(|error| ErrorAnswer::invalid(&format!("{error}")))?),
     };
     Ok(Arc::new(caller))
@@ -321,11 +357,7 @@ mod tests {
             headers.insert("x-user", HeaderValue::from_bytes(user).unwrap());
             by_headers(&headers)
         };
-        let zoe = Caller::Tenant {
-            tenant: "auth0|acme".parse().unwrap(),
-            user: Some("_Zoë, \"元\"".parse().unwrap()),
-            forward_only: false,
-        };
+        let zoe = Caller::without_key("auth0|acme".parse().unwrap(), Some("_Zoë, \"元\"".parse().unwrap()));
         assert_eq!(*by("_Zoë, \"元\"".as_bytes()).unwrap(), zoe);
         for wrong in [&b"Zo\xeb"[..], b"", b"{zoe}", b"a\tb", &[b'x'; 257]] {
             assert_eq!(by(wrong).unwrap_err().code(), "invalid_request", "{wrong:?}");
@@ -343,8 +375,7 @@ mod tests {
             credentials.caller(headers, Some(&peer)).await.ok().map(|caller| (*caller).clone())
         };
         let (own, none) = (Some("prod"), HeaderMap::new());
-        let tenant =
-            Caller::Tenant { tenant: "auth0|acme".parse().unwrap(), user: None, forward_only: false };
+        let tenant = Caller::without_key("auth0|acme".parse().unwrap(), None);
         assert_eq!(of(own, &none, Role::Caller, "auth0|acme").await, Some(tenant));
         let operator = Caller::Operator("ada".parse().unwrap());
         assert_eq!(of(own, &none, Role::Admin, "ada").await, Some(operator));
@@ -372,8 +403,11 @@ mod tests {
         let operator = Caller::Operator("ops".parse().unwrap());
         remember("hf_known", Some(operator.clone()));
         remember("hf_removed", None);
+        remember("hf_changed", Some(Caller::Gateway("edge".parse().unwrap())));
+        // Where keys are made all day, a change of one must not cost the others their answers.
+        credentials.forget(&BTreeSet::from(["edge"]));
         assert_eq!(*credentials.by_secret("hf_known").await.unwrap(), operator);
-        for secret in ["hf_removed", "hf_new"] {
+        for secret in ["hf_removed", "hf_new", "hf_changed"] {
             assert_eq!(credentials.by_secret(secret).await.unwrap_err().code(), "limiter_unavailable");
         }
     }

@@ -35,6 +35,8 @@ pub(crate) struct Api {
     pub(crate) key_header: Option<&'static str>,
     /// Prefixes of headers about the account at the provider. They are not forwarded in either direction.
     pub(crate) private_headers: &'static [&'static str],
+    /// The fields of a body that name the end user, each as the keys that lead to it. The first that a body has counts.
+    pub(super) user_fields: &'static [&'static [&'static str]],
     /// For each unit, the headers with the limit, what is left of it, and when it resets.
     pub(crate) quota_headers: &'static [(v1::Unit, [HeaderName; 3])],
     pub(crate) quota_reset: QuotaReset,
@@ -129,6 +131,16 @@ impl Api {
             Form::Plain => APIS.iter().copied().find(has_path),
             _ => Some(form.spec().api),
         }
+    }
+
+    /// The first field of a body that names the end user, with its value.
+    pub(crate) fn user_in(&self, body: &Body) -> Option<(String, Value)> {
+        self.user_fields.iter().find_map(|keys| {
+            let (first, inner) = keys.split_first()?;
+            let outer: Value = serde_json::from_str(body.raw(first)?).ok()?;
+            let value = inner.iter().try_fold(&outer, |value, key| value.get(key))?;
+            (!value.is_null()).then(|| (keys.join("."), value.clone()))
+        })
     }
 }
 

@@ -9,7 +9,7 @@ use axum::http::request::Parts;
 use axum::response::Response;
 use holdfast_ceiling::Permit;
 use holdfast_client::core::wallet::NamedRun;
-use holdfast_client::{CallError, Reservation, Turn};
+use holdfast_client::{CallError, Reservation, SentLabels, Turn};
 use holdfast_proto::ledger::command;
 use holdfast_proto::ledger::ids::OperationId;
 use holdfast_proto::ledger::plan::{Price, Route};
@@ -41,6 +41,7 @@ pub(super) struct Exchange {
     pub(super) head: Parts,
     pub(super) parsed: ParsedRequest,
     pub(super) request: command::Request,
+    pub(super) labels: SentLabels,
     /// The API that the request belongs to.
     pub(super) api: &'static Api,
     /// The upstreams that it may go to, in order.
@@ -194,7 +195,12 @@ impl Exchange {
             Ok(running) => Ok(Counted::ByLedger(running)),
             Err(NotBegun::OutOfReach(error)) => {
                 let policy = Arc::clone(&self.admitted.policy);
-                let other = self.proxy.admission.without_ledger(&self.request, policy, error.to_string());
+                let other = self.proxy.admission.without_ledger(
+                    &self.request,
+                    &self.labels,
+                    policy,
+                    error.to_string(),
+                );
                 match other {
                     Ok(Admitted { shard: Some(run), .. }) => Box::pin(self.begin_on_shard(run)).await,
                     Ok(_) => Ok(Counted::Not),
@@ -209,7 +215,7 @@ impl Exchange {
     async fn begin_on_shard(&self, mut run: ShardRun) -> Result<Counted, ErrorAnswer> {
         let named = self.key.and_then(|key| {
             let name = key.in_ledger(0).parse().ok()?;
-            Some(NamedRun { key: name, request_digest: self.request.digest() })
+            Some(NamedRun { key: name, request_digest: self.labels.named.digest_with(self.request.digest()) })
         });
         match run.start(named).await {
             Ok(()) => Ok(Counted::ByShard(Box::new(run))),

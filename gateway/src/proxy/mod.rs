@@ -8,6 +8,7 @@ mod coalesce;
 mod exchange;
 mod job;
 mod models;
+mod named;
 mod outgoing;
 mod path;
 mod replay;
@@ -29,7 +30,7 @@ use axum::response::Response;
 use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt;
 use holdfast_ceiling::Permit;
-use holdfast_client::{Amounts, Reservation, State, TenantId, Unit};
+use holdfast_client::{Amounts, Reservation, SentLabels, State, TenantId, Unit};
 use holdfast_proto::ledger::command;
 use holdfast_proto::ledger::plan::{Price, Route};
 use http_body_util::BodyExt;
@@ -83,7 +84,7 @@ async fn handle(
         )));
     }
     let caller = proxy.credentials.caller(&head.headers, head.extensions.get()).await?;
-    let Caller::Tenant { tenant, user, .. } = caller.as_ref() else {
+    let Caller::Tenant { tenant, user, names_users, labels: of_credential, .. } = caller.as_ref() else {
         let detail = "the credential is not a tenant's; use a tenant's credential (in dev mode: X-Tenant)";
         return Err(ErrorAnswer::new(StatusCode::FORBIDDEN, "no_tenant", detail));
     };
@@ -97,10 +98,23 @@ async fn handle(
     }
     let (bytes, memory) = arrive(proxy, tenant, body).await?;
     let bytes = azure::with_model(&head, bytes);
+    let policy = proxy.admission.awaited_policy().await;
+    let named = policy.as_ref().map(|policy| named::labels(&head.headers, policy.plan())).transpose()?;
+    let labels = SentLabels { named: named.unwrap_or_default(), of_credential: of_credential.clone() };
+    let user = match user {
+        None if *names_users => {
+            named::user(&head.headers, &proxy.config.requests.user_header, rule.form, &bytes)?
+        }
+        own => own.clone(),
+    };
+    // It may have a person's address, which the provider need not know.
+    if let Some(header) = &proxy.user_header {
+        head.headers.remove(header);
+    }
     let user_name = user.as_ref().map_or("", |user| user.as_str());
     let whose = [tenant.as_str(), user_name, rule.path.as_str()];
-    let key = Key::read(&head, &whose, &bytes)?;
-    let fingerprint = request::fingerprint(&head, &whose, &bytes);
+    let key = Key::read(&head, &whose, &labels, &bytes)?;
+    let fingerprint = request::fingerprint(&head, &whose, &labels, &bytes);
     let mut parsed =
         ParsedRequest::read(rule.form, &head.headers, bytes, proxy.config.requests.completion_tokens)?;
     parsed.take_at_least(rule.min_tokens);
@@ -117,15 +131,12 @@ async fn handle(
         home,
     };
     let upstreams = proxy.upstreams.for_request(&proxy.config, target)?;
-    let policy = proxy
-        .admission
-        .awaited_policy()
-        .await
-        .ok_or_else(|| ErrorAnswer::ledger_unavailable("the gateway has not read the plan yet"))?;
+    let policy =
+        policy.ok_or_else(|| ErrorAnswer::ledger_unavailable("the gateway has not read the plan yet"))?;
     let route = rule.route.parse().map_err(|error| ErrorAnswer::invalid(&format!("route {error}")))?;
     let mut request = command::Request {
         tenant: tenant.clone(),
-        user: user.clone(),
+        user,
         route,
         model: parsed.model.clone(),
         region: proxy.region.clone(),
@@ -144,14 +155,14 @@ async fn handle(
     if parsed.is_background {
         proxy.background.check_capacity(tenant).map_err(ErrorAnswer::gateway_busy)?;
     }
-    let first = upstreams.first().filter(|_| may_start_at_once(proxy, &policy, &request, key));
+    let first = upstreams.first().filter(|_| may_start_at_once(proxy, &policy, &request, &labels, key));
     let free = first.and_then(FreeSlot::at);
     let admitted = match free {
         Some(_) => {
-            let admitted = proxy.admission.admit_at_once(&request).await;
+            let admitted = proxy.admission.admit_at_once(&request, &labels).await;
             admitted.map_err(|refusal| ErrorAnswer::of_refusal(refusal, &request, proxy.admission.policy()))
         }
-        None => Box::pin(admit(proxy, &request, key)).await,
+        None => Box::pin(admit(proxy, &request, &labels, key)).await,
     };
     let admitted = admitted.map_err(|problem| match problem.remaining() {
         Some(remaining) => problem.with_help(&parsed.size_help(remaining, price.as_deref())),
@@ -163,6 +174,7 @@ async fn handle(
         head,
         parsed,
         request,
+        labels,
         api,
         upstreams,
         free,
@@ -266,10 +278,15 @@ async fn arrive(proxy: &Proxy, tenant: &TenantId, mut body: Body) -> Result<(Byt
 }
 
 /// Reserves in the ledger. If the key was used before, the earlier admission decides, unless it had no effect.
-async fn admit(proxy: &Proxy, request: &command::Request, key: Option<Key>) -> Result<Admitted, ErrorAnswer> {
+async fn admit(
+    proxy: &Proxy,
+    request: &command::Request,
+    labels: &SentLabels,
+    key: Option<Key>,
+) -> Result<Admitted, ErrorAnswer> {
     for attempt in 0..KEY_TRIES_MAX {
         let name = key.map(|key| key.in_ledger(attempt));
-        let admitted = match proxy.admission.admit(request, name).await {
+        let admitted = match proxy.admission.admit(request, labels, name).await {
             Ok(admitted) => admitted,
             Err(refusal) => {
                 return Err(ErrorAnswer::of_refusal(refusal, request, proxy.admission.policy()));
@@ -315,12 +332,18 @@ fn earlier_outcome(earlier: &Reservation, key: Key) -> Result<(), ErrorAnswer> {
 
 /// Whether the ledger may start a request with its admission. A key may belong to an earlier reservation, and a cheaper model may have
 /// another upstream, where the request has to wait.
-fn may_start_at_once(proxy: &Proxy, policy: &Policy, request: &command::Request, key: Option<Key>) -> bool {
+fn may_start_at_once(
+    proxy: &Proxy,
+    policy: &Policy,
+    request: &command::Request,
+    labels: &SentLabels,
+    key: Option<Key>,
+) -> bool {
     let keeps_model =
         |route: &Route| route.degrade.light.models.is_empty() && route.degrade.heavy.models.is_empty();
     key.is_none()
         && (proxy.upstreams.is_only_one || policy.route_for(request).is_some_and(keeps_model))
-        && proxy.admission.expects_to_admit(request)
+        && proxy.admission.expects_to_admit(request, labels)
 }
 
 /// Keeps the key of a request in use while it runs.

@@ -15,11 +15,12 @@ use parking_lot::Mutex;
 use super::request::Key;
 use crate::answer::ErrorAnswer;
 use crate::limits::{REPLAY_ANSWER_BYTES_MAX, REPLAY_BYTES_MAX, REPLAY_TTL, UNANSWERED_MAX};
+use crate::upstream::headers::for_caller;
 
 /// An answer that is kept.
 #[derive(Clone)]
 struct StoredAnswer {
-    content: [u8; 16],
+    key: Key,
     status: StatusCode,
     headers: Arc<HeaderMap>,
     body: Bytes,
@@ -96,8 +97,8 @@ impl Replays {
             return Err(in_progress());
         }
         if let Some(kept) = self.answered.lock().get(key.name, Instant::now()) {
-            same(kept.content)?;
-            return Ok(Begun::Answered(kept.respond()));
+            same(kept.key.content)?;
+            return Ok(Begun::Answered(kept.respond(key)));
         }
         running.insert(key.name, key.content);
         Ok(Begun::Now(InProgress { name: key.name, running: Arc::clone(&self.running) }))
@@ -114,7 +115,7 @@ impl Replays {
     ) {
         if body.len() <= REPLAY_ANSWER_BYTES_MAX {
             let headers = Arc::new(headers.clone());
-            let kept = StoredAnswer { content: key.content, status, headers, body: body.clone() };
+            let kept = StoredAnswer { key, status, headers, body: body.clone() };
             // Headers and the entry take about a kilobyte.
             self.answered.lock().insert(tenant, key.name, kept, body.len() as u64 + 1_024, Instant::now());
         }
@@ -122,10 +123,14 @@ impl Replays {
 }
 
 impl StoredAnswer {
-    fn respond(&self) -> Response {
+    fn respond(&self, to: Key) -> Response {
         let mut response = Response::new(Body::from(self.body.clone()));
         *response.status_mut() = self.status;
-        *response.headers_mut() = self.headers.as_ref().clone();
+        *response.headers_mut() = match to.credential == self.key.credential {
+            true => self.headers.as_ref().clone(),
+            // Without the quota headers, which have the figures of another credential.
+            false => for_caller(&self.headers),
+        };
         response.headers_mut().insert("idempotent-replayed", HeaderValue::from_static("true"));
         response
     }
@@ -170,7 +175,7 @@ mod tests {
     #[test]
     fn a_key_answers_once_and_then_again_the_same() {
         let replays = Replays::new(&Ceilings::new(10));
-        let key = Key { name: [1; 16], content: [2; 16] };
+        let key = Key { name: [1; 16], content: [2; 16], credential: 0 };
         let other = Key { content: [3; 16], ..key };
         let code = |begun: Result<Begun, ErrorAnswer>| begun.err().map(|problem| problem.code());
         let Begun::Now(first) = replays.begin(key).unwrap() else { panic!("it is new") };

@@ -1,11 +1,13 @@
 //! The parts of a request that the gateway reads.
 
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, Method};
 use bytes::Bytes;
 use holdfast_proto::ledger::ids::ModelName;
 use holdfast_proto::ledger::plan::Price;
-use holdfast_proto::ledger::{Amounts, Unit};
+use holdfast_proto::ledger::{Amounts, SentLabels, Unit};
 use sha2::{Digest, Sha256};
 use xxhash_rust::xxh3::Xxh3Default;
 
@@ -194,10 +196,11 @@ fn check_answerable(form: Form, body: &Body, bound: Option<u64>) -> Result<(), E
     Ok(())
 }
 
-/// A digest of caller, path, method, address and body. Official SDKs and most other clients repeat a request without a change.
-pub(super) fn fingerprint(head: &Parts, whose: &[&str], bytes: &[u8]) -> u128 {
+/// A digest of caller, path, labels, method, address and body. Official SDKs and most other clients repeat a request without a change.
+pub(super) fn fingerprint(head: &Parts, whose: &[&str], labels: &SentLabels, bytes: &[u8]) -> u128 {
     let mut digest = Xxh3Default::new();
-    for part in whose {
+    let labels = labels.named.iter().chain(labels.of_credential.iter());
+    for part in whose.iter().copied().chain(labels.flat_map(|(name, value)| [name, value])) {
         digest.update(&(part.len() as u64).to_le_bytes());
         digest.update(part.as_bytes());
     }
@@ -213,13 +216,20 @@ pub(super) fn fingerprint(head: &Parts, whose: &[&str], bytes: &[u8]) -> u128 {
 pub(super) struct Key {
     /// Digest of tenant, user, path and key.
     pub(super) name: [u8; 16],
-    /// Digest of method, address and body.
+    /// Digest of method, address, body and the caller's labels.
     pub(super) content: [u8; 16],
+    /// Digest of the labels of the credential. Every key of a subject may repeat a request.
+    pub(super) credential: u64,
 }
 
 impl Key {
     /// The key of a request, if it has one.
-    pub(super) fn read(head: &Parts, whose: &[&str], bytes: &[u8]) -> Result<Option<Key>, ErrorAnswer> {
+    pub(super) fn read(
+        head: &Parts,
+        whose: &[&str],
+        labels: &SentLabels,
+        bytes: &[u8],
+    ) -> Result<Option<Key>, ErrorAnswer> {
         let Some(key) = head.headers.get("idempotency-key") else { return Ok(None) };
         if key.is_empty() || key.len() > KEY_BYTES_MAX {
             return Err(ErrorAnswer::invalid(&format!(
@@ -236,7 +246,9 @@ impl Key {
         // Methods and addresses contain no spaces, so the parts cannot be confused.
         content.update(format!("{} {} ", head.method, head.uri));
         content.update(bytes);
-        Ok(Some(Key { name: half(name.finalize().into()), content: half(content.finalize().into()) }))
+        let content = labels.named.digest_with(content.finalize().into());
+        let credential = BuildHasherDefault::<DefaultHasher>::new().hash_one(&labels.of_credential);
+        Ok(Some(Key { name: half(name.finalize().into()), content: half(content), credential }))
     }
 
     /// The key's name in the ledger. The number grows when the admission under the last name was released.
@@ -260,7 +272,11 @@ pub(super) fn hex(bytes: &[u8]) -> String {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use holdfast_client::Labels;
+
     use super::*;
+
+    const NONE: &SentLabels = &SentLabels::NONE;
 
     #[test]
     fn what_cannot_be_admitted_is_named() {
@@ -312,12 +328,13 @@ mod tests {
     #[test]
     fn a_question_is_known_by_its_caller_and_its_content() {
         let head = |path: &str| axum::http::Request::post(path).body(()).unwrap().into_parts().0;
-        let first = fingerprint(&head("/v1/a"), &["a", "b"], b"x");
-        assert_eq!(fingerprint(&head("/v1/a"), &["a", "b"], b"x"), first);
+        let first = fingerprint(&head("/v1/a"), &["a", "b"], NONE, b"x");
+        assert_eq!(fingerprint(&head("/v1/a"), &["a", "b"], NONE, b"x"), first);
         for other in [
-            fingerprint(&head("/v1/a"), &["ab", ""], b"x"),
-            fingerprint(&head("/v1/a"), &["a", "b"], b"y"),
-            fingerprint(&head("/v1/b"), &["a", "b"], b"x"),
+            fingerprint(&head("/v1/a"), &["ab", ""], NONE, b"x"),
+            fingerprint(&head("/v1/a"), &["a", "b"], NONE, b"y"),
+            fingerprint(&head("/v1/a"), &["a", "b"], &Labels::new([("run", "r")]).unwrap().into(), b"x"),
+            fingerprint(&head("/v1/b"), &["a", "b"], NONE, b"x"),
         ] {
             assert_ne!(other, first);
         }
@@ -426,8 +443,8 @@ mod tests {
             request.into_parts().0
         };
         let get = head("/v1/a", "k 1 \u{e9}");
-        let key = |whose: &[&str], body: &[u8]| Key::read(&get, whose, body).unwrap().unwrap();
-        let other = Key::read(&head("/v1/b", "k 1 \u{e9}"), &["a"], b"x").unwrap().unwrap();
+        let key = |whose: &[&str], body: &[u8]| Key::read(&get, whose, NONE, body).unwrap().unwrap();
+        let other = Key::read(&head("/v1/b", "k 1 \u{e9}"), &["a"], NONE, b"x").unwrap().unwrap();
         assert_eq!(other.name, key(&["a"], b"x").name);
         assert_ne!(other.content, key(&["a"], b"x").content, "another address is another request");
         assert_eq!(key(&["a", "b"], b"x"), key(&["a", "b"], b"x"));
@@ -437,8 +454,8 @@ mod tests {
         assert!(
             key(&["a"], b"x").in_ledger(1).parse::<holdfast_proto::ledger::ids::IdempotencyKey>().is_ok()
         );
-        assert!(Key::read(&head("/v1/a", &"x".repeat(300)), &["a"], b"x").is_err());
+        assert!(Key::read(&head("/v1/a", &"x".repeat(300)), &["a"], NONE, b"x").is_err());
         let without = axum::http::Request::new(()).into_parts().0;
-        assert_eq!(Key::read(&without, &["a"], b"x").unwrap(), None);
+        assert_eq!(Key::read(&without, &["a"], NONE, b"x").unwrap(), None);
     }
 }

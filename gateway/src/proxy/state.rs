@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use axum::http::HeaderName;
 use holdfast_ceiling::Ceiling;
 use holdfast_proto::ledger::ids::RegionName;
 use tokio_util::sync::CancellationToken;
@@ -25,6 +26,8 @@ use crate::upstream::Upstreams;
 pub(crate) struct Proxy {
     /// The region that serves the requests.
     pub(super) region: Option<RegionName>,
+    /// The header that names a user. `None` only if the configuration was not checked.
+    pub(super) user_header: Option<HeaderName>,
     pub(super) credentials: Arc<Credentials>,
     pub(super) admission: Arc<Admission>,
     pub(super) operations: Arc<Operations>,
@@ -59,6 +62,7 @@ impl Proxy {
         let ceilings = &accounting.metrics.ceilings;
         Proxy {
             region: config.region_name(),
+            user_header: config.requests.user_header.parse().ok(),
             credentials,
             admission,
             operations: Arc::clone(&accounting.operations),

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 
 use axum::http::header::{self, HeaderMap, HeaderName, HeaderValue};
 use axum::http::uri::PathAndQuery;
+use holdfast_proto::ledger::plan::LABELS_HEADER;
 use percent_encoding::percent_decode_str;
 
 use crate::llm::APIS;
@@ -29,8 +30,16 @@ const OWN_HEADERS: [HeaderName; 14] = [
 ];
 
 /// Prefixes of headers that concern only caller and gateway, or only gateway and provider. Each API adds its own.
-const PRIVATE_PREFIXES: [&str; 7] =
-    ["x-tenant", "x-user", "x-ratelimit-", "ratelimit", "x-quota-", "idempotency-key", "x-goog-user-project"];
+const PRIVATE_PREFIXES: [&str; 8] = [
+    "x-tenant",
+    "x-user",
+    LABELS_HEADER,
+    "x-ratelimit-",
+    "ratelimit",
+    "x-quota-",
+    "idempotency-key",
+    "x-goog-user-project",
+];
 
 /// Ends of the names of headers and query parameters that carry secrets, without punctuation: `X-Api-Key`, `access_token`.
 const SECRET_ENDS: [&str; 14] = [
@@ -119,6 +128,7 @@ mod tests {
             ("connection", "close, X-Once"),
             ("x-once", "1"),
             ("x-tenant", "acme"),
+            ("x-holdfast-labels", "run=1"),
             ("idempotency-key", "k"),
             ("x-ratelimit-remaining-tokens", "9"),
             ("anthropic-ratelimit-tokens-remaining", "9"),

@@ -55,6 +55,8 @@ impl Changes {
             ("TENANT_SET", Some(tenant)) => {
                 self.tenants.insert(tenant.clone());
             }
+            // The gateway needs nothing of these, but their generations are no sign of a missed change.
+            ("AMOUNT_SET" | "AMOUNT_REMOVED" | "TENANT_LABELS_SET", _) => {}
             _ => return false,
         }
         self.join(Changes { generation: event.generation.unwrap_or_default(), ..Changes::default() });
@@ -103,8 +105,8 @@ pub(crate) trait CredentialCache: Send + Sync {
     /// Asks the ledger again for every credential. While it does not answer, the last answer stays valid.
     fn doubt_all(&self);
 
-    /// Forgets all answers.
-    fn forget_all(&self);
+    /// Forgets the answers about the credentials with these names.
+    fn forget(&self, names: &BTreeSet<&str>);
 }
 
 /// Keeps the policy up to date until `stop` is cancelled. The gateway supports rules versions up to `supports`.
@@ -161,6 +163,8 @@ async fn renew(
                     continue;
                 }
             }
+        } else {
+            generations.note_read(&due, due.generation);
         }
         tokio::select! {
             _ = news.changed() => {}
@@ -336,9 +340,12 @@ async fn tell(
     loop {
         let happened = events.next().await?.unwrap_or_default();
         changes.send_if_modified(|changes| happened.iter().filter(|event| changes.add(event)).count() > 0);
-        if happened.iter().any(|event| matches!(event.kind.as_str(), "CREDENTIAL_SET" | "CREDENTIAL_REMOVED"))
-        {
-            credentials.forget_all();
+        let is_change =
+            |event: &&v1::Event| matches!(event.kind.as_str(), "CREDENTIAL_SET" | "CREDENTIAL_REMOVED");
+        let changed: BTreeSet<&str> =
+            happened.iter().filter(is_change).filter_map(|event| event.credential.as_deref()).collect();
+        if !changed.is_empty() {
+            credentials.forget(&changed);
         }
     }
 }

@@ -5,12 +5,14 @@ mod records;
 
 use std::sync::Arc;
 
-use holdfast_proto::ledger::Unit;
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::{LimitId, RouteName, TenantId};
-use holdfast_proto::ledger::plan::{Emergency, Limit, Plan, Price, Route, Rule, TenantRecord};
+use holdfast_proto::ledger::plan::{
+    Audience, Emergency, LabelSource, Level, Limit, Plan, Price, Route, Rule, TenantRecord,
+};
 use holdfast_proto::ledger::record::{Lane, LineageKey};
 use holdfast_proto::ledger::shard::ShardSubject;
+use holdfast_proto::ledger::{SentLabels, Unit};
 use holdfast_proto::v1::QuotaLine;
 use quick_cache::sync::Cache;
 use tokio::sync::watch;
@@ -62,7 +64,22 @@ impl Policy {
         Some(route.rollout.lane(&route.name, &request.tenant, request.user.as_ref()))
     }
 
-    /// The limits that count a request. `lines` are lines of the tenant and the user; the global level has none.
+    /// Checks the labels of a request as the ledger would, for admissions without it. Only the ledger knows those of the tenant.
+    pub(crate) fn check_labels(&self, request: &Request, sent: &SentLabels) -> Result<(), String> {
+        let labels = self.plan.accept_labels(sent)?;
+        match self.lane(request) {
+            Some(Lane::Shadow) => Ok(()),
+            _ => self.plan.check_complete(&labels, &[LabelSource::Credential, LabelSource::Caller]),
+        }
+    }
+
+    /// Whether emergency shards may take from a limit. Their requests have only the labels of the tenant.
+    pub(crate) fn feeds_shards(&self, limit: &Limit) -> bool {
+        let is_tenants = |name: &String| self.plan.source_of(name) == Some(LabelSource::Tenant);
+        limit.level() != Level::User && limit.audience.labels.keys().all(is_tenants)
+    }
+
+    /// The limits that count a request. `lines` are the ledger's lines for this request; global limits and groups have none.
     pub(crate) fn counting<'a>(
         &'a self,
         request: &'a Request,
@@ -90,9 +107,12 @@ impl Policy {
     }
 
     /// The rate of a bucket for the subject of a request: an amount, and the time in which it accrues, ms. `None` for other limits.
-    pub(crate) fn rate(&self, limit: &Limit, request: &Request) -> Option<(u64, u64)> {
+    /// `burst` is that of the ledger's line.
+    pub(crate) fn rate(&self, limit: &Limit, request: &Request, burst: u64) -> Option<(u64, u64)> {
         match self.plan.effective_rule(limit, self.record(&request.tenant), request.user.as_ref()) {
-            Rule::Bucket { amount, per_ms, .. } => Some((amount, per_ms)),
+            Rule::Bucket { amount, per_ms, burst: known } if known == burst => Some((amount, per_ms)),
+            // An amount for one subject, which only the ledger knows. By default it is also the burst.
+            Rule::Bucket { per_ms, .. } => Some((burst, per_ms)),
             _ => None,
         }
     }
@@ -168,6 +188,11 @@ impl Policy {
     pub(crate) fn is_total(&self, limit: &LimitId) -> bool {
         self.plan.limit(limit).is_some_and(|limit| limit.shape.calendar().is_some())
     }
+}
+
+/// Whether all tenants use the same balance of a limit.
+pub(crate) fn is_for_everybody(limit: &Limit) -> bool {
+    limit.scope.level == Level::Global && limit.labels.is_empty() && limit.audience == Audience::default()
 }
 
 /// A plan in force that this gateway cannot read, since it was made for a later release.

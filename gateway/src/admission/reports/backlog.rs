@@ -7,6 +7,7 @@ use std::time::Instant;
 
 use holdfast_ceiling::{Ceiling, Full, Permit};
 use holdfast_client::{CallError, ErrorReason, Failure, TenantId, v1};
+use holdfast_proto::convert::labels::{decode_sent, encode_labels};
 use holdfast_proto::ledger::command::Report;
 use parking_lot::Mutex;
 use prost::Message;
@@ -87,7 +88,7 @@ impl Backlog {
         Ok(Kept { number, usage, is_doubtful: false, _permit })
     }
 
-    /// Returns when the journal has the report's new id. After a crash, the next start must send that one.
+    /// Returns when the journal has the changed report. After a crash, the next start must send that one.
     pub(super) async fn write_again(&self, kept: &Kept) -> Result<(), CallError> {
         let written = self.journal.put(Space::REPORTS, &kept.number.to_be_bytes(), encode(&kept.usage)).await;
         written.map_err(|error| {
@@ -149,16 +150,22 @@ impl Queues {
 }
 
 fn encode(usage: &Usage) -> Vec<u8> {
-    Stored { report: Some((&usage.report).into()), origin: usage.origin as u32 }.encode_to_vec()
+    let report = v1::ReportRequest {
+        labels: encode_labels(&usage.labels.named),
+        credential_labels: encode_labels(&usage.labels.of_credential),
+        ..(&usage.report).into()
+    };
+    Stored { report: Some(report), origin: usage.origin as u32 }.encode_to_vec()
 }
 
 fn decode(value: &[u8]) -> Result<Usage, String> {
     let stored = Stored::decode(value).map_err(|error| error.to_string())?;
-    let report =
-        Report::try_from(&stored.report.ok_or("it has no report")?).map_err(|error| error.to_string())?;
+    let wire = stored.report.ok_or("it has no report")?;
+    let report = Report::try_from(&wire).map_err(|error| error.to_string())?;
+    let labels = decode_sent(&wire.labels, &wire.credential_labels).map_err(|error| error.to_string())?;
     let origins = [Origin::Envoy, Origin::Caller, Origin::MeasuredOverrun, Origin::CallerOverrun];
     let origin = origins.into_iter().find(|origin| *origin as u32 == stored.origin);
-    Ok(Usage { report, origin: origin.ok_or("its origin is unknown")? })
+    Ok(Usage { report, labels, origin: origin.ok_or("its origin is unknown")? })
 }
 
 #[cfg(test)]
@@ -166,7 +173,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use std::path::Path;
 
-    use holdfast_client::{Amounts, ReservationId, Unit};
+    use holdfast_client::{Amounts, Labels, ReservationId, SentLabels, Unit};
     use holdfast_proto::ledger::command::Request;
 
     use super::*;
@@ -182,7 +189,11 @@ mod tests {
             minimum: Amounts::NONE,
             hold_ttl_ms: None,
         };
-        Usage { report: Report { id: ReservationId(1), request, key: None }, origin: Origin::Envoy }
+        Usage {
+            report: Report { id: ReservationId(1), request, key: None },
+            labels: SentLabels::NONE,
+            origin: Origin::Envoy,
+        }
     }
 
     fn start(dir: &Path) -> Backlog {
@@ -219,5 +230,10 @@ mod tests {
         .concat();
         assert_eq!(bytes, wanted);
         assert_eq!(decode(&bytes), Ok(usage("a")));
+
+        let label = |name, value| Labels::new([(name, value)]).unwrap();
+        let labels = SentLabels { named: label("run", "r"), of_credential: label("key", "k") };
+        let with_labels = Usage { labels, ..usage("a") };
+        assert_eq!(decode(&encode(&with_labels)), Ok(with_labels));
     }
 }

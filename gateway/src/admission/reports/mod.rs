@@ -12,9 +12,12 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 use holdfast_ceiling::Full;
 use holdfast_client::core::OperationEnd;
-use holdfast_client::{Amounts, CallError, Client, Decided, Done, ErrorReason, ReservationId, Unit, v1};
+use holdfast_client::{
+    Amounts, CallError, Client, Decided, Done, ErrorReason, ReservationId, SentLabels, Unit, v1,
+};
 use holdfast_proto::ledger::command::{Report, Request};
 use holdfast_proto::ledger::ids::IdempotencyKey;
+use holdfast_proto::ledger::plan::LabelSource;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -45,6 +48,7 @@ pub(crate) enum Origin {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Usage {
     pub(crate) report: Report,
+    pub(crate) labels: SentLabels,
     pub(crate) origin: Origin,
 }
 
@@ -75,6 +79,7 @@ pub(crate) struct Reports {
     journal: Arc<Journal>,
     backlog: Backlog,
     earlier: Legacy,
+    policy: Latest,
     reach: Arc<Reach>,
     traffic: Arc<Traffic>,
     metrics: Arc<Metrics>,
@@ -97,7 +102,8 @@ impl Reports {
             client: client.with_deadline(REPORT_DEADLINE).with_fast_failure(),
             journal: Arc::clone(journal),
             backlog: Backlog::new(Arc::clone(journal), entries, ceiling),
-            earlier: Legacy::new(journal, entries, client, policy, &metrics),
+            earlier: Legacy::new(journal, entries, client, policy.clone(), &metrics),
+            policy,
             reach,
             traffic,
             metrics,
@@ -106,9 +112,15 @@ impl Reports {
     }
 
     /// A report under a new id. `request.amounts` is the usage.
-    pub(crate) fn usage(&self, request: Request, key: Option<IdempotencyKey>, origin: Origin) -> Usage {
+    pub(crate) fn usage(
+        &self,
+        request: Request,
+        labels: SentLabels,
+        key: Option<IdempotencyKey>,
+        origin: Origin,
+    ) -> Usage {
         let request = Request { minimum: Amounts::NONE, hold_ttl_ms: None, ..request };
-        Usage { report: Report { id: self.new_id(), request, key }, origin }
+        Usage { report: Report { id: self.new_id(), request, key }, labels, origin }
     }
 
     fn new_id(&self) -> ReservationId {
@@ -117,16 +129,17 @@ impl Reports {
 
     /// Books a report now, within the deadline of `client`. Repeating the call books nothing twice.
     pub(crate) async fn book(&self, client: &Client, usage: &Usage) -> Result<Booked, CallError> {
-        let Usage { report, origin } = usage;
+        let Usage { report, labels, origin } = usage;
         let client = match origin {
             Origin::Envoy | Origin::MeasuredOverrun => client.as_gateway(),
             Origin::Caller | Origin::CallerOverrun => client.for_caller(&report.request.tenant),
         };
+        let client = client.with_labels(labels.clone());
         let mut booked = self.send(&client, usage).await;
         if report.key.is_some() && booked.as_ref().is_err_and(|no| no.reason() == Some(ErrorReason::Conflict))
         {
             // Callers choose keys too. One who takes the key of Envoy's report must still pay.
-            let without_key = Usage { report: Report { key: None, ..report.clone() }, origin: *origin };
+            let without_key = Usage { report: Report { key: None, ..report.clone() }, ..usage.clone() };
             booked = self.send(&client, &without_key).await;
         }
         let booked = booked?;
@@ -223,7 +236,7 @@ impl Reports {
     }
 
     fn overrun(&self, run: &ShardRun, amounts: Amounts, origin: Origin) -> Usage {
-        self.usage(Request { amounts, ..run.request().clone() }, None, origin)
+        self.usage(Request { amounts, ..run.request().clone() }, run.labels().clone(), None, origin)
     }
 
     /// Books the reports that wait, until `stop` is cancelled. Then goes on for a short time; the journal keeps the rest.
@@ -252,6 +265,10 @@ impl Reports {
 
     async fn retry(&self, mut kept: Kept) -> bool {
         let mut booked = self.book(&self.client, &kept.usage).await.map(drop);
+        let is_invalid = |error: &CallError| error.reason() == Some(ErrorReason::Invalid);
+        if booked.as_ref().is_err_and(is_invalid) && self.drop_outdated_labels(&mut kept.usage) {
+            booked = self.write_and_book(&kept).await;
+        }
         if booked.as_ref().is_err_and(is_stale) {
             booked = self.under_new_id(&mut kept).await;
         }
@@ -279,6 +296,24 @@ impl Reports {
             return Ok(());
         }
         (kept.usage.report.id, kept.is_doubtful) = (self.new_id(), false);
+        self.write_and_book(kept).await
+    }
+
+    /// Removes the labels that the plan has stopped allowing while a report waited, so that all other limits still count it.
+    /// Returns false if nothing was removed. A caller's own report stays as it is, since the caller may repeat it.
+    fn drop_outdated_labels(&self, Usage { labels, origin, .. }: &mut Usage) -> bool {
+        let Some(policy) = self.policy.borrow().clone().filter(|_| *origin != Origin::Caller) else {
+            return false;
+        };
+        let is_allowed = |name: &str| {
+            policy.plan().check_labels(&labels.named.filter(|own| own == name), LabelSource::Caller).is_ok()
+        };
+        let allowed = labels.named.filter(is_allowed);
+        std::mem::replace(&mut labels.named, allowed) != labels.named
+    }
+
+    /// Books a report that has changed.
+    async fn write_and_book(&self, kept: &Kept) -> Result<(), CallError> {
         self.backlog.write_again(kept).await?;
         self.book(&self.client, &kept.usage).await.map(drop)
     }
@@ -290,7 +325,7 @@ impl Reports {
         found.is_ok_and(|found| !found.entries.is_empty())
     }
 
-    fn note_lost(&self, Usage { report, origin }: &Usage, why: &str) {
+    fn note_lost(&self, Usage { report, labels, origin }: &Usage, why: &str) {
         if *origin == Origin::Caller {
             return;
         }
@@ -303,7 +338,7 @@ impl Reports {
         let (user, model) =
             (user.as_ref().map(|user| user.as_str()), model.as_ref().map(|model| model.as_str()));
         let used: Vec<_> = report.used().iter().map(|(unit, amount)| format!("{unit}: {amount}")).collect();
-        let used = used.join(", ");
+        let (used, labels) = (used.join(", "), (!labels.is_empty()).then(|| labels.all().to_string()));
         match self.log_throttle.due("lost") {
             Some(reports) => tracing::error!(
                 reports,
@@ -312,10 +347,11 @@ impl Reports {
                 user,
                 route,
                 model,
+                labels,
                 used,
                 "usage was not booked; report it with POST /v1/usage"
             ),
-            None => tracing::debug!(why, tenant, user, route, model, used, "usage was not booked"),
+            None => tracing::debug!(why, tenant, user, route, model, labels, used, "usage was not booked"),
         }
     }
 }

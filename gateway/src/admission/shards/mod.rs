@@ -20,10 +20,10 @@ use std::sync::Arc;
 
 use holdfast_client::core::keeper::{Keeper, Place, ShardCaps, ShardPlan};
 use holdfast_client::core::wallet::{ShardFigures, ShardState, Wallet};
-use holdfast_client::{Amounts, Client, Rejection, Unit};
+use holdfast_client::{Amounts, Client, Rejection, SentLabels, Unit};
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::{RouteName, ShardId, UserId};
-use holdfast_proto::ledger::plan::{Emergency, Level, OnUnavailable, Shape};
+use holdfast_proto::ledger::plan::{Emergency, OnUnavailable, Shape};
 use holdfast_proto::ledger::shard::ShardSubject;
 use parking_lot::{Mutex, MutexGuard};
 
@@ -33,7 +33,7 @@ pub(crate) use self::journal::ShardJournal;
 pub(crate) use self::run::{NotStarted, ShardRun};
 use self::slots::Slots;
 use crate::admission::journal::Entry;
-use crate::admission::policy::{Latest, Policy};
+use crate::admission::policy::{Latest, Policy, is_for_everybody};
 use crate::admission::reach::Reach;
 use crate::config::GatewayConfig;
 use crate::limits::SHARD_ROUTES_MAX;
@@ -149,11 +149,12 @@ impl Shards {
     /// of it.
     pub(crate) fn refused(&self, request: &Request, rejection: &Rejection, policy: &Policy) {
         let Some(limit) = policy.limit(&rejection.limit) else { return };
-        if limit.scope.level == Level::User || matches!(limit.shape, Shape::Bucket { .. }) {
+        if !policy.feeds_shards(limit) || matches!(limit.shape, Shape::Bucket { .. }) {
             return;
         }
         let place = Place {
-            tenant: (limit.scope.level == Level::Tenant).then(|| request.tenant.clone()),
+            // The gateway does not know who else is in a group. Other groups must keep their shards.
+            tenant: (!is_for_everybody(limit)).then(|| request.tenant.clone()),
             route: limit.scope.route.then(|| request.route.clone()),
             model: request.model.clone().filter(|_| limit.scope.model),
             region: request.region.clone().filter(|_| limit.scope.region),
@@ -166,7 +167,12 @@ impl Shards {
     ///
     /// # Errors
     /// Says why the request was not admitted.
-    pub(crate) fn admit(self: &Arc<Self>, request: &Request, policy: &Policy) -> Result<ShardRun, String> {
+    pub(crate) fn admit(
+        self: &Arc<Self>,
+        request: &Request,
+        labels: &SentLabels,
+        policy: &Policy,
+    ) -> Result<ShardRun, String> {
         let subject = policy.shard_subject(request);
         let now_ms = self.clock.now_ms();
         let mut book = self.book();
@@ -178,7 +184,7 @@ impl Shards {
                 keeper.admitted(&subject, &request.amounts_asked(), now_ms);
                 drop(book);
                 self.metrics.shard_admissions.inc();
-                Ok(ShardRun::new(Arc::clone(self), run, request.clone(), subject))
+                Ok(ShardRun::new(Arc::clone(self), run, request.clone(), labels.clone(), subject))
             }
             Err(refusal) => {
                 drop(book);

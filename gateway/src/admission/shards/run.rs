@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use holdfast_client::core::OperationEnd;
 use holdfast_client::core::wallet::{NamedRun, Run, RunRefusal};
-use holdfast_client::{Amounts, Tier};
+use holdfast_client::{Amounts, SentLabels, Tier};
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::ShardId;
 use holdfast_proto::ledger::shard::ShardSubject;
@@ -20,6 +20,8 @@ pub(crate) struct ShardRun {
     shards: Arc<Shards>,
     run: Run,
     request: Request,
+    /// No limit of the shard counts them, but a report of an overrun has them.
+    labels: SentLabels,
     subject: ShardSubject,
     /// The record that the journal has, or that is being written.
     record: StoredRun,
@@ -49,10 +51,16 @@ impl std::fmt::Debug for ShardRun {
 }
 
 impl ShardRun {
-    pub(super) fn new(shards: Arc<Shards>, run: Run, request: Request, subject: ShardSubject) -> ShardRun {
+    pub(super) fn new(
+        shards: Arc<Shards>,
+        run: Run,
+        request: Request,
+        labels: SentLabels,
+        subject: ShardSubject,
+    ) -> ShardRun {
         let held = request.amounts_asked();
         let record = StoredRun { amounts: Some(held.into()), has_ended: false, named: None };
-        ShardRun { shards, run, request, subject, record, stage: RunStage::Held }
+        ShardRun { shards, run, request, labels, subject, record, stage: RunStage::Held }
     }
 
     pub(crate) fn shard(&self) -> ShardId {
@@ -61,6 +69,10 @@ impl ShardRun {
 
     pub(crate) fn request(&self) -> &Request {
         &self.request
+    }
+
+    pub(crate) fn labels(&self) -> &SentLabels {
+        &self.labels
     }
 
     /// [`Shards::set_aside`] for the subject of this request.

@@ -14,7 +14,7 @@ use holdfast_proto::ledger::plan::Shape;
 
 use super::Shards;
 use super::claims::{Claim, Claims, Lack, Listed};
-use crate::admission::policy::Policy;
+use crate::admission::policy::{Policy, is_for_everybody};
 use crate::limits::{SHARD_NOTICE_PAUSE_MS, SHARD_NOTICES_MAX};
 
 /// What the rounds remember about other gateways and about refusals.
@@ -67,7 +67,8 @@ impl Shards {
         let request = request_of(&ask.subject);
         // A bucket fills a shard in steps, and other shards take nothing from it meanwhile.
         let has_bucket = |unit| {
-            let mut limits = policy.plan().limits_for(&request);
+            let limits = policy.plan().limits_for(&request);
+            let mut limits = limits.filter(|limit| policy.feeds_shards(limit));
             limits.any(|limit| limit.unit == unit && matches!(limit.shape, Shape::Bucket { .. }))
         };
         let short = ask
@@ -152,7 +153,13 @@ fn rivals<'a>(lack: &Lack, policy: &'a Policy) -> impl Fn(&ShardSubject) -> bool
     let Lack { subject, unit, by, .. } = lack.clone();
     let mut lineages = policy.lineages(&request_of(&subject)).into_iter();
     let lineage = lineages.find(|(of, key)| *of == unit && Some(&key.limit) == by.as_ref());
+    // The gateway does not know who else is in a group.
+    let is_own = lineage
+        .as_ref()
+        .and_then(|(_, key)| policy.limit(&key.limit))
+        .is_some_and(|limit| !is_for_everybody(limit));
     move |other| match (&lineage, &by) {
+        _ if is_own && other.tenant != subject.tenant => false,
         (Some(lineage), _) => policy.lineages(&request_of(other)).contains(lineage),
         (None, Some(by)) => {
             policy.route_for(&request_of(other)).is_some_and(|route| route.name.as_str() == by.as_str())

@@ -119,6 +119,6 @@ fn scarce_slots(request: &Request, policy: &Policy) -> Option<(ShardSubject, u64
     let mut limits = policy.plan().limits_for(request);
     let is_scarce = emergency.total_max.get(Unit::Slots).is_some()
         || emergency.per_gateway_max.get(Unit::Slots).is_some()
-        || limits.any(|limit| limit.unit == Unit::Slots && limit.scope.level != super::Level::User);
+        || limits.any(|limit| limit.unit == Unit::Slots && policy.feeds_shards(limit));
     is_scarce.then(|| (policy.shard_subject(request), slots))
 }

@@ -69,6 +69,7 @@ const parts = (line) => {
   const of = (name) => Number(exact(line, name)) / Math.max(1, Number(exact(line, "limit")));
   return [of("used"), of("held")];
 };
+const labelsOf = (line) => Object.entries(line.labels ?? {}).map(([name, value]) => name + "=" + value).join(" ");
 const isRate = (line) => line.epoch === "continuous";
 
 // ---- The gateway
@@ -94,7 +95,7 @@ const createCard = () => make("li", {},
   make("h3"), make("p", {}, make("b"), make("span", { class: "of" })), createMeter(), make("p", { class: "end" }));
 const updateCard = (card, line) => {
   const [title, figures, meter, end] = card.children;
-  const of = [line.model, line.route, line.region].filter(Boolean).join(", ");
+  const of = [labelsOf(line), line.model, line.route, line.region].filter(Boolean).join(", ");
   putName(title, line.id + (of ? " · " + of : ""));
   put(figures.firstChild, amount(line, "used", line.unit, currency));
   const unit = line.unit === "micros" ? "" : " " + line.unit;
@@ -115,8 +116,9 @@ const createSubject = () => make("tr", {},
   make("td", {}, make("span"), make("small"), createMeter()), make("td"), make("td"), make("td"), make("td"));
 const updateSubject = (row, line) => {
   const [name, used, limit, share, end] = row.children;
-  const keys = [line.user == null ? null : line.tenant, line.model, line.route, line.region].filter(Boolean);
-  putName(name.firstChild, line.user ?? line.tenant);
+  const [narrowest, ...wider] = [labelsOf(line), line.user, line.tenant].filter(Boolean);
+  const keys = [...wider, line.model, line.route, line.region].filter(Boolean);
+  putName(name.firstChild, narrowest);
   putName(name.children[1], keys.join(", "));
   const [of, held] = parts(line);
   updateMeter(name.lastChild, of, held, line.tier, percent(of + held) + " of the limit used or held");
@@ -230,11 +232,18 @@ const showRefusals = (section, data) => {
 
 const SECTIONS = {
   global: (section, data) => {
+    put($("h2", section), "All tenants together" + (data.lines.some(labelsOf) ? ", and groups" : ""));
     fill($("ul", section), data.lines, createCard, updateCard);
     return data.lines.length ? "" : "The plan has no limit for all tenants together.";
   },
   tenants: (section, data) => showSubjects(section, data, createTenant, updateTenant),
-  users: (section, data) => showSubjects(section, data, createSubject, updateSubject),
+  users: (section, data) => {
+    // A limit below the tenant may count keys or runs.
+    const labels = Object.keys(data.lines[0]?.labels ?? {}).join(" and ");
+    put($("h2", section), labels ? "By " + labels : "Users");
+    put($("th", section), labels ? sentence(labels) : "User");
+    return showSubjects(section, data, createSubject, updateSubject);
+  },
   models: showModels,
   refusals: showRefusals,
 };

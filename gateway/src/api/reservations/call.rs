@@ -22,7 +22,7 @@ use tokio::time::timeout;
 use super::problem;
 use crate::admission::reach::NotAsked;
 use crate::answer::ErrorAnswer;
-use crate::api::JsonApi;
+use crate::api::{JsonApi, labels};
 use crate::identity::Caller;
 use crate::limits::RESERVATION_BODY_BYTES_MAX;
 
@@ -152,7 +152,12 @@ impl Call {
     /// Answers with a document, and with quota lines if the caller wants them.
     pub(super) fn answer_with(&self, mut document: Value, quota: &[v1::QuotaLine]) -> Response {
         if self.wants_quota {
-            document["quota"] = quota.iter().map(quota_line_document).collect();
+            // The reservation may have been made with another key of the tenant.
+            let policy = self.api.admission.policy();
+            let seen = quota
+                .iter()
+                .filter(|line| labels::may_see_all(&self.caller, &line.labels, policy.as_deref()));
+            document["quota"] = seen.map(quota_line_document).collect();
         }
         Json(document).into_response()
     }

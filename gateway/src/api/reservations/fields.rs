@@ -4,13 +4,14 @@
 use std::fmt;
 use std::str::FromStr;
 
-use holdfast_client::{Amounts, Unit};
+use holdfast_client::{Amounts, Labels, Unit};
 use holdfast_proto::ledger::ids::IdError;
 use serde::de::{Deserialize, DeserializeOwned, Deserializer, Error, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
 use super::problem::invalid;
 use crate::answer::ErrorAnswer;
+use crate::api::labels;
 use crate::limits::RESERVATION_FIELDS_MAX;
 
 /// JavaScript rounds numbers from this value on. So such numbers may also be sent as strings.
@@ -112,6 +113,11 @@ impl<'a> Fields<'a> {
             amounts.set(unit, Some(whole(&format!("{field}.{unit}"), value.get())?));
         }
         Ok(Some(amounts))
+    }
+
+    /// Labels by name.
+    pub(super) fn labels(&self, field: &str) -> Result<Labels, ErrorAnswer> {
+        self.raw(field).map_or(Ok(Labels::NONE), |text| labels::of_json(text).map_err(invalid))
     }
 
     /// An object that has no other fields than `known`.

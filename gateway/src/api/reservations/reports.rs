@@ -18,10 +18,12 @@ use crate::answer::ErrorAnswer;
 
 /// Books a report, also if the caller hangs up. Repeating it books nothing twice.
 pub(super) async fn report(call: Call) -> Result<Response, ErrorAnswer> {
-    let fields = Fields::read(&call.body, &["id", "route", "used", "tenant", "user", "model", "region"])?;
+    let fields =
+        Fields::read(&call.body, &["id", "route", "used", "tenant", "user", "model", "region", "labels"])?;
     let id = fields.name("id")?.ok_or_else(|| missing("id"))?;
     let request = call.request(&fields, fields.amounts("used")?.ok_or_else(|| missing("used"))?)?;
-    let usage = Usage { report: Report { id, request, key: None }, origin: Origin::Caller };
+    let labels = call.labels(&fields).await?;
+    let usage = Usage { report: Report { id, request, key: None }, labels, origin: Origin::Caller };
     let api = Arc::clone(&call.api);
     let booked = api.tasks.spawn(async move { book(&call, usage).await });
     booked.await.unwrap_or_else(|error| Err(problem::unknown(&error.to_string())))

@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use axum::response::Response;
-use holdfast_client::{Amounts, CallError, ErrorReason, Failure, operation_of};
+use holdfast_client::{Amounts, CallError, ErrorReason, Failure, SentLabels, operation_of};
 use holdfast_proto::json::refusal_members;
 use holdfast_proto::ledger::answer::Reason;
 use holdfast_proto::ledger::command::{Request, Reserve};
@@ -16,9 +16,21 @@ use super::on_shard::ReserveRequest;
 use super::problem::{invalid, missing, of_call, taken};
 use crate::admission::Refusal;
 use crate::answer::ErrorAnswer;
+use crate::api::labels;
 
-const FIELDS: [&str; 10] =
-    ["route", "amounts", "tenant", "user", "model", "region", "minimum", "hold_ttl_ms", "key", "start"];
+const FIELDS: [&str; 11] = [
+    "route",
+    "amounts",
+    "tenant",
+    "user",
+    "model",
+    "region",
+    "labels",
+    "minimum",
+    "hold_ttl_ms",
+    "key",
+    "start",
+];
 
 /// Reserves under the id in the path.
 pub(super) async fn reserve(Id(id): Id, call: Call) -> Result<Response, ErrorAnswer> {
@@ -35,13 +47,14 @@ pub(super) async fn reserve(Id(id): Id, call: Call) -> Result<Response, ErrorAns
     let operation = begin.as_ref().map(|begin| begin.operation.clone().map_or_else(|| operation_of(id), Ok));
     let operation = operation.transpose().map_err(|error| invalid(error.to_string()))?;
     let usage_deadline_ms = begin.as_ref().and_then(|begin| begin.usage_deadline_ms);
-    let asked = ReserveRequest { id, request, key, operation, usage_deadline_ms };
+    let labels = call.labels(&fields).await?;
+    let asked = ReserveRequest { id, request, labels, key, operation, usage_deadline_ms };
     if let Some(answer) = call.repeat_on_shard(&asked).await {
         return answer;
     }
 
     // The headers of a refusal say what is left of the caller's quotas.
-    let client = call.client().with_quotas();
+    let client = call.client().with_quotas().with_labels(asked.labels.clone());
     let (request, key) = (asked.request.clone(), asked.key.clone());
     let reserve = Reserve { id, attempt: 0, request, request_digest: [0; 32], key };
     let mut is_decided = false;
@@ -102,6 +115,14 @@ impl Call {
             minimum: Amounts::NONE,
             hold_ttl_ms: None,
         })
+    }
+
+    /// The labels in these fields, and those of the caller's key.
+    pub(super) async fn labels(&self, fields: &Fields<'_>) -> Result<SentLabels, ErrorAnswer> {
+        let stated = fields.labels("labels")?;
+        let needs_plan = !stated.is_empty() && self.caller.tenant().is_none();
+        let policy = if needs_plan { Some(self.policy().await?) } else { None };
+        Ok(labels::sent_by(&self.caller, stated, policy.as_deref()))
     }
 
     /// The answer to a request that a limit or a freeze has refused.

@@ -1,5 +1,7 @@
 //! What tenants and users, and all together, have used of a limit.
 
+use std::cmp::Reverse;
+
 use axum::http::StatusCode;
 use holdfast_client::v1::{QuotaLine, TopLine};
 use holdfast_proto::figures::{main_limit, used_up_at_ms};
@@ -11,7 +13,7 @@ use super::{Usage, UsageQuery, of_read};
 use crate::answer::ErrorAnswer;
 use crate::api::JsonApi;
 
-const TOP: [&str; 14] = [
+const TOP: [&str; 15] = [
     "tenant",
     "user",
     "id",
@@ -26,16 +28,17 @@ const TOP: [&str; 14] = [
     "debt",
     "reset_at",
     "used_up_at",
+    "labels",
 ];
-const GLOBAL: [&str; 10] =
-    ["id", "unit", "used", "held", "limit", "remaining", "ratio", "tier", "reset_at", "used_up_at"];
+const GLOBAL: [&str; 11] =
+    ["id", "unit", "used", "held", "limit", "remaining", "ratio", "tier", "reset_at", "used_up_at", "labels"];
 
 /// The subjects that have used most of a limit.
 pub(super) async fn top(api: &JsonApi, asked: &UsageQuery, level: Level) -> Result<Usage, ErrorAnswer> {
     let policy = api.admission.awaited_policy().await;
     let policy = policy.ok_or_else(|| ErrorAnswer::ledger_unavailable("the plan was not read yet"))?;
     let plan = policy.plan();
-    let of_level = || plan.limits.iter().filter(|limit| limit.scope.level == level);
+    let of_level = || plan.limits.iter().filter(|limit| limit.level() == level);
     let limit = match &asked.limit {
         Some(limit) => limit,
         None => {
@@ -44,10 +47,10 @@ pub(super) async fn top(api: &JsonApi, asked: &UsageQuery, level: Level) -> Resu
             &main.ok_or_else(|| no_limit(level))?.id
         }
     };
-    if let Some(other) = plan.limit(limit).filter(|limit| limit.scope.level != level) {
+    if let Some(other) = plan.limit(limit).filter(|limit| limit.level() != level) {
         let detail = format!(
             "the limit {limit} is of the level {}, not {}; name another one",
-            other.scope.level.as_str(),
+            other.level().as_str(),
             level.as_str()
         );
         return Err(ErrorAnswer::invalid(&detail));
@@ -75,18 +78,27 @@ pub(super) async fn top(api: &JsonApi, asked: &UsageQuery, level: Level) -> Resu
         document.insert("share".into(), share(&quota, all).into());
         document
     };
-    Ok(Usage { lines: top.lines.iter().map(line).collect(), about, columns: &TOP })
+    Ok(Usage { lines: top.lines.iter().map(line).collect(), about, columns: columns(&TOP, plan.has_labels) })
 }
 
-/// The limits of the global level.
+/// The limits of the global level, then those of groups.
 pub(super) async fn global(api: &JsonApi, asked: &UsageQuery) -> Result<Usage, ErrorAnswer> {
-    let quota = api.client.quota_global().await.map_err(of_read)?;
+    let mut quota = api.client.quota_global().await.map_err(of_read)?;
     let mut about = heading("global", quota.revision, quota.at_ms);
     put_u64(&mut about, "generation", quota.generation);
-    let currency = api.admission.policy().and_then(|policy| policy.plan().currency.clone());
-    about.insert("currency".into(), currency.into());
+    let policy = api.admission.policy();
+    let plan = policy.as_ref().map(|policy| policy.plan());
+    about.insert("currency".into(), plan.and_then(|plan| plan.currency.clone()).into());
+    // If there are more groups than lines, those nearest to their end are shown.
+    quota.lines.sort_by_key(|line| (!line.labels.is_empty()).then_some(Reverse(line.ratio_ppm)));
     let lines = quota.lines.iter().take(asked.most as usize).map(|line| line_of(line, quota.at_ms));
-    Ok(Usage { lines: lines.collect(), about, columns: &GLOBAL })
+    let has_labels = plan.is_some_and(|plan| plan.has_labels);
+    Ok(Usage { lines: lines.collect(), about, columns: columns(&GLOBAL, has_labels) })
+}
+
+/// The last column, `labels`, is only for plans that have labels.
+fn columns(all: &'static [&'static str], has_labels: bool) -> &'static [&'static str] {
+    &all[..all.len() - usize::from(!has_labels)]
 }
 
 /// The members that every answer has.

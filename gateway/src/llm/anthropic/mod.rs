@@ -27,6 +27,7 @@ pub(super) static API: Api = Api {
     version_header: Some(("anthropic-version", "2023-06-01")),
     key_header: Some("x-api-key"),
     private_headers: &["anthropic-organization-id", "anthropic-priority-", "anthropic-ratelimit-"],
+    user_fields: &[&["metadata", "user_id"]],
     quota_headers: &QUOTA_HEADERS,
     quota_reset: QuotaReset::Instant,
     error,

@@ -32,6 +32,7 @@ pub(super) static API: Api = Api {
     version_header: None,
     key_header: None,
     private_headers: &["openai-organization", "openai-project"],
+    user_fields: &[&["user"], &["safety_identifier"]],
     quota_headers: &QUOTA_HEADERS,
     quota_reset: QuotaReset::Seconds,
     error,

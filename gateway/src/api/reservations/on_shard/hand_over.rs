@@ -71,11 +71,12 @@ async fn move_there(api: &JsonApi, client: &Client, found: &mut OnShard) -> Resu
     let (id, request) = (found.id(), found.request().clone());
     let model = request.model.clone();
     let reserve = Reserve { id, attempt: 0, request, request_digest: [0; 32], key: None };
-    let receipt = match client.reserve_by_id(reserve, found.operation()).await {
-        Ok(Decided { done: Done::Receipt(receipt), .. }) => receipt,
-        Ok(_) => return Ok(()),
-        Err(error) => return decided(error),
-    };
+    let receipt =
+        match client.with_labels(found.labels().clone()).reserve_by_id(reserve, found.operation()).await {
+            Ok(Decided { done: Done::Receipt(receipt), .. }) => receipt,
+            Ok(_) => return Ok(()),
+            Err(error) => return decided(error),
+        };
     if matches!(receipt.state, State::Expiring | State::Expired | State::Released) {
         return Ok(());
     }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use axum::response::Response;
 use holdfast_ceiling::{Ceiling, Ceilings, Permit};
-use holdfast_client::{ReservationId, TenantId, Unit};
+use holdfast_client::{ReservationId, SentLabels, TenantId, Unit};
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::{IdempotencyKey, OperationId};
 use holdfast_proto::ledger::limits::ID_AHEAD_MS;
@@ -22,7 +22,7 @@ use tokio::sync::OwnedMutexGuard;
 pub(crate) use self::hand_over::hand_over;
 use self::reservation::OnShard;
 use super::call::Call;
-use super::problem::{of_call, taken};
+use super::problem::{invalid, of_call, taken};
 use crate::answer::ErrorAnswer;
 use crate::limits::ON_SHARDS_MAX;
 
@@ -46,6 +46,7 @@ struct ShardReservations {
 pub(super) struct ReserveRequest {
     pub(super) id: ReservationId,
     pub(super) request: Request,
+    pub(super) labels: SentLabels,
     pub(super) key: Option<IdempotencyKey>,
     /// Set if the reservation is started in the same step.
     pub(super) operation: Option<OperationId>,
@@ -129,12 +130,15 @@ impl Call {
         &self,
         asked: &ReserveRequest,
     ) -> Option<Result<Response, ErrorAnswer>> {
+        if let Err(problem) = self.api.admission.policy()?.check_labels(&asked.request, &asked.labels) {
+            return Some(Err(invalid(format!("labels: {problem}"))));
+        }
         let found = self.locked(self.admit_on_shard(asked)?).await?;
         Some(self.begin_on_shard(found, asked).await)
     }
 
     fn admit_on_shard(&self, asked: &ReserveRequest) -> Option<Entry> {
-        let ReserveRequest { id, request, key, .. } = asked;
+        let ReserveRequest { id, request, labels, key, .. } = asked;
         let (api, now_ms) = (&self.api, self.now_ms());
         let policy = api.admission.policy()?;
         let route = policy.route_for(request).filter(|route| may_use_shards(request, route))?;
@@ -150,14 +154,14 @@ impl Call {
             return Some(Arc::clone(entry));
         }
         let permit = api.on_shards.ceiling.take(Some(&request.tenant), 1).ok()?;
-        let run = match api.shards.admit(request, &policy) {
+        let run = match api.shards.admit(request, labels, &policy) {
             Ok(run) => run,
             Err(why) => {
                 tracing::debug!(%id, why, "no emergency shard could admit a reservation");
                 return None;
             }
         };
-        let entry = Arc::new(tokio::sync::Mutex::new(OnShard::new(asked, run, route, now_ms)));
+        let entry = Arc::new(tokio::sync::Mutex::new(OnShard::new(asked, run, policy.plan(), route, now_ms)));
         book.by_id.insert(*id, (Arc::clone(&entry), permit));
         if let Some(key) = key {
             book.by_key.insert((request.tenant.clone(), key.clone()), *id);
@@ -171,7 +175,7 @@ impl Call {
         mut found: OwnedMutexGuard<OnShard>,
         asked: &ReserveRequest,
     ) -> Result<Response, ErrorAnswer> {
-        if found.digest() != asked.request.digest() {
+        if found.digest() != asked.labels.named.digest_with(asked.request.digest()) {
             return Err(taken());
         }
         // Another id with the same key: the earlier request starts its own work.

@@ -7,12 +7,15 @@ use bytes::Bytes;
 use holdfast_client::core::OperationEnd;
 use holdfast_client::core::wallet::{NamedRun, RunRefusal, used_amounts};
 use holdfast_client::limits::SHARD_HOLD_MS;
-use holdfast_client::{Amounts, CallError, ErrorReason, Failure, FieldError, ReservationId, State, Tier, v1};
+use holdfast_client::{
+    Amounts, CallError, ErrorReason, Failure, FieldError, Labels, ReservationId, SentLabels, State, Tier, v1,
+};
+use holdfast_proto::convert::labels::encode_labels;
 use holdfast_proto::json::receipt_document;
 use holdfast_proto::ledger::answer::Refusal;
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::{IdempotencyKey, OperationId, ShardId};
-use holdfast_proto::ledger::plan::Route;
+use holdfast_proto::ledger::plan::{Plan, Route};
 use holdfast_proto::ledger::record::Subject;
 use holdfast_proto::words::Word;
 use serde_json::json;
@@ -26,6 +29,9 @@ use crate::limits::REPLAY_TTL;
 pub(crate) struct OnShard {
     id: ReservationId,
     request: Request,
+    labels: SentLabels,
+    /// The labels in its receipt.
+    counted: Labels,
     key: Option<IdempotencyKey>,
     subject: Subject,
     shard: ShardId,
@@ -54,13 +60,21 @@ pub(crate) struct OnShard {
 }
 
 impl OnShard {
-    pub(super) fn new(asked: &ReserveRequest, run: ShardRun, route: &Route, now_ms: u64) -> OnShard {
-        let ReserveRequest { id, request, key, .. } = asked;
+    pub(super) fn new(
+        asked: &ReserveRequest,
+        run: ShardRun,
+        plan: &Plan,
+        route: &Route,
+        now_ms: u64,
+    ) -> OnShard {
+        let ReserveRequest { id, request, labels, key, .. } = asked;
         let hold_ms = request.hold_ttl_ms.unwrap_or(route.hold_ttl_ms).min(SHARD_HOLD_MS);
         let (tenant, user) = (request.tenant.clone(), request.user.clone());
         OnShard {
             id: *id,
             request: request.clone(),
+            labels: labels.clone(),
+            counted: plan.accept_labels(labels).unwrap_or_default(),
             key: key.clone(),
             subject: Subject { tenant, user, route: route.name.clone() },
             shard: run.shard(),
@@ -90,12 +104,16 @@ impl OnShard {
         &self.request
     }
 
+    pub(super) fn labels(&self) -> &SentLabels {
+        &self.labels
+    }
+
     pub(crate) fn subject(&self) -> &Subject {
         &self.subject
     }
 
     pub(super) fn digest(&self) -> [u8; 32] {
-        self.request.digest()
+        self.labels.named.digest_with(self.request.digest())
     }
 
     pub(super) fn state(&self) -> State {
@@ -151,7 +169,7 @@ impl OnShard {
         if let Some(bound) = &self.operation {
             return if bound == operation { Ok(()) } else { Err(refused(Refusal::Conflict { state })) };
         }
-        let named = self.key.clone().map(|key| NamedRun { key, request_digest: self.request.digest() });
+        let named = self.key.clone().map(|key| NamedRun { key, request_digest: self.digest() });
         let Some(run) = &mut self.run else { return Err(refused(Refusal::WrongState { state })) };
         match run.start(named).await {
             Ok(()) => {
@@ -274,6 +292,7 @@ impl OnShard {
             started_at_ms: self.started_at_ms,
             ended_at_ms: self.ended_at_ms,
             extras: Some(extras),
+            labels: encode_labels(&self.counted),
             ..v1::Receipt::default()
         };
         let shard = self.shard.to_string();
