@@ -94,7 +94,12 @@ pub enum Command {
     /// Import the limits of another gateway: models, prices, teams, keys and budgets become a plan
     #[command(subcommand)]
     Import(commands::plan::import::Command),
-    /// Set, show and list tenant records
+    /// Set, remove and list the amounts of limits for one subject: a group, a tenant, a user, a key, a run
+    #[command(subcommand)]
+    Limit(commands::limit::Command),
+    /// Show every limit that applies to a request, what is left, and the decision; changes nothing
+    Explain(commands::limit::explain::Args),
+    /// Set, show and list the records and labels of tenants
     #[command(subcommand)]
     Tenant(commands::plan::tenant::Command),
     /// Create, list, rotate and remove keys: credentials of callers, gateways and operators
@@ -129,13 +134,13 @@ pub enum Command {
     /// List, confirm and void disputed usage: the part of a breach that shared limits have not booked
     #[command(subcommand)]
     Disputed(commands::usage::disputed::Command),
-    /// Freeze and unfreeze a route for a tenant or a user
+    /// Freeze and unfreeze a route for a tenant, a user, a key or a run
     #[command(subcommand)]
     Route(commands::plan::route::Command),
     /// List, issue and close shards: capacity that gateways may spend while they cannot reach the cluster
     #[command(subcommand)]
     Shard(commands::reservation::shard::Command),
-    /// Show the usage and the remaining quota of a tenant, a user or everybody together
+    /// Show the usage and the remaining quota of a tenant, a user, a key, a run, the groups or everybody together
     Quota(commands::usage::quota::Args),
     /// Show who uses the most, what each model is used for, and who was refused and why
     Top(commands::usage::top::Args),

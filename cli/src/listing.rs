@@ -1,25 +1,28 @@
-//! Lists that come in pages. A table is printed page by page, and JSON as one document at the end.
+//! Lists that come in pages. A table is printed page by page, and JSON as one document: at the end, or in parts
+//! if it is long.
 
 use serde_json::{Map, Value};
 
 use crate::failure::Outcome;
-use crate::output::{Output, Rows};
+use crate::output::{Output, Rows, print, write};
+
+/// JSON that waits to be printed. A shorter list prints nothing if one of its pages fails.
+const WAITING_BYTES_MAX: usize = 1 << 20;
 
 /// A list that is being read.
 pub struct Listing {
     output: Output,
-    /// The field of the entries in the JSON document.
-    field: &'static str,
-    documents: Vec<Value>,
+    /// The part of the JSON document that is not printed yet.
+    json: String,
     /// The rows of the current page.
     rows: Rows,
     is_empty: bool,
 }
 
 impl Listing {
-    /// An empty list. `titles` are those of its table.
-    pub fn new<const N: usize>(output: Output, field: &'static str, titles: [&str; N]) -> Listing {
-        Listing { output, field, documents: Vec::new(), rows: Rows::new(titles), is_empty: true }
+    /// An empty list. `field` has the entries in the JSON document, and `titles` are those of its table.
+    pub fn new<const N: usize>(output: Output, field: &str, titles: [&str; N]) -> Listing {
+        Listing { output, json: format!("{{\"{field}\":["), rows: Rows::new(titles), is_empty: true }
     }
 
     /// Adds an entry: its document, or its rows in the table.
@@ -28,9 +31,9 @@ impl Listing {
         document: impl FnOnce() -> Value,
         rows: impl IntoIterator<Item = [String; N]>,
     ) {
-        self.is_empty = false;
+        let comma = if std::mem::take(&mut self.is_empty) { "" } else { "," };
         match self.output.is_json() {
-            true => self.documents.push(document()),
+            true => self.json += &format!("{comma}{}", document()),
             false => rows.into_iter().for_each(|row| self.rows.add(row)),
         }
     }
@@ -38,6 +41,7 @@ impl Listing {
     /// Ends a page. False: the reader closed its end, so stop.
     pub fn end_page(&mut self) -> Outcome<bool> {
         match self.output.is_json() {
+            true if self.json.len() > WAITING_BYTES_MAX => write(&std::mem::take(&mut self.json)),
             true => Ok(true),
             false => self.output.show_one(&Value::Null, || self.rows.take_text()),
         }
@@ -45,12 +49,11 @@ impl Listing {
 
     /// Ends the list. `about` has the other fields of the JSON document. If the table is empty, prints only `nothing`. Otherwise
     /// prints `after` below the table.
-    pub fn end(self, mut about: Map<String, Value>, nothing: &str, after: &str) -> Outcome {
-        let Listing { output, field, documents, is_empty, .. } = self;
-        if output.is_json() {
-            about.insert(field.to_owned(), documents.into());
+    pub fn end(self, about: Map<String, Value>, nothing: &str, after: &str) -> Outcome {
+        if !self.output.is_json() {
+            return print(if self.is_empty { nothing } else { after });
         }
-        let text = if is_empty { nothing } else { after };
-        output.show(&about.into(), || text.to_owned())
+        let members = about.into_iter().map(|(key, value)| format!(",{}:{value}", Value::from(key)));
+        print(&format!("{}]{}}}\n", self.json, members.collect::<String>()))
     }
 }

@@ -56,8 +56,8 @@ pub fn print(text: &str) -> Outcome {
     write(text).map(drop)
 }
 
-/// False: the reader closed its end.
-fn write(text: &str) -> Outcome<bool> {
+/// As [`print()`]. False: the reader closed its end.
+pub fn write(text: &str) -> Outcome<bool> {
     let mut stdout = std::io::stdout().lock();
     match stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush()) {
         Err(e) if e.kind() == ErrorKind::BrokenPipe => Ok(false),

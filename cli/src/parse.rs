@@ -1,5 +1,7 @@
 //! Values on the command line: amounts per unit, durations, names.
 
+use holdfast_ledger::ids::LimitId;
+use holdfast_ledger::labels::{Labels, check_name};
 use holdfast_ledger::plan::Plan;
 use holdfast_ledger::unit::{Amounts, Unit};
 
@@ -39,6 +41,42 @@ pub fn amount(text: &str) -> Result<Amount, String> {
         Ok(_) => Ok(Amount::Money(plain)),
         Err(problem) => Err(format!("the amount {problem}")),
     }
+}
+
+/// As [`amount`]; `None`: unlimited.
+pub fn amount_or_unlimited(text: &str) -> Result<Option<Amount>, String> {
+    match text.trim() {
+        // Refusals print a command with this word.
+        "AMOUNT" => {
+            Err("write the new amount in place of the word AMOUNT, for example 50 USD, 100000 or unlimited; \
+                         it is the whole amount, and includes what is used"
+                .to_owned())
+        }
+        word if word.eq_ignore_ascii_case("unlimited") => Ok(None),
+        _ => amount(text).map(Some),
+    }
+}
+
+/// Reads `LIMIT=AMOUNT`, where the amount is as for [`amount_or_unlimited`].
+pub fn limit_amount(text: &str) -> Result<(LimitId, Option<Amount>), String> {
+    let (limit, amount) = text
+        .split_once('=')
+        .ok_or_else(|| format!("{text:?} is not LIMIT=AMOUNT, for example tenant-qps=20"))?;
+    Ok((limit.parse().map_err(|e| format!("the limit {e}"))?, amount_or_unlimited(amount)?))
+}
+
+/// Reads `NAME=VALUE`. The value may have more `=`.
+pub fn label(text: &str) -> Result<(String, String), String> {
+    let (name, value) = text
+        .split_once('=')
+        .ok_or_else(|| format!("{text:?} is not NAME=VALUE, for example project=atlas"))?;
+    Labels::new([(name, value)]).map_err(|error| error.to_string())?;
+    Ok((name.to_owned(), value.to_owned()))
+}
+
+/// Reads the name of a label.
+pub fn label_name(text: &str) -> Result<String, String> {
+    check_name(text).map(|()| text.to_owned()).map_err(|error| error.to_string())
 }
 
 /// Puts the three letters of a currency behind the number, after a space.
@@ -258,6 +296,13 @@ mod tests {
             if let Ok(typed) = amount(&text) {
                 assert!(text.contains(|c: char| c.is_ascii_digit()), "{text:?}");
                 assert!(typed.is_money() || typed.number(None).is_ok(), "{text:?}");
+            }
+            if let Ok((name, value)) = label(&text) {
+                assert_eq!(format!("{name}={value}"), text);
+                assert!(label_name(&name).is_ok() && !value.is_empty(), "{text:?}");
+            }
+            if let Ok((limit, typed)) = limit_amount(&text) {
+                assert_eq!(typed, amount(&text[limit.as_str().len() + 1..]).ok(), "{text:?}");
             }
             if duration_ms(&text).is_ok() {
                 let units = text.chars().filter(char::is_ascii_alphabetic).count();

@@ -1,45 +1,62 @@
 //! Advice after a wrong name: lists the limits and tiers of the plan in force.
 
-use holdfast_client::Client;
+use holdfast_client::{Client, Labels};
 use holdfast_ledger::ids::RouteName;
-use holdfast_ledger::plan::{Level, Plan, Scope, TenantRecord};
-use holdfast_ledger::record::LineageKey;
+use holdfast_ledger::labels::{KEY, LineageId};
+use holdfast_ledger::plan::{LabelSource, Level, Limit, Plan, TenantRecord, did_you_mean};
 
 use super::plan::in_force;
+use crate::failure::{Failure, Outcome};
 
 /// Advice for a failed adjustment. If the plan does not have the limit, lists the plan's limits of the same level. If the
 /// adjustment does not name the keys of the limit, lists the options that name them.
-pub async fn for_adjustment(client: &Client, subject: &LineageKey) -> Option<String> {
+pub async fn for_adjustment(client: &Client, subject: &LineageId) -> Option<String> {
     let plan = in_force(client).await.ok()?;
     if let Some(limit) = plan.limit(&subject.limit) {
-        return options(limit.scope, subject);
+        return (!is_whole(limit, subject)).then(|| options(limit));
     }
-    let level = match (&subject.tenant, &subject.user) {
-        (_, Some(_)) => Level::User,
-        (Some(_), None) => Level::Tenant,
-        (None, None) => Level::Global,
-    };
-    Some(format!("Limits of the {} level: {}.", level.as_str(), limits(&plan, |found| found == level)))
+    let (level, has_labels) = (subject.owner(), subject.has_labels());
+    let alike = limits(&plan, |limit| limit.scope.level == level && limit.labels.is_empty() != has_labels);
+    Some(match has_labels {
+        true => format!("Limits of such subjects: {alike}."),
+        false => format!("Limits of the {} level: {alike}.", level.as_str()),
+    })
 }
 
-/// The options that name a subject of this scope, unless exactly these were given.
-fn options(scope: Scope, subject: &LineageKey) -> Option<String> {
-    let keys = [
-        ("--tenant", scope.level != Level::Global, subject.tenant.is_some()),
-        ("--user", scope.level == Level::User, subject.user.is_some()),
-        ("--route", scope.route, subject.route.is_some()),
-        ("--model", scope.model, subject.model.is_some()),
-        ("--region", scope.region, subject.region.is_some()),
-    ];
-    if keys.iter().all(|(_, wanted, given)| wanted == given) {
-        return None;
+/// Advice for an amount that was refused: the plan's limits, or the options that name a subject of this one.
+pub fn for_amount(plan: &Plan, subject: &LineageId) -> Option<String> {
+    match plan.limit(&subject.limit) {
+        Some(limit) => (!is_whole(limit, subject)).then(|| options(limit)),
+        None => Some(format!("Limits of the plan: {}.", limits(plan, |_| true))),
     }
-    let wanted: Vec<&str> =
-        keys.iter().filter(|(_, wanted, _)| *wanted).map(|(option, _, _)| *option).collect();
-    Some(match wanted.is_empty() {
+}
+
+/// Whether a subject has exactly the values that a limit is keyed by.
+pub fn is_whole(limit: &Limit, subject: &LineageId) -> bool {
+    let scope = limit.scope;
+    subject.owner() == scope.level
+        && subject.tenant.is_some() == (scope.level > Level::Global)
+        && subject.built_in().map(|value| value.is_some()) == [scope.route, scope.model, scope.region]
+        && subject.each_label().map(|(name, _)| name).eq(&limit.labels)
+}
+
+/// The options that name a subject of this limit.
+fn options(limit: &Limit) -> String {
+    let scope = limit.scope;
+    let keys = [
+        ("--tenant", scope.level != Level::Global),
+        ("--user", scope.level == Level::User),
+        ("--route", scope.route),
+        ("--model", scope.model),
+        ("--region", scope.region),
+    ];
+    let keys = keys.into_iter().filter(|(_, wanted)| *wanted).map(|(option, _)| option.to_owned());
+    let wanted: Vec<String> =
+        keys.chain(limit.labels.iter().map(|name| format!("--label {name}=VALUE"))).collect();
+    match wanted.is_empty() {
         true => "This limit is for everybody together: name no tenant.".to_owned(),
         false => format!("Name the subject of this limit with {}.", wanted.join(", ")),
-    })
+    }
 }
 
 /// Advice for a record that names a tier or limit that the plan does not have. Lists the plan's tiers, or the limits that a
@@ -52,7 +69,7 @@ pub async fn for_record(client: &Client, before: &TenantRecord, record: &TenantR
     }
     let unknown: Vec<_> = record.overrides.keys().filter(|limit| plan.limit(limit).is_none()).collect();
     if !unknown.is_empty() {
-        let known = limits(&plan, |level| level != Level::Global);
+        let known = limits(&plan, |limit| limit.scope.level != Level::Global);
         choices.push(format!("Limits that a record can change: {known}."));
     }
     for old in unknown.into_iter().filter(|limit| before.overrides.contains_key(*limit)) {
@@ -63,6 +80,27 @@ pub async fn for_record(client: &Client, before: &TenantRecord, record: &TenantR
     (!choices.is_empty()).then(|| choices.join("\n"))
 }
 
+/// Refuses labels that can choose no balance: a read with them would look as if nothing was used. `of_tenant`: the read is of a
+/// tenant, not of groups. Who cannot read the plan gets no check.
+pub async fn check_labels(client: &Client, labels: &Labels, of_tenant: bool) -> Outcome {
+    let plan = if labels.is_empty() { None } else { in_force(client).await.ok() };
+    let Some(plan) = plan else { return Ok(()) };
+    let problem = labels.iter().find_map(|(name, _)| match plan.source_of(name) {
+        None => {
+            let hint = did_you_mean(name, plan.labels.keys().map(String::as_str).chain([KEY]));
+            Some(format!("the plan in force has no label {name}{hint}"))
+        }
+        Some(LabelSource::Tenant) if of_tenant => {
+            Some(format!("the label {name} names a group of tenants; use --global in place of the tenant"))
+        }
+        Some(LabelSource::Caller | LabelSource::Credential) if !of_tenant => {
+            Some(format!("the label {name} stands below a tenant; name the tenant in place of --global"))
+        }
+        Some(_) => None,
+    });
+    problem.map_or(Ok(()), |problem| Err(Failure::usage(problem)))
+}
+
 /// For a route that the plan does not have: the plan's routes.
 pub async fn for_route(client: &Client, route: &RouteName) -> Option<String> {
     let plan = in_force(client).await.ok()?;
@@ -71,9 +109,9 @@ pub async fn for_route(client: &Client, route: &RouteName) -> Option<String> {
         .then(|| format!("Routes of the plan: {}.", listed(plan.routes.iter().map(|known| &known.name))))
 }
 
-/// The ids of the limits whose level fits.
-pub fn limits(plan: &Plan, fits: impl Fn(Level) -> bool) -> String {
-    listed(plan.limits.iter().filter(|limit| fits(limit.scope.level)).map(|limit| &limit.id))
+/// The ids of the limits that fit.
+pub fn limits(plan: &Plan, fits: impl Fn(&Limit) -> bool) -> String {
+    listed(plan.limits.iter().filter(|limit| fits(limit)).map(|limit| &limit.id))
 }
 
 fn listed(names: impl Iterator<Item = impl ToString>) -> String {

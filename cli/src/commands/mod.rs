@@ -4,11 +4,14 @@ pub mod access;
 mod choices;
 pub mod cluster;
 pub mod completion;
+mod labels;
+pub mod limit;
 mod money;
 pub mod plan;
 pub mod reservation;
 pub mod run;
 pub mod usage;
+mod warnings;
 
 use std::pin::Pin;
 
@@ -49,6 +52,8 @@ fn run_one(settings: &Settings, command: Command) -> Outcome {
         Command::Plan(command) => wait(plan::run(settings, command)),
         Command::Prices(command) => plan::prices::run(settings, command),
         Command::Import(command) => plan::import::run(settings, command),
+        Command::Limit(command) => wait(limit::run(settings, command)),
+        Command::Explain(args) => wait(limit::explain::run(settings, args)),
         Command::Tenant(command) => wait(plan::tenant::run(settings, command)),
         Command::Key(command) => wait(access::key::run(settings, command)),
         Command::Cert(command) => access::cert::run(settings, command),

@@ -85,14 +85,15 @@ pub async fn in_currency(settings: &Settings, client: &Client) -> Money {
 /// Warns on standard error about amounts of a money limit where the user probably forgot the currency. `money` comes from
 /// [`for_table`].
 pub fn note_doubts<'a>(money: &Money, limit: &LimitId, typed: impl Iterator<Item = &'a Amount>) {
-    if !money.limits().any(|known| known == limit.as_str()) {
-        return;
-    }
-    for amount in typed {
-        if let Amount::Number(number) = amount
-            && let Some(doubt) = money.doubt(*number)
-        {
-            eprintln!("note: {doubt}");
-        }
-    }
+    doubts(money, limit, typed).iter().for_each(|doubt| eprintln!("note: {doubt}"));
+}
+
+/// The texts of [`note_doubts`].
+pub fn doubts<'a>(money: &Money, limit: &LimitId, typed: impl Iterator<Item = &'a Amount>) -> Vec<String> {
+    let is_money = money.limits().any(|known| known == limit.as_str());
+    let doubt = |amount: &Amount| match amount {
+        Amount::Number(number) if is_money => money.doubt(*number),
+        _ => None,
+    };
+    typed.filter_map(doubt).collect()
 }

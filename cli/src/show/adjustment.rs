@@ -1,11 +1,13 @@
 //! The receipt of an adjustment.
 
+use holdfast_proto::json::put_labels;
 use holdfast_proto::v1;
 use holdfast_proto::v1::adjustment_kind::Kind;
 use serde_json::{Map, Value, json};
 
 use super::Money;
-use super::words::{epoch, instant, name, unit};
+use super::subject::keys_text;
+use super::words::{epoch, instant, unit};
 use crate::output::{Rows, grouped, put_u64};
 
 /// As a JSON document.
@@ -31,6 +33,7 @@ pub fn adjustment_document(revision: u64, adjustment: &v1::Adjustment) -> Value 
     ] {
         object.insert(name.to_owned(), value);
     }
+    put_labels(&mut object, &subject.labels);
     put_u64(&mut object, "revision", revision);
     put_u64(&mut object, "booked_revision", adjustment.revision);
     put_u64(&mut object, "generation", adjustment.generation);
@@ -77,10 +80,9 @@ fn standing_document(standing: Option<&v1::Standing>) -> Value {
 /// As text.
 pub fn adjustment_text(adjustment: &v1::Adjustment, money: &Money) -> String {
     let request = adjustment.request.clone().unwrap_or_default();
-    let v1::LimitSubject { limit, tenant, user, route, model, region, labels: _ } =
+    let v1::LimitSubject { limit, tenant, user, route, model, region, labels } =
         request.subject.unwrap_or_default();
-    let keys = [tenant, user, route, model, region].into_iter().flatten().map(|key| name(&key));
-    let whose = keys.collect::<Vec<_>>().join(" ");
+    let whose = keys_text([&tenant, &user, &route, &model, &region], &labels);
     let mut text = format!(
         "adjustment {} of {limit}{}{whose} ({}, epoch {}), booked at revision {}\n\n",
         request.id,

@@ -1,9 +1,11 @@
 //! Disputed usage that waits for an operator.
 
+use holdfast_proto::json::put_labels;
 use holdfast_proto::v1;
 use serde_json::{Map, Value};
 
 use super::Money;
+use super::subject::limit_text;
 use super::words::{epoch, instant, name, unit};
 use crate::output::{grouped, put_u64};
 
@@ -21,13 +23,14 @@ pub fn dispute_document(dispute: &v1::Dispute) -> Value {
 }
 
 fn amount_document(disputed: &v1::DisputedAmount) -> Value {
-    let v1::LimitSubject { limit, tenant, route, model, region, .. } =
+    let v1::LimitSubject { limit, tenant, route, model, region, labels, .. } =
         disputed.subject.clone().unwrap_or_default();
     let mut object = Map::new();
     object.insert("limit".into(), limit.into());
     for (key, value) in [("tenant", tenant), ("route", route), ("model", model), ("region", region)] {
         object.insert(key.into(), value.into());
     }
+    put_labels(&mut object, &labels);
     object.insert("unit".into(), unit(disputed.unit).into());
     object.insert("epoch".into(), epoch(disputed.epoch_start_ms).into());
     match disputed.amount.parse() {
@@ -41,10 +44,8 @@ fn amount_document(disputed: &v1::DisputedAmount) -> Value {
 /// One row for each account.
 pub fn dispute_rows(dispute: &v1::Dispute, money: &Money) -> Vec<[String; 8]> {
     let row = |disputed: &v1::DisputedAmount| {
-        let v1::LimitSubject { limit, route, model, region, .. } =
-            disputed.subject.clone().unwrap_or_default();
-        let money = money.of_past(&limit);
-        let keys: Vec<String> = [route, model, region].into_iter().flatten().map(|key| name(&key)).collect();
+        let subject = disputed.subject.clone().unwrap_or_default();
+        let money = money.of_past(&subject.limit);
         [
             dispute.id.clone(),
             instant(dispute.at_ms),
@@ -52,7 +53,7 @@ pub fn dispute_rows(dispute: &v1::Dispute, money: &Money) -> Vec<[String; 8]> {
             name(dispute.user.as_deref().unwrap_or_default()),
             name(dispute.route.as_deref().unwrap_or_default()),
             grouped(dispute.bookings),
-            if keys.is_empty() { limit } else { format!("{limit} [{}]", keys.join(" ")) },
+            limit_text(&subject),
             money.sum_with_unit(disputed.unit, &disputed.amount),
         ]
     };

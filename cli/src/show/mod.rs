@@ -2,23 +2,32 @@
 
 mod adjustment;
 mod dispute;
+mod explanation;
+mod hidden;
 mod money;
 mod plan_diff;
 mod plan_status;
 mod quota;
 mod receipt;
+mod subject;
 mod top;
 mod traffic;
 mod words;
 
 pub use adjustment::{adjustment_document, adjustment_text};
 pub use dispute::{dispute_document, dispute_rows};
+pub use explanation::{explanation_document, explanation_text};
+pub use hidden::{hidden_changes_text, put_hidden, tenant_command};
 pub use holdfast_proto::json::{receipt_document, tombstone_document};
 pub use money::Money;
 pub use plan_diff::{changes_text, losses_text};
 pub use plan_status::{NO_PLAN_TEXT, plan_status_document, plan_status_text};
 pub use quota::quota_text;
 pub use receipt::{amounts_text, receipt_text, receipt_units};
+pub use subject::{
+    joined, labels_text, level_of_limit, limit_text, override_document, override_in, override_text,
+    subject_document, whose_text,
+};
 pub use top::{top_document, top_text};
 pub use traffic::Traffic;
 pub use words::{

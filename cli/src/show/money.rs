@@ -102,6 +102,15 @@ impl Money {
         limits.filter(|limit| limit.unit == Unit::Micros).map(|limit| limit.id.as_str())
     }
 
+    /// As [`Money::in_text`], for an event about a limit. The text of an amount that was set does not name its unit.
+    pub fn in_event(&self, limit: &str, text: &str) -> String {
+        let set = text.strip_prefix("set to ").and_then(|rest| rest.split_once(','));
+        match set.and_then(|(digits, rest)| Some((digits.parse().ok()?, rest))) {
+            Some((amount, rest)) => format!("set to {},{rest}", self.of_limit(limit, amount)),
+            None => self.of_past(limit).in_text(text),
+        }
+    }
+
     /// A text of the ledger: `5000000 micros granted, by kim: …` becomes `5 EUR granted, by kim: …`.
     pub fn in_text(&self, text: &str) -> String {
         const UNIT: &str = " micros";

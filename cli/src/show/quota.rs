@@ -3,7 +3,8 @@
 use holdfast_proto::v1;
 
 use super::Money;
-use super::words::{instant, level, name, one_line, tier};
+use super::subject::{joined, keys_text, labels_text, level_of_line};
+use super::words::{instant, name, one_line, tier};
 use crate::output::Rows;
 
 /// As text: one row per limit, then the boosts that run and what is frozen.
@@ -28,7 +29,7 @@ fn lines_text(quota: &v1::GetQuotaResponse, money: &Money) -> String {
         let unlimited = || "unlimited".to_owned();
         rows.add([
             limit_name(line),
-            level(line.level),
+            level_of_line(line),
             money.unit(line.unit),
             amount(line.used),
             amount(line.held),
@@ -60,7 +61,7 @@ fn boosts_text(lines: &[v1::QuotaLine], money: &Money) -> String {
 fn freezes_text(freezes: &[v1::FreezeInForce], money: &Money) -> String {
     let mut rows = Rows::new(["frozen", "on route", "since", "by", "why"]);
     for freeze in freezes {
-        let v1::FreezeScope { tenant, user, route, model, region, labels: _ } =
+        let v1::FreezeScope { tenant, user, route, model, region, labels } =
             freeze.scope.clone().unwrap_or_default();
         let who = [Some(tenant), user].into_iter().flatten().map(|part| name(&part)).collect::<Vec<_>>();
         let on = [Some(route), model, region].into_iter().flatten().map(|part| name(&part));
@@ -73,7 +74,7 @@ fn freezes_text(freezes: &[v1::FreezeInForce], money: &Money) -> String {
             why += &format!(": {reservation} used {}", money.with_unit(freeze.unit, freeze.used));
         }
         rows.add([
-            who.join("/"),
+            joined(&who.join("/"), &labels_text(&labels)),
             on.collect::<Vec<_>>().join(" "),
             instant(freeze.at_ms),
             freeze.actor.clone().unwrap_or_else(|| "the ledger".to_owned()),
@@ -92,11 +93,10 @@ fn limit_name(line: &v1::QuotaLine) -> String {
     format!("{}{}", line.limit_id, keys(line))
 }
 
-/// The route, model and region that a limit is keyed by, in brackets.
-pub fn keys(line: &v1::QuotaLine) -> String {
-    let keys: Vec<String> =
-        [&line.route, &line.model, &line.region].into_iter().flatten().map(|key| name(key)).collect();
-    if keys.is_empty() { String::new() } else { format!(" [{}]", keys.join(" ")) }
+/// The route, model, region and labels that a limit is keyed by, in brackets.
+fn keys(line: &v1::QuotaLine) -> String {
+    let keys = keys_text([&line.route, &line.model, &line.region], &line.labels);
+    if keys.is_empty() { keys } else { format!(" [{keys}]") }
 }
 
 fn note(line: &v1::QuotaLine, frozen: bool, money: &Money) -> String {

@@ -1,8 +1,11 @@
 //! The receipt of a reservation.
 
+use holdfast_ledger::Plan;
 use holdfast_proto::v1;
+use holdfast_proto::words::Word;
 
 use super::Money;
+use super::subject::{labels_text, level_of_limit};
 use super::words::{epoch, instant, level, reason, state, tier, undecided};
 use crate::output::Rows;
 
@@ -26,7 +29,7 @@ pub fn receipt_units(receipt: &v1::Receipt) -> impl Iterator<Item = i32> {
 
 /// As text.
 pub fn receipt_text(receipt: &v1::Receipt, money: &Money) -> String {
-    let money = money.of_legs(&receipt.legs);
+    let (plan, money) = (money.plan(), money.of_legs(&receipt.legs));
     let mut rows = Rows::new(["reservation", &receipt.id]);
     let mut row = |name: &str, value: String| rows.add_fact(name, value);
     row("state", state(receipt.state).to_owned());
@@ -37,6 +40,9 @@ pub fn receipt_text(receipt: &v1::Receipt, money: &Money) -> String {
     row("tenant", receipt.tenant.clone());
     if let Some(user) = &receipt.user {
         row("user", user.clone());
+    }
+    if !receipt.labels.is_empty() {
+        row("labels", labels_text(&receipt.labels));
     }
     row("route", receipt.route.clone());
     row("generation", receipt.generation.to_string());
@@ -75,7 +81,8 @@ pub fn receipt_text(receipt: &v1::Receipt, money: &Money) -> String {
     if receipt.debt.as_ref().is_some_and(|debt| !debt.amounts.is_empty()) {
         row("debt", amounts_text(receipt.debt.as_ref(), money));
     }
-    for (limits, disputed) in [("global", &extras.disputed_global), ("tenant", &extras.disputed_tenant)] {
+    let widest = if receipt.labels.is_empty() { "global" } else { "global and group" };
+    for (limits, disputed) in [(widest, &extras.disputed_global), ("tenant", &extras.disputed_tenant)] {
         if disputed.is_some() {
             row("disputed", format!("{} on {limits} limits", amounts_text(disputed.as_ref(), money)));
         }
@@ -93,17 +100,29 @@ pub fn receipt_text(receipt: &v1::Receipt, money: &Money) -> String {
     let mut text = rows.text();
     if !receipt.legs.is_empty() {
         text.push('\n');
-        text.push_str(&legs_text(&receipt.legs, money));
+        text.push_str(&legs_text(receipt, plan, money));
     }
     text
 }
 
-fn legs_text(legs: &[v1::Leg], money: &Money) -> String {
+/// The level of a leg for people. Without the plan, the legs of a receipt with labels may be of two kinds.
+fn level_of_leg(leg: &v1::Leg, receipt: &v1::Receipt, plan: Option<&Plan>) -> String {
+    let limit = plan.and_then(|plan| plan.limit(&leg.limit.parse().ok()?));
+    match (limit, leg.level()) {
+        _ if receipt.labels.is_empty() => level(leg.level),
+        (Some(limit), _) if limit.level().number() == leg.level => level_of_limit(limit),
+        (_, v1::Level::Global) => "global or group".to_owned(),
+        (_, v1::Level::User) => "below tenant".to_owned(),
+        _ => level(leg.level),
+    }
+}
+
+fn legs_text(receipt: &v1::Receipt, plan: Option<&Plan>, money: &Money) -> String {
     let mut rows = Rows::new(["limit", "level", "unit", "reserved", "epoch", "resets"]);
-    for leg in legs {
+    for leg in &receipt.legs {
         rows.add([
             leg.limit.clone(),
-            level(leg.level),
+            level_of_leg(leg, receipt, plan),
             money.unit(leg.unit),
             money.amount(leg.unit, leg.amount),
             epoch(leg.epoch_start_ms),

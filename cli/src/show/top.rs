@@ -9,14 +9,20 @@ use serde_json::{Map, Value};
 
 use super::Money;
 use super::plan_status::put_wide;
-use super::quota::{keys, percent};
+use super::quota::percent;
+use super::subject::{joined, keys_text, labels_text, level_of_limit};
 use super::words::{hours_minutes, instant, name};
 use crate::output::{Rows, put_u64};
 
 /// As a JSON document, with the names of the gateway's `GET /api/usage`.
 pub fn top_document(limit: &Limit, currency: Option<&str>, top: &v1::ListTopResponse) -> Value {
     let mut object = Map::new();
-    let by = if limit.scope.level == Level::User { "users" } else { "tenants" };
+    let by = match (limit.scope.level, limit.labels.is_empty()) {
+        (Level::Global, false) => "groups",
+        (_, false) => "labels",
+        (Level::User, true) => "users",
+        (_, true) => "tenants",
+    };
     object.insert("by".into(), by.into());
     object.insert("limit".into(), limit.id.as_str().into());
     object.insert("unit".into(), limit.unit.as_str().into());
@@ -65,7 +71,7 @@ pub fn top_text(limit: &Limit, top: &v1::ListTopResponse, money: &Money) -> Stri
     let text = format!("{id}: {} used, {} held{first}\n\n", with_unit(&top.used), with_unit(&top.held));
 
     let mut rows =
-        Rows::new([limit.scope.level.as_str(), "used", "held", "share", "of", "left", "used up", "resets"]);
+        Rows::new([&level_of_limit(limit), "used", "held", "share", "of", "left", "used up", "resets"]);
     for line in &top.lines {
         let quota = line.quota.clone().unwrap_or_default();
         let amount = |amount| money.amount(unit, amount);
@@ -98,11 +104,16 @@ fn subject(level: Level, line: &v1::TopLine, quota: &v1::QuotaLine) -> String {
     let tenant = name(line.tenant.as_deref().unwrap_or_default());
     let user = name(quota.user.as_deref().unwrap_or_default());
     let subject = match level {
-        Level::Global => "everybody".to_owned(),
+        Level::Global if quota.labels.is_empty() => "everybody".to_owned(),
+        Level::Global => String::new(),
         Level::Tenant => tenant,
         Level::User => format!("{tenant}/{user}"),
     };
-    subject + &keys(quota)
+    let subject = joined(&subject, &labels_text(&quota.labels));
+    match keys_text([&quota.route, &quota.model, &quota.region], &[]) {
+        none if none.is_empty() => subject,
+        keys => format!("{subject} [{keys}]"),
+    }
 }
 
 #[cfg(test)]

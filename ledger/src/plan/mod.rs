@@ -32,7 +32,7 @@ pub use gateway::{Degrade, OnUnavailable, Rewrite};
 pub use label::{Audience, LABELS_HEADER, Label, LabelSource};
 pub use limit::{Ladder, Level, Limit, Rule, Scope, Shape};
 pub use matching::{Match, pattern_matches, pattern_of};
-pub use parse::{PLAN_SCHEMA, RECORD_SCHEMA};
+pub use parse::{PLAN_SCHEMA, RECORD_SCHEMA, did_you_mean};
 pub use price::{Price, PriceBook, TOKENS_PER_PRICE, TokenClasses, UnknownPrice};
 pub use rollout::{Rollout, RolloutBy};
 pub use route::{Emergency, Route};

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use holdfast_client::{CallError, Client};
-use holdfast_ledger::ids::{LimitId, ModelName, RegionName, RouteName, TenantId, UserId};
-use holdfast_ledger::record::{Lane, LineageKey};
+use holdfast_ledger::ids::LimitId;
 use holdfast_ledger::{Adjust, Adjustment, AdjustmentId};
 
 use super::named_actor;
 use crate::calls;
+use crate::commands::limit::Subject;
 use crate::commands::{choices, money};
 use crate::failure::{Failure, Outcome};
 use crate::parse::{self, Amount};
@@ -20,21 +20,8 @@ use crate::show::{adjustment_document, adjustment_text, at_ms};
 pub struct Args {
     /// The limit's id in the plan
     limit: LimitId,
-    /// The tenant, for limits of the tenant or user level
-    #[arg(long)]
-    tenant: Option<TenantId>,
-    /// The user, for limits of the user level
-    #[arg(long)]
-    user: Option<UserId>,
-    /// The plan's route, if the limit is keyed by it
-    #[arg(long)]
-    route: Option<RouteName>,
-    /// The model, if the limit is keyed by it
-    #[arg(long)]
-    model: Option<ModelName>,
-    /// The region, if the limit is keyed by it
-    #[arg(long)]
-    region: Option<RegionName>,
+    #[command(flatten)]
+    subject: Subject,
     /// Start of the accounting epoch; the adjustment is refused unless this is the current epoch
     #[arg(long, value_name = "INSTANT", value_parser = parse::instant_ms)]
     epoch: Option<u64>,
@@ -88,18 +75,10 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
     let client = calls::client(settings)?;
     let what = what(&client, &args).await?;
     let actor = named_actor()?;
-    let lineage = LineageKey {
-        limit: args.limit,
-        tenant: args.tenant,
-        user: args.user,
-        route: args.route,
-        model: args.model,
-        region: args.region,
-        lane: Lane::Enforced,
-    };
-    let (lineage, reason) = (Arc::new(lineage), args.reason);
+    let subject = args.subject.of(&args.limit)?;
+    let (lineage, reason) = (Arc::new(subject.key()), args.reason);
     let adjust = Adjust { id, lineage, epoch_start_ms: args.epoch, what, actor, reason };
-    let answer = match client.adjust(&adjust).await {
+    let answer = match client.with_labels(subject.labels()).adjust(&adjust).await {
         Ok(answer) => answer,
         Err(error) => {
             let advice = match &error {
@@ -107,7 +86,7 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
                 CallError::Unknown(_) => {
                     Some(format!("Repeat the command with --id {id}: it is booked only once."))
                 }
-                CallError::Invalid(_) => choices::for_adjustment(&client, &adjust.lineage).await,
+                CallError::Invalid(_) => choices::for_adjustment(&client, &subject).await,
                 _ => None,
             };
             let failure = calls::failure(&format!("adjust {id}"), error);

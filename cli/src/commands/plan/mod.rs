@@ -4,8 +4,11 @@ pub mod adjust;
 pub mod import;
 mod notes;
 pub mod prices;
+mod printed_record;
 pub mod route;
 pub mod tenant;
+mod tenant_file;
+pub mod tenant_label;
 pub mod tenant_set;
 pub mod webhook;
 
@@ -28,7 +31,8 @@ use crate::lint::Review;
 use crate::output::{Rows, print, put_u64};
 use crate::settings::Settings;
 use crate::show::{
-    Money, NO_PLAN_TEXT, changes_text, instant, losses_text, plan_status_document, plan_status_text, unit,
+    Money, NO_PLAN_TEXT, changes_text, hidden_changes_text, instant, losses_text, plan_status_document,
+    plan_status_text, put_hidden, unit,
 };
 
 /// Commands on plans.
@@ -40,6 +44,8 @@ pub enum Command {
         file: PathBuf,
     },
     /// Publish a plan, which puts it in force
+    ///
+    /// Records, amounts and labels that commands have set stay in force. The result names each change that they hide.
     Apply {
         /// The plan file; - reads standard input
         file: PathBuf,
@@ -71,7 +77,7 @@ pub enum Command {
     },
     /// Show the decisions of the shadow lane, and what is still open after rollbacks
     Status,
-    /// Show what a plan file or another generation would change
+    /// Show what a plan file or another generation would change, and which changes commands hide
     Diff {
         /// The plan file; - reads standard input
         #[arg(required_unless_present = "to")]
@@ -214,9 +220,27 @@ async fn apply(settings: &Settings, file: &Path, expected_generation: Option<u64
     }
     let client = calls::client(settings)?;
     check_rules_version(&client, file, &document).await?;
+    let diff = diff_to(&client, "plan apply", v1::plan_ref::Plan::Document(document.clone())).await?;
     let answer = publish(&client, &document, expected_generation, force).await?;
     published_document(&answer).into_iter().for_each(|(key, value)| result[key] = value);
-    settings.output.show(&result, || published_text(&answer, &file.display().to_string()))
+    put_hidden(&mut result, &diff);
+    settings.output.show(&result, || {
+        let hidden = hidden_changes_text(&diff, &Money::of(Plan::parse(&document).ok()));
+        published_text(&answer, &file.display().to_string()) + &hidden
+    })
+}
+
+/// Compares the plan in force with one that is about to be published, to find the changes that commands hide. Fails only if no
+/// member answers: the first plan has nothing to compare with, and the publish reports other problems itself.
+async fn diff_to(client: &Client, what: &str, plan: v1::plan_ref::Plan) -> Outcome<v1::DiffPlansResponse> {
+    use ErrorReason::{NoLeader, NoQuorum, NotLeader, Unreachable};
+    let side = |plan| v1::PlanRef { plan: Some(plan) };
+    match client.diff_plans(side(v1::plan_ref::Plan::Generation(0)), side(plan)).await {
+        Err(error) if matches!(error.reason(), Some(NoLeader | NoQuorum | NotLeader | Unreachable)) => {
+            Err(calls::failure(what, error))
+        }
+        answer => Ok(answer.unwrap_or_default()),
+    }
 }
 
 /// Refuses a plan that the ledger would publish under an earlier rules version, only to refuse its requests.
@@ -349,11 +373,17 @@ async fn rollback(settings: &Settings, to: Option<u64>, expected_generation: Opt
             (to, expected_generation.or(Some(known.generation)))
         }
     };
+    let diff = diff_to(&client, "plan rollback", v1::plan_ref::Plan::Generation(to)).await?;
     let answer = client
         .roll_back_plan(to, expected, &actor())
         .await
         .map_err(|error| calls::failure("plan rollback", error))?;
-    published(settings, &answer, &format!("the plan of generation {to}"))
+    let mut result = published_document(&answer).into();
+    put_hidden(&mut result, &diff);
+    let money = money::for_table(settings, &client, !diff.hidden_amounts.is_empty()).await;
+    settings.output.show(&result, || {
+        published_text(&answer, &format!("the plan of generation {to}")) + &hidden_changes_text(&diff, &money)
+    })
 }
 
 async fn status(settings: &Settings) -> Outcome {
@@ -388,14 +418,16 @@ async fn diff(settings: &Settings, file: Option<&Path>, from: Option<u64>, to: O
         .map(|change| json!({"path": change.path, "before": change.before, "after": change.after}))
         .collect();
     let losses: Vec<_> = answer.losses.iter().map(loss_document).collect();
-    let document = json!({"same": answer.same_content, "changes": changes, "destructive": losses});
+    let mut document = json!({"same": answer.same_content, "changes": changes, "destructive": losses});
+    put_hidden(&mut document, &answer);
     if answer.same_content || settings.output.is_json() {
         return settings.output.show(&document, || "no difference\n".to_owned());
     }
     // The plans may have different currencies.
     let before = Money::of(plan_of(&client, from).await);
     let after = Money::of(if plan.is_some() { plan } else { plan_of(&client, to).await });
-    print(&(changes_text(&answer.changes, &before, &after) + &losses_text(&answer.losses, &before)))
+    let changes = changes_text(&answer.changes, &before, &after);
+    print(&(changes + &losses_text(&answer.losses, &before) + &hidden_changes_text(&answer, &after)))
 }
 
 /// The plan of a generation; `None`: it cannot be read.

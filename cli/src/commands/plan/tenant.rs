@@ -1,4 +1,4 @@
-//! `holdfast tenant`: tenant records.
+//! `holdfast tenant`: the records and labels of tenants.
 
 use std::collections::BTreeMap;
 use std::iter::once_with;
@@ -6,25 +6,32 @@ use std::ops::Bound;
 
 use holdfast_client::{CallError, Client};
 use holdfast_ledger::plan::{Plan, TenantRecord};
+use holdfast_proto::json::put_labels;
 use holdfast_proto::{ErrorReason, v1};
 use serde_json::{Map, Value};
 
-use super::{actor, published};
+use super::{actor, published, tenant_label};
 use crate::calls;
 use crate::commands::money;
 use crate::failure::{Failure, Outcome};
 use crate::listing::Listing;
 use crate::output::{Rows, put_u64};
 use crate::settings::Settings;
-use crate::show::{Money, argument, instant, name};
+use crate::show::{Money, argument, instant, labels_text, name, override_in, override_text};
 
 /// Commands on tenants.
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
     /// Change a tenant's record, replace it, or remove it
     ///
-    /// --tier, --limit and --no-limit change only what they name; --file replaces the whole record.
+    /// --tier, --limit and --no-limit change only what they name; --file replaces the whole record. A record that this
+    /// command has set replaces the plan's record of the tenant, also in later plans. `holdfast limit set` changes one amount and
+    /// leaves the rest to the plan.
     Set(super::tenant_set::Args),
+    /// Set, remove or show the labels of a tenant, such as its department
+    ///
+    /// A tenant that moves to another group leaves its usage and its open reservations where they were booked.
+    Label(tenant_label::Args),
     /// Restore an earlier record of a tenant, as a new generation
     ///
     /// Reservations that were admitted in the meantime stay valid; `holdfast quota` shows what is held and owed.
@@ -35,7 +42,7 @@ pub enum Command {
         #[arg(long, value_name = "N")]
         to: Option<u64>,
     },
-    /// Show a tenant's record
+    /// Show a tenant's record and its labels
     Get {
         /// The tenant
         tenant: String,
@@ -43,7 +50,7 @@ pub enum Command {
         #[arg(long, value_name = "N")]
         generation: Option<u64>,
     },
-    /// List the tenants that have a record, in the plan or set by command
+    /// List the tenants that have a record or labels, in the plan or set by command
     List,
     /// Send a tenant's events to a URL
     #[command(subcommand)]
@@ -55,6 +62,7 @@ pub async fn run(settings: &Settings, command: Command) -> Outcome {
     let client = calls::client(settings)?;
     match command {
         Command::Set(args) => super::tenant_set::run(settings, &client, args).await,
+        Command::Label(args) => tenant_label::run(settings, &client, args).await,
         Command::Rollback { tenant, to } => roll_back(settings, &client, &tenant, to).await,
         Command::Get { tenant, generation } => get(settings, &client, &tenant, generation).await,
         Command::List => list(settings, &client).await,
@@ -64,9 +72,16 @@ pub async fn run(settings: &Settings, command: Command) -> Outcome {
 
 async fn get(settings: &Settings, client: &Client, tenant: &str, generation: Option<u64>) -> Outcome {
     let is_latest = generation.is_none();
-    let answer = read(client, "get", tenant, generation).await?;
-    let entry = answer.tenant.unwrap_or_default();
-    let mut document = entry_document(&entry);
+    let answer = match read(client, "get", tenant, generation).await {
+        Err(failure) if !is_latest || failure.reason != Some(ErrorReason::NotFound) => return Err(failure),
+        answer => answer,
+    };
+    // Labels have no history.
+    let labels = if is_latest { tenant_label::of_tenant(client, tenant).await? } else { Default::default() };
+    let answer = answer
+        .or_else(|failure| if labels.labels.is_empty() { Err(failure) } else { Ok(Default::default()) })?;
+    let entry = answer.tenant.unwrap_or_else(|| v1::TenantEntry { tenant: tenant.to_owned(), record: None });
+    let mut document = entry_document(&entry, &labels.labels);
     if let Some(setting) = &answer.setting {
         put_u64(&mut document, "set_by_generation", setting.generation);
         document.insert("set_at".into(), instant(setting.at_ms).into());
@@ -75,15 +90,17 @@ async fn get(settings: &Settings, client: &Client, tenant: &str, generation: Opt
     }
     let money = money::for_table(settings, client, true).await;
     settings.output.show(&document.into(), || {
-        let origin = answer.setting.map_or("This record comes from the plan.\n".to_owned(), |setting| {
+        let planned = if entry.record.is_some() { "This record comes from the plan.\n" } else { "" };
+        let origin = answer.setting.map_or(planned.to_owned(), |setting| {
             let v1::TenantSetting { generation, at_ms, actor } = setting;
             let hidden = if is_latest { hidden_text(tenant, &money) } else { String::new() };
             format!("Set by {actor}, {}: generation {generation}.\n{hidden}", instant(at_ms))
         });
-        match entry.record.is_some() {
+        let record = match entry.record.is_some() {
             true => entries_text(std::slice::from_ref(&entry), &money) + &origin,
             false => format!("the record of tenant {tenant} was removed\n{origin}"),
-        }
+        };
+        if labels.labels.is_empty() { record } else { format!("{record}\n{}", tenant_label::table(&labels)) }
     })
 }
 
@@ -137,7 +154,7 @@ async fn roll_back(settings: &Settings, client: &Client, tenant: &str, to: Optio
 }
 
 /// The record in an answer, if there is one.
-fn record_in(answer: v1::GetTenantResponse) -> Outcome<Option<TenantRecord>> {
+pub fn record_in(answer: v1::GetTenantResponse) -> Outcome<Option<TenantRecord>> {
     let record = answer.tenant.and_then(|entry| entry.record);
     let record = record.as_ref().map(TenantRecord::try_from).transpose();
     record.map_err(|error| Failure::failed(format!("this program cannot read the tenant's record: {error}")))
@@ -146,34 +163,43 @@ fn record_in(answer: v1::GetTenantResponse) -> Outcome<Option<TenantRecord>> {
 /// Where a tenant's record comes from.
 const FROM_PLAN: &str = "plan";
 const FROM_COMMAND: &str = "record";
+/// The tenant has no record, only labels that a command has set.
+const FROM_LABELS: &str = "labels";
 
 async fn list(settings: &Settings, client: &Client) -> Outcome {
     let money = Money::of(plan_of_tenants(client).await?);
-    let mut list =
-        Listing::new(settings.output, "tenants", ["tenant", "from", "user", "tier", "limit", "amount"]);
+    let mut list = Listing::new(
+        settings.output,
+        "tenants",
+        ["tenant", "from", "user", "tier", "limit", "amount", "labels"],
+    );
+    let (labels, mut labelled) = (tenant_label::of_all(client).await?, Vec::new());
     let (mut after, mut generation, mut planned) = (String::new(), None, Vec::new());
     loop {
         let page = client.tenants_page(&after).await;
         let page = page.map_err(|error| calls::failure("tenant list", error))?;
         // Use the generation of the first page. A later generation may have changes that earlier pages lack.
         let generation = *generation.get_or_insert(page.generation);
-        for (entry, from) in in_force(&page.tenants, money.plan(), &after, &page.next) {
+        for (entry, from) in in_force(&page.tenants, money.plan(), &labels, &after, &page.next) {
+            let labels = labels.get(&entry.tenant).map_or(&[][..], Vec::as_slice);
             // The list has only the records that a command has set, as in the first release.
-            if settings.output.is_json() && from == FROM_PLAN {
-                planned.push(Value::from(entry_document(&entry)));
+            if settings.output.is_json() && from != FROM_COMMAND {
+                let others = if from == FROM_PLAN { &mut planned } else { &mut labelled };
+                others.push(Value::from(entry_document(&entry, labels)));
                 continue;
             }
             let rows = once_with(|| entry_rows(&entry, &money)).flatten();
             let of_tenant = |[user, tier, limit, amount]: [String; 4]| {
-                [name(&entry.tenant), from.to_owned(), user, tier, limit, amount]
+                [name(&entry.tenant), from.to_owned(), user, tier, limit, amount, labels_text(labels)]
             };
-            list.add(|| entry_document(&entry).into(), rows.map(of_tenant));
+            list.add(|| entry_document(&entry, labels).into(), rows.map(of_tenant));
         }
         after = page.next;
         if !list.end_page()? || after.is_empty() {
             let about = Map::from_iter([
                 ("generation".to_owned(), generation.into()),
                 ("plan_tenants".to_owned(), planned.into()),
+                ("labelled_tenants".to_owned(), labelled.into()),
             ]);
             return list.end(about, "no tenant has a record\n", "");
         }
@@ -200,6 +226,7 @@ async fn plan_of_tenants(client: &Client) -> Outcome<Option<Plan>> {
 fn in_force(
     set: &[v1::TenantEntry],
     plan: Option<&Plan>,
+    labels: &BTreeMap<String, Vec<v1::Label>>,
     after: &str,
     last: &str,
 ) -> Vec<(v1::TenantEntry, &'static str)> {
@@ -211,20 +238,25 @@ fn in_force(
         (entry.tenant.clone(), (entry, FROM_PLAN))
     });
     let set = set.iter().map(|entry| (entry.tenant.clone(), (entry.clone(), FROM_COMMAND)));
-    of_plan.chain(set).collect::<BTreeMap<_, _>>().into_values().collect()
+    let labelled = labels.range::<str, _>((Bound::Excluded(after), end)).map(|(tenant, _)| {
+        (tenant.clone(), (v1::TenantEntry { tenant: tenant.clone(), record: None }, FROM_LABELS))
+    });
+    labelled.chain(of_plan).chain(set).collect::<BTreeMap<_, _>>().into_values().collect()
 }
 
-/// A record as a JSON document.
-pub fn entry_document(entry: &v1::TenantEntry) -> Map<String, Value> {
+/// A record and the labels of its tenant as a JSON document.
+pub fn entry_document(entry: &v1::TenantEntry, labels: &[v1::Label]) -> Map<String, Value> {
     let record = entry.record.clone().unwrap_or_default();
     let users: Map<String, Value> =
         record.users.iter().map(|user| (user.user.clone(), overrides_document(&user.overrides))).collect();
-    Map::from_iter([
+    let mut document = Map::from_iter([
         ("tenant".into(), entry.tenant.clone().into()),
         ("tier".into(), record.tier.into()),
         ("limits".into(), overrides_document(&record.overrides)),
         ("users".into(), users.into()),
-    ])
+    ]);
+    put_labels(&mut document, labels);
+    document
 }
 
 /// Values by limit: an amount, an object with amount and burst, or null for unlimited. All keys are limits, so a plain amount
@@ -269,23 +301,15 @@ fn entry_rows(entry: &v1::TenantEntry, money: &Money) -> Vec<[String; 4]> {
         user.overrides.iter().map(move |one| (user_name.clone(), one))
     });
     let rows = of_tenant.chain(of_users);
-    let mut rows: Vec<[String; 4]> =
-        rows.map(|(user, one)| [user, tier.clone(), one.limit.clone(), amount_text(one, money)]).collect();
+    let mut rows: Vec<[String; 4]> = rows
+        .map(|(user, one)| {
+            [user, tier.clone(), one.limit.clone(), override_text(&one.limit, override_in(one), money)]
+        })
+        .collect();
     if rows.is_empty() {
         rows.push([String::new(), tier, String::new(), String::new()]);
     }
     rows
-}
-
-fn amount_text(one: &v1::LimitOverride, money: &Money) -> String {
-    let shown = |amount| money.of_limit(&one.limit, amount);
-    match &one.rule {
-        Some(v1::limit_override::Rule::Amount(amount)) => match amount.burst {
-            Some(burst) => format!("{} (burst {})", shown(amount.amount), shown(burst)),
-            None => shown(amount.amount),
-        },
-        _ => "unlimited".to_owned(),
-    }
 }
 
 #[cfg(test)]
@@ -301,13 +325,16 @@ mod tests {
                     tenants: { beta: { tier: big }, acme: { tier: big } }\n";
         let plan = Plan::parse(plan).unwrap();
         let set = |tenant: &str| v1::TenantEntry { tenant: tenant.into(), record: Some(Default::default()) };
-        let records = in_force(&[set("beta"), set("zeta")], Some(&plan), "", "");
+        let records = in_force(&[set("beta"), set("zeta")], Some(&plan), &BTreeMap::new(), "", "");
         let shown = |records: &[(v1::TenantEntry, &'static str)]| {
             records.iter().map(|(entry, from)| format!("{} {from}", entry.tenant)).collect::<Vec<_>>()
         };
         assert_eq!(shown(&records), ["acme plan", "beta record", "zeta record"]);
-        assert_eq!(shown(&in_force(&[set("aaa")], Some(&plan), "", "aaa")), ["aaa record"]);
-        assert_eq!(shown(&in_force(&[], Some(&plan), "aaa", "")), ["acme plan", "beta plan"]);
+        assert_eq!(shown(&in_force(&[set("aaa")], Some(&plan), &BTreeMap::new(), "", "aaa")), ["aaa record"]);
+        assert_eq!(
+            shown(&in_force(&[], Some(&plan), &BTreeMap::new(), "aaa", "")),
+            ["acme plan", "beta plan"]
+        );
         let tier = |at: usize| records[at].0.record.as_ref().unwrap().tier.clone();
         assert_eq!((tier(0), tier(1)), (Some("big".into()), None));
     }

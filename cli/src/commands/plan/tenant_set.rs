@@ -1,6 +1,6 @@
 //! `holdfast tenant set`: changes a tenant's record, or replaces the whole record.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use holdfast_client::{CallError, Client};
 use holdfast_ledger::ids::{LimitId, TierId};
@@ -8,11 +8,9 @@ use holdfast_ledger::plan::{Override, TenantRecord};
 use holdfast_proto::{ErrorReason, v1};
 
 use super::tenant::{entries_text, entry_document, hidden_text};
-use super::{
-    actor, published, published_document, published_text, read_document, with_lookalikes, wrong_document,
-};
+use super::{actor, published_document, published_text, tenant_file};
 use crate::calls;
-use crate::commands::choices;
+use crate::commands::{choices, warnings};
 use crate::failure::{Failure, Outcome};
 use crate::parse::{self, Amount};
 use crate::settings::Settings;
@@ -24,7 +22,8 @@ use crate::settings::Settings;
 pub struct Args {
     /// The tenant
     tenant: String,
-    /// Replace the whole record with this document (schema tenantRecord.v1)
+    /// Replace the whole record with this document (schema tenantRecord.v1, or what `tenant get --json` prints), and show what
+    /// this changes and drops. If the document has `labels`, they replace those that commands have set
     #[arg(long, conflicts_with_all = ["tier", "limits", "no_limits", "remove"])]
     file: Option<PathBuf>,
     /// The tenant's tier
@@ -32,7 +31,7 @@ pub struct Args {
     tier: Option<TierId>,
     /// Override the amount of a limit for this tenant, for example tenant-qps=20, tenant-qps=unlimited or
     /// tenant-money-month="150 EUR"; may be repeated
-    #[arg(long = "limit", value_name = "LIMIT=AMOUNT", value_parser = limit_override)]
+    #[arg(long = "limit", value_name = "LIMIT=AMOUNT", value_parser = parse::limit_amount)]
     limits: Vec<(LimitId, Typed)>,
     /// Remove the override of a limit. The amount of the tenant's tier, or of the limit itself, then applies again; may be
     /// repeated
@@ -51,17 +50,17 @@ type Typed = Option<Amount>;
 
 /// Replaces the whole record if a file is given. Otherwise changes only what the options name.
 pub async fn run(settings: &Settings, client: &Client, args: Args) -> Outcome {
-    let record = match &args.file {
-        Some(path) => Some(record_of_file(client, path).await?),
-        None if args.remove => None,
-        None => return change(settings, client, &args).await,
-    };
-    let answer = client.set_tenant(&args.tenant, record.as_ref(), args.expected_generation, &actor()).await;
+    match &args.file {
+        Some(file) => tenant_file::run(settings, client, &args.tenant, file, args.expected_generation).await,
+        None if args.remove => remove(settings, client, &args).await,
+        None => change(settings, client, &args).await,
+    }
+}
+
+async fn remove(settings: &Settings, client: &Client, args: &Args) -> Outcome {
+    let answer = client.set_tenant(&args.tenant, None, args.expected_generation, &actor()).await;
     let answer = answer.map_err(|error| failure(&args.tenant, error))?;
     let what = format!("the record of {}", args.tenant);
-    if record.is_some() {
-        return published(settings, &answer, &what);
-    }
     settings.output.show(&published_document(&answer).into(), || match answer.changed {
         true => format!("{what} is removed: generation {}\n", answer.generation),
         false => format!("nothing changed: no command has set {what}\n"),
@@ -93,9 +92,13 @@ async fn change(settings: &Settings, client: &Client, args: &Args) -> Outcome {
     };
     let entry = v1::TenantEntry { tenant: args.tenant.clone(), record: Some((&record).into()) };
     let mut document = published_document(&answer);
-    document.extend(entry_document(&entry));
+    document.extend(entry_document(&entry, &[]));
     let money = crate::commands::money::for_table(settings, client, true).await;
-    settings.output.show(&document.into(), || {
+    let warnings = match args.tenant.parse() {
+        Ok(tenant) => tenant_file::hidden_by_amounts(client, &tenant, &before, &record, &money).await,
+        Err(_) => Vec::new(),
+    };
+    warnings::show(settings, document, &warnings, || {
         let what = format!("the record of {}", args.tenant);
         let hidden = if answer.changed { hidden_text(&args.tenant, &money) } else { String::new() };
         format!("{}\n{}{hidden}", published_text(&answer, &what), entries_text(&[entry], &money))
@@ -136,22 +139,4 @@ impl Args {
 
 fn failure(tenant: &str, error: CallError) -> Failure {
     calls::failure(&format!("tenant set {tenant}"), error)
-}
-
-/// A record can only be read with the plan in force, which has the limits and tiers.
-async fn record_of_file(client: &Client, path: &Path) -> Outcome<TenantRecord> {
-    let document = read_document(path)?;
-    let plan = super::in_force(client).await?;
-    TenantRecord::parse(&document, &plan)
-        .map_err(|problems| wrong_document(path, &with_lookalikes(&document, problems)))
-}
-
-fn limit_override(text: &str) -> Result<(LimitId, Typed), String> {
-    let (limit, amount) = text
-        .split_once('=')
-        .ok_or_else(|| format!("{text:?} is not LIMIT=AMOUNT, for example tenant-qps=20"))?;
-    let limit = limit.parse::<LimitId>().map_err(|e| format!("the limit {e}"))?;
-    let is_unlimited = amount.trim().eq_ignore_ascii_case("unlimited");
-    let typed = if is_unlimited { None } else { Some(parse::amount(amount)?) };
-    Ok((limit, typed))
 }

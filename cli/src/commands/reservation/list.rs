@@ -7,6 +7,7 @@ use holdfast_proto::v1;
 use serde_json::Map;
 
 use crate::calls;
+use crate::commands::labels::{LabelArgs, has_all};
 use crate::commands::money;
 use crate::commands::usage::{is_run_by, progress};
 use crate::failure::Outcome;
@@ -14,14 +15,19 @@ use crate::listing::Listing;
 use crate::output::put_u64;
 use crate::parse;
 use crate::settings::Settings;
-use crate::show::{Money, amounts_text, hours_minutes, name, receipt_document, receipt_units, state};
+use crate::show::{
+    Money, amounts_text, hours_minutes, labels_text, name, receipt_document, receipt_units, state,
+};
 
 /// Options of `reservations`.
 #[derive(Debug, clap::Args)]
+#[command(mut_arg("labels", |arg| arg.help("Only reservations with this label, for example run=r1; may be repeated")))]
 pub struct Args {
     /// Only reservations of this tenant
     #[arg(long)]
     tenant: Option<String>,
+    #[command(flatten)]
+    labels: LabelArgs,
     /// Only reservations that this gateway has started
     #[arg(long, value_name = "NAME")]
     gateway: Option<GatewayName>,
@@ -65,8 +71,9 @@ impl Args {
 
 /// Lists them, in no particular order.
 pub async fn run(settings: &Settings, args: Args) -> Outcome {
+    let labels = args.labels.on_the_wire()?;
     let client = calls::client(settings)?;
-    let titles = ["reservation", "state", "age", "tenant", "user", "route", "operation", "held"];
+    let titles = ["reservation", "state", "age", "tenant", "user", "route", "operation", "held", "labels"];
     let mut list = Listing::new(settings.output, "reservations", titles);
     let (mut after, mut money) = (String::new(), Money::default());
     let bar = progress("reservations read");
@@ -75,7 +82,7 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
         let v1::ListOpenResponse { revision, at_ms, mut receipts, next } =
             page.map_err(|error| calls::failure("reservations", error))?;
         bar.inc(receipts.len() as u64);
-        receipts.retain(|receipt| args.takes(receipt, at_ms));
+        receipts.retain(|receipt| args.takes(receipt, at_ms) && has_all(&receipt.labels, &labels));
         money = money::for_page(settings, &client, money, receipts.iter().flat_map(receipt_units)).await;
         for receipt in &receipts {
             list.add(|| receipt_document(revision, receipt), once_with(|| row(receipt, at_ms, &money)));
@@ -95,7 +102,7 @@ fn age_ms(receipt: &v1::Receipt, at_ms: u64) -> u64 {
     at_ms.saturating_sub(receipt.reserved_at_ms)
 }
 
-fn row(receipt: &v1::Receipt, at_ms: u64, money: &Money) -> [String; 8] {
+fn row(receipt: &v1::Receipt, at_ms: u64, money: &Money) -> [String; 9] {
     [
         receipt.id.clone(),
         state(receipt.state).to_owned(),
@@ -105,5 +112,6 @@ fn row(receipt: &v1::Receipt, at_ms: u64, money: &Money) -> [String; 8] {
         name(&receipt.route),
         receipt.operation.clone().unwrap_or_default(),
         amounts_text(receipt.reserved.as_ref(), money.of_legs(&receipt.legs)),
+        labels_text(&receipt.labels),
     ]
 }

@@ -47,6 +47,10 @@ pub async fn show(settings: &Settings, client: &Client, decided: &Decided) -> Ou
 /// Shows a receipt.
 pub async fn show_receipt(settings: &Settings, client: &Client, revision: u64, receipt: &Receipt) -> Outcome {
     let receipt = v1::Receipt::from(receipt);
-    let money = money::shown(settings, client, receipt_units(&receipt)).await;
+    // With labels, only the plan tells a group from the global level, and a run from a user.
+    let money = match receipt.labels.is_empty() {
+        true => money::shown(settings, client, receipt_units(&receipt)).await,
+        false => money::for_table(settings, client, true).await,
+    };
     settings.output.show(&receipt_document(revision, &receipt), || receipt_text(&receipt, &money))
 }

@@ -6,6 +6,7 @@ use holdfast_client::{CallError, Client, Request};
 use holdfast_ledger::ids::ReservationId;
 
 use crate::calls;
+use crate::commands::labels::LabelArgs;
 use crate::commands::{money, reservation};
 use crate::failure::{Failure, Outcome};
 use crate::parse::{self, UnitAmount};
@@ -13,6 +14,7 @@ use crate::settings::Settings;
 
 /// Options of `reserve`.
 #[derive(Debug, clap::Args)]
+#[command(mut_arg("labels", |arg| arg.help("A label of the request, for example run=r1; may be repeated. Gateways and operators may also give key=NAME and other labels of keys")))]
 pub struct Args {
     /// The tenant that pays
     tenant: String,
@@ -28,6 +30,8 @@ pub struct Args {
     /// The region that serves the request
     #[arg(long)]
     region: Option<String>,
+    #[command(flatten)]
+    labels: LabelArgs,
     /// Amount of a unit to reserve, for example tokens=1200; may be repeated. requests and slots are 1 by default
     #[arg(long = "amount", value_name = "UNIT=AMOUNT", value_parser = parse::unit_amount)]
     amounts: Vec<UnitAmount>,
@@ -49,8 +53,9 @@ pub struct Args {
 pub async fn run(settings: &Settings, args: Args) -> Outcome {
     let id = args.id.unwrap_or_else(reservation::new_id);
     let client = calls::client(settings)?;
+    let labels = args.labels.of_request(&client).await?;
     let request = request(&client, id, args).await?;
-    match client.reserve(request).await {
+    match client.with_labels(labels).reserve(request).await {
         Ok(reservation) => {
             let revision = reservation.revision();
             // The reservation must not be released when this program ends: the user ends it by its id.

@@ -10,6 +10,7 @@ use serde_json::{Map, Value, json};
 
 use super::{CALLS_AT_ONCE, counted, progress};
 use crate::calls;
+use crate::commands::labels::{LabelArgs, has_all};
 use crate::commands::money;
 use crate::commands::plan::named_actor;
 use crate::failure::{Failure, Outcome};
@@ -22,10 +23,13 @@ use crate::show::{Money, argument, dispute_document, dispute_rows};
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
     /// List the disputes that wait for a decision
+    #[command(mut_arg("labels", |arg| arg.help("Only disputes on an account with this label, for example department=research; may be repeated")))]
     List {
         /// Only disputes of this tenant
         #[arg(long)]
         tenant: Option<TenantId>,
+        #[command(flatten)]
+        labels: LabelArgs,
     },
     /// The usage was real: book it on the shared limits too, even if they then refuse everybody
     Confirm {
@@ -56,7 +60,9 @@ pub enum Command {
 pub async fn run(settings: &Settings, command: Command) -> Outcome {
     let client = calls::client(settings)?;
     match command {
-        Command::List { tenant } => list(settings, &client, tenant.as_ref()).await,
+        Command::List { tenant, labels } => {
+            list(settings, &client, tenant.as_ref(), &labels.on_the_wire()?).await
+        }
         Command::Confirm { id, bookings, reason } => confirm(settings, &client, id, bookings, reason).await,
         Command::Void { id: Some(id), reason, .. } => {
             let dispute = find(&client, id).await?;
@@ -97,12 +103,21 @@ async fn find(client: &Client, id: ReservationId) -> Outcome<v1::Dispute> {
     })
 }
 
-async fn list(settings: &Settings, client: &Client, tenant: Option<&TenantId>) -> Outcome {
+async fn list(
+    settings: &Settings,
+    client: &Client,
+    tenant: Option<&TenantId>,
+    labels: &[v1::Label],
+) -> Outcome {
     let titles = ["dispute", "since", "tenant", "user", "route", "bookings", "limit", "disputed"];
     let mut list = Listing::new(settings.output, "disputes", titles);
     let (mut after, mut money) = (String::new(), Money::default());
     loop {
-        let v1::ListDisputesResponse { revision, disputes, next } = page(client, tenant, &after).await?;
+        let v1::ListDisputesResponse { revision, mut disputes, next } = page(client, tenant, &after).await?;
+        disputes.retain(|dispute| {
+            let mut subjects = dispute.amounts.iter().filter_map(|amount| amount.subject.as_ref());
+            labels.is_empty() || subjects.any(|subject| has_all(&subject.labels, labels))
+        });
         let units = disputes.iter().flat_map(|dispute| &dispute.amounts).map(|amount| amount.unit);
         money = money::for_page(settings, client, money, units).await;
         for dispute in &disputes {
@@ -226,6 +241,7 @@ fn what_stays(voided: &[v1::Dispute]) -> Option<String> {
          holdfast route unfreeze {route} --tenant {tenant}{user} --reason TEXT\n\
          The part of the usage that was not disputed stays spent on these shared limits: {shared}.\n\
          `holdfast get ID` shows the usage and the disputed part. Take back the difference with the same `adjust` command,\n\
-         without --user. For a global limit, also leave out --tenant.\n"
+         without --user. For a global limit, also leave out --tenant.\n\
+         For a limit or a freeze that is shown with a label, add it with --label. A group has no --tenant.\n"
     ))
 }

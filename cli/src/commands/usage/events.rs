@@ -4,13 +4,15 @@ use holdfast_proto::json::event_document;
 use holdfast_proto::v1;
 
 use crate::calls;
+use crate::commands::labels::{LabelArgs, has_all};
 use crate::commands::money;
 use crate::failure::Outcome;
 use crate::settings::Settings;
-use crate::show::{Money, instant, name, one_line};
+use crate::show::{Money, instant, joined, labels_text, name, one_line};
 
 /// Options of `events`.
 #[derive(Debug, clap::Args)]
+#[command(mut_arg("labels", |arg| arg.help("Only events with this label, for example key=ci; may be repeated")))]
 pub struct Args {
     /// Start at this sequence number [default: the oldest event that is kept]
     #[arg(long, value_name = "N", default_value_t = 0, hide_default_value = true)]
@@ -24,10 +26,13 @@ pub struct Args {
     /// Only events of this tenant
     #[arg(long)]
     tenant: Option<String>,
+    #[command(flatten)]
+    labels: LabelArgs,
 }
 
 /// Shows one event per line; with `--json` one document per line.
 pub async fn run(settings: &Settings, args: Args) -> Outcome {
+    let labels = args.labels.on_the_wire()?;
     let client = calls::client(settings)?;
     let tenant = args.tenant.as_deref();
     let mut events = match args.new {
@@ -43,10 +48,10 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
                     // The plan may have another currency.
                     money = None;
                 }
-                if money.is_none() && found.iter().any(|event| event.text.contains(" micros")) {
+                if money.is_none() && found.iter().any(|event| super::has_money(&event.kind, &event.text)) {
                     money = Some(money::for_table(settings, &client, true).await);
                 }
-                for event in &found {
+                for event in found.iter().filter(|event| has_all(&event.labels, &labels)) {
                     let shown = || line(event, money.as_ref().unwrap_or(&Money::default()));
                     if !settings.output.show_one(&event_document(event), shown)? {
                         return Ok(());
@@ -60,10 +65,11 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
 /// Columns have fixed widths, since a line is printed before later ones are known.
 fn line(event: &v1::Event, money: &Money) -> String {
     let v1::Event { sequence, kind, text, limit, .. } = event;
-    let money = limit.as_ref().map_or(money, |limit| money.of_past(limit));
-    let text = one_line(&money.in_text(text));
+    let text =
+        one_line(&limit.as_ref().map_or_else(|| money.in_text(text), |limit| money.in_event(limit, text)));
     let about = [limit, &event.tenant, &event.user].into_iter().flatten();
     let about = about.map(|text| name(text)).collect::<Vec<_>>().join(" ");
+    let about = joined(&about, &labels_text(&event.labels));
     format!("{sequence:>8}  {:<24}  {kind:<18}  {about:<28}  {text}\n", instant(event.at_ms))
 }
 

@@ -3,17 +3,21 @@
 use std::collections::BTreeMap;
 
 use holdfast_ledger::ids::ReservationId;
+use holdfast_proto::json::put_labels;
 use holdfast_proto::v1;
 use holdfast_proto::v1::history_entry::What;
 use serde_json::{Map, Value, json};
 
 use crate::calls;
+use crate::commands::labels::{LabelArgs, has_all};
 use crate::commands::money;
 use crate::failure::{Failure, Outcome};
 use crate::output::{Rows, grouped, put_u64};
 use crate::parse;
 use crate::settings::Settings;
-use crate::show::{Money, at_ms, instant, name, one_line, receipt_document, state, unit};
+use crate::show::{
+    Money, at_ms, instant, joined, labels_text, name, one_line, receipt_document, state, unit,
+};
 
 /// Default number of entries: a few screens.
 const ENTRIES_DEFAULT: u32 = 100;
@@ -22,12 +26,15 @@ const ENTRIES_DEFAULT: u32 = 100;
 #[derive(Debug, clap::Args)]
 #[group(skip)]
 #[command(group = clap::ArgGroup::new("of").required(true).args(["id", "tenant"]))]
+#[command(mut_arg("labels", |arg| arg.help("Of the entries that are read, show only those with this label, for example run=r1; may be repeated")))]
 pub struct Args {
     /// A reservation's id
     id: Option<ReservationId>,
     /// Show all entries of this tenant
     #[arg(long)]
     tenant: Option<String>,
+    #[command(flatten)]
+    labels: LabelArgs,
     /// Only entries of the last DURATION, for example 2h
     #[arg(long, value_name = "DURATION", value_parser = parse::duration_ms)]
     since: Option<u64>,
@@ -54,30 +61,44 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
         since_ms: args.since.map_or(0, |ms| at_ms().saturating_sub(ms)),
         entries_max: args.most,
     };
+    let labels = args.labels.on_the_wire()?;
     let client = calls::client(settings)?;
-    let answer = client.history(request).await.map_err(|error| calls::failure("history", error))?;
+    let mut answer = client.history(request).await.map_err(|error| calls::failure("history", error))?;
+    let next = answer.entries.last().map_or(0, |entry| entry.revision + 1);
+    answer.entries.retain(|entry| has_all(labels_of(entry), &labels));
     let mut document = Map::new();
     put_u64(&mut document, "node", answer.node_id);
     put_u64(&mut document, "complete_from_revision", answer.complete_from_revision);
     put_u64(&mut document, "statements_from_revision", answer.statements_from_revision);
     put_u64(&mut document, "indexed_revision", answer.indexed_revision);
     document.insert("more".into(), answer.more.into());
+    if answer.more {
+        put_u64(&mut document, "next_revision", next);
+    }
     document.insert("entries".into(), answer.entries.iter().map(entry_document).collect());
     let money = money::shown(settings, &client, answer.entries.iter().map(unit_of)).await;
-    settings.output.show(&document.into(), || text(&answer, &money))
+    settings.output.show(&document.into(), || text(&answer, next, &money))
+}
+
+fn labels_of(entry: &v1::HistoryEntry) -> &[v1::Label] {
+    match &entry.what {
+        Some(What::Ended(receipt)) => &receipt.labels,
+        Some(What::Statement(statement)) => statement.subject.as_ref().map_or(&[], |subject| &subject.labels),
+        Some(What::Event(_)) | None => &[],
+    }
 }
 
 /// The unit of the amounts that an entry's row shows.
 fn unit_of(entry: &v1::HistoryEntry) -> i32 {
     match &entry.what {
-        Some(What::Event(event)) if event.text.contains(" micros") => v1::Unit::Micros as i32,
+        Some(What::Event(event)) if super::has_money(&event.kind, &event.text) => v1::Unit::Micros as i32,
         Some(What::Statement(statement)) => statement.unit,
         _ => v1::Unit::Unspecified as i32,
     }
 }
 
 fn entry_document(entry: &v1::HistoryEntry) -> Value {
-    match &entry.what {
+    let mut document = match &entry.what {
         Some(What::Ended(receipt)) => {
             json!({"kind": "RESERVATION", "at_ms": entry.at_ms, "reservation": receipt_document(entry.revision, receipt)})
         }
@@ -112,10 +133,15 @@ fn entry_document(entry: &v1::HistoryEntry) -> Value {
             })
         }
         None => json!({"kind": "UNKNOWN_TO_THIS_VERSION", "at_ms": entry.at_ms, "revision": entry.revision}),
+    };
+    if let Value::Object(object) = &mut document {
+        put_labels(object, labels_of(entry));
     }
+    document
 }
 
-fn text(answer: &v1::ReadHistoryResponse, money: &Money) -> String {
+/// `next`: the revision after the last entry that was read.
+fn text(answer: &v1::ReadHistoryResponse, next: u64, money: &Money) -> String {
     let mut rows = Rows::new(["revision", "time", "what", "who", "detail"]);
     for entry in &answer.entries {
         let (what, who, detail) = match &entry.what {
@@ -125,8 +151,11 @@ fn text(answer: &v1::ReadHistoryResponse, money: &Money) -> String {
                 receipt.id.clone(),
             ),
             Some(What::Event(event)) => {
-                let money = if event.limit.is_empty() { money } else { money.of_past(&event.limit) };
-                let text = one_line(&money.in_text(&event.text));
+                let text = match event.limit.as_str() {
+                    "" => money.in_text(&event.text),
+                    limit => money.in_event(limit, &event.text),
+                };
+                let text = one_line(&text);
                 let detail = [event.limit.as_str(), &text].join(" ").trim().to_owned();
                 (event.kind.clone(), who(&event.tenant, &event.user), detail)
             }
@@ -137,11 +166,11 @@ fn text(answer: &v1::ReadHistoryResponse, money: &Money) -> String {
             }
             None => ("UNKNOWN_TO_THIS_VERSION".to_owned(), String::new(), String::new()),
         };
+        let who = joined(&who, &labels_text(labels_of(entry)));
         rows.add([grouped(entry.revision), instant(entry.at_ms), what, who, detail]);
     }
     let mut text = if answer.entries.is_empty() { "no entries found\n".to_owned() } else { rows.text() };
     if answer.more {
-        let next = answer.entries.last().map_or(0, |entry| entry.revision + 1);
         text.push_str(&format!("there are more entries: continue with --from {next}\n"));
     }
     text.push_str(&reach(answer));

@@ -23,6 +23,11 @@ pub(super) fn is_run_by(receipt: &v1::Receipt, gateway: &GatewayName) -> bool {
     rest.is_some_and(|rest| rest.starts_with('/'))
 }
 
+/// Whether the text of an event may have money, which needs the plan.
+fn has_money(kind: &str, text: &str) -> bool {
+    kind == "AMOUNT_SET" || text.contains(" micros")
+}
+
 /// A counter on standard error, which goes away when it is dropped. It is hidden if that is not a terminal.
 pub(super) fn progress(what: &'static str) -> ProgressBar {
     let bar = ProgressBar::no_length().with_message(what);

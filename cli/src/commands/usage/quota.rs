@@ -1,26 +1,30 @@
-//! `holdfast quota`: usage and remaining quota of a tenant, a user or everybody together.
+//! `holdfast quota`: usage and remaining quota of a tenant, a user, a label, the groups or everybody together.
 
 use holdfast_proto::json::quota_document;
 use serde_json::Value;
 
 use crate::calls;
-use crate::commands::money;
+use crate::commands::labels::LabelArgs;
+use crate::commands::{choices, money};
 use crate::failure::Outcome;
 use crate::settings::Settings;
 use crate::show::quota_text;
 
 /// Options of `quota`.
 #[derive(Debug, clap::Args)]
+#[command(mut_arg("labels", |arg| arg.help("Also show the limits that are keyed by this label, for example key=ci or run=r1; with --global, only this group; may be repeated")))]
 pub struct Args {
     /// The tenant
     #[arg(required_unless_present = "global")]
     tenant: Option<String>,
-    /// Show the limits of the global level, which count the requests of all tenants together
+    /// Show the limits of the global level and of groups, which count the requests of several tenants together
     #[arg(long, conflicts_with_all = ["tenant", "user", "shadow"])]
     global: bool,
     /// A user of the tenant: also shows the limits of the user level
     #[arg(long)]
     user: Option<String>,
+    #[command(flatten)]
+    labels: LabelArgs,
     /// Show the accounts of the shadow lane, which never refuses a request
     #[arg(long)]
     shadow: bool,
@@ -31,9 +35,11 @@ pub struct Args {
 
 /// Shows one row for each limit that applies.
 pub async fn run(settings: &Settings, args: Args) -> Outcome {
-    let Args { tenant, global: _, user, shadow, stale } = args;
+    let Args { tenant, global: _, user, labels, shadow, stale } = args;
     let (tenant, user) = (tenant.as_deref(), user.as_deref());
-    let client = calls::client(settings)?;
+    let (labels, client) = (labels.read()?, calls::client(settings)?);
+    choices::check_labels(&client, &labels, tenant.is_some()).await?;
+    let client = client.with_labels(labels);
     let client = if stale { client.with_stale_reads() } else { client };
     let answer = match (tenant, shadow) {
         (None, _) => client.quota_global().await,

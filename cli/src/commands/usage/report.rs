@@ -8,6 +8,7 @@ use holdfast_ledger::ids::{
 use holdfast_ledger::unit::Amounts;
 
 use crate::calls;
+use crate::commands::labels::LabelArgs;
 use crate::commands::{money, reservation};
 use crate::failure::Outcome;
 use crate::parse::{self, UnitAmount};
@@ -15,6 +16,7 @@ use crate::settings::Settings;
 
 /// Options of `report`.
 #[derive(Debug, clap::Args)]
+#[command(mut_arg("labels", |arg| arg.help("A label of the request, for example run=r1; may be repeated. Gateways and operators may also give key=NAME and other labels of keys")))]
 pub struct Args {
     /// The tenant that pays
     tenant: TenantId,
@@ -30,6 +32,8 @@ pub struct Args {
     /// The region that served the request
     #[arg(long)]
     region: Option<RegionName>,
+    #[command(flatten)]
+    labels: LabelArgs,
     /// Usage of a unit, for example tokens=1200; may be repeated. requests is 1 by default
     #[arg(long = "amount", value_name = "UNIT=AMOUNT", value_parser = parse::unit_amount)]
     amounts: Vec<UnitAmount>,
@@ -43,13 +47,14 @@ pub struct Args {
 
 /// Reports and shows the receipt.
 pub async fn run(settings: &Settings, args: Args) -> Outcome {
-    let Args { tenant, user, route, model, region, amounts, key, id } = args;
+    let Args { tenant, user, route, model, region, labels, amounts, key, id } = args;
     let id = id.unwrap_or_else(reservation::new_id);
     let client = calls::client(settings)?;
     let amounts = money::typed(&client, &amounts).await?;
     let request =
         Request { tenant, user, route, model, region, amounts, minimum: Amounts::NONE, hold_ttl_ms: None };
-    let decided = client.report(&Report { id, request, key }).await.map_err(|error| {
+    let labelled = client.with_labels(labels.of_request(&client).await?);
+    let decided = labelled.report(&Report { id, request, key }).await.map_err(|error| {
         let is_unknown = matches!(error, CallError::Unknown(_));
         let failure = calls::failure(&format!("report {id}"), error);
         match is_unknown {

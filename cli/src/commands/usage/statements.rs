@@ -2,26 +2,35 @@
 
 use std::iter::once_with;
 
+use holdfast_proto::json::put_labels;
 use holdfast_proto::v1;
 use serde_json::{Map, Value, json};
 
 use crate::calls;
-use crate::commands::money;
+use crate::commands::labels::LabelArgs;
+use crate::commands::{choices, money};
 use crate::failure::Outcome;
 use crate::listing::Listing;
 use crate::output::put_u64;
 use crate::parse;
 use crate::settings::Settings;
-use crate::show::{Money, instant, name, unit};
+use crate::show::{Money, instant, limit_text, name, unit};
 
 /// Options of `statements`.
 #[derive(Debug, clap::Args)]
+#[command(mut_arg("labels", |arg| arg.help("Only limits that are keyed by this label, for example key=ci, or with --global department=research; may be repeated")))]
 pub struct Args {
     /// The tenant
-    tenant: String,
+    #[arg(required_unless_present = "global")]
+    tenant: Option<String>,
+    /// Show the limits of the global level and of groups
+    #[arg(long, conflicts_with_all = ["tenant", "user"])]
+    global: bool,
     /// A user of the tenant: also shows the limits of the user level
     #[arg(long)]
     user: Option<String>,
+    #[command(flatten)]
+    labels: LabelArgs,
     /// Only this limit
     #[arg(long)]
     limit: Option<String>,
@@ -35,15 +44,21 @@ pub struct Args {
 
 /// Shows one row for each statement.
 pub async fn run(settings: &Settings, args: Args) -> Outcome {
-    let Args { tenant, user, limit, epoch, stale } = args;
-    let what = format!("statements of {tenant}");
+    let Args { tenant, global, user, labels, limit, epoch, stale } = args;
+    let what = format!("statements of {}", tenant.as_deref().unwrap_or("the global level"));
+    let (tenant, labels) = (tenant.unwrap_or_default(), labels.read()?);
     let request = v1::ListStatementsRequest { tenant, user, limit, epoch_start_ms: epoch, stale };
     let client = calls::client(settings)?;
+    choices::check_labels(&client, &labels, !global).await?;
+    let client = client.with_labels(labels);
     let titles = ["limit", "user", "epoch", "unit", "used", "held"];
     let mut list = Listing::new(settings.output, "statements", titles);
     let (mut after, mut money) = (String::new(), Money::default());
     loop {
-        let page = client.statements_page(request.clone(), &after).await;
+        let page = match global {
+            true => client.statements_global(request.clone()).await,
+            false => client.statements_page(request.clone(), &after).await,
+        };
         let page = page.map_err(|error| calls::failure(&what, error))?;
         let units = page.statements.iter().map(|statement| statement.unit);
         money = money::for_page(settings, &client, money, units).await;
@@ -51,7 +66,7 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
             list.add(|| statement_document(statement), once_with(|| row(statement, &money)));
         }
         after = page.next;
-        if !list.end_page()? || after.is_empty() {
+        if !list.end_page()? || global || after.is_empty() {
             let mut about = Map::new();
             put_u64(&mut about, "revision", page.revision);
             put_u64(&mut about, "complete_from_ms", page.complete_from_ms);
@@ -76,6 +91,7 @@ fn statement_document(statement: &v1::EpochStatement) -> Value {
     ] {
         object.insert(name.to_owned(), value);
     }
+    put_labels(&mut object, &subject.labels);
     put_u64(&mut object, "used", statement.used);
     put_u64(&mut object, "held", statement.held);
     put_u64(&mut object, "generation", statement.generation);
@@ -98,14 +114,8 @@ fn left_out(complete_from_ms: u64) -> String {
 fn row(statement: &v1::EpochStatement, money: &Money) -> [String; 6] {
     let subject = statement.subject.clone().unwrap_or_default();
     let money = money.of_past(&subject.limit);
-    let keys = [subject.route, subject.model, subject.region].into_iter().flatten();
-    let keys = keys.map(|key| name(&key)).collect::<Vec<_>>();
-    let limit = match keys.is_empty() {
-        true => subject.limit,
-        false => format!("{} [{}]", subject.limit, keys.join(" ")),
-    };
     [
-        limit,
+        limit_text(&subject),
         name(&subject.user.unwrap_or_default()),
         instant(statement.epoch_start_ms),
         money.unit(statement.unit),

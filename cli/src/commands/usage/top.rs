@@ -2,18 +2,19 @@
 
 use std::time::Duration;
 
-use holdfast_client::Client;
+use holdfast_client::{Client, Labels};
 use holdfast_ledger::plan::{Level, Limit, Plan};
 use holdfast_proto::figures::{main_limit, why_no_traffic};
 use serde_json::Value;
 
 use crate::calls;
+use crate::commands::labels::LabelArgs;
 use crate::commands::plan::in_force;
 use crate::commands::{choices, money};
 use crate::dev::StopSignal;
 use crate::failure::{Failure, Outcome};
 use crate::settings::Settings;
-use crate::show::{Money, Traffic, top_document, top_text};
+use crate::show::{Money, Traffic, level_of_limit, top_document, top_text};
 use crate::terminal::Screen;
 
 /// Pause between two refreshes.
@@ -36,16 +37,19 @@ pub enum By {
 
 /// Options of `top`.
 #[derive(Debug, clap::Args)]
+#[command(mut_arg("labels", |arg| arg.help("Only subjects with this label, for example run=r1; may be repeated")))]
 pub struct Args {
     /// What to list [default: tenants, or what --limit counts]
     #[arg(value_enum, value_name = "WHAT")]
     by: Option<By>,
-    /// The limit's id in the plan, for tenants and users [default: their main total: of tokens, else of money, else of requests]
+    /// The limit's id in the plan; also one of groups, keys or runs [default: the main total of tenants or users: of tokens, else of money, else of requests]
     #[arg(long)]
     limit: Option<String>,
     /// Only this tenant
     #[arg(long)]
     tenant: Option<String>,
+    #[command(flatten)]
+    labels: LabelArgs,
     /// For models and refusals: how many hours to count, the running one included; at most 48
     #[arg(long, value_name = "N", default_value_t = 24, value_parser = clap::value_parser!(u64).range(1..=48))]
     hours: u64,
@@ -67,6 +71,11 @@ struct Seen {
 pub async fn run(settings: &Settings, args: Args) -> Outcome {
     if args.limit.is_some() && matches!(args.by, Some(By::Models | By::Refusals)) {
         return Err(Failure::usage("--limit is only for tenants and users"));
+    }
+    if matches!(args.by, Some(By::Models | By::Refusals)) && !args.labels.read()?.is_empty() {
+        return Err(Failure::usage(
+            "--label is only for the subjects of a limit; models and refusals are counted by tenant",
+        ));
     }
     let client = calls::client(settings)?;
     if args.watch {
@@ -144,7 +153,10 @@ async fn traffic(client: &Client, args: &Args) -> Outcome<Traffic> {
 async fn look_at_limit(settings: &Settings, client: &Client, args: &Args) -> Outcome<Seen> {
     let plan = in_force(client).await?;
     let limit = limit_of(&plan, args)?.clone();
-    let top = client.top(limit.id.as_str(), args.tenant.as_deref(), args.most).await;
+    let top = client
+        .with_labels(args.labels.read()?)
+        .top(limit.id.as_str(), args.tenant.as_deref(), args.most)
+        .await;
     let top = top.map_err(|error| calls::failure(&format!("top of {}", limit.id), error))?;
     let document = top_document(&limit, plan.currency.as_deref(), &top);
     let text = if settings.output.is_json() {
@@ -158,13 +170,18 @@ async fn look_at_limit(settings: &Settings, client: &Client, args: &Args) -> Out
 /// The limit that the options name, else the main one.
 fn limit_of<'a>(plan: &'a Plan, args: &Args) -> Outcome<&'a Limit> {
     let wanted = args.by.map(|by| if by == By::Users { Level::User } else { Level::Tenant });
+    let labels = args.labels.read()?;
+    let is_of = |limit: &Limit, level: Level| limit.scope.level == level && limit.labels.is_empty();
     let others =
-        |level: Option<Level>| choices::limits(plan, |known| level.is_none_or(|level| level == known));
+        |level: Option<Level>| choices::limits(plan, |known| level.is_none_or(|level| is_of(known, level)));
     let Some(id) = &args.limit else {
+        if !labels.is_empty() {
+            return limit_with(plan, &labels);
+        }
         let level = wanted.unwrap_or(Level::Tenant);
         return main_limit(plan, level).ok_or_else(|| {
             let name = level.as_str();
-            let advice = match plan.limits.iter().any(|limit| limit.scope.level == level) {
+            let advice = match plan.limits.iter().any(|limit| is_of(limit, level)) {
                 true => format!("Name another limit with --limit: {}.", others(Some(level))),
                 false => format!(
                     "To count usage by {name}, add a limit with `scope: {name}` to the plan. With the amount `unlimited` it refuses nobody."
@@ -178,15 +195,36 @@ fn limit_of<'a>(plan: &'a Plan, args: &Args) -> Outcome<&'a Limit> {
             .advise(format!("Limits of the plan: {}.", others(None)))
     })?;
     match wanted {
-        Some(level) if level != found.scope.level => {
-            let problem = format!("limit {id} is of the {} level", found.scope.level.as_str());
+        Some(level) if !is_of(found, level) => {
+            let problem = format!("limit {id} is of the {} level", level_of_limit(found));
             Err(Failure::usage(problem).advise(format!(
                 "Limits of the {} level: {}.",
                 level.as_str(),
                 others(wanted)
             )))
         }
-        _ => Ok(found),
+        _ if is_keyed_by(found, &labels) => Ok(found),
+        _ => Err(Failure::usage(format!(
+            "limit {id} is keyed by {}, so its subjects lack these labels",
+            found.scope_text()
+        ))),
+    }
+}
+
+fn is_keyed_by(limit: &Limit, labels: &Labels) -> bool {
+    labels.iter().all(|(name, _)| limit.labels.iter().any(|own| own == name))
+}
+
+/// The one limit that is keyed by the labels.
+fn limit_with<'a>(plan: &'a Plan, labels: &Labels) -> Outcome<&'a Limit> {
+    let mut found = plan.limits.iter().filter(|limit| is_keyed_by(limit, labels));
+    match (found.next(), found.next()) {
+        (Some(limit), None) => Ok(limit),
+        (None, _) => Err(Failure::usage(format!("no limit of the plan in force has subjects with {labels}"))),
+        _ => Err(Failure::usage(format!("several limits have subjects with {labels}")).advise(format!(
+            "Name one with --limit: {}.",
+            choices::limits(plan, |limit| is_keyed_by(limit, labels))
+        ))),
     }
 }
 

@@ -17,7 +17,7 @@ use crate::listing::Listing;
 use crate::output::put_u64;
 use crate::parse::{self, UnitAmount};
 use crate::settings::Settings;
-use crate::show::{Money, amounts_text, hours_minutes, name, receipt_document, receipt_units};
+use crate::show::{Money, amounts_text, hours_minutes, labels_text, name, receipt_document, receipt_units};
 
 /// Commands on unknown usage.
 #[derive(Debug, clap::Subcommand)]
@@ -75,7 +75,7 @@ pub async fn run(settings: &Settings, command: Command) -> Outcome {
 
 async fn list(settings: &Settings, tenant: Option<&str>) -> Outcome {
     let client = calls::client(settings)?;
-    let titles = ["reservation", "age", "tenant", "user", "route", "operation", "held"];
+    let titles = ["reservation", "age", "tenant", "user", "route", "operation", "held", "labels"];
     let mut list = Listing::new(settings.output, "unknown", titles);
     let (mut after, mut money) = (None, Money::default());
     loop {
@@ -111,7 +111,7 @@ fn document(revision: u64, at_ms: u64, entry: &v1::UnknownUsage) -> Value {
     object.into()
 }
 
-fn row(at_ms: u64, entry: &v1::UnknownUsage, money: &Money) -> [String; 7] {
+fn row(at_ms: u64, entry: &v1::UnknownUsage, money: &Money) -> [String; 8] {
     let receipt = entry.receipt.clone().unwrap_or_default();
     [
         receipt.id,
@@ -121,6 +121,7 @@ fn row(at_ms: u64, entry: &v1::UnknownUsage, money: &Money) -> [String; 7] {
         name(&receipt.route),
         receipt.operation.unwrap_or_default(),
         amounts_text(receipt.reserved.as_ref(), money.of_legs(&receipt.legs)),
+        labels_text(&receipt.labels),
     ]
 }
 

@@ -22,7 +22,7 @@ mod scalars;
 mod suggest;
 
 use reader::{Place, Problems, read_tree};
-pub(super) use suggest::did_you_mean;
+pub use suggest::did_you_mean;
 
 /// The schema word of a plan.
 pub const PLAN_SCHEMA: &str = "admissionBudget.v1";

@@ -6,7 +6,7 @@ use crate::exact::Exact;
 const WORD_CHARS_MAX: usize = 64;
 
 /// `; did you mean "x"?` for the nearest word, or nothing if none is near.
-pub(crate) fn did_you_mean<'a>(word: &str, known: impl IntoIterator<Item = &'a str>) -> String {
+pub fn did_you_mean<'a>(word: &str, known: impl IntoIterator<Item = &'a str>) -> String {
     let chars = word.chars().count();
     if chars > WORD_CHARS_MAX {
         return String::new();

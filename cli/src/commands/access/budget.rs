@@ -1,0 +1,136 @@
+//! The amounts of a key: `key create --budget`, and their removal with the key.
+
+use holdfast_client::{Client, Unit, v1};
+use holdfast_ledger::ids::{CredentialId, LimitId};
+use holdfast_ledger::labels::{KEY, LineageId};
+use holdfast_ledger::plan::{Level, Limit, Override, Plan, Scope};
+
+use crate::calls;
+use crate::commands::{choices, limit, money};
+use crate::failure::{Failure, Outcome};
+use crate::parse::{self, Amount};
+
+/// One `--budget`, as it was typed.
+#[derive(Clone, Debug)]
+pub struct Budget {
+    /// `None`: the one limit of keys whose unit fits.
+    pub limit: Option<LimitId>,
+    /// `None`: unlimited.
+    pub amount: Option<Amount>,
+}
+
+/// Reads `AMOUNT` or `LIMIT=AMOUNT`.
+pub fn parse(text: &str) -> Result<Budget, String> {
+    match text.contains('=') {
+        true => parse::limit_amount(text).map(|(limit, amount)| Budget { limit: Some(limit), amount }),
+        false => parse::amount_or_unlimited(text).map(|amount| Budget { limit: None, amount }),
+    }
+}
+
+fn is_of_keys(limit: &Limit) -> bool {
+    limit.labels.iter().any(|label| label == KEY)
+}
+
+/// The amounts by limit, in the order of the budgets.
+pub fn amounts(plan: &Plan, budgets: &[Budget]) -> Outcome<Vec<(LimitId, Override)>> {
+    let mut amounts: Vec<(LimitId, Override)> = Vec::new();
+    for budget in budgets {
+        let id = &limit_of(plan, budget)?.id;
+        if amounts.iter().any(|(known, _)| known == id) {
+            return Err(Failure::usage(format!("--budget gives the limit {id} two amounts; give it one")));
+        }
+        let amount =
+            budget.amount.as_ref().map(|typed| money::of_limit(typed, id, Some(plan))).transpose()?;
+        amounts.push((
+            id.clone(),
+            amount.map_or(Override::Unlimited, |amount| Override::Amount { amount, burst: None }),
+        ));
+    }
+    Ok(amounts)
+}
+
+fn limit_of<'a>(plan: &'a Plan, budget: &Budget) -> Outcome<&'a Limit> {
+    let of_keys = || format!("Limits of keys: {}.", choices::limits(plan, is_of_keys));
+    if let Some(id) = &budget.limit {
+        let limit = plan.limit(id).ok_or_else(|| Failure::usage(plan.no_limit(id)).advise(of_keys()))?;
+        let problem = format!("limit {id} is keyed by {}, so a key has no amount of it", limit.scope_text());
+        return if is_of_keys(limit) { Ok(limit) } else { Err(Failure::usage(problem).advise(of_keys())) };
+    }
+    let fits = |limit: &Limit| {
+        is_of_keys(limit)
+            && budget.amount.as_ref().is_none_or(|typed| typed.is_money() == (limit.unit == Unit::Micros))
+    };
+    let (typed, counts, unit) = match &budget.amount {
+        Some(Amount::Money(text)) => (text.clone(), " that counts money", "micros"),
+        Some(Amount::Number(number)) => {
+            (number.to_string(), " that counts tokens, requests or slots", "tokens")
+        }
+        None => ("unlimited".to_owned(), "", "tokens"),
+    };
+    let mut fitting = plan.limits.iter().filter(|limit| fits(limit));
+    match (fitting.next(), fitting.next()) {
+        (Some(limit), None) => Ok(limit),
+        (Some(first), Some(_)) => {
+            let all = choices::limits(plan, fits);
+            Err(Failure::usage(format!("--budget fits several limits of keys: {all}"))
+                .advise(format!("Name one, for example --budget \"{}={typed}\".", first.id)))
+        }
+        (None, _) => {
+            let has_money = plan.limits.iter().any(|limit| is_of_keys(limit) && limit.unit == Unit::Micros);
+            let advice = match plan.currency.as_ref().filter(|_| has_money) {
+                Some(currency) => format!("For money, write --budget \"{typed} {currency}\"."),
+                None => format!(
+                    "Add one under `limits` in the plan. Keys without a budget get its amount:\n  \
+                     key-budget: {{ scope: tenant+key, unit: {unit}, period: {{ limit: unlimited, every: month }} }}"
+                ),
+            };
+            Err(Failure::usage(format!(
+                "--budget needs a limit of keys{counts}, and the plan in force has none"
+            ))
+            .advise(advice))
+        }
+    }
+}
+
+/// Removes the amounts that a key has on the limits of the plan, so that a later key with its name does not get them. Returns
+/// their subjects.
+pub async fn remove_all(
+    client: &Client,
+    plan: &Plan,
+    tenant: &str,
+    id: &CredentialId,
+) -> Outcome<Vec<v1::LimitSubject>> {
+    let mut removed = Vec::new();
+    for limit in plan.limits.iter().filter(|limit| is_of_keys(limit)) {
+        let own = v1::LimitSubject {
+            limit: limit.id.to_string(),
+            tenant: Some(tenant.to_owned()),
+            labels: vec![v1::Label { name: KEY.to_owned(), value: id.to_string() }],
+            ..Default::default()
+        };
+        // The usual limit has only one subject with this key, which saves a search through the amounts of all keys.
+        let is_only =
+            limit.labels.len() == 1 && limit.scope == Scope { level: Level::Tenant, ..Scope::default() };
+        for subject in if is_only { vec![own] } else { subjects_with(client, &own).await? } {
+            let read = LineageId::try_from(&subject)
+                .map_err(|error| Failure::failed(format!("key {id}: {error}")))?;
+            if limit::remove(client, &read).await? {
+                removed.push(subject);
+            }
+        }
+    }
+    Ok(removed)
+}
+
+async fn subjects_with(client: &Client, filter: &v1::LimitSubject) -> Outcome<Vec<v1::LimitSubject>> {
+    let (mut subjects, mut after) = (Vec::new(), String::new());
+    loop {
+        let page =
+            client.amounts_page(filter, &after).await.map_err(|error| calls::failure("limit list", error))?;
+        subjects.extend(page.amounts.into_iter().filter_map(|entry| entry.subject));
+        after = page.next;
+        if after.is_empty() {
+            return Ok(subjects);
+        }
+    }
+}

@@ -1,0 +1,64 @@
+//! The option `--label`, and who says each label.
+
+use holdfast_client::{CallError, Client, ErrorReason, Labels, SentLabels, v1};
+use holdfast_ledger::Plan;
+use holdfast_proto::convert::labels::encode_labels;
+
+use crate::calls;
+use crate::failure::{Failure, Outcome};
+use crate::parse;
+
+/// Labels as they were typed. A command gives `--label` its own help with `mut_arg("labels", …)`.
+#[derive(Clone, Debug, Default, clap::Args)]
+pub struct LabelArgs {
+    /// A label of the subject, for example department=research, key=ci or run=r1; may be repeated
+    #[arg(id = "labels", long = "label", value_name = "NAME=VALUE", value_parser = parse::label)]
+    pairs: Vec<(String, String)>,
+}
+
+impl LabelArgs {
+    /// The labels. Two values for one label are an error.
+    pub fn read(&self) -> Outcome<Labels> {
+        of_pairs(&self.pairs)
+    }
+
+    /// The labels as messages have them.
+    pub fn on_the_wire(&self) -> Outcome<Vec<v1::Label>> {
+        Ok(encode_labels(&self.read()?))
+    }
+
+    /// The labels of a request, by who says them. Who cannot read the plan can only say those of a caller.
+    pub async fn of_request(&self, client: &Client) -> Outcome<SentLabels> {
+        let labels = self.read()?;
+        if labels.is_empty() {
+            return Ok(SentLabels::NONE);
+        }
+        let plan =
+            if_there(client.plan(None).await).map_err(|error| calls::failure("reading the plan", error))?;
+        Ok(match plan.and_then(|plan| Plan::parse(&plan.document).ok()) {
+            Some(plan) => plan.sort_labels(&labels),
+            None => labels.into(),
+        })
+    }
+}
+
+/// Checks labels that were typed.
+pub fn of_pairs(pairs: &[(String, String)]) -> Outcome<Labels> {
+    Labels::new(pairs.iter().map(|(name, value)| (name, value)))
+        .map_err(|error| Failure::usage(error.to_string()))
+}
+
+/// Whether `own` has every label of a filter.
+pub fn has_all(own: &[v1::Label], wanted: &[v1::Label]) -> bool {
+    wanted.iter().all(|label| own.contains(label))
+}
+
+/// The answer to a read that only adds to a result. `None`: the thing does not exist, the caller may not read it, or the member is
+/// of an earlier release.
+pub fn if_there<T>(answer: Result<T, CallError>) -> Result<Option<T>, CallError> {
+    use ErrorReason::{Denied, NotFound, Unsupported};
+    match answer {
+        Err(error) if matches!(error.reason(), Some(NotFound | Denied | Unsupported)) => Ok(None),
+        answer => answer.map(Some),
+    }
+}
