@@ -11,6 +11,7 @@ mod config;
 mod envoy;
 mod floors;
 mod http;
+mod labels;
 mod proxy;
 mod relay;
 mod shares;

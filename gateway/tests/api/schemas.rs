@@ -51,6 +51,12 @@ impl Schemas {
                     }
                     true
                 }
+                "additionalProperties" if rule.is_object() => {
+                    for (name, member) in value.as_object().into_iter().flatten() {
+                        found.extend(self.problems(rule, member, &format!("{at}.{name}")));
+                    }
+                    true
+                }
                 "items" => {
                     for item in value.as_array().into_iter().flatten() {
                         found.extend(self.problems(rule, item, &format!("{at}[]")));
@@ -67,7 +73,7 @@ impl Schemas {
                     rule.as_array().unwrap().iter().filter(fits).count() == 1
                 }
                 // The names in these answers were checked when they came in.
-                "description" | "pattern" | "minLength" | "maxLength" => true,
+                "description" | "propertyNames" | "pattern" | "minLength" | "maxLength" => true,
                 other => panic!("{at} has the rule {other}, which this check does not know"),
             };
             if !is_kept {

@@ -5,6 +5,6 @@ pub mod client;
 mod limits;
 mod neighbours;
 mod outages;
-mod reports;
+pub mod reports;
 mod shards;
 mod traffic;

@@ -355,6 +355,19 @@ mod tests {
     use super::*;
 
     #[test]
+    fn amounts_and_labels_of_tenants_make_the_gateway_read_nothing() {
+        let mut changes = Changes::default();
+        for (generation, kind) in (6..).zip(["AMOUNT_SET", "AMOUNT_REMOVED", "TENANT_LABELS_SET"]) {
+            assert!(changes.add(&v1::Event {
+                kind: kind.into(),
+                generation: Some(generation),
+                ..Default::default()
+            }));
+            assert!(changes.is_none() && changes.generation == generation);
+        }
+    }
+
+    #[test]
     fn a_check_finds_what_no_event_has_told() {
         let everything = Changes { everything: true, ..Changes::default() };
         let mut generations = Generations::default();

@@ -204,3 +204,38 @@ struct Unreadable {
 
 /// The latest known policy. `None` until the first one was read.
 pub(crate) type Latest = watch::Receiver<Option<Arc<Policy>>>;
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    const PLAN: &str = "
+schema: admissionBudget.v1
+labels: { department: { from: tenant }, run: { from: caller } }
+routes: [{ name: all }]
+limits:
+  company: { scope: global, unit: slots, concurrency: 9 }
+  department: { scope: department, unit: slots, concurrency: 9 }
+  research: { scope: global, unit: slots, concurrency: 9, match: { labels: { department: research } } }
+  nightly: { scope: tenant, unit: slots, concurrency: 9, match: { labels: { run: nightly } } }
+  run: { scope: tenant+run, unit: slots, concurrency: 9 }
+";
+
+    /// A refusal by a limit takes shards away from all who share the limit.
+    #[test]
+    fn a_group_or_a_run_at_its_limit_costs_others_no_shards() {
+        let (plan, prices) = (Arc::new(Plan::parse(PLAN).unwrap()), Arc::new(Cache::new(1)));
+        let policy = Policy { generation: 1, plan, prices, unreadable: None, records: Records::default() };
+        for (id, wanted) in [
+            ("company", (true, true)),
+            ("department", (true, false)),
+            ("research", (true, false)),
+            ("nightly", (false, false)),
+            ("run", (false, false)),
+        ] {
+            let limit = policy.limit(&id.parse().unwrap()).unwrap();
+            assert_eq!((policy.feeds_shards(limit), is_for_everybody(limit)), wanted, "{id}");
+        }
+    }
+}

@@ -257,7 +257,8 @@ impl Reports {
 
     /// Sends some reports of each tenant whose turn it is. Returns whether the ledger has answered.
     async fn round(&self) -> bool {
-        if !self.reach.is_reachable() {
+        // Without the plan, a report with an outdated label would be lost.
+        if !self.reach.is_reachable() || self.policy.borrow().is_none() {
             return false;
         }
         join_all(self.backlog.take_turns().into_iter().map(|kept| self.retry(kept))).await.contains(&true)
