@@ -53,6 +53,22 @@ pub(super) fn sent_by(caller: &Caller, stated: Labels, policy: Option<&Policy>) 
     }
 }
 
+/// The stated labels, and those of `optional_labels` that the plan takes from this caller. So a library such as LiteLLM's callback
+/// can say all that it knows, whatever the plan declares.
+pub(super) fn with_optional(
+    caller: &Caller,
+    stated: &Labels,
+    optional: &Labels,
+    policy: &Policy,
+) -> Result<Labels, String> {
+    let counts = |(name, _): &(&str, &str)| match policy.plan().source_of(name) {
+        Some(LabelSource::Caller) => true,
+        Some(LabelSource::Credential) => caller.tenant().is_none(),
+        Some(LabelSource::Tenant) | None => false,
+    };
+    Labels::new(stated.iter().chain(optional.iter().filter(counts))).map_err(|error| error.to_string())
+}
+
 /// Whether a caller may see figures with this label. A tenant's key sees no other key or project than its own.
 pub(super) fn may_see(caller: &Caller, name: &str, value: &str, policy: Option<&Policy>) -> bool {
     let Caller::Tenant { labels, .. } = caller else { return true };

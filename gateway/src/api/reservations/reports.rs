@@ -18,8 +18,10 @@ use crate::answer::ErrorAnswer;
 
 /// Books a report, also if the caller hangs up. Repeating it books nothing twice.
 pub(super) async fn report(call: Call) -> Result<Response, ErrorAnswer> {
-    let fields =
-        Fields::read(&call.body, &["id", "route", "used", "tenant", "user", "model", "region", "labels"])?;
+    let fields = Fields::read(
+        &call.body,
+        &["id", "route", "used", "tenant", "user", "model", "region", "labels", "optional_labels"],
+    )?;
     let id = fields.name("id")?.ok_or_else(|| missing("id"))?;
     let request = call.request(&fields, fields.amounts("used")?.ok_or_else(|| missing("used"))?)?;
     let labels = call.labels(&fields).await?;

@@ -18,7 +18,7 @@ use crate::admission::Refusal;
 use crate::answer::ErrorAnswer;
 use crate::api::labels;
 
-const FIELDS: [&str; 11] = [
+const FIELDS: [&str; 12] = [
     "route",
     "amounts",
     "tenant",
@@ -26,6 +26,7 @@ const FIELDS: [&str; 11] = [
     "model",
     "region",
     "labels",
+    "optional_labels",
     "minimum",
     "hold_ttl_ms",
     "key",
@@ -120,8 +121,15 @@ impl Call {
     /// The labels in these fields, and those of the caller's key.
     pub(super) async fn labels(&self, fields: &Fields<'_>) -> Result<SentLabels, ErrorAnswer> {
         let stated = fields.labels("labels")?;
-        let needs_plan = !stated.is_empty() && self.caller.tenant().is_none();
+        let optional = fields.labels("optional_labels")?;
+        let needs_plan = !optional.is_empty() || (!stated.is_empty() && self.caller.tenant().is_none());
         let policy = if needs_plan { Some(self.policy().await?) } else { None };
+        let stated = match &policy {
+            Some(policy) if !optional.is_empty() => {
+                labels::with_optional(&self.caller, &stated, &optional, policy).map_err(invalid)?
+            }
+            _ => stated,
+        };
         Ok(labels::sent_by(&self.caller, stated, policy.as_deref()))
     }
 
