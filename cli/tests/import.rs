@@ -1,8 +1,12 @@
 //! `holdfast import`: from the configuration of a LiteLLM proxy to a plan.
 
 use std::path::Path;
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 
+use holdfast_client::{CallError, Request};
+use serde_json::{Value, json};
+
+use crate::common::node::{Node, Site};
 use crate::common::{Answer, program};
 
 const CONFIG: &str = "\
@@ -19,7 +23,7 @@ general_settings:
 litellm_settings:
   max_budget: 250
   budget_duration: 30d
-  max_end_user_budget: 1
+  budget_rollover: true
 ";
 
 const TEAMS: &str =
@@ -41,7 +45,7 @@ fn a_configuration_becomes_a_plan_that_passes_the_check() {
     let shown = run(folder, &import);
     assert_eq!(shown.code, 0, "{}", shown.stderr);
     for part in [
-        "config.yaml:14: litellm_settings.max_end_user_budget: is not imported",
+        "config.yaml:14: litellm_settings.budget_rollover: is not imported",
         "LiteLLM has keys, users in its database",
         "holdfast key create litellm-master --operator # config.yaml:10",
     ] {
@@ -93,12 +97,110 @@ fn what_cannot_be_imported_is_refused_by_line() {
         (&["broken.yaml"], 1, "broken.yaml:"),
         (&["compose.yaml"], 1, "compose.yaml:1: document: has no model_list"),
         (&["lonely.yaml"], 2, "lonely.yaml:2: include: cannot read more.yaml"),
-        (&["config.yaml", "--keys", "config.yaml"], 1, "config.yaml is not the JSON"),
+        (
+            &["config.yaml", "--keys", "config.yaml"],
+            1,
+            "config.yaml is not the JSON of an answer of LiteLLM's API: expected value at line 1",
+        ),
         (&["config.yaml", "--prices", "config.yaml"], 1, "config.yaml is not a price list"),
         (&["config.yaml", "--out", "absent/plan.yaml"], 1, "cannot write absent/plan.yaml"),
     ] {
         let answer = run(folder, &[&["import", "litellm"][..], args].concat());
         assert_eq!((answer.code, answer.stdout.as_str()), (code, ""), "{args:?}: {}", answer.stderr);
         assert!(answer.stderr.contains(said), "{args:?}: {}", answer.stderr);
+    }
+}
+
+/// Saves the exports in `folder`. Returns the arguments of an import of them.
+fn save(folder: &Path, exports: &[(&str, Value)]) -> Vec<String> {
+    let config = folder.join("config.yaml");
+    std::fs::write(&config, "model_list: []\n").unwrap();
+    let mut args = vec!["import".to_owned(), "litellm".to_owned(), config.display().to_string()];
+    for (name, entries) in exports {
+        let file = folder.join(format!("{name}.json"));
+        std::fs::write(&file, entries.to_string()).unwrap();
+        args.extend([format!("--{name}"), file.display().to_string()]);
+    }
+    args
+}
+
+fn with<'a>(args: &'a [String], more: &[&'a str]) -> Vec<&'a str> {
+    args.iter().map(String::as_str).chain(more.iter().copied()).collect()
+}
+
+/// Publishes the imported plan, so that it refuses. Returns all that the import has said.
+fn enforce(node: &Node, folder: &Path, import: &[String]) -> Value {
+    let imported = node.ask(&with(import, &[])).document();
+    node.publish(
+        folder,
+        &imported["document"].as_str().unwrap().replace("rollout: shadow", "rollout: enforce"),
+    );
+    imported
+}
+
+#[test]
+fn case_238_the_budget_of_a_member_binds_all_its_keys() {
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path();
+    let member = json!({"user_id": "ada", "litellm_budget_table": {"max_budget": 1}});
+    let key = |alias: &str| json!({"key_alias": alias, "team_id": "web", "user_id": "ada", "rpm_limit": 100});
+    let teams = json!([{"team_id": "web", "team_memberships": [member]}]);
+    let import = save(folder, &[("teams", teams), ("keys", json!([key("laptop"), key("server")]))]);
+    let node = Site::new(folder, "").start(&["--bootstrap"]);
+    let imported = enforce(&node, folder, &import);
+    assert_eq!(node.ask(&with(&import, &["--set-amounts"])).code, 0);
+    // Each call is for the key and the user that the printed commands create.
+    let commands = imported["key_commands"].as_array().unwrap();
+    let refusals = node.with_client(async |client| {
+        let mut refusals = Vec::new();
+        for command in commands.iter().cycle().take(16) {
+            let words: Vec<&str> = command.as_str().unwrap().split(' ').collect();
+            let request = Request::new(words[5], "chat.generate").user(words[7]).micros(250_000);
+            match client.reserve(request.credential_label("key", words[3])).await {
+                Ok(reservation) => drop(reservation.detach()),
+                Err(CallError::Rejected(refusal)) => refusals.push(refusal.to_string()),
+                Err(error) => panic!("{error}"),
+            }
+        }
+        refusals
+    });
+    assert_eq!(16 - refusals.len(), 4);
+    assert!(refusals.iter().all(|refusal| refusal.contains("user-money-total")), "{refusals:?}");
+}
+
+#[test]
+fn amounts_are_set_by_the_printed_commands_or_at_once() {
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path();
+    let keys: Value =
+        (0..600).map(|number| json!({"key_alias": format!("k{number}"), "rpm_limit": 5})).collect();
+    let odd = "-o'Neil $(touch hurt) `touch hurt` # =é";
+    let budget =
+        json!({"max_budget": 2, "model_max_budget": {odd: {"budget_limit": 1, "time_period": "1d"}}});
+    let end_users = json!([{"user_id": odd, "litellm_budget_table": budget}]);
+    let import = save(folder, &[("keys", keys), ("end-users", end_users)]);
+    let node = Site::new(folder, "").start(&["--bootstrap"]);
+    let set = with(&import, &["--set-amounts"]);
+
+    let other = "schema: admissionBudget.v1\nroutes: [{ name: all, match: { route: '*' } }]\nlimits: {}\n";
+    node.publish(folder, other);
+    let early = node.ask(&set);
+    assert_eq!(early.code, 1, "{}", early.stderr);
+    assert!(early.stderr.contains("the plan in force does not have this limit"), "{}", early.stderr);
+
+    let imported = enforce(&node, folder, &import);
+    let commands = imported["amount_commands"].as_array().unwrap().iter().map(|line| line.as_str().unwrap());
+    let of_end_user: Vec<&str> = commands.filter(|line| line.contains("end-user")).collect();
+    let script =
+        format!("holdfast() {{ \"$PROGRAM\" --endpoints \"$NODE\" \"$@\"; }}\n{}", of_end_user.join("\n"));
+    let mut shell = Command::new("sh");
+    shell.current_dir(folder).env_clear().env("PROGRAM", program().get_program()).env("NODE", node.address());
+    let ran = Answer::of(shell.args(["-ec", &script]).output().unwrap());
+    assert_eq!(ran.code, 0, "{}", ran.stderr);
+    assert!(!folder.join("hurt").exists());
+
+    for changed in [600, 0] {
+        let done = node.ask(&set).document();
+        assert_eq!((&done["amounts"], &done["changed"]), (&json!(602), &json!(changed)));
     }
 }

@@ -51,7 +51,7 @@ fn run_one(settings: &Settings, command: Command) -> Outcome {
         Command::StandIn(args) => wait(run::stand_in::run(args)),
         Command::Plan(command) => wait(plan::run(settings, command)),
         Command::Prices(command) => plan::prices::run(settings, command),
-        Command::Import(command) => plan::import::run(settings, command),
+        Command::Import(command) => wait(plan::import::run(settings, command)),
         Command::Limit(command) => wait(limit::run(settings, command)),
         Command::Explain(args) => wait(limit::explain::run(settings, args)),
         Command::Tenant(command) => wait(plan::tenant::run(settings, command)),

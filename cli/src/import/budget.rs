@@ -60,20 +60,22 @@ const RATES: [(&str, Kind); 8] = [
 const MONEY: [(&str, &str); 2] = [("max_budget", "budget_duration"), ("budget_limit", "time_period")];
 
 /// Keys that have no equivalent in a plan, each with advice for the user.
-const OTHERS: [(&str, &str); 9] = [
-    ("model_max_budget", "is not imported: write a limit with `match: { model: … }` for each model"),
-    ("model_rpm_limit", "is not imported: write a limit with `match: { model: … }` for each model"),
-    ("model_tpm_limit", "is not imported: write a limit with `match: { model: … }` for each model"),
+const OTHERS: [(&str, &str); 11] = [
+    ("soft_budget", "is not imported: a limit alerts at a share of its amount, which its `ladder` sets"),
+    ("tag_rpm_limit", "is not imported: write a limit with the key and the tag in its scope"),
+    ("mcp_rpm_limit", "is not imported: the callback counts requests to models"),
+    ("end_user_budget_id", "is not imported: all keys have the same default for end users"),
+    ("model_itpm_limit", "is not imported: a plan counts the tokens of prompt and answer together"),
+    ("model_otpm_limit", "is not imported: a plan counts the tokens of prompt and answer together"),
     ("itpm", "is not imported: a plan counts the tokens of prompt and answer together"),
     ("otpm", "is not imported: a plan counts the tokens of prompt and answer together"),
     ("daily_reset_time", "is not imported: the days of a plan begin at midnight"),
     ("rollover_max_budget", "is not imported: write `carry_over` into the limit"),
     ("temp_budget_increase", "is not imported: `holdfast adjust` with --boost raises a limit for a while"),
-    (
-        "team_member_budget_id",
-        "is not imported: write the budget of each member into `defaults.user` or the tenant",
-    ),
 ];
+
+/// Keys with limits for single models. They are imported from LiteLLM's database, but not from defaults in its configuration.
+const BY_MODEL: [&str; 3] = ["model_max_budget", "model_rpm_limit", "model_tpm_limit"];
 
 impl Kind {
     /// The last part of the limit's id.
@@ -85,6 +87,11 @@ impl Kind {
             Kind::Day(counted) => format!("{}-day", counted.unit()),
             Kind::Parallel => "parallel".to_owned(),
         }
+    }
+
+    /// Whether it counts money.
+    pub fn is_money(&self) -> bool {
+        matches!(self, Kind::Money(_))
     }
 
     /// The unit that it counts.
@@ -141,8 +148,15 @@ pub fn is_about_budgets(key: &str) -> bool {
         && !has(&["log", "alert", "metric", "schedul", "connection", "status_code", "throttle"])
 }
 
-/// Reads the limits in a mapping. `path` names it in notes.
+/// Reads the limits in a mapping of the configuration. `path` names it in notes.
 pub fn read(node: &Node, path: &str, notes: &mut Notes) -> Budget {
+    let text = "is not imported: write a limit with `match: { model: … }` for each model";
+    note_keys(node, &BY_MODEL.map(|key| (key, text)), path, notes);
+    read_for_all_models(node, path, notes)
+}
+
+/// Reads the limits in a mapping, without those for single models.
+pub fn read_for_all_models(node: &Node, path: &str, notes: &mut Notes) -> Budget {
     let mut budget = Budget::new();
     for (key, kind) in RATES {
         let found =
@@ -161,7 +175,11 @@ pub fn read(node: &Node, path: &str, notes: &mut Notes) -> Budget {
 
 /// Notes limits that a plan has no counterpart for.
 pub fn note_others(node: &Node, path: &str, notes: &mut Notes) {
-    for (key, text) in OTHERS {
+    note_keys(node, &OTHERS, path, notes);
+}
+
+fn note_keys(node: &Node, keys: &[(&str, &str)], path: &str, notes: &mut Notes) {
+    for &(key, text) in keys {
         let is_there = |value: &&Node| match value.text() {
             Some(text) => amount::money(text) != Some((0, false)),
             None => !value.items().is_empty() || !value.entries().is_empty(),
@@ -175,6 +193,10 @@ pub fn note_others(node: &Node, path: &str, notes: &mut Notes) {
 fn read_money(node: &Node, path: &str, notes: &mut Notes, budget: &mut Budget) {
     for (key, duration_key) in MONEY {
         let Some(value) = node.get(key) else { continue };
+        // LiteLLM takes either key of a duration with either key of an amount.
+        let durations = [duration_key, MONEY[0].1, MONEY[1].1];
+        let given = durations.into_iter().find(|key| node.get(key).is_some());
+        let duration_key = given.unwrap_or(duration_key);
         let duration = node.get(duration_key);
         if let Some(duration) = duration.filter(|duration| duration.is_from_environment()) {
             notes.add(&duration.at, format!("{path}.{duration_key}"), FROM_ENVIRONMENT);

@@ -4,8 +4,9 @@ use holdfast_ledger::ids::TenantId;
 use holdfast_yaml::{Entry, Node, Value};
 
 use super::budget::{self, Found, Kind};
-use super::facts::{Common, Credential, Facts, Shared, Tenant};
+use super::facts::{Common, Credential, Facts, Tenant};
 use super::models::{self, Group};
+use super::names;
 use super::notes::Notes;
 use super::price_list::PriceList;
 use super::setting::Setting;
@@ -42,7 +43,7 @@ const OTHER_SECTIONS: [&str; 24] = [
 ];
 
 /// Keys that are read here, each with its section.
-const READ: [(&str, &str); 18] = [
+const READ: [(&str, &str); 19] = [
     ("litellm_settings", "max_budget"),
     ("litellm_settings", "budget_duration"),
     ("litellm_settings", "budget_reset_time"),
@@ -51,6 +52,8 @@ const READ: [(&str, &str); 18] = [
     ("litellm_settings", "default_team_params"),
     ("litellm_settings", "default_team_settings"),
     ("litellm_settings", "internal_user_budget_duration"),
+    ("litellm_settings", "max_end_user_budget"),
+    ("litellm_settings", "max_end_user_budget_id"),
     ("litellm_settings", "max_internal_user_budget"),
     ("litellm_settings", "tag_budget_config"),
     ("litellm_settings", "timezone"),
@@ -58,15 +61,12 @@ const READ: [(&str, &str); 18] = [
     ("general_settings", "master_key"),
     ("general_settings", "max_parallel_requests"),
     ("general_settings", "apply_user_budget_to_team_keys"),
-    ("general_settings", "reject_clientside_metadata_tags"),
     ("router_settings", "model_group_alias"),
     ("router_settings", "provider_budget_config"),
 ];
 
 /// Advice for keys that set limits but have no equivalent in a plan.
-const OTHERS: [(&str, &str); 5] = [
-    ("max_end_user_budget", CUSTOMERS),
-    ("max_end_user_budget_id", CUSTOMERS),
+const OTHERS: [(&str, &str); 3] = [
     (
         "upperbound_key_generate_params",
         "is not imported: operators create the keys, and nobody can ask for more",
@@ -74,9 +74,6 @@ const OTHERS: [(&str, &str); 5] = [
     ("budget_rollover", "is not imported: write `carry_over` into a limit"),
     ("max_ui_session_budget", "is not imported: there are no sessions that spend"),
 ];
-
-const CUSTOMERS: &str = "is not imported: LiteLLM takes the customer from each request, and here the key names the user; give each \
-                         customer a key with --user, and write the amount into `defaults.user`";
 
 /// Whether a document is a configuration of LiteLLM's proxy.
 pub fn is_config(config: &Node) -> bool {
@@ -90,7 +87,7 @@ pub fn read(config: &Node, list: Option<&PriceList>, notes: &mut Notes) -> Facts
     let mut facts = Facts { models: models::read(config, list, notes), ..Facts::default() };
     read_settings(settings, &mut facts, notes);
     read_general(general, &mut facts, notes);
-    read_tags(settings, general, &mut facts, notes);
+    read_tags(settings, &mut facts, notes);
     read_router(router, &mut facts, notes);
     let variables = config.get("environment_variables");
     if let Some(key) = variables.and_then(|variables| variables.get("LITELLM_MASTER_KEY"))
@@ -131,7 +128,7 @@ fn read_settings(settings: &Node, facts: &mut Facts, notes: &mut Notes) {
     let mut whole = budget::read(&whole, "litellm_settings", notes);
     // Here LiteLLM treats 0 as "no budget".
     whole.retain(|_, found| found.amount != Some(0));
-    facts.everybody.push(Common { name: "proxy".to_owned(), patterns: None, budget: whole });
+    facts.everybody.push(Common { name: "proxy".to_owned(), patterns: None, label: None, budget: whole });
 
     let defaults = |key: &str, notes: &mut Notes| {
         settings.get(key).map(|node| budget::read(node, &path(key), notes)).unwrap_or_default()
@@ -142,6 +139,12 @@ fn read_settings(settings: &Node, facts: &mut Facts, notes: &mut Notes) {
     if !facts.of_users.keys().any(|kind| matches!(kind, Kind::Money(_))) {
         let older = picked(settings, ["max_internal_user_budget", "internal_user_budget_duration"]);
         facts.of_users.extend(budget::read(&older, "litellm_settings.(internal users)", notes));
+    }
+    facts.end_user_budget_id = settings.get("max_end_user_budget_id").cloned();
+    if let Some(value) = settings.get("max_end_user_budget") {
+        let kind = Kind::Money("lifetime".to_owned());
+        let found = budget::read_amount(value, &kind, &path("max_end_user_budget"), notes);
+        facts.of_end_users.extend(found.map(|found| (kind, found)));
     }
     for team in settings.get("default_team_settings").map(Node::items).unwrap_or_default() {
         if let Some(id) = team.word("team_id").filter(|id| id.parse::<TenantId>().is_ok()) {
@@ -166,7 +169,7 @@ fn read_general(general: &Node, facts: &mut Facts, notes: &mut Notes) {
     let (all, of_key) = (cap("global_max_parallel_requests"), cap("max_parallel_requests"));
     if let Some(found) = all {
         let budget = [(Kind::Parallel, found)].into();
-        facts.everybody.push(Common { name: "proxy".to_owned(), patterns: None, budget });
+        facts.everybody.push(Common { name: "proxy".to_owned(), patterns: None, label: None, budget });
     }
     if let Some(found) = of_key {
         budget::put(&mut facts.of_keys, Kind::Parallel, found);
@@ -174,30 +177,20 @@ fn read_general(general: &Node, facts: &mut Facts, notes: &mut Notes) {
     if let Some(key) = general.get("master_key") {
         facts.credentials.push(Credential::of_operator(&key.at));
     }
-    if let Some(both) = general.get("apply_user_budget_to_team_keys").filter(|both| both.is_true()) {
-        let text = "is not imported: the budget of a user counts in one tenant";
-        notes.add(&both.at, "general_settings.apply_user_budget_to_team_keys", text);
-    }
+    facts.is_money_of_users_for_teams =
+        general.get("apply_user_budget_to_team_keys").is_some_and(Node::is_true);
 }
 
-/// Reads the budgets of tags. If requests can choose their own tags, a plan cannot identify the callers of a tag.
-fn read_tags(settings: &Node, general: &Node, facts: &mut Facts, notes: &mut Notes) {
-    let is_free = !general.get("reject_clientside_metadata_tags").is_some_and(Node::is_true);
+fn read_tags(settings: &Node, facts: &mut Facts, notes: &mut Notes) {
     for Entry { key: tag, node, .. } in
         settings.get("tag_budget_config").map(Node::entries).unwrap_or_default()
     {
-        let path = format!("litellm_settings.tag_budget_config.{tag}");
-        if is_free {
-            let text = "is not imported: each request chooses its tags, and a plan does not count by them; give the callers with this tag \
-                        a tenant of their own";
-            notes.add(&node.at, path, text);
-            continue;
-        }
+        let path = format!("litellm_settings.tag_budget_config.{}", names::name(tag));
         let mut budget = budget::read(node, &path, notes);
         if budget.remove(&Kind::Money("lifetime".to_owned())).is_some() {
             notes.add(&node.at, &*path, "has no budget_duration, so LiteLLM does not use it");
         }
-        facts.tags.push(Shared { at: node.at.clone(), path, name: tag.clone(), budget });
+        facts.tags.insert(tag.clone(), budget.into());
     }
 }
 
@@ -227,7 +220,7 @@ fn read_router(router: &Node, facts: &mut Facts, notes: &mut Notes) {
             notes.add(&node.at, path, "is left out: no model of the file is only at this provider");
         } else {
             let name = format!("provider-{provider}");
-            facts.everybody.push(Common { name, patterns: Some(patterns), budget });
+            facts.everybody.push(Common { name, patterns: Some(patterns), label: None, budget });
         }
     }
     let checks = router.get("optional_pre_call_checks").map(Node::items).unwrap_or_default();

@@ -1,11 +1,15 @@
 //! The data read from LiteLLM's configuration and exports. The plan is built from this data.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use holdfast_yaml::At;
+use holdfast_ledger::plan::pattern_of;
+use holdfast_yaml::{At, Node};
 
+use super::allowance::Allowance;
 use super::budget::Budget;
 use super::models::Group;
+use super::notes::Notes;
+use super::rows::{Level, Row};
 
 /// Everything that was read.
 #[derive(Debug, Default)]
@@ -22,14 +26,89 @@ pub struct Facts {
     pub of_keys: Budget,
     /// Limits of users without a team that are not listed.
     pub of_users: Budget,
-    /// Budgets of tags that only teams and keys can have.
-    pub tags: Vec<Shared>,
+    /// Limits of end users that have no budget of their own.
+    pub of_end_users: Budget,
+    /// The id of a budget that replaces these.
+    pub end_user_budget_id: Option<Node>,
+    /// Whether the money of a user also counts for its keys in teams.
+    pub is_money_of_users_for_teams: bool,
+    /// The tags with budgets, by name.
+    pub tags: BTreeMap<String, Allowance>,
+    /// The amounts for one subject.
+    pub rows: Vec<Row>,
     /// Teams by id, and [`NO_TEAM`].
     pub tenants: BTreeMap<String, Tenant>,
     /// Keys that callers have.
     pub credentials: Vec<Credential>,
     /// Settings that limit nothing.
     pub ignored: Vec<String>,
+}
+
+impl Facts {
+    /// A tenant, which is added if it is new.
+    pub fn tenant(&mut self, id: &str, at: &At) -> &mut Tenant {
+        self.tenants.entry(id.to_owned()).or_insert_with(|| Tenant::new(at))
+    }
+
+    /// All tenants that requests can have.
+    pub fn tenant_ids(&self) -> BTreeSet<String> {
+        self.tenants.keys().cloned().chain([NO_TEAM.to_owned()]).collect()
+    }
+
+    /// Adds the amounts of one subject.
+    pub fn add_rows(
+        &mut self,
+        level: Level,
+        tenant: Option<&str>,
+        name: Option<&str>,
+        own: &Allowance,
+        notes: &mut Notes,
+    ) {
+        let mut own = own.clone();
+        // A caller must not get around the limit of a model by another name of it.
+        for (model, budget) in own.models.clone() {
+            for (other, at) in self.other_names(&model) {
+                let text = "has several names; a limit for this model alone counts for each name by itself";
+                notes.add(&at, format!("model {model}"), text);
+                own.fill(&Allowance { models: [(other, budget.clone())].into(), ..Allowance::default() });
+            }
+        }
+        self.rows.extend(own.each().map(|(model, kind, found)| Row {
+            limit: level.limit(model.is_some(), kind),
+            level,
+            tenant: tenant.map(str::to_owned),
+            name: name.map(str::to_owned),
+            model: model.map(str::to_owned),
+            kind: kind.clone(),
+            found: found.clone(),
+        }));
+    }
+
+    /// Adds limits that all requests with a value of a label share, whatever their tenant.
+    pub fn add_common(&mut self, name: &str, (label, value): (&str, &str), own: &Allowance) {
+        let label = Some((label.to_owned(), value.to_owned()));
+        let (patterns, budget) = (None, own.all.clone());
+        self.everybody.push(Common { name: name.to_owned(), patterns, label: label.clone(), budget });
+        for (model, budget) in &own.models {
+            let others = self.other_names(model).into_iter().map(|(other, _)| other);
+            let names = std::iter::once(model.clone()).chain(others);
+            let patterns = Some(names.map(|name| pattern_of(&name).into_owned()).collect());
+            let name = format!("{name}-{model}");
+            self.everybody.push(Common { name, patterns, label: label.clone(), budget: budget.clone() });
+        }
+    }
+
+    /// The other names under which LiteLLM applies the limit of a model: its aliases, and its name after that of a provider.
+    fn other_names(&self, model: &str) -> Vec<(String, At)> {
+        let mut names = Vec::new();
+        let is_meant = |group: &&Group| group.name == model || group.name.rsplit('/').next() == Some(model);
+        for group in self.models.iter().filter(is_meant) {
+            let all = std::iter::once(&group.name).chain(&group.aliases);
+            let others = all.filter(|name| *name != model && !name.contains(['*', '\\']));
+            names.extend(others.map(|name| (name.clone(), group.at.clone())));
+        }
+        names
+    }
 }
 
 /// The tenant of keys without a team.
@@ -42,20 +121,9 @@ pub struct Common {
     pub name: String,
     /// The patterns of the models that are limited. `None`: all models.
     pub patterns: Option<Vec<String>>,
+    /// The label that a request must have, with its value.
+    pub label: Option<(String, String)>,
     /// The limits.
-    pub budget: Budget,
-}
-
-/// A budget that several callers share.
-#[derive(Debug)]
-pub struct Shared {
-    /// The location in the source file.
-    pub at: At,
-    /// The path of this budget in notes.
-    pub path: String,
-    /// The name of the tag or the organization.
-    pub name: String,
-    /// Its limits.
     pub budget: Budget,
 }
 
@@ -68,8 +136,12 @@ pub struct Tenant {
     pub alias: Option<String>,
     /// Whether an export lists this team. A listed team has only the limits in the export.
     pub is_listed: bool,
+    /// Its organization, if the plan has groups.
+    pub organization: Option<String>,
     /// Its limits.
-    pub budget: Budget,
+    pub own: Allowance,
+    /// The limits of each user that has none of its own.
+    pub of_users: Allowance,
     /// Its users with their limits.
     pub users: BTreeMap<String, User>,
 }
@@ -77,8 +149,8 @@ pub struct Tenant {
 impl Tenant {
     /// A team that only has its name.
     pub fn new(at: &At) -> Tenant {
-        let (budget, users) = (Budget::new(), BTreeMap::new());
-        Tenant { at: at.clone(), alias: None, is_listed: false, budget, users }
+        let (own, of_users, users) = Default::default();
+        Tenant { at: at.clone(), alias: None, is_listed: false, organization: None, own, of_users, users }
     }
 }
 
@@ -88,7 +160,7 @@ pub struct User {
     /// The location in the source file.
     pub at: At,
     /// Its limits.
-    pub budget: Budget,
+    pub own: Allowance,
 }
 
 /// A key that callers have. Its secret is not known here.
@@ -102,6 +174,8 @@ pub struct Credential {
     pub holder: Option<(String, String)>,
     /// Its name in LiteLLM.
     pub label: Option<String>,
+    /// The labels of the new key, with their values.
+    pub labels: Vec<(String, String)>,
     /// The expiry time, in LiteLLM's format.
     pub expires: Option<String>,
 }
@@ -110,6 +184,6 @@ impl Credential {
     /// The key of the proxy's administrator.
     pub fn of_operator(at: &At) -> Credential {
         let (at, id) = (at.clone(), "litellm-master".to_owned());
-        Credential { at, id, holder: None, label: None, expires: None }
+        Credential { at, id, holder: None, label: None, labels: Vec::new(), expires: None }
     }
 }

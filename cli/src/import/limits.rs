@@ -1,15 +1,17 @@
-//! Chooses the limits of the plan. Each team limit and user limit has one default amount, which records override.
+//! Chooses the limits of the plan. Each level has one limit of each kind, with a default amount that records and rows override.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use holdfast_ledger::limits::{LEGS_MAX, LIMITS_PER_PLAN_MAX, PATTERNS_PER_MATCH_MAX};
+use holdfast_ledger::limits::{LIMITS_PER_PLAN_MAX, PATTERNS_PER_MATCH_MAX};
 use holdfast_ledger::plan::pattern_matches;
 use holdfast_yaml::At;
 
 use super::budget::{Budget, Found, Kind};
-use super::facts::Facts;
+use super::facts::{Common, Facts};
 use super::models::Group;
+use super::names::dashed;
 use super::notes::Notes;
+use super::rows::{Level, Row};
 
 /// A limit of the plan.
 #[derive(Clone, Debug)]
@@ -19,92 +21,125 @@ pub struct Limit {
     /// What the limit counts, and when it resets.
     pub kind: Kind,
     /// The scope of the limit: each subject of this scope has its own balance.
-    pub scope: &'static str,
+    pub scope: String,
     /// The patterns of the models that are limited. `None`: all models.
     pub patterns: Option<Vec<String>>,
+    /// The label that a request must have, with its value.
+    pub label: Option<(String, String)>,
     /// Its amount; `None`: unlimited.
     pub amount: Option<u64>,
     /// The location in LiteLLM's files. For an unlimited limit, this is the location of the first record that sets an amount.
     pub at: At,
-    /// How many records set an amount for this limit.
-    uses: usize,
 }
 
-/// The id prefixes of the limits that records override.
-pub const OF_TENANT: &str = "tenant";
-/// See [`OF_TENANT`].
-pub const OF_USER: &str = "user";
+/// How the ids of limits begin that a model has for each key.
+const EACH_KEY: &str = "each-key-model";
 
-/// Chooses the limits, up to the maximum number for a plan and for a request.
-pub fn choose(facts: &Facts, notes: &mut Notes) -> Vec<Limit> {
-    let mut limits = Vec::new();
-    for common in &facts.everybody {
-        for (kind, found) in &common.budget {
-            let patterns = common.patterns.clone();
-            if patterns.as_ref().is_some_and(|patterns| patterns.len() > PATTERNS_PER_MATCH_MAX) {
-                let text = format!("is left out: a limit is for at most {PATTERNS_PER_MATCH_MAX} models");
-                notes.add(&found.at, &*common.name, text);
-                continue;
-            }
-            let mut id = format!("{}-{}", id_of(&common.name), kind.name());
-            while limits.iter().any(|limit: &Limit| limit.id == id) {
-                id += "-2";
-            }
-            limits.push(Limit::new(id, kind, "global", patterns, found));
-        }
-    }
-    let tenants = facts.tenants.values().map(|tenant| &tenant.budget);
-    limits.extend(of_records(OF_TENANT, "tenant", tenants, &facts.of_teams, &Budget::new()));
-    let users = facts.tenants.values().flat_map(|tenant| tenant.users.values()).map(|user| &user.budget);
-    limits.extend(of_records(OF_USER, "tenant+user", users, &facts.of_keys, &facts.of_users));
-    let scopes = ("global", "global+model");
-    limits.extend(of_models("model", scopes, &facts.models, |group| &group.budget));
-    let scopes = ("tenant+user", "tenant+user+model");
-    limits.extend(of_models("user-model", scopes, &facts.models, |group| &group.of_key));
+/// Chooses the limits, up to the maximum number for a plan. Removes the rows of limits that are left out.
+pub fn choose(facts: &mut Facts, notes: &mut Notes) -> Vec<Limit> {
+    let mut limits = of_levels(facts);
+    let (for_all, by_label): (Vec<_>, Vec<_>) =
+        facts.everybody.iter().partition(|common| common.label.is_none());
+    limits.extend(of_models("model", ("global", "global+model"), &facts.models, |group| &group.budget));
+    let scopes = ("tenant+key", "tenant+key+model");
+    limits.extend(of_models(EACH_KEY, scopes, &facts.models, |group| &group.of_key));
+    let levels = limits.len();
+    for_all.into_iter().for_each(|common| add_common(common, &mut limits, notes));
+    // The limits of the whole proxy come first.
+    limits.rotate_left(levels);
+    by_label.into_iter().for_each(|common| add_common(common, &mut limits, notes));
     for limit in limits.split_off(limits.len().min(LIMITS_PER_PLAN_MAX)) {
-        leave_out(&limit, &format!("a plan has at most {LIMITS_PER_PLAN_MAX} limits"), notes);
+        let text = format!("is left out: a plan has at most {LIMITS_PER_PLAN_MAX} limits");
+        notes.add(&limit.at, limit.id, text);
     }
-    bound_legs(&mut limits, &facts.models, notes);
+    let ids: BTreeSet<&str> = limits.iter().map(|limit| limit.id.as_str()).collect();
+    facts.rows.retain(|row| ids.contains(row.limit.as_str()));
+    let lifted = lifted_for_keys(&limits, &facts.rows);
+    facts.rows.extend(lifted);
     limits
 }
 
 impl Limit {
-    fn new(
-        id: String,
-        kind: &Kind,
-        scope: &'static str,
-        patterns: Option<Vec<String>>,
-        found: &Found,
-    ) -> Limit {
-        let (kind, at) = (kind.clone(), found.at.clone());
-        Limit { id, kind, scope, patterns, amount: found.amount, at, uses: 0 }
+    fn new(id: String, kind: &Kind, scope: &str, patterns: Option<Vec<String>>, found: &Found) -> Limit {
+        let (kind, scope, at) = (kind.clone(), scope.to_owned(), found.at.clone());
+        Limit { id, kind, scope, patterns, label: None, amount: found.amount, at }
+    }
+
+    /// Whether it counts by this label, or applies only with it.
+    pub fn uses(&self, label: &str) -> bool {
+        self.scope.split('+').any(|part| part == label)
+            || self.label.as_ref().is_some_and(|(name, _)| name == label)
     }
 }
 
-/// Converts a name to a part of an id.
-fn id_of(name: &str) -> String {
-    let safe = |c: char| if c.is_ascii_alphanumeric() || "._-".contains(c) { c } else { '-' };
-    name.chars().map(safe).take(64).collect()
+fn add_common(common: &Common, limits: &mut Vec<Limit>, notes: &mut Notes) {
+    for (kind, found) in &common.budget {
+        let patterns = common.patterns.clone();
+        if patterns.as_ref().is_some_and(|patterns| patterns.len() > PATTERNS_PER_MATCH_MAX) {
+            let text = format!("is left out: a limit is for at most {PATTERNS_PER_MATCH_MAX} models");
+            notes.add(&found.at, &*common.name, text);
+            continue;
+        }
+        let wanted = format!("{}-{}", dashed(&common.name, 64), kind.name());
+        let mut ids = std::iter::once(wanted.clone()).chain((2..).map(|number| format!("{wanted}-{number}")));
+        let id = ids.find(|id| limits.iter().all(|limit| limit.id != *id)).unwrap_or_default();
+        limits.push(Limit { label: common.label.clone(), ..Limit::new(id, kind, "global", patterns, found) });
+    }
 }
 
-/// A limit for each kind that a record or a default has.
-fn of_records<'a>(
-    name: &str,
-    scope: &'static str,
-    records: impl Iterator<Item = &'a Budget>,
-    defaults: &'a Budget,
-    others: &'a Budget,
-) -> Vec<Limit> {
-    let mut first: BTreeMap<&Kind, (&Found, usize)> = BTreeMap::new();
-    for (kind, found) in defaults.iter().chain(others).chain(records.flatten()) {
-        first.entry(kind).or_insert((found, 0)).1 += 1;
-    }
-    let limit = |(kind, (found, uses)): (&Kind, (&Found, usize))| {
-        let amount = defaults.get(kind).and_then(|found| found.amount);
-        let (id, kind, at) = (format!("{name}-{}", kind.name()), kind.clone(), found.at.clone());
-        Limit { id, kind, scope, patterns: None, amount, at, uses }
+/// A limit for each level and kind that a default, a record or a row has.
+fn of_levels(facts: &Facts) -> Vec<Limit> {
+    let mut limits = BTreeMap::new();
+    let mut add = |level: Level, is_by_model: bool, kind: &Kind, found: &Found, is_default: bool| {
+        limits.entry((level, is_by_model, kind.clone())).or_insert_with(|| Limit {
+            amount: found.amount.filter(|_| is_default),
+            ..Limit::new(level.limit(is_by_model, kind), kind, &level.scope(is_by_model), None, found)
+        });
     };
-    first.into_iter().map(limit).collect()
+    let defaults = [
+        (Level::Tenant, &facts.of_teams),
+        (Level::Key, &facts.of_keys),
+        (Level::EndUser, &facts.of_end_users),
+    ];
+    for (level, budget) in defaults {
+        budget.iter().for_each(|(kind, found)| add(level, false, kind, found, true));
+    }
+    for tenant in facts.tenants.values() {
+        tenant.own.all.iter().for_each(|(kind, found)| add(Level::Tenant, false, kind, found, false));
+        let users = tenant.users.values().flat_map(|user| &user.own.all);
+        tenant
+            .of_users
+            .all
+            .iter()
+            .chain(users)
+            .for_each(|(kind, found)| add(Level::User, false, kind, found, false));
+    }
+    facts.rows.iter().for_each(|row| add(row.level, row.model.is_some(), &row.kind, &row.found, false));
+    limits.into_values().collect()
+}
+
+/// A key's own limit for a model replaces the one that the model has for each key.
+fn lifted_for_keys(limits: &[Limit], rows: &[Row]) -> Vec<Row> {
+    let mut lifted = Vec::new();
+    for limit in limits.iter().filter(|limit| limit.id.starts_with(EACH_KEY)) {
+        let fits =
+            |model: &str| limit.patterns.iter().flatten().any(|pattern| pattern_matches(pattern, model));
+        let replaces = |row: &&Row| {
+            row.level == Level::Key && row.kind == limit.kind && row.model.as_deref().is_some_and(fits)
+        };
+        lifted.extend(rows.iter().filter(replaces).map(|row| Row {
+            limit: limit.id.clone(),
+            model: row.model.clone().filter(|_| limit.uses("model")),
+            found: Found { amount: None, at: row.found.at.clone() },
+            ..row.clone()
+        }));
+    }
+    // A limit for all names of a model has one row for them.
+    let mut known = BTreeSet::new();
+    lifted.retain(|row| {
+        known.insert((row.limit.clone(), row.tenant.clone(), row.name.clone(), row.model.clone()))
+    });
+    lifted
 }
 
 /// Limits of models. Models with the same amount share a limit in which each has its own balance. A model with several names, or
@@ -139,32 +174,4 @@ fn of_models(
         }
     }
     limits
-}
-
-/// Removes limits until no request exceeds the maximum number of limits, whatever its model. Limits with the fewest records are
-/// removed first.
-fn bound_legs(limits: &mut Vec<Limit>, models: &[Group], notes: &mut Notes) {
-    loop {
-        let for_all = limits.iter().filter(|limit| limit.patterns.is_none()).count();
-        let for_one = |name: &str| {
-            let fits = |patterns: &Vec<String>| patterns.iter().any(|pattern| pattern_matches(pattern, name));
-            limits.iter().filter(|limit| limit.patterns.as_ref().is_some_and(fits)).count()
-        };
-        let most = models.iter().map(|group| for_one(&group.name)).max().unwrap_or_default();
-        if for_all + most <= LEGS_MAX {
-            return;
-        }
-        let general = limits.iter().enumerate().filter(|(_, limit)| limit.patterns.is_none());
-        let Some(place) = general.min_by_key(|(_, limit)| limit.uses).map(|(place, _)| place) else { return };
-        let limit = limits.remove(place);
-        leave_out(
-            &limit,
-            &format!("a request can have at most {LEGS_MAX} limits, and this one is used least"),
-            notes,
-        );
-    }
-}
-
-fn leave_out(limit: &Limit, why: &str, notes: &mut Notes) {
-    notes.add(&limit.at, &*limit.id, format!("is left out: {why}"));
 }

@@ -6,24 +6,28 @@
 //! | LiteLLM | plan |
 //! | --- | --- |
 //! | proxy, provider, model | limits of the global level |
+//! | organization | group of tenants |
 //! | team | tenant |
-//! | member of a team, key | user |
-//! | organization, tag | what its callers are: everybody, a tenant or a user |
+//! | member of a team | user |
 //! | user without a team | user of the tenant `no-team` |
+//! | key, end user, tag | labels |
+//!
+//! The plan has the amounts of teams and users. Those of the others, and those for single models, are [rows](Row).
 
+mod allowance;
 mod amount;
 mod budget;
 mod config;
+mod database;
 mod facts;
 mod files;
-mod groups;
 mod json;
-mod keys;
 mod limits;
 mod models;
+mod names;
 mod notes;
 mod price_list;
-mod records;
+mod rows;
 mod setting;
 #[cfg(test)]
 mod tests;
@@ -31,13 +35,14 @@ mod write;
 
 use std::path::Path;
 
-use facts::Credential;
+pub use database::{Exports, command};
+use facts::{Credential, Facts};
 pub use files::load;
+use holdfast_ledger::limits::PLAN_BYTES_MAX;
 pub use holdfast_yaml::Node;
-pub use keys::command;
 pub use notes::Notes;
 pub use price_list::PriceList;
-pub use records::Exports;
+pub use rows::Row;
 
 use crate::show::one_line;
 
@@ -55,6 +60,8 @@ pub struct Imported {
     pub models: usize,
     /// How many tenants the plan has.
     pub tenants: usize,
+    /// The amounts for one subject, which are set after the plan.
+    pub rows: Vec<Row>,
     /// The keys that callers have.
     pub credentials: Vec<Credential>,
     /// Settings that limit nothing.
@@ -70,17 +77,34 @@ pub fn import(
     notes: &mut Notes,
 ) -> Imported {
     let mut facts = config::read(config, list, notes);
-    records::read(exports, &mut facts, notes);
-    let limits = limits::choose(&facts, notes);
-    let document = write::plan(source, &facts, &limits, notes);
+    database::read(exports, &mut facts, notes);
+    let limits = limits::choose(&mut facts, notes);
+    let mut document = write::plan(source, &facts, &limits, notes);
+    if document.len() > PLAN_BYTES_MAX {
+        move_users_to_rows(&mut facts, notes);
+        facts.rows.retain(|row| limits.iter().any(|limit| limit.id == row.limit));
+        document = write::plan(source, &facts, &limits, notes);
+    }
     Imported {
         document,
         limits: limits.len(),
         models: facts.models.len(),
         tenants: facts.tenants.len(),
+        rows: facts.rows,
         credentials: facts.credentials,
         ignored: facts.ignored,
     }
+}
+
+/// For more users than a plan has room for.
+fn move_users_to_rows(facts: &mut Facts, notes: &mut Notes) {
+    let mut tenants = std::mem::take(&mut facts.tenants);
+    for (id, tenant) in &mut tenants {
+        for (name, user) in std::mem::take(&mut tenant.users) {
+            facts.add_rows(rows::Level::User, Some(id), Some(&name), &user.own.all.into(), notes);
+        }
+    }
+    facts.tenants = tenants;
 }
 
 /// Reads a saved answer of LiteLLM's API. Returns `None` if the text is not JSON.

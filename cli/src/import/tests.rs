@@ -50,7 +50,8 @@ router_settings:
 const TEAMS: &str = r#"[
   {"team_id": "t-research", "team_alias": "Research # 1", "max_budget": 0.30000000000000004, "budget_duration": "7d",
    "team_memberships": [{"user_id": "ada", "litellm_budget_table": {"max_budget": 2.5, "rpm_limit": 60}}]},
-  {"team_id": "t-web", "max_budget": 400.0, "budget_duration": "30d", "model_max_budget": {"claude": {"budget_limit": 1}}}
+  {"team_id": "t-web", "max_budget": 400.0, "budget_duration": "30d",
+   "model_max_budget": {"claude": {"budget_limit": 1, "time_period": "1d"}}}
 ]"#;
 
 const KEYS: &str = r#"{"total_pages": 1, "keys": [
@@ -85,13 +86,14 @@ fn a_configuration_becomes_a_plan_with_its_origins() {
     let plan = plan_of(&imported);
     let ids: Vec<&str> = plan.limits.iter().map(|limit| limit.id.as_str()).collect();
     let expected = [
+        "key-parallel",
         "model-money-day",
         "model-requests-minute",
         "model-tokens-minute",
         "provider-anthropic-money-day",
         "proxy-money-month",
+        "tag-nightly-money-day",
         "tenant-money-month",
-        "user-parallel",
     ];
     assert_eq!(ids, expected, "{}", imported.document);
     for part in [
@@ -101,6 +103,7 @@ fn a_configuration_becomes_a_plan_with_its_origins() {
          match: { model: [chat-large] }\n    bucket: { amount: 1000, per: 1m }\n",
         "    match: { model: [claude] }\n    period: { limit: 100 USD, every: day }\n",
         "    concurrency: 5\n",
+        "    match: { labels: { tag.nightly: yes } }\n    period: { limit: 5 USD, every: day }\n",
         "    chat-large: { input: 2.50 USD, output: 10 USD } # config.yaml:2\n",
         "    claude: { input: 3 USD, output: 15 USD } # config.yaml:15\n",
         "  unknown: { input: 3 USD, output: 15 USD }",
@@ -108,9 +111,8 @@ fn a_configuration_becomes_a_plan_with_its_origins() {
         assert!(imported.document.contains(part), "{part}\nis not in\n{}", imported.document);
     }
     let notes = notes.text();
-    assert!(notes.contains("config.yaml:27: litellm_settings.tag_budget_config.nightly: is not"), "{notes}");
     assert!(notes.contains("config.yaml:6: model_list: rates of models"), "{notes}");
-    assert_eq!(notes.lines().count(), 2, "{notes}");
+    assert_eq!(notes.lines().count(), 1, "{notes}");
     assert!(imported.ignored.contains(&"litellm_settings.drop_params".to_owned()), "{imported:?}");
     let commands: Vec<String> = imported.credentials.iter().map(command).collect();
     assert_eq!(commands, ["holdfast key create litellm-master --operator # config.yaml:29"]);
@@ -136,23 +138,35 @@ fn teams_and_keys_become_records() {
     assert_eq!(amount("t-research", Some("ada"), "user-requests-minute"), Some(60));
     assert_eq!(amount("t-web", None, "tenant-money-month"), Some(400_000_000));
     assert_eq!(amount("t-web", None, "tenant-money-week"), None);
-    // A key with its own limits shares its user with another key.
-    assert_eq!(amount("t-web", Some("it-s-ci"), "user-money-total"), Some(10_000_000));
+    let amounts: Vec<String> = imported.rows.iter().map(Row::command).collect();
+    let expected = [
+        "holdfast limit set key-money-total '10 USD' --tenant t-web --label 'key=it-s-ci-bfd1814077ac' # keys.json:3",
+        "holdfast limit set tenant-model-money-day '1 USD' --tenant t-web --model claude # teams.json:5",
+    ];
+    assert_eq!(amounts, expected, "{amounts:#?}");
     let commands: Vec<String> = imported.credentials.iter().map(command).collect();
     let expected = [
         "holdfast key create litellm-master --operator # config.yaml:29",
-        "holdfast key create it-s-ci --tenant t-web --user it-s-ci --label 'it'\\''s ci' # keys.json:2; \
+        "holdfast key create it-s-ci-bfd1814077ac --tenant t-web --user kim --label 'it'\\''s ci' # keys.json:2; \
          ends at 2027-01-01T00:00:00Z: add --expires-in",
         "holdfast key create key-fedcba987654 --tenant t-web --user kim # keys.json:4",
     ];
     assert_eq!(commands, expected, "{commands:#?}");
-    let notes = notes.text();
-    for part in [
-        "keys.json:2: key it's ci: shares its user",
-        "keys.json:5: key old: is blocked",
-        "teams.json:4: team t-web.model_max_budget: is not imported",
-    ] {
-        assert!(notes.contains(part), "{part}\nis not in\n{notes}");
+    assert!(notes.text().contains("keys.json:5: key old: is blocked"), "{}", notes.text());
+}
+
+#[test]
+fn names_are_those_of_the_callback() {
+    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../sdk/litellm-names.json");
+    let cases: Vec<serde_json::Value> =
+        serde_json::from_str(&std::fs::read_to_string(file).unwrap()).unwrap();
+    assert!(cases.len() > 10);
+    for case in cases {
+        let text = case["text"].as_str().unwrap();
+        assert_eq!(
+            serde_json::json!({"text": text, "name": names::name(text), "plain": names::plain(text)}),
+            case
+        );
     }
 }
 

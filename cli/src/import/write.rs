@@ -2,15 +2,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use holdfast_ledger::limits::PRICES_PER_PLAN_MAX;
+use holdfast_ledger::limits::{DURATION_MS_MAX, PRICES_PER_PLAN_MAX};
+use holdfast_ledger::plan::pattern_of;
 use holdfast_yaml::At;
 
 use super::CURRENCY;
+use super::allowance::Allowance;
 use super::budget::{Budget, Kind};
-use super::facts::{Facts, NO_TEAM, Tenant, User};
-use super::limits::{Limit, OF_TENANT, OF_USER};
+use super::facts::{Facts, NO_TEAM, User};
+use super::limits::Limit;
 use super::models::Group;
+use super::names::{END_USER, ORGANIZATION, TAG};
 use super::notes::Notes;
+use super::rows::Level;
 use crate::prices::{Class, Line, Model, Rates, write_word};
 use crate::show::one_line;
 
@@ -33,6 +37,7 @@ pub fn plan(source: &str, facts: &Facts, limits: &[Limit], notes: &mut Notes) ->
         format!("# The limits of {}, imported by `holdfast import litellm`.\n{HEAD}", one_line(source));
     text += &format!("currency: {CURRENCY}\n{ROUTES}");
     text += &prices(facts, limits, notes);
+    text += &labels(facts, limits);
     text += &limits_text(facts, limits);
     text += &tenants(facts, limits);
     text
@@ -96,69 +101,109 @@ fn limits_text(facts: &Facts, limits: &[Limit]) -> String {
         };
         text += &format!("  {}: # {origin}\n", limit.id);
         text += &format!("    scope: {}\n    unit: {}\n", limit.scope, limit.kind.unit());
+        let mut matches = Vec::new();
         if let Some(patterns) = &limit.patterns {
             let patterns: Vec<String> = patterns.iter().map(|pattern| write_word(pattern)).collect();
-            text += &format!("    match: {{ model: [{}] }}\n", patterns.join(", "));
+            matches.push(format!("model: [{}]", patterns.join(", ")));
+        }
+        if let Some((label, value)) = &limit.label {
+            matches.push(format!("labels: {{ {label}: {} }}", write_word(&pattern_of(value))));
+        }
+        if !matches.is_empty() {
+            text += &format!("    match: {{ {} }}\n", matches.join(", "));
         }
         text += &format!("    {}\n", limit.kind.rule(limit.amount, facts.zone.as_deref()));
     }
     text
 }
 
-/// The records of teams. If a limit has a default amount and a record sets none, the record gets `unlimited`, as in LiteLLM.
+/// The labels that the limits use. Only those of end users come from a caller, in the headers that LiteLLM reads.
+fn labels(facts: &Facts, limits: &[Limit]) -> String {
+    let mut lines = BTreeMap::new();
+    for (label, _) in limits.iter().filter_map(|limit| limit.label.as_ref()) {
+        lines.insert(label.as_str(), "from: credential".to_owned());
+    }
+    if facts.tenants.values().any(|tenant| tenant.organization.is_some())
+        || limits.iter().any(|limit| limit.uses(ORGANIZATION))
+    {
+        lines.insert(ORGANIZATION, "from: tenant".to_owned());
+    }
+    let of_callers = "from: caller, header: [x-litellm-customer-id, x-litellm-end-user-id]";
+    for (label, source) in [(END_USER, of_callers), (TAG, "from: credential")] {
+        let kinds: Vec<&Kind> =
+            limits.iter().filter(|limit| limit.uses(label)).map(|limit| &limit.kind).collect();
+        if !kinds.is_empty() {
+            let idle = idle_days(&kinds).map_or_else(String::new, |days| format!(", idle: {days}d"));
+            lines.insert(label, format!("{source}{idle}"));
+        }
+    }
+    let text: String = lines.iter().map(|(label, line)| format!("  {label}: {{ {line} }}\n")).collect();
+    if text.is_empty() { text } else { format!("\nlabels:\n{text}") }
+}
+
+/// After how many days without a request all of these limits are full again, so that a value can end. `None`: one never is.
+fn idle_days(kinds: &[&Kind]) -> Option<u64> {
+    let days = |kind: &&Kind| {
+        let Kind::Money(every) = kind else { return Some(1) };
+        let number = |unit: char| every.strip_suffix(unit)?.parse::<u64>().ok();
+        match every.as_str() {
+            "day" => Some(1),
+            "week" => Some(7),
+            "month" => Some(31),
+            _ => [('d', 1), ('h', 24), ('m', 24 * 60), ('s', 24 * 3_600)]
+                .into_iter()
+                .find_map(|(unit, per_day)| Some(number(unit)?.div_ceil(per_day))),
+        }
+    };
+    let longest = kinds.iter().map(days).collect::<Option<Vec<u64>>>()?.into_iter().max()?;
+    // One more, since a day with a change of the clocks has 25 hours.
+    Some(longest + 1).filter(|days| *days <= DURATION_MS_MAX / 86_400_000)
+}
+
+/// The records of teams. If a limit has a default amount and a listed team sets none, it gets `unlimited`, as in LiteLLM.
 fn tenants(facts: &Facts, limits: &[Limit]) -> String {
     let ids: BTreeSet<&str> = limits.iter().map(|limit| limit.id.as_str()).collect();
+    let defaults = Allowance::from(facts.of_teams.clone());
     let mut text = String::new();
-    let mut all: Vec<(&str, &Tenant)> =
-        facts.tenants.iter().map(|(id, tenant)| (id.as_str(), tenant)).collect();
-    let nobody = facts.of_users.values().next().map(|found| Tenant::new(&found.at));
-    if let Some(tenant) = nobody.as_ref().filter(|_| !facts.tenants.contains_key(NO_TEAM)) {
-        all.push((NO_TEAM, tenant));
-    }
-    for (id, tenant) in all {
-        let is_teamless = id == NO_TEAM;
-        let is_known = tenant.is_listed || is_teamless;
-        let missing = if is_known { Some(&facts.of_teams) } else { None };
-        let mut own = overrides(OF_TENANT, &tenant.budget, missing, &ids);
-        let nothing = Budget::new();
-        let of_users = if is_teamless { &facts.of_users } else { &nothing };
-        own.extend(overrides(OF_USER, of_users, None, &ids));
-        let mut defaults = facts.of_keys.clone();
-        defaults.extend(of_users.clone());
+    for (id, tenant) in &facts.tenants {
+        let mut own = tenant.own.clone();
+        if tenant.is_listed || id == NO_TEAM {
+            own.lift(&defaults);
+        }
+        let mut amounts = overrides(Level::Tenant, &own.all, &ids);
+        amounts.extend(overrides(Level::User, &tenant.of_users.all, &ids));
         let user = |(name, user): (&String, &User)| {
-            let limits = overrides(OF_USER, &user.budget, Some(&defaults), &ids);
-            let limits = limits.join(", ");
+            let limits = overrides(Level::User, &user.own.all, &ids).join(", ");
             let name = write_word(name);
             (!limits.is_empty())
                 .then(|| format!("      {name}: {{ limits: {{ {limits} }} }} # {}\n", user.at))
         };
         let users: String = tenant.users.iter().filter_map(user).collect();
-        let alias =
-            tenant.alias.as_ref().map_or_else(String::new, |alias| format!("{:?}, ", one_line(alias)));
-        let about = if is_teamless { "keys without a team, " } else { alias.as_str() };
-        let is_empty = own.is_empty() && users.is_empty();
-        let braces = if is_empty { " {}" } else { "" };
-        text += &format!("  {}:{braces} # {about}{}\n", write_word(id), tenant.at);
-        if !own.is_empty() {
-            text += "    limits:\n";
-            own.iter().for_each(|line| text += &format!("      {line}\n"));
+        let mut record = String::new();
+        if let Some(organization) = &tenant.organization {
+            record += &format!("    labels: {{ {ORGANIZATION}: {} }}\n", write_word(organization));
+        }
+        if !amounts.is_empty() {
+            record += "    limits:\n";
+            amounts.iter().for_each(|line| record += &format!("      {line}\n"));
         }
         if !users.is_empty() {
-            text += &format!("    users:\n{users}");
+            record += &format!("    users:\n{users}");
         }
+        let alias =
+            tenant.alias.as_ref().map_or_else(String::new, |alias| format!("{:?}, ", one_line(alias)));
+        let about = if id == NO_TEAM { "keys without a team, " } else { alias.as_str() };
+        let braces = if record.is_empty() { " {}" } else { "" };
+        text += &format!("  {}:{braces} # {about}{}\n{record}", write_word(id), tenant.at);
     }
     if text.is_empty() { text } else { format!("\ntenants:\n{text}") }
 }
 
-/// The amounts of a record. `defaults`: limits that have an amount for everybody else.
-fn overrides(level: &str, budget: &Budget, defaults: Option<&Budget>, ids: &BTreeSet<&str>) -> Vec<String> {
-    let line = |kind: &Kind, amount: Option<u64>| {
-        let id = format!("{level}-{}", kind.name());
-        ids.contains(id.as_str()).then(|| format!("{id}: {}", kind.amount(amount)))
-    };
-    let own = budget.iter().filter_map(|(kind, found)| line(kind, found.amount));
-    // LiteLLM's default cap applies to every key that has no cap of its own.
-    let is_missing = |kind: &&Kind| !budget.contains_key(*kind) && **kind != Kind::Parallel;
-    let others = defaults.into_iter().flat_map(Budget::keys).filter(is_missing);
-    own.chain(others.filter_map(|kind| line(kind, None))).collect()
+/// The amounts of a record.
+fn overrides(level: Level, budget: &Budget, ids: &BTreeSet<&str>) -> Vec<String> {
+    let amounts = budget.iter().map(|(kind, found)| (level.limit(false, kind), kind.amount(found.amount)));
+    amounts
+        .filter(|(id, _)| ids.contains(id.as_str()))
+        .map(|(id, amount)| format!("{id}: {amount}"))
+        .collect()
 }

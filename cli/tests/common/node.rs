@@ -130,6 +130,11 @@ impl Node {
         }
     }
 
+    /// The address of its client port.
+    pub fn address(&self) -> &str {
+        &self.client
+    }
+
     /// Runs the program against this node, with JSON as its output.
     pub fn ask(&self, args: &[&str]) -> Answer {
         Answer::of(self.run(args))

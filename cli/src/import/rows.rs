@@ -1,0 +1,129 @@
+//! Amounts for one subject. They are rows of the ledger and no part of the plan, so there can be any number of them.
+
+use std::sync::Arc;
+
+use holdfast_ledger::ids::{ActorName, IdError};
+use holdfast_ledger::labels::{KEY, Labels, LineageId, SetAmount};
+use holdfast_ledger::plan::Override;
+use holdfast_ledger::record::{Lane, LineageKey};
+
+use super::budget::{Found, Kind};
+use super::database::flag;
+use super::names::{END_USER, ORGANIZATION, TAG};
+use crate::show::{argument, one_line};
+
+/// Whom LiteLLM limits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Level {
+    /// A group of teams.
+    Organization,
+    /// A team.
+    Tenant,
+    /// A member of a team, or a user without one.
+    User,
+    /// A key.
+    Key,
+    /// An end user.
+    EndUser,
+    /// A tag without a label of its own.
+    Tag,
+}
+
+/// The amount of one limit for one subject.
+#[derive(Clone, Debug)]
+pub struct Row {
+    /// The limit's id.
+    pub limit: String,
+    /// What the subject is.
+    pub level: Level,
+    /// Its tenant. `None`: it is an organization, or the amount is for all tenants.
+    pub tenant: Option<String>,
+    /// The user, or the value of the level's label. `None`: the amount is for each of them.
+    pub name: Option<String>,
+    /// The model, if the amount is for one.
+    pub model: Option<String>,
+    /// What the limit counts.
+    pub kind: Kind,
+    /// The amount with its origin.
+    pub found: Found,
+}
+
+impl Level {
+    /// Its word in a scope and in the ids of limits.
+    pub fn name(self) -> &'static str {
+        match self {
+            Level::Organization => ORGANIZATION,
+            Level::Tenant => "tenant",
+            Level::User => "user",
+            Level::Key => KEY,
+            Level::EndUser => END_USER,
+            Level::Tag => TAG,
+        }
+    }
+
+    /// The scope of its limits.
+    pub fn scope(self, is_by_model: bool) -> String {
+        let above = if self > Level::Tenant { "tenant+" } else { "" };
+        format!("{above}{}{}", self.name(), if is_by_model { "+model" } else { "" })
+    }
+
+    /// The id of its limit of a kind.
+    pub fn limit(self, is_by_model: bool, kind: &Kind) -> String {
+        format!("{}{}-{}", self.name(), if is_by_model { "-model" } else { "" }, kind.name())
+    }
+}
+
+impl Row {
+    fn user(&self) -> Option<&str> {
+        self.name.as_deref().filter(|_| self.level == Level::User)
+    }
+
+    fn label(&self) -> Option<(&str, &str)> {
+        self.name.as_deref().filter(|_| self.level != Level::User).map(|value| (self.level.name(), value))
+    }
+
+    /// The command that sets it, as a line of a shell.
+    pub fn command(&self) -> String {
+        let label = self.label().map(|(name, value)| format!("{name}={value}"));
+        let flags = [
+            ("tenant", self.tenant.as_deref()),
+            ("user", self.user()),
+            ("model", self.model.as_deref()),
+            ("label", label.as_deref()),
+        ];
+        let flags: String = flags.iter().filter_map(|(name, value)| Some(flag(name, (*value)?))).collect();
+        let amount = argument(&self.kind.amount(self.found.amount));
+        format!(
+            "holdfast limit set {} {amount}{flags} # {}",
+            self.limit,
+            one_line(&self.found.at.to_string())
+        )
+    }
+
+    /// The same as a command of the ledger.
+    ///
+    /// # Errors
+    /// A name is invalid.
+    pub fn to_set(&self, actor: &ActorName) -> Result<SetAmount, String> {
+        let named = || -> Result<LineageKey, IdError> {
+            Ok(LineageKey {
+                limit: self.limit.parse()?,
+                tenant: self.tenant.as_deref().map(str::parse).transpose()?,
+                user: self.user().map(str::parse).transpose()?,
+                route: None,
+                model: self.model.as_deref().map(str::parse).transpose()?,
+                region: None,
+                lane: Lane::Enforced,
+            })
+        };
+        let key = named().map_err(|error| format!("a name {error}"))?;
+        let labels = Labels::new(self.label()).map_err(|error| error.to_string())?;
+        let amount =
+            self.found.amount.map_or(Override::Unlimited, |amount| Override::Amount { amount, burst: None });
+        Ok(SetAmount {
+            subject: Arc::new(LineageId::new(&key, &labels)),
+            amount: Some(amount),
+            actor: actor.clone(),
+        })
+    }
+}
