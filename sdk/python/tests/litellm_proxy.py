@@ -11,7 +11,7 @@ import sys
 import threading
 import time
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
@@ -33,7 +33,7 @@ COSTS = {"input_cost_per_token": 0.001, "output_cost_per_token": 0.002}
 
 
 class Provider:
-    """Its models: `usual`; `flaky`, which fails every other time; `slow`, which waits for `go`; and those of STATUSES."""
+    """Its models: `usual` and `other`; `flaky` fails every other time; `slow` waits for `go`; and those of STATUSES."""
 
     def __init__(self) -> None:
         self.asked: list[str] = []
@@ -108,9 +108,11 @@ class _Handler(BaseHTTPRequestHandler):
 
 
 @contextmanager
-def running_proxy(folder: Path, gateway: str, provider: Provider) -> Iterator[str]:
-    """The address of a proxy whose callback asks this gateway."""
-    names = ["usual", "flaky", "slow", *STATUSES]
+def running_proxy(
+    folder: Path, gateway: str, provider: Provider, costs: Mapping[str, float] = COSTS, **general: str
+) -> Iterator[str]:
+    """The address of a proxy whose callback asks this gateway. `general` are its general settings."""
+    names = ["usual", "other", "flaky", "slow", *STATUSES]
     models = [
         {
             "model_name": name,
@@ -118,7 +120,7 @@ def running_proxy(folder: Path, gateway: str, provider: Provider) -> Iterator[st
                 "model": f"openai/{name}",
                 "api_base": provider.url,
                 "api_key": "sk-test",
-                **COSTS,
+                **costs,
             },
         }
         for name in names
@@ -128,7 +130,7 @@ def running_proxy(folder: Path, gateway: str, provider: Provider) -> Iterator[st
         "model_list": models,
         "litellm_settings": settings,
         "router_settings": {"disable_cooldowns": True},
-        "general_settings": {"master_key": KEY},
+        "general_settings": {"master_key": KEY, **general},
     }
     (folder / "litellm.yaml").write_text(json.dumps(document))
     with socket.create_server(("127.0.0.1", 0)) as free:

@@ -6,6 +6,7 @@ import asyncio
 import json
 import os
 import re
+import shlex
 import signal
 import subprocess
 import sys
@@ -13,6 +14,7 @@ import threading
 from collections import Counter
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -32,7 +34,10 @@ schema: admissionBudget.v1
 routes:
   - name: all
     match: { route: "*" }
+labels:
+  run: { from: caller }
 limits:
+  run-cap: { scope: tenant+run, unit: tokens, period: { limit: 100, every: lifetime } }
   tokens: { scope: tenant, unit: tokens, period: { limit: 1_000_000_000, every: lifetime } }
   requests: { scope: tenant, unit: requests, period: { limit: 1_000_000, every: lifetime } }
 tenants:
@@ -47,6 +52,7 @@ class Cluster:
     def __init__(self, ready: dict[str, Any]) -> None:
         self.url = f"http://{ready['gateway']['addr']}"
         self._nodes = ready["nodes"]
+        self.endpoints = ",".join(node["client"] for node in self._nodes)
 
     def used(self, tenant: str) -> dict[str, int]:
         """What the tenant has used of each limit. Nothing may be held any more."""
@@ -62,8 +68,7 @@ class Cluster:
         return list(answer.json()["limits"])
 
     def kill_leader(self) -> None:
-        endpoints = ",".join(node["client"] for node in self._nodes)
-        command = [str(PROGRAM), "status", "--json", "--endpoints", endpoints]
+        command = [str(PROGRAM), "status", "--json", "--endpoints", self.endpoints]
         status = json.loads(subprocess.run(command, check=True, capture_output=True).stdout)
         leader = next(member["id"] for member in status["members"] if member["role"] == "leader")
         os.kill(next(node["pid"] for node in self._nodes if node["id"] == leader), signal.SIGKILL)
@@ -73,9 +78,14 @@ class Cluster:
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     if not PROGRAM:
         pytest.skip("HOLDFAST_BIN does not name a program")
-    folder = tmp_path_factory.mktemp("cluster")
-    (folder / "plan.yaml").write_text(PLAN)
-    command = [PROGRAM, "dev", "--json", "--no-traffic", "--stop-with-stdin"]
+    with running_cluster(tmp_path_factory.mktemp("cluster"), PLAN) as running:
+        yield running
+
+
+@contextmanager
+def running_cluster(folder: Path, plan: str) -> Iterator[Cluster]:
+    (folder / "plan.yaml").write_text(plan)
+    command = [str(PROGRAM), "dev", "--json", "--no-traffic", "--stop-with-stdin"]
     command += ["--plan", str(folder / "plan.yaml"), "--data", str(folder / "data")]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as program:
         assert program.stdin is not None
@@ -152,6 +162,51 @@ def test_corrections_reports_keys_and_clocks(cluster: Cluster) -> None:
         client.reserve("thorough", "chat.generate").release()
         client.cancel(client.reserve("thorough", "chat.generate").id)
     assert cluster.used("thorough") == {"tokens": 106, "requests": 3}
+
+
+def test_a_run_stops_at_its_cap_and_goes_on_after_a_raise(cluster: Cluster) -> None:
+    run = {"run": "it's r1"}
+    with holdfast.Client(cluster.url, deadline=DEADLINE_S) as client:
+        assert client.report("agent", "chat.generate", tokens=30, labels=run)["labels"] == run
+        optional = {**run, "undeclared": "x"}
+        with client.reserve(
+            "agent", "chat.generate", tokens=60, optional_labels=optional, quota=True
+        ) as held:
+            held.settle(tokens=60)
+        line = next(line for line in held.receipt["quota"] if line["id"] == "run-cap")
+        assert (held.labels, line["labels"], line["remaining"]) == (run, run, 10)
+        with pytest.raises(holdfast.Invalid, match="the plan has no label undeclared"):
+            client.reserve("agent", "chat.generate", tokens=1, labels=optional)
+        with pytest.raises(holdfast.Rejected) as refused:
+            client.reserve("agent", "chat.generate", tokens=11, labels=run)
+        assert (refused.value.limit, refused.value.labels) == ("run-cap", run)
+        words = shlex.split(refused.value.raise_command or "")
+        assert words[:4] == ["holdfast", "limit", "set", "run-cap"]
+        command = [str(PROGRAM), *words[1:4], "200", *words[5:], "--endpoints", cluster.endpoints]
+        subprocess.run(command, check=True)
+        client.reserve("agent", "chat.generate", tokens=11, labels=run).release()
+
+
+def test_optional_labels_give_a_tenant_no_other_key(cluster: Cluster, tmp_path: Path) -> None:
+    """In a cluster of its own, since the other tests have no keys."""
+    with running_cluster(tmp_path, PLAN) as own:
+        command = [
+            str(PROGRAM),
+            "key",
+            "create",
+            "mine",
+            "--tenant",
+            "agent",
+            "--json",
+            "--endpoints",
+            own.endpoints,
+        ]
+        secret = json.loads(subprocess.run(command, check=True, capture_output=True).stdout)["secret"]
+        with holdfast.Client(own.url, secret, deadline=DEADLINE_S) as client:
+            receipt = client.report(None, "chat", tokens=1, optional_labels={"key": "theirs", "run": "r1"})
+            assert receipt["labels"] == {"key": "mine", "run": "r1"}
+            with pytest.raises(holdfast.Invalid, match="two values"):
+                client.report(None, "chat", tokens=1, labels={"run": "r1"}, optional_labels={"run": "r2"})
 
 
 def test_litellms_proxy_admits_exactly_the_budget(cluster: Cluster, tmp_path: Path) -> None:

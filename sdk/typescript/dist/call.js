@@ -52,6 +52,9 @@ export async function submit(http, call, deadline) {
         }
         if (reply.kind === "lost" && call.kind !== "read")
             unanswered = true;
+        // A value of a label may take a day to end.
+        if (!unanswered && facts.problem?.["ceiling"] === "label_values")
+            throw new Unavailable(reply.why, facts);
         // A refusal says when there is capacity again. That does not matter to a reserve that was admitted.
         const waitMs = reply.kind === "refused" ? 0 : (facts.retryAfterMs ?? 0);
         const pauseMs = Math.max(pause(failures), waitMs);

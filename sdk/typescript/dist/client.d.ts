@@ -1,4 +1,5 @@
 import { type Amounts } from "./amounts.js";
+import { type Labels } from "./labels.js";
 import type { Receipt } from "./receipt.js";
 import { Reservation } from "./reservation.js";
 export interface ClientOptions {
@@ -18,6 +19,10 @@ export interface Subject {
     user?: string | undefined;
     model?: string | undefined;
     region?: string | undefined;
+    /** Labels that the plan declares, such as `{ run: "r1" }`. */
+    labels?: Labels | undefined;
+    /** For code that does not know the plan: those that the plan does not take from you have no effect. */
+    optionalLabels?: Labels | undefined;
 }
 export interface StartOptions {
     /** The name of the work. The ledger refuses to start the reservation for another one. */
@@ -39,7 +44,7 @@ export interface ReserveOptions extends Subject, StartOptions {
      * itself if the outcome stays unknown.
      */
     id?: string;
-    /** Adds to `reservation.receipt.quota` what the tenant and the user have left. */
+    /** Adds to `reservation.receipt.quota` what the tenant, the user and the labels have left. */
     quota?: boolean;
 }
 type Work<T> = (reservation: Reservation) => Promise<T> | T;

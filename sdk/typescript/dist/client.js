@@ -2,6 +2,7 @@ import { amountsDocument } from "./amounts.js";
 import { Background } from "./background.js";
 import { Deadline, hasEnded, submit } from "./call.js";
 import { Invalid, Unknown } from "./errors.js";
+import { labelsDocument } from "./labels.js";
 import { Reservation, startOf } from "./reservation.js";
 import { isUlid, ulid } from "./ulid.js";
 /** Refusals of an id that the client has made. Nothing is held under it, so the client makes another one. */
@@ -69,9 +70,8 @@ export class Client {
     }
     /** Reports what was used already. It counts whatever the limits say, and once for each `id` (a ULID). */
     async report(tenant, route, used, options = {}) {
-        const { user, model, region } = options;
         const id = checked(options.id ?? this.#newId());
-        const document = { id, route, used: amountsDocument("used", used), tenant: tenant ?? undefined, user, model, region };
+        const document = { id, route, used: amountsDocument("used", used), ...subjectOf(tenant, options) };
         const body = JSON.stringify(document);
         return this.#submit({ kind: "change", id, method: "POST", path: "/v1/usage", body });
     }
@@ -89,14 +89,11 @@ export class Client {
         return Date.now() + this.#aheadMs;
     }
     async #reserve(tenant, route, amounts, options) {
-        const { start = true, minimum, user, model, region, key, quota } = options;
+        const { start = true, minimum, key, quota } = options;
         const body = JSON.stringify({
             route,
             amounts: amountsDocument("amounts", amounts),
-            tenant: tenant ?? undefined,
-            user,
-            model,
-            region,
+            ...subjectOf(tenant, options),
             minimum: minimum && amountsDocument("minimum", minimum),
             hold_ttl_ms: options.holdTtlMs,
             key,
@@ -157,6 +154,17 @@ export class Client {
         if (error.reason?.startsWith("ID_") && !Number.isNaN(atMs))
             this.#aheadMs = atMs - Date.now();
     }
+}
+/** What a request is about, with the names of the API. */
+function subjectOf(tenant, { user, model, region, labels, optionalLabels }) {
+    return {
+        tenant: tenant ?? undefined,
+        user,
+        model,
+        region,
+        labels: labelsDocument("labels", labels),
+        optional_labels: labelsDocument("optionalLabels", optionalLabels),
+    };
 }
 /** Refuses what is not a ULID, since it becomes a part of a path. Returns it as receipts have it. */
 function checked(id) {

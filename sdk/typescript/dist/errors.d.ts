@@ -35,6 +35,10 @@ export declare class Rejected extends HoldfastError {
     get resetAt(): string | undefined;
     /** What is left of the limit. */
     get remaining(): number | bigint | undefined;
+    /** The labels whose balance refused, such as `{ run: "r1" }`. Empty if the limit counts by no label. */
+    get labels(): Record<string, string>;
+    /** The command with which an operator raises the amount for these labels. */
+    get raise(): string | undefined;
 }
 /** The call is wrong: a field, the credential, or the state of the reservation. The call changed nothing. */
 export declare class Invalid extends HoldfastError {

@@ -45,6 +45,14 @@ export class Rejected extends HoldfastError {
         const left = this.problem["remaining"];
         return typeof left === "number" || typeof left === "bigint" ? left : undefined;
     }
+    /** The labels whose balance refused, such as `{ run: "r1" }`. Empty if the limit counts by no label. */
+    get labels() {
+        return { ...this.problem["labels"] };
+    }
+    /** The command with which an operator raises the amount for these labels. */
+    get raise() {
+        return textOf(this.problem["raise"]);
+    }
 }
 /** The call is wrong: a field, the credential, or the state of the reservation. The call changed nothing. */
 export class Invalid extends HoldfastError {

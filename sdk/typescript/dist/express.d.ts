@@ -1,5 +1,6 @@
 import type { Amounts } from "./amounts.js";
 import type { Client } from "./client.js";
+import type { Labels } from "./labels.js";
 import type { Reservation } from "./reservation.js";
 /** What the middleware needs of a response of Express or of Node.js. */
 export interface ServerResponse {
@@ -16,6 +17,8 @@ export interface BudgetOptions<Req, Res> {
     /** The plan's route, for example `chat.generate`. */
     route: (req: Req) => Maybe<string>;
     user?: (req: Req) => Maybe<string | undefined>;
+    /** Labels that the plan declares. One without a value is left out. */
+    labels?: (req: Req) => Maybe<Labels | undefined>;
     /** What to reserve. One request unless set. */
     amounts?: (req: Req) => Maybe<Amounts>;
     /**

@@ -20,19 +20,21 @@ export function budget(client, options) {
                 client.background.run(settle(client, reservation, options, req, res));
         });
         try {
-            const [tenant, route, user, amounts] = await Promise.all([
+            const [tenant, route, user, labels, amounts] = await Promise.all([
                 options.tenant(req),
                 options.route(req),
                 options.user?.(req),
+                options.labels?.(req),
                 options.amounts?.(req),
             ]);
-            reservation = await client.reserve(tenant, route, amounts ?? {}, { user });
+            reservation = await client.reserve(tenant, route, amounts ?? {}, { user, labels });
         }
         catch (error) {
             const isOutOfReach = error instanceof Unavailable || error instanceof Unknown;
             // The gateway answers with 400 if a name is invalid. Names come from the caller.
             const isRefused = error instanceof Rejected || (error instanceof Invalid && error.httpStatus === 400);
-            if (isOutOfReach && options.open)
+            // A caller reaches this ceiling by sending ever new labels, and must not go uncounted for it.
+            if (isOutOfReach && options.open && error.problem["ceiling"] !== "label_values")
                 next();
             else if (isOutOfReach || isRefused)
                 refuse(res, error);

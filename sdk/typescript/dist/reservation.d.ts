@@ -11,6 +11,8 @@ export declare class Reservation {
     /** The latest receipt. */
     get receipt(): Receipt;
     get state(): State;
+    /** The labels that count for it: the caller's, and those of its key and its tenant. */
+    get labels(): Record<string, string>;
     /** In a degraded tier, serve the request more cheaply. */
     get tier(): Tier;
     /** Starts a reservation that was made with `start: false`. Call this before the work begins. */

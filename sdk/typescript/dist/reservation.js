@@ -39,6 +39,10 @@ export class Reservation {
     get state() {
         return this.#receipt.state;
     }
+    /** The labels that count for it: the caller's, and those of its key and its tenant. */
+    get labels() {
+        return { ...this.#receipt.labels };
+    }
     /** In a degraded tier, serve the request more cheaply. */
     get tier() {
         return this.#receipt.tier;

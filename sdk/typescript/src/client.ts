@@ -3,6 +3,7 @@ import { Background } from "./background.js";
 import { Deadline, hasEnded, submit, type Call } from "./call.js";
 import { Invalid, Unknown, type HoldfastError } from "./errors.js";
 import type { Http } from "./http.js";
+import { labelsDocument, type Labels } from "./labels.js";
 import type { Receipt } from "./receipt.js";
 import { Reservation, startOf } from "./reservation.js";
 import { isUlid, ulid } from "./ulid.js";
@@ -25,6 +26,10 @@ export interface Subject {
   user?: string | undefined;
   model?: string | undefined;
   region?: string | undefined;
+  /** Labels that the plan declares, such as `{ run: "r1" }`. */
+  labels?: Labels | undefined;
+  /** For code that does not know the plan: those that the plan does not take from you have no effect. */
+  optionalLabels?: Labels | undefined;
 }
 
 export interface StartOptions {
@@ -48,7 +53,7 @@ export interface ReserveOptions extends Subject, StartOptions {
    * itself if the outcome stays unknown.
    */
   id?: string;
-  /** Adds to `reservation.receipt.quota` what the tenant and the user have left. */
+  /** Adds to `reservation.receipt.quota` what the tenant, the user and the labels have left. */
   quota?: boolean;
 }
 
@@ -139,9 +144,8 @@ export class Client {
     used: Amounts,
     options: Subject & { id?: string } = {},
   ): Promise<Receipt> {
-    const { user, model, region } = options;
     const id = checked(options.id ?? this.#newId());
-    const document = { id, route, used: amountsDocument("used", used), tenant: tenant ?? undefined, user, model, region };
+    const document = { id, route, used: amountsDocument("used", used), ...subjectOf(tenant, options) };
     const body = JSON.stringify(document);
     return this.#submit({ kind: "change", id, method: "POST", path: "/v1/usage", body });
   }
@@ -163,14 +167,11 @@ export class Client {
   }
 
   async #reserve(tenant: string | null, route: string, amounts: Amounts, options: ReserveOptions): Promise<Reservation> {
-    const { start = true, minimum, user, model, region, key, quota } = options;
+    const { start = true, minimum, key, quota } = options;
     const body = JSON.stringify({
       route,
       amounts: amountsDocument("amounts", amounts),
-      tenant: tenant ?? undefined,
-      user,
-      model,
-      region,
+      ...subjectOf(tenant, options),
       minimum: minimum && amountsDocument("minimum", minimum),
       hold_ttl_ms: options.holdTtlMs,
       key,
@@ -229,6 +230,18 @@ export class Client {
     const atMs = Date.parse(error.headers.get("date") ?? "");
     if (error.reason?.startsWith("ID_") && !Number.isNaN(atMs)) this.#aheadMs = atMs - Date.now();
   }
+}
+
+/** What a request is about, with the names of the API. */
+function subjectOf(tenant: string | null, { user, model, region, labels, optionalLabels }: Subject): object {
+  return {
+    tenant: tenant ?? undefined,
+    user,
+    model,
+    region,
+    labels: labelsDocument("labels", labels),
+    optional_labels: labelsDocument("optionalLabels", optionalLabels),
+  };
 }
 
 /** Refuses what is not a ULID, since it becomes a part of a path. Returns it as receipts have it. */

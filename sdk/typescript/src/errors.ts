@@ -62,6 +62,16 @@ export class Rejected extends HoldfastError {
     const left = this.problem["remaining"];
     return typeof left === "number" || typeof left === "bigint" ? left : undefined;
   }
+
+  /** The labels whose balance refused, such as `{ run: "r1" }`. Empty if the limit counts by no label. */
+  get labels(): Record<string, string> {
+    return { ...(this.problem["labels"] as Record<string, string> | undefined) };
+  }
+
+  /** The command with which an operator raises the amount for these labels. */
+  get raise(): string | undefined {
+    return textOf(this.problem["raise"]);
+  }
 }
 
 /** The call is wrong: a field, the credential, or the state of the reservation. The call changed nothing. */

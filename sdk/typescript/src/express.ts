@@ -1,6 +1,7 @@
 import type { Amounts } from "./amounts.js";
 import type { Client } from "./client.js";
 import { Invalid, Rejected, Unavailable, Unknown, type HoldfastError } from "./errors.js";
+import type { Labels } from "./labels.js";
 import type { Reservation } from "./reservation.js";
 
 /** What the middleware needs of a response of Express or of Node.js. */
@@ -20,6 +21,8 @@ export interface BudgetOptions<Req, Res> {
   /** The plan's route, for example `chat.generate`. */
   route: (req: Req) => Maybe<string>;
   user?: (req: Req) => Maybe<string | undefined>;
+  /** Labels that the plan declares. One without a value is left out. */
+  labels?: (req: Req) => Maybe<Labels | undefined>;
   /** What to reserve. One request unless set. */
   amounts?: (req: Req) => Maybe<Amounts>;
   /**
@@ -57,18 +60,20 @@ export function budget<Req extends object, Res extends ServerResponse>(
       if (reservation) client.background.run(settle(client, reservation, options, req, res));
     });
     try {
-      const [tenant, route, user, amounts] = await Promise.all([
+      const [tenant, route, user, labels, amounts] = await Promise.all([
         options.tenant(req),
         options.route(req),
         options.user?.(req),
+        options.labels?.(req),
         options.amounts?.(req),
       ]);
-      reservation = await client.reserve(tenant, route, amounts ?? {}, { user });
+      reservation = await client.reserve(tenant, route, amounts ?? {}, { user, labels });
     } catch (error) {
       const isOutOfReach = error instanceof Unavailable || error instanceof Unknown;
       // The gateway answers with 400 if a name is invalid. Names come from the caller.
       const isRefused = error instanceof Rejected || (error instanceof Invalid && error.httpStatus === 400);
-      if (isOutOfReach && options.open) next();
+      // A caller reaches this ceiling by sending ever new labels, and must not go uncounted for it.
+      if (isOutOfReach && options.open && error.problem["ceiling"] !== "label_values") next();
       else if (isOutOfReach || isRefused) refuse(res, error);
       else next(error);
       return;

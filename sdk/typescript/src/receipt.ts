@@ -20,6 +20,8 @@ export interface Receipt {
   tenant: string;
   user: string | null;
   route: string;
+  /** The labels that count for it: the caller's, and those of its key and its tenant. Absent if there is none. */
+  labels?: Record<string, string>;
   tier: Tier;
   operation: string | null;
   reserved: Amounts;
@@ -39,7 +41,7 @@ export interface Receipt {
   expires_at_ms: number;
   started_at_ms: number | null;
   ended_at_ms: number | null;
-  /** What the tenant and the user have left, if `quota` was asked for. */
+  /** What the tenant, the user and the labels have left, if `quota` was asked for. */
   quota?: QuotaLine[];
   [more: string]: unknown;
 }
@@ -59,6 +61,8 @@ export interface QuotaLine {
   id: string;
   level: "global" | "tenant" | "user";
   unit: Unit;
+  /** The labels that this balance is for. Absent if the limit counts by no label. */
+  labels?: Record<string, string>;
   used: Amount;
   held: Amount;
   /** Null if unlimited. */

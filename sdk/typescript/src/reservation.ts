@@ -48,6 +48,11 @@ export class Reservation {
     return this.#receipt.state;
   }
 
+  /** The labels that count for it: the caller's, and those of its key and its tenant. */
+  get labels(): Record<string, string> {
+    return { ...this.#receipt.labels };
+  }
+
   /** In a degraded tier, serve the request more cheaply. */
   get tier(): Tier {
     return this.#receipt.tier;

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
-import { Client, Rejected } from "holdfast";
+import { Client, Invalid, Rejected } from "holdfast";
 import { cluster } from "./cluster.mjs";
 import { folder, quickStart } from "./install.mjs";
 
@@ -13,7 +13,10 @@ schema: admissionBudget.v1
 routes:
   - name: all
     match: { route: "*" }
+labels:
+  run: { from: caller }
 limits:
+  run-cap: { scope: tenant+run, unit: tokens, period: { limit: 100, every: lifetime } }
   requests: { scope: tenant, unit: requests, period: { limit: ${ADMITTED}, every: lifetime } }
   tokens: { scope: tenant, unit: tokens, period: { limit: 1_000_000_000, every: lifetime } }
 `;
@@ -25,8 +28,27 @@ test("with a real cluster", async (t) => {
     assert.equal(await quickStart(t, folder, found.url), "Hello\n");
     assert.deepEqual((await found.balances("acme")).tokens, { used: 212, held: 0 });
   });
+  await t.test("a run stops at its cap", () => capRun(found));
   await t.test("no reservation counts twice, and none is forgotten, when the leader is killed", () => killLeader(found));
 });
+
+async function capRun(found) {
+  const client = new Client(found.url, { deadlineMs: 600_000 });
+  const labels = { run: "r1" };
+  const reserve = (tokens, options) => client.reserve("agent", "chat.generate", { tokens }, options);
+  assert.deepEqual((await client.report("agent", "chat.generate", { tokens: 30 }, { labels })).labels, labels);
+  const held = await reserve(60, { optionalLabels: { ...labels, undeclared: "x" }, quota: true });
+  const line = held.receipt.quota.find(({ id }) => id === "run-cap");
+  assert.deepEqual([held.labels, line.labels, line.remaining], [labels, labels, 10]);
+  await held.settle({ tokens: 60 });
+  const refusal = await reserve(11, { labels }).catch((error) => error);
+  assert.deepEqual([refusal.limit, refusal.labels], ["run-cap", labels]);
+  assert.match(refusal.raise, /^holdfast limit set run-cap /);
+  for (const wrong of [{ undeclared: "x" }, { run: 7 }, new Map([["run", "r2"]]), ["run"]]) {
+    await assert.rejects(reserve(1, { labels: wrong }), Invalid);
+  }
+  await client.close();
+}
 
 async function killLeader(found) {
   const warnings = [];

@@ -47,6 +47,23 @@ test("a request is reserved before the handler and settled after the response", 
   assert.deepEqual(found.warnings, []);
 });
 
+test("labels come from the request", async (t) => {
+  const found = await world(t, { options: { labels: async (req) => ({ run: req.get("x-run-id") }) } });
+  await (await fetch(found.address, { headers: { "x-run-id": "r1" } })).text();
+  await (await fetch(found.address)).text();
+  await found.client.close();
+  const reserves = found.requests.filter(({ step }) => step === "reserve");
+  assert.deepEqual(reserves.map(({ body }) => body.labels), [{ run: "r1" }, undefined]);
+});
+
+test("ever new labels do not pass an open middleware", async (t) => {
+  for (const [ceiling, status] of [["label_values", 503], ["accounts", 200]]) {
+    const answer = () => problem(503, "OVERLOADED", { effect: "none", ceiling });
+    const found = await world(t, { answer, options: { open: true } });
+    assert.equal((await fetch(found.address)).status, status);
+  }
+});
+
 test("usage that nobody reports counts as the held amounts", async (t) => {
   for (const used of [undefined, () => undefined, () => Promise.reject(new Error("no usage"))]) {
     const found = await world(t, { options: { used } });

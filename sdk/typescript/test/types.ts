@@ -6,7 +6,7 @@ import { budget, reservationOf } from "holdfast/express";
 const client = new Client("http://127.0.0.1:8080", { key: "hf_acme_…" });
 
 export async function work(): Promise<string> {
-  await using held = await client.reserve("acme", "chat.generate", { tokens: 2n ** 60n }, { start: false });
+  await using held = await client.reserve("acme", "chat.generate", { tokens: 2n ** 60n }, { start: false, labels: { run: "r1" } });
   await held.start();
   const receipt: Receipt = await held.settle({ tokens: 212 });
   const text: string = await client.reserve(null, "chat.generate", { tokens: 600 }, async (reservation) => {
@@ -28,6 +28,7 @@ express().use(
   budget(client, {
     tenant: (req) => req.get("x-tenant") ?? null,
     route: (req) => req.path,
+    labels: (req) => ({ run: req.get("x-run-id") }),
     used: (_req, res) => res.locals["usage"],
   }),
   async (req, res) => {

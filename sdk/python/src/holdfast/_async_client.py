@@ -13,7 +13,7 @@ from ._calls import Deadline, Pause, Receipt, Reply, Request, Step, Steps, cance
 from ._errors import HoldfastError, Unknown
 from ._held import Held, insist, is_undecided, log
 from ._http import DEADLINE_S, answer_of, arguments, no_answer, settings
-from ._requests import Clock, Reserving, checked, report
+from ._requests import Clock, Labels, Reserving, checked, report
 
 T = TypeVar("T")
 
@@ -42,6 +42,8 @@ class AsyncClient:
         user: str | None = None,
         model: str | None = None,
         region: str | None = None,
+        labels: Labels | None = None,
+        optional_labels: Labels | None = None,
         minimum: Mapping[str, int] | None = None,
         start: bool = True,
         operation: str | None = None,
@@ -61,6 +63,8 @@ class AsyncClient:
             user=user,
             model=model,
             region=region,
+            labels=labels,
+            optional_labels=optional_labels,
             minimum=minimum,
             start=start,
             operation=operation,
@@ -89,12 +93,25 @@ class AsyncClient:
         user: str | None = None,
         model: str | None = None,
         region: str | None = None,
+        labels: Labels | None = None,
+        optional_labels: Labels | None = None,
         id: str | None = None,
         **used: int,
     ) -> Mapping[str, Any]:
         """Reports what was used already. It counts whatever the limits say, and once for each `id`. Returns the receipt."""
         id = id or self._clock.new_id()
-        return await self._submit(report(id, tenant, route, used, user=user, model=model, region=region))
+        request = report(
+            id,
+            tenant,
+            route,
+            used,
+            user=user,
+            model=model,
+            region=region,
+            labels=labels,
+            optional_labels=optional_labels,
+        )
+        return await self._submit(request)
 
     async def close(self) -> None:
         """Waits for reservations that the client still ends in the background, and closes the connections."""

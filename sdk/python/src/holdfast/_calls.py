@@ -14,7 +14,7 @@ from collections.abc import Generator, Mapping
 from dataclasses import dataclass
 from typing import Any, Literal, TypeVar, Union
 
-from ._errors import HoldfastError, Invalid, Rejected, Unavailable, Unknown
+from ._errors import HoldfastError, Invalid, Rejected, Unavailable, Unknown, is_outage
 
 Receipt = dict[str, Any]
 """The gateway's answer, in the form of `holdfast reserve --json`."""
@@ -123,6 +123,9 @@ def submit(request: Request, deadline: Deadline) -> Steps[Receipt]:
             if (yield from _gives_up_id(outcome, deadline)):
                 raise outcome
             # An earlier attempt was admitted after all. The same reserve gets its receipt.
+        elif isinstance(outcome, Unavailable) and not unanswered and not is_outage(outcome):
+            # A value of a label may take a day to end.
+            raise outcome
         else:
             wait = outcome.retry_after or 0.0
             if isinstance(outcome, Unknown) and request.kind != "read":

@@ -14,7 +14,7 @@ from ._calls import Deadline, Pause, Receipt, Reply, Request, Step, Steps, cance
 from ._errors import HoldfastError, Unknown
 from ._held import Held, insist, is_undecided, log
 from ._http import DEADLINE_S, answer_of, arguments, no_answer, settings
-from ._requests import Clock, Reserving, checked, report
+from ._requests import Clock, Labels, Reserving, checked, report
 
 T = TypeVar("T")
 
@@ -48,6 +48,8 @@ class Client:
         user: str | None = None,
         model: str | None = None,
         region: str | None = None,
+        labels: Labels | None = None,
+        optional_labels: Labels | None = None,
         minimum: Mapping[str, int] | None = None,
         start: bool = True,
         operation: str | None = None,
@@ -64,13 +66,15 @@ class Client:
 
         - `tenant` may be None if the client's key belongs to a tenant.
         - `amounts` are `tokens`, `micros` (money in millionths), `requests` and `slots`. The last two are 1 unless given.
+        - `labels` are those that the plan declares, such as `{"run": "r1"}`. A label whose value is None is left out.
+        - `optional_labels` are for code that does not know the plan: those that the plan does not take from you have no effect.
         - `minimum` accepts less: `reservation.reserved` says how much was granted.
         - `start=False` only holds the amounts. Call `reservation.start()` before the work begins.
         - `hold_ttl` and `usage_deadline` are in seconds, and usually need not be set, since the client renews them.
         - `key` is the tenant's idempotency key. If `reservation.is_repeated`, an earlier request with this key does the work.
         - `id` is a ULID, for callers that remember it and repeat the request after a crash. Otherwise the client makes one, and
           gives it up by itself if the outcome stays unknown.
-        - `quota` adds what the tenant has left to the receipt.
+        - `quota` adds to the receipt what the tenant, the user and the labels have left.
         """
         reserving = Reserving(
             self._clock,
@@ -80,6 +84,8 @@ class Client:
             user=user,
             model=model,
             region=region,
+            labels=labels,
+            optional_labels=optional_labels,
             minimum=minimum,
             start=start,
             operation=operation,
@@ -115,12 +121,25 @@ class Client:
         user: str | None = None,
         model: str | None = None,
         region: str | None = None,
+        labels: Labels | None = None,
+        optional_labels: Labels | None = None,
         id: str | None = None,
         **used: int,
     ) -> Mapping[str, Any]:
         """Reports what was used already. It counts whatever the limits say, and once for each `id`. Returns the receipt."""
         id = id or self._clock.new_id()
-        return self._submit(report(id, tenant, route, used, user=user, model=model, region=region))
+        request = report(
+            id,
+            tenant,
+            route,
+            used,
+            user=user,
+            model=model,
+            region=region,
+            labels=labels,
+            optional_labels=optional_labels,
+        )
+        return self._submit(request)
 
     def close(self) -> None:
         """Waits for reservations that the client still ends in the background, and closes the connections."""

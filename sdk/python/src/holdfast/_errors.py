@@ -63,6 +63,16 @@ class Rejected(HoldfastError):
         """What is left of the limit."""
         return self.problem.get("remaining")
 
+    @property
+    def labels(self) -> dict[str, str]:
+        """The labels whose balance refused, such as `{"run": "r1"}`. Empty if the limit counts by no label."""
+        return dict(self.problem.get("labels") or {})
+
+    @property
+    def raise_command(self) -> str | None:
+        """The command with which an operator raises the amount for these labels."""
+        return self.problem.get("raise")
+
 
 class Invalid(HoldfastError):
     """The call is wrong: a field, the credential, or the state of the reservation. The call changed nothing."""
@@ -79,3 +89,8 @@ class Unavailable(HoldfastError):
 
 class Unknown(HoldfastError):
     """The call may have been done, or may still be. Ask by the same `id`, and never repeat it under a new one."""
+
+
+def is_outage(error: HoldfastError) -> bool:
+    """Whether the limits could not be checked, for a reason that the caller did not make by sending ever new labels."""
+    return isinstance(error, (Unavailable, Unknown)) and error.problem.get("ceiling") != "label_values"

@@ -58,6 +58,11 @@ class Held:
         return str(self._receipt.get("tier"))
 
     @property
+    def labels(self) -> dict[str, str]:
+        """The labels that count for it: the caller's, and those of its key and its tenant."""
+        return dict(self._receipt.get("labels") or {})
+
+    @property
     def reserved(self) -> dict[str, int]:
         """The amounts that are held. Less than the request if it had a minimum."""
         amounts = self._receipt.get("reserved") or {}

@@ -7,7 +7,7 @@ import os
 import re
 import time
 from collections.abc import Mapping
-from typing import Any
+from typing import Any, Optional
 from urllib.parse import urlsplit
 
 from ._calls import ENDED, NOTHING, Deadline, Receipt, Request, Steps, cancel, date, encode, post, submit
@@ -17,6 +17,9 @@ AMOUNT_MAX = 2**64 - 1
 DIGITS = "0123456789ABCDEFGHJKMNPQRSTVWXYZ"
 ULID = re.compile(f"[0-7][{DIGITS}]{{25}}", re.IGNORECASE)
 NEW_ID_TRIES = 3
+
+Labels = Mapping[str, Optional[str]]
+"""Labels with their values. None: the request does not have the label."""
 
 
 def ulid(at: float) -> str:
@@ -46,6 +49,19 @@ def amounts_of(field: str, amounts: Mapping[str, object]) -> dict[str, int]:
             raise Invalid(message, reason="INVALID")
         checked_amounts[unit] = number
     return checked_amounts
+
+
+def labels_of(field: str, labels: object) -> dict[str, str] | None:
+    """Refuses values that are not text. None without labels, since a gateway of an earlier release refuses the field."""
+    if labels is None:
+        return None
+    if not isinstance(labels, Mapping):
+        raise Invalid(f'{field} must be a mapping such as {{"run": "r1"}}', reason="INVALID")
+    given = {name: value for name, value in labels.items() if value is not None}
+    for name, value in given.items():
+        if not isinstance(name, str) or not isinstance(value, str):
+            raise Invalid(f"{field}: the label {name!r} and its value must be text", reason="INVALID")
+    return given or None
 
 
 def milliseconds(seconds: float | None) -> int | None:
@@ -100,6 +116,8 @@ class Reserving:
         amounts: Mapping[str, object],
         *,
         id: str | None = None,
+        labels: Labels | None = None,
+        optional_labels: Labels | None = None,
         minimum: Mapping[str, int] | None = None,
         start: bool = True,
         operation: str | None = None,
@@ -117,6 +135,8 @@ class Reserving:
                 "amounts": amounts_of("amounts", amounts),
                 "tenant": tenant,
                 **names,
+                "labels": labels_of("labels", labels),
+                "optional_labels": labels_of("optional_labels", optional_labels),
                 "minimum": None if minimum is None else amounts_of("minimum", minimum),
                 "hold_ttl_ms": milliseconds(hold_ttl),
                 "start": self._start,
@@ -184,6 +204,9 @@ def report(
     tenant: str | None,
     route: str,
     used: Mapping[str, object],
+    *,
+    labels: Labels | None,
+    optional_labels: Labels | None,
     **names: str | None,
 ) -> Request:
     """A report of usage that nobody has reserved."""
@@ -193,5 +216,7 @@ def report(
         "used": amounts_of("used", used),
         "tenant": tenant,
         **names,
+        "labels": labels_of("labels", labels),
+        "optional_labels": labels_of("optional_labels", optional_labels),
     }
     return Request("change", id, "POST", "/v1/usage", encode(document))

@@ -14,8 +14,9 @@ from collections.abc import Awaitable, Callable, Mapping, MutableMapping
 from typing import Any, TypeVar, Union
 
 from ._async_client import AsyncClient, AsyncReservation
-from ._errors import HoldfastError, Invalid, Rejected, Unavailable, Unknown
+from ._errors import HoldfastError, Invalid, Rejected, Unavailable, Unknown, is_outage
 from ._held import log
+from ._requests import Labels
 
 T = TypeVar("T")
 Scope = MutableMapping[str, Any]
@@ -55,8 +56,8 @@ class Limits:
     """Counts the requests of an application, and refuses those that a limit refuses.
 
     - `tenant` names who pays. A request without a tenant (None) is not counted.
-    - `user`, `route` and `amounts` say more about the request. By default there is no user, the route is `http`, and the request
-      counts as one.
+    - `user`, `labels`, `route` and `amounts` say more about the request. By default there is no user and no label, the route is
+      `http`, and the request counts as one.
     - `open=True` lets requests pass uncounted while the limits cannot be checked. Otherwise they get 503.
     - `client` is an `AsyncClient`. By default the middleware makes one from HOLDFAST_URL and HOLDFAST_API_KEY.
 
@@ -69,6 +70,7 @@ class Limits:
         *,
         tenant: Of[str | None],
         user: Of[str | None] = lambda _: None,
+        labels: Of[Labels] = lambda _: {},
         route: Of[str] = lambda _: "http",
         amounts: Of[Mapping[str, int]] = lambda _: {},
         open: bool = False,
@@ -76,6 +78,7 @@ class Limits:
     ) -> None:
         self._app = app
         self._tenant, self._user, self._route, self._amounts = tenant, user, route, amounts
+        self._labels = labels
         self._open = open
         self._client = client or AsyncClient()
         self._is_own = client is None
@@ -102,11 +105,12 @@ class Limits:
         if tenant is None:
             return Uncounted()
         user, route = await _value(self._user(scope)), await _value(self._route(scope))
+        labels = await _value(self._labels(scope))
         amounts: dict[str, Any] = {**await _value(self._amounts(scope))}
         try:
-            return await self._client.reserve(tenant, route, user=user, **amounts)
-        except (Unavailable, Unknown) as error:
-            if not self._open:
+            return await self._client.reserve(tenant, route, user=user, labels=labels, **amounts)
+        except HoldfastError as error:
+            if not (self._open and is_outage(error)):
                 raise
             log.warning("a request of %s passes uncounted: %s", tenant, error)
             return Uncounted()

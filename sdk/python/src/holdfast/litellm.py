@@ -13,7 +13,6 @@ from __future__ import annotations
 
 import asyncio
 import functools
-import re
 import time
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
@@ -21,10 +20,14 @@ from typing import Any
 from fastapi import HTTPException
 from litellm.integrations.custom_logger import CustomLogger
 
-from ._async_client import AsyncClient, AsyncReservation
+from ._async_client import AsyncClient, AsyncReservation, Reserve
 from ._calls import NOTHING
-from ._errors import HoldfastError, Invalid, Rejected, Unavailable, Unknown
+from ._errors import HoldfastError, Invalid, Rejected, Unavailable, Unknown, is_outage
 from ._held import log
+from ._litellm_names import labels_of as labels_of  # noqa: PLC0414
+from ._litellm_names import tenant_of as tenant_of  # noqa: PLC0414
+from ._litellm_names import user_of as user_of  # noqa: PLC0414
+from ._requests import Labels
 from .asgi import told
 
 GRACE_S = 30.0
@@ -32,6 +35,12 @@ GRACE_S = 30.0
 
 CORRECTION_S = 3600.0
 """How long a later report can correct the estimate of a request that ended without one."""
+
+WITHOUT_LABELS_S = 60.0
+"""How long the callback sends no labels after a gateway of an earlier release has refused them."""
+
+NO_LABELS = '"optional_labels" is an unknown field'
+"""How that refusal begins. Nothing that a caller sends can stand at this place."""
 
 COMPLETION_TOKENS = 4096
 """What is held for a completion without a bound. Holdfast's gateway holds the same."""
@@ -51,22 +60,6 @@ PLATFORMS_FAULT = frozenset({401, 402, 407, 408, 429})
 """The provider has not run the request, because of the key or the account, or for lack of capacity."""
 
 
-def tenant_of(key: Any) -> str:
-    """The key's team. `holdfast import litellm` gives the limits the same names."""
-    return key.team_id or "no-team"
-
-
-def user_of(key: Any) -> str | None:
-    """The key's user, or the key itself if it belongs to nobody."""
-    if key.user_id and key.user_id != "default_user_id":
-        return str(key.user_id)
-    if key.key_alias:
-        return re.sub(r"[^A-Za-z0-9._-]", "-", key.key_alias)[:60]
-    # With an authentication of one's own, this may be a secret instead of its hash.
-    is_hash = re.fullmatch("[0-9a-f]{64}", key.api_key or "")
-    return f"key-{key.api_key[:12]}" if is_hash else None
-
-
 class _Call:
     """A request of a caller."""
 
@@ -79,6 +72,7 @@ class Callback(CustomLogger):
     """The callback. To change who pays, put one of your own in a file beside the configuration, and name that there.
 
     - `tenant` and `user` get LiteLLM's `UserAPIKeyAuth`.
+    - `labels` gets that and the request. Labels that the plan does not declare have no effect.
     - `currency_per_usd` converts LiteLLM's costs if the plan's currency is not USD.
     - `open=True` lets requests pass uncounted while the limits cannot be checked. Otherwise they get 503.
     - `client` is an `AsyncClient`. By default the callback makes one from HOLDFAST_URL and HOLDFAST_API_KEY.
@@ -89,12 +83,15 @@ class Callback(CustomLogger):
         *,
         tenant: Callable[[Any], str] = tenant_of,
         user: Callable[[Any], str | None] = user_of,
+        labels: Callable[[Any, Mapping[str, Any]], Labels] = labels_of,
         currency_per_usd: float = 1.0,
         open: bool = False,
         client: AsyncClient | None = None,
     ) -> None:
         super().__init__()
         self._tenant, self._user, self._rate = tenant, user, currency_per_usd
+        self._labels = labels
+        self._sends_labels_at = time.monotonic()
         self._open = open
         self._client = client
         # By the id that LiteLLM gives a request. Callers may choose it, so that several have the same.
@@ -114,10 +111,12 @@ class Callback(CustomLogger):
             return
         id = str(data.get("litellm_call_id"))
         route, prompt, completion = estimate(data, call_type)
+        labels = self._labels(user_api_key_dict, data)
         # LiteLLM asks each model of a list, and reports one of them. The others count as held.
         for model in models.split(","):
             of_prompt, of_completion = prices(model.strip(), int(time.monotonic() // 60))
-            reserve = self._made_client().reserve(
+            reserve = functools.partial(
+                self._made_client().reserve,
                 self._tenant(user_api_key_dict),
                 route,
                 user=self._user(user_api_key_dict),
@@ -126,11 +125,22 @@ class Callback(CustomLogger):
                 micros=self._micros(prompt * of_prompt + completion * of_completion),
             )
             try:
-                self._add(id, _Call(await reserve.__aenter__()))
+                self._add(id, _Call(await self._enter(reserve, labels)))
             except HoldfastError as error:
-                if not self._open or not isinstance(error, (Unavailable, Unknown)):
+                if not (self._open and is_outage(error)):
                     raise refusal(error) from error
                 log.warning("a request for the model %s passes uncounted: %s", model, error)
+
+    async def _enter(self, reserve: Callable[..., Reserve], labels: Labels) -> AsyncReservation:
+        """Reserves with the labels. A gateway that knows no labels has no limit for them, and is asked again without."""
+        if time.monotonic() >= self._sends_labels_at:
+            try:
+                return await reserve(optional_labels=labels).__aenter__()
+            except Invalid as error:
+                if not str(error).startswith(NO_LABELS):
+                    raise
+                self._sends_labels_at = time.monotonic() + WITHOUT_LABELS_S
+        return await reserve().__aenter__()
 
     def _made_client(self) -> AsyncClient:
         # The process that serves makes it, not the one that has read the configuration.
