@@ -57,7 +57,9 @@ impl Ask {
         let asked = asked.or(fields.get("prompt").filter(|_| is_stored));
         let asked = asked.ok_or_else(|| ProviderError::invalid(prompt, format!("{prompt} is missing")))?;
         let is_anthropic = endpoint.provider == Provider::Anthropic;
-        if is_anthropic && !asked.as_array().is_some_and(|messages| messages.iter().all(Value::is_object)) {
+        if prompt == "messages"
+            && !asked.as_array().is_some_and(|messages| messages.iter().all(Value::is_object))
+        {
             return Err(ProviderError::invalid(prompt, format!("{prompt} must be a list of objects")));
         }
         let orders = habits.clone().with(fields.get("metadata"))?;
@@ -143,11 +145,13 @@ mod tests {
     fn lengths_and_prompts_are_counted() {
         let ask = read(r#"{"model":"m","messages":[{"role":"user","content":"12345678"}]}"#).unwrap();
         assert_eq!((ask.completion_tokens(), ask.prompt_tokens, ask.choices), (TOKENS_DEFAULT, 3, 1));
-        let ask = read(r#"{"model":"m","messages":[1,2],"max_completion_tokens":7,"max_tokens":9}"#).unwrap();
+        let ask =
+            read(r#"{"model":"m","messages":[{"content":[1,2]}],"max_completion_tokens":7,"max_tokens":9}"#)
+                .unwrap();
         assert_eq!((ask.completion_tokens(), ask.prompt_tokens), (7, 2));
-        let ask = read(r#"{"model":"m","messages":"","max_tokens":7,"metadata":{"stand_in_tokens":"99"}}"#);
+        let ask = read(r#"{"model":"m","messages":[],"max_tokens":7,"metadata":{"stand_in_tokens":"99"}}"#);
         assert_eq!(ask.unwrap().completion_tokens(), 99, "an order overrides the request");
-        let ask = read(r#"{"model":"m","messages":"","max_tokens":7.0,"n":2.0}"#).unwrap();
+        let ask = read(r#"{"model":"m","messages":[],"max_tokens":7.0,"n":2.0}"#).unwrap();
         assert_eq!((ask.completion_tokens(), ask.choices), (7, 2));
     }
 
@@ -157,6 +161,7 @@ mod tests {
             ("[]", None),
             (r#"{"messages":[]}"#, Some("model")),
             (r#"{"model":"m"}"#, Some("messages")),
+            (r#"{"model":"m","messages":false}"#, Some("messages")),
             (r#"{"model":"m","messages":[],"max_tokens":0}"#, Some("max_tokens")),
             (r#"{"model":"m","messages":[],"max_tokens":7.5}"#, Some("max_tokens")),
             (r#"{"model":"m","messages":[],"n":"two"}"#, Some("n")),
