@@ -24,7 +24,7 @@ impl Book {
     fn bring_to_now(&mut self, slot: u32) -> Result<(), Uncovered> {
         let (now_ms, generation) = (self.header.clock_ms, self.header.generation);
         let row = self.lineages.get(slot);
-        let sink = &mut self.derived.sink;
+        let (sink, kept_values) = (&mut self.derived.sink, row.keeps_its_values());
         if row.replays_simply(now_ms, generation) {
             let row = self.lineages.get_mut(slot);
             row.replay(now_ms, generation, &self.generations, &self.calendars, sink)?;
@@ -41,6 +41,9 @@ impl Book {
             }
         }
         self.put_away(slot);
+        if kept_values && !self.lineages.get(slot).keeps_its_values() {
+            self.check_at_value_end(slot);
+        }
         Ok(())
     }
 

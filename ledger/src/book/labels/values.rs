@@ -17,7 +17,7 @@ use crate::exact::Exact;
 use crate::ids::TenantId;
 use crate::labels::{KEY, Labels, LineageId, LiveValue};
 use crate::limits::{IDLE_MS_UNDECLARED, VALUE_LINEAGES_PER_STEP_MAX};
-use crate::record::Lane;
+use crate::record::{Lane, Lineage};
 
 impl Row for LiveValue {
     const TAG: u8 = 72;
@@ -92,6 +92,14 @@ impl ValueIndex {
     }
 }
 
+impl Lineage {
+    /// Whether it has debt or a boost, so that none of its values can end.
+    #[inline]
+    pub(crate) fn keeps_its_values(&self) -> bool {
+        self.debt > 0 || self.next_boost_end_ms().is_some()
+    }
+}
+
 impl Book {
     fn find_value(&self, names: ValueNames<'_>) -> Option<u32> {
         self.derived.values.slots.find(names.hash(), |slot| ValueNames::of(self.values.get(slot)) == names)
@@ -130,10 +138,13 @@ impl Book {
         for names in ValueNames::of_lineage(key) {
             let Some(value) = self.find_value(names) else { continue };
             self.derived.values.lineages.remove(&(value, lineage));
-            if self.derived.values.lineages_of(value).next().is_none() {
+            let Some(other) = self.derived.values.lineages_of(value).next() else {
                 self.derived.values.count(names, value, Counted::Out);
                 self.values.remove(value);
-            }
+                continue;
+            };
+            // This may have been the only lineage whose check was due at the end of the value.
+            self.check_at_value_end(other);
         }
     }
 
@@ -193,6 +204,15 @@ impl Book {
         ends.filter(|at_ms| *at_ms >= from_ms).min()
     }
 
+    /// Brings the next check of a lineage without legs forward to the first instant at which one of its values may end.
+    pub(crate) fn check_at_value_end(&mut self, lineage: u32) {
+        let Some(end_ms) = self.next_value_end_ms(lineage, 0) else { return };
+        let row = self.lineages.get(lineage);
+        if row.legs == 0 && row.drop_at_ms > Some(end_ms.max(self.header.clock_ms)) {
+            self.schedule_drop(lineage);
+        }
+    }
+
     /// If a value of this lineage ends now: the lineages to drop, this one included. They are touched.
     pub(crate) fn ending_lineages(&mut self, lineage: u32) -> Option<Vec<u32>> {
         let now_ms = self.header.clock_ms;
@@ -209,10 +229,9 @@ impl Book {
 
     /// Whether a lineage has no legs, no debt and no boost.
     fn can_end(&mut self, slot: u32) -> bool {
-        self.lineages.get(slot).legs == 0 && self.touch(slot).is_ok() && {
-            let row = self.lineages.get(slot);
-            row.debt == 0 && row.next_boost_end_ms().is_none()
-        }
+        self.lineages.get(slot).legs == 0
+            && self.touch(slot).is_ok()
+            && !self.lineages.get(slot).keeps_its_values()
     }
 
     /// Compares the index with the values and the lineages.
