@@ -6,6 +6,7 @@ use std::fmt::Write as _;
 use holdfast_ledger::plan::Level;
 use holdfast_ledger::{Amounts, Unit};
 
+use super::labelled::Company;
 use super::lanes::Rollout;
 use super::subject::{Dimension, Subject, level_of};
 
@@ -77,7 +78,7 @@ pub struct Limit {
     pub id: &'static str,
     /// The dimensions that key it, in their order.
     pub scope: &'static [Dimension],
-    /// The values that a request must have. A `*` at the end stands for anything.
+    /// The values that a request must have. A `*` at the end stands for anything. At most one is of a label.
     pub matches: &'static [(Dimension, &'static str)],
     /// Its unit.
     pub unit: Unit,
@@ -93,9 +94,30 @@ impl Limit {
         level_of(self.scope.iter().copied())
     }
 
+    /// Its rule with another amount.
+    pub fn rule_with(&self, said: Option<Override>) -> Rule {
+        match (self.rule, said) {
+            (rule, None) => rule,
+            (Rule::Period { every, .. }, Some(Override::Unlimited)) => Rule::Unlimited { every: Some(every) },
+            (_, Some(Override::Unlimited)) => Rule::Unlimited { every: None },
+            (Rule::Bucket { per_ms, .. }, Some(Override::Amount(amount, burst))) => {
+                Rule::Bucket { amount, per_ms, burst: burst.unwrap_or(amount) }
+            }
+            (Rule::Period { every, carry_over, carry_debt, .. }, Some(Override::Amount(limit, _))) => {
+                Rule::Period { limit, every, carry_over, carry_debt }
+            }
+            (_, Some(Override::Amount(limit, _))) => Rule::Slots { limit },
+        }
+    }
+
     /// Whether a request fits its `match`.
     pub fn takes(&self, request: &Subject) -> bool {
-        self.matches.iter().all(|(dimension, pattern)| {
+        self.takes_in(request, |_| true)
+    }
+
+    /// The same for only some dimensions.
+    pub fn takes_in(&self, request: &Subject, counts: impl Fn(Dimension) -> bool) -> bool {
+        self.matches.iter().filter(|(dimension, _)| counts(*dimension)).all(|(dimension, pattern)| {
             request.get(*dimension).is_some_and(|value| match pattern.strip_suffix('*') {
                 Some(prefix) => value.starts_with(prefix),
                 None => value == *pattern,
@@ -156,6 +178,8 @@ pub struct Plan {
     pub limits: Vec<Limit>,
     /// `None`: the defaults, which no world reaches.
     pub ceilings: Option<Ceilings>,
+    /// Its labels and tiers.
+    pub company: Company,
 }
 
 /// Ceilings of the book.
@@ -197,27 +221,6 @@ impl Plan {
         self.limits.iter().find(|limit| limit.id == id)
     }
 
-    /// The rule of a limit for a tenant with this record.
-    pub fn rule_for(&self, limit: &str, record: Option<&Record>) -> Option<Rule> {
-        let limit = self.limit(limit)?;
-        let said = record.filter(|_| limit.level() != Level::Global);
-        let said = said.and_then(|record| record.iter().find(|(id, _)| *id == limit.id));
-        Some(match (limit.rule, said) {
-            (rule, None) => rule,
-            (Rule::Period { every, .. }, Some((_, Override::Unlimited))) => {
-                Rule::Unlimited { every: Some(every) }
-            }
-            (_, Some((_, Override::Unlimited))) => Rule::Unlimited { every: None },
-            (Rule::Bucket { per_ms, .. }, Some((_, Override::Amount(amount, burst)))) => {
-                Rule::Bucket { amount: *amount, per_ms, burst: burst.unwrap_or(*amount) }
-            }
-            (Rule::Period { every, carry_over, carry_debt, .. }, Some((_, Override::Amount(limit, _)))) => {
-                Rule::Period { limit: *limit, every, carry_over, carry_debt }
-            }
-            (_, Some((_, Override::Amount(limit, _)))) => Rule::Slots { limit: *limit },
-        })
-    }
-
     /// The YAML document.
     pub fn document(&self) -> String {
         let mut text = format!(
@@ -256,9 +259,11 @@ impl Plan {
                  reservations: {reservations} }}"
             );
         }
+        text.push_str(&self.company.document());
         text.push_str("limits:\n");
         for limit in &self.limits {
-            let global = (limit.level() == Level::Global).then_some("global");
+            let is_of_groups = limit.scope.contains(&Dimension::Department);
+            let global = (limit.level() == Level::Global && !is_of_groups).then_some("global");
             let scope = global.into_iter().chain(limit.scope.iter().map(|dimension| dimension.as_str()));
             let scope = scope.collect::<Vec<_>>().join("+");
             let _ = writeln!(text, "  {}:\n    scope: {scope}\n    unit: {}", limit.id, limit.unit);
@@ -266,7 +271,10 @@ impl Plan {
                 text.push_str("    match:\n");
             }
             for (dimension, pattern) in limit.matches {
-                let _ = writeln!(text, "      {}: {pattern:?}", dimension.as_str());
+                let _ = match (dimension.as_str(), dimension.source()) {
+                    (name, None) => writeln!(text, "      {name}: {pattern:?}"),
+                    (name, Some(_)) => writeln!(text, "      labels: {{ {name}: {pattern:?} }}"),
+                };
             }
             if let Some(most) = limit.overdraft_max {
                 let _ = writeln!(text, "    overdraft_max: {most}");

@@ -15,6 +15,7 @@ pub mod choices;
 pub mod exhaustive;
 pub mod facts;
 pub mod found;
+pub mod labelled;
 pub mod lanes;
 pub mod mutants;
 pub mod parked;

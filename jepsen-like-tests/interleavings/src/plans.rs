@@ -9,6 +9,7 @@ use holdfast_ledger::{Amounts, Plan, Unit};
 use super::facts::{
     Ceilings, Emergency, Every, Limit, Override, Plan as Facts, Record, Route, Rule, record_document, tokens,
 };
+use super::labelled::{self, Company};
 use super::lanes::Rollout;
 use super::priced;
 use super::subject::{Dimension, Subject};
@@ -43,6 +44,8 @@ pub struct Family {
     pub subjects: Vec<Vec<Subject>>,
     /// Whether requests name money and models.
     pub has_prices: bool,
+    /// Whether requests have labels.
+    pub has_labels: bool,
     /// Whether a plan has a route that is not fully enforced.
     pub has_shadow: bool,
     /// Whether the limits are so small that most requests need an operator's grant.
@@ -77,14 +80,18 @@ pub enum Variant {
     Small,
     /// As `Settling`, with limits on money, and limits by route and by model.
     Priced,
+    /// As `Settling`, with labels and tiers.
+    Labelled,
 }
 
 /// Every family, in each [`Variant`].
-pub static FAMILIES: LazyLock<[Vec<Family>; 4]> = LazyLock::new(|| {
-    [Variant::Plain, Variant::Settling, Variant::Small, Variant::Priced].map(|variant| {
+pub static FAMILIES: LazyLock<[Vec<Family>; 5]> = LazyLock::new(|| {
+    [Variant::Plain, Variant::Settling, Variant::Small, Variant::Priced, Variant::Labelled].map(|variant| {
         let of = |(number, (mut plans, mut records)): (usize, (Vec<Facts>, Vec<Record>))| {
-            if variant == Variant::Priced {
-                priced::add_to(number, &mut plans, &mut records);
+            match variant {
+                Variant::Priced => priced::add_to(number, &mut plans, &mut records),
+                Variant::Labelled => labelled::add_to(number, &mut plans, &mut records),
+                _ => {}
             }
             Family::of((variant.of(plans), records))
         };
@@ -138,6 +145,7 @@ impl Family {
         let has_shadow = routes().any(|route| route.rollout != Rollout::Everybody);
         let gives_shards = routes().any(|route| route.emergency.is_some());
         Family {
+            has_labels: !plans[0].facts.company.labels.is_empty(),
             plans,
             records,
             limits,
@@ -188,6 +196,7 @@ fn plan(limits: Vec<Limit>) -> Facts {
         routes: vec![route(ROUTES[0]), batch],
         limits,
         ceilings: None,
+        company: Company::default(),
     }
 }
 
@@ -423,6 +432,9 @@ fn grants() -> (Vec<Facts>, Vec<Record>) {
 
 /// The unit of a limit by its id, which is the same in all plans here.
 pub fn unit_of_limit(id: &str) -> Unit {
-    let mut limits = Variant::Priced.families().iter().flat_map(|family| &family.limits);
+    let mut limits = [Variant::Priced, Variant::Labelled]
+        .into_iter()
+        .flat_map(Variant::families)
+        .flat_map(|family| &family.limits);
     limits.find(|limit| limit.id == id).map_or(Unit::Requests, |limit| limit.unit)
 }

@@ -4,13 +4,14 @@
 use std::fmt;
 
 use holdfast_ledger::command::Request;
-use holdfast_ledger::labels::LineageId;
-use holdfast_ledger::plan::Level;
+use holdfast_ledger::labels::{Labels, LineageId, SentLabels};
+use holdfast_ledger::plan::{LabelSource, Level};
 use holdfast_ledger::query::QuotaLine;
 use holdfast_ledger::record::{FreezeScope, Lane, LineageKey};
 use holdfast_ledger::shard::ShardSubject;
 use holdfast_ledger::{Amounts, Unit};
 
+use crate::labelled::TIERS;
 use crate::plans::{MODELS, ROUTES, TENANTS, USERS, named};
 
 /// An optional name of the ledger as text.
@@ -20,7 +21,7 @@ macro_rules! text {
     };
 }
 
-/// Something in which requests differ, and by which a limit can be keyed.
+/// Something in which requests differ, and by which a limit can be keyed. The labels come last, in the order of their names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Dimension {
     /// The tenant.
@@ -31,6 +32,18 @@ pub enum Dimension {
     Route,
     /// The model.
     Model,
+    /// The tenant's tier. Limits only match it.
+    Tier,
+    /// A label from the caller: the cost centre.
+    Centre,
+    /// A label from the tenant.
+    Department,
+    /// The name of the credential.
+    Key,
+    /// A label from the credential.
+    Project,
+    /// A label from the caller.
+    Run,
 }
 
 impl Dimension {
@@ -41,6 +54,12 @@ impl Dimension {
             Dimension::User => "user",
             Dimension::Route => "route",
             Dimension::Model => "model",
+            Dimension::Tier => "tier",
+            Dimension::Centre => "centre",
+            Dimension::Department => "department",
+            Dimension::Key => "key",
+            Dimension::Project => "project",
+            Dimension::Run => "run",
         }
     }
 
@@ -51,7 +70,35 @@ impl Dimension {
             Dimension::User => &USERS,
             Dimension::Route => &ROUTES,
             Dimension::Model => &MODELS,
+            Dimension::Tier => &TIERS,
+            Dimension::Centre => &["cc-1", "cc-2"],
+            Dimension::Department => &["engineering", "sales"],
+            Dimension::Key => &["k1", "k2"],
+            Dimension::Project => &["atlas", "borg"],
+            Dimension::Run => &["r1", "r2", "r1b"],
         }
+    }
+
+    /// Who says a label. `None`: it is not a label.
+    pub fn source(self) -> Option<LabelSource> {
+        match self {
+            Dimension::Department => Some(LabelSource::Tenant),
+            Dimension::Key | Dimension::Project => Some(LabelSource::Credential),
+            Dimension::Centre | Dimension::Run => Some(LabelSource::Caller),
+            _ => None,
+        }
+    }
+
+    /// The label with this name.
+    pub fn of_label(name: &str) -> Option<Dimension> {
+        let labels =
+            [Dimension::Centre, Dimension::Department, Dimension::Key, Dimension::Project, Dimension::Run];
+        labels.into_iter().find(|label| label.as_str() == name)
+    }
+
+    /// Whether it is a label whose values are counted, and can end.
+    pub fn has_values(self) -> bool {
+        matches!(self, Dimension::Centre | Dimension::Project | Dimension::Run)
     }
 
     /// Whether the requests without a value share a lineage. Otherwise a limit that is keyed by it does not apply to them.
@@ -60,12 +107,12 @@ impl Dimension {
     }
 }
 
-/// The level of what is keyed by these dimensions.
+/// The level of the owner of what is keyed by these dimensions. Labels do not change it.
 pub fn level_of(dimensions: impl Iterator<Item = Dimension>) -> Level {
     let level = |dimension| match dimension {
         Dimension::Tenant => Level::Tenant,
         Dimension::User => Level::User,
-        Dimension::Route | Dimension::Model => Level::Global,
+        _ => Level::Global,
     };
     dimensions.map(level).max().unwrap_or(Level::Global)
 }
@@ -94,6 +141,36 @@ impl Subject {
         self
     }
 
+    /// Sets a value. `None`: worlds do not have it.
+    pub fn with_text(self, dimension: Dimension, text: &str) -> Option<Subject> {
+        let value = dimension.values().iter().find(|value| **value == text)?;
+        Some(self.with(dimension, Some(value)))
+    }
+
+    /// Sets labels. `None`: worlds do not have one of them.
+    pub fn with_labels(self, labels: &Labels) -> Option<Subject> {
+        labels
+            .iter()
+            .try_fold(self, |subject, (name, value)| subject.with_text(Dimension::of_label(name)?, value))
+    }
+
+    /// Its labels, by name.
+    pub fn each_label(&self) -> impl Iterator<Item = (Dimension, &'static str)> {
+        self.0.iter().copied().filter(|(dimension, _)| dimension.source().is_some())
+    }
+
+    /// Its labels in the ledger's type.
+    pub fn labels(&self) -> Labels {
+        let labels = Labels::new(self.each_label().map(|(label, value)| (label.as_str(), value)));
+        labels.unwrap_or_else(|error| panic!("a label of the harness is invalid: {error}"))
+    }
+
+    /// The labels that a request of this subject is sent with.
+    pub fn sent_labels(&self) -> SentLabels {
+        let from = |source| self.only(|dimension| dimension.source() == Some(source)).labels();
+        SentLabels { named: from(LabelSource::Caller), of_credential: from(LabelSource::Credential) }
+    }
+
     /// Keeps the values of some dimensions.
     #[must_use]
     pub fn only(&self, keeps: impl Fn(Dimension) -> bool) -> Subject {
@@ -116,9 +193,23 @@ impl Subject {
         self.0.iter().map(|(dimension, _)| *dimension)
     }
 
-    /// Its level.
+    /// The level of its owner.
     pub fn level(&self) -> Level {
         level_of(self.dimensions())
+    }
+
+    /// The level that answers name: all below a tenant is of the user level.
+    pub fn named_level(&self) -> Level {
+        if self.level() == Level::Tenant && self.each_label().next().is_some() {
+            Level::User
+        } else {
+            self.level()
+        }
+    }
+
+    /// Its place in the order of refusals: global, group, tenant, user, then other labels by name.
+    pub fn breadth(&self) -> (Level, Option<Dimension>) {
+        (self.named_level(), self.each_label().next().map(|(label, _)| label))
     }
 
     /// Whether `other` has all of its values.
@@ -144,9 +235,10 @@ impl Subject {
     }
 
     /// The subject of a freeze.
-    pub fn of_freeze(scope: &FreezeScope) -> Option<Subject> {
+    pub fn of_freeze(scope: &FreezeScope, labels: &Labels) -> Option<Subject> {
         let FreezeScope { tenant, user, route, model, region } = scope;
-        Subject::of([Some(tenant.as_str()), text!(user), Some(route.as_str()), text!(model), text!(region)])
+        Subject::of([Some(tenant.as_str()), text!(user), Some(route.as_str()), text!(model), text!(region)])?
+            .with_labels(labels)
     }
 
     /// The subject of a shard.
@@ -204,21 +296,14 @@ pub struct Named<'a> {
     pub subject: Option<Subject>,
 }
 
-impl<'a> From<&'a LineageKey> for Named<'a> {
-    fn from(key: &'a LineageKey) -> Self {
-        let LineageKey { limit, tenant, user, route, model, region, lane } = key;
-        let subject = Subject::of([text!(tenant), text!(user), text!(route), text!(model), text!(region)]);
-        Named { limit: limit.as_str(), lane: *lane, subject }
-    }
-}
-
 impl<'a> From<&'a LineageId> for Named<'a> {
     fn from(id: &'a LineageId) -> Self {
         let (LineageId { limit, tenant, user, lane, .. }, [route, model, region]) = (id, id.built_in());
         Named {
             limit: limit.as_str(),
             lane: *lane,
-            subject: Subject::of([text!(tenant), text!(user), route, model, region]),
+            subject: Subject::of([text!(tenant), text!(user), route, model, region])
+                .and_then(|of| of.with_labels(&id.labels())),
         }
     }
 }
@@ -226,8 +311,9 @@ impl<'a> From<&'a LineageId> for Named<'a> {
 impl<'a> Named<'a> {
     /// The lineage of a line in the quotas of a tenant; `None`: in the global ones.
     pub fn of_line(tenant: Option<&str>, line: &'a QuotaLine) -> Self {
-        let QuotaLine { limit, user, route, model, region, lane, .. } = line;
+        let QuotaLine { limit, user, route, model, region, labels, lane, .. } = line;
         let subject = Subject::of([tenant, text!(user), text!(route), text!(model), text!(region)]);
+        let subject = subject.and_then(|subject| subject.with_labels(labels));
         Named { limit: limit.as_str(), lane: *lane, subject }
     }
 }

@@ -33,6 +33,19 @@ fn a_thousand_worlds() {
 }
 
 #[test]
+fn worlds_with_labels_have_every_case() {
+    let options = Options { seed: 11, count: 600, threads: 2, until_found: false };
+    let report = run_with(|_| Variant::Labelled.families(), &options, |_| {});
+    assert_eq!(report.violations(), 0, "{:#?}", report.failing);
+    let Ok(serde_json::Value::Object(cases)) = serde_json::to_value(report.counts.labels) else {
+        panic!("the counts are not an object")
+    };
+    for (what, count) in cases {
+        assert!(count.as_u64() >= Some(3), "too few cases of {what}: {:?}", report.counts.labels);
+    }
+}
+
+#[test]
 fn a_run_fails_if_journals_are_lost_and_no_route_settles_unknown_usage() {
     let options = Options { seed: 5, count: 200, threads: 2, until_found: false };
     let report = run_with(|_| Variant::Plain.families(), &options, |_| {});

@@ -2,7 +2,9 @@
 
 use holdfast_ledger::adjust::{Adjust, Adjustment};
 use holdfast_ledger::answer::{Answer, Refusal};
+use holdfast_ledger::labels::LineageId;
 
+use super::labels::too_many;
 use super::news::News;
 use super::{AHEAD_MS, Place, Tally, refusal};
 use crate::found::Kind;
@@ -35,9 +37,17 @@ impl Tally {
                 "a refusal, since the id is too old or in the future",
             );
         }
-        let place = self.lineages.find(&*adjust.lineage);
+        let place = self.lineages.find(&LineageId::new(&adjust.lineage, &self.sent.named));
+        let said = too_many(refusal(answer));
+        if said.is_some() || matches!(answer, Answer::Adjusted(_)) {
+            self.judge_values(place.as_slice(), said);
+        }
+        if said.is_some() {
+            return;
+        }
         let booked = place.is_some_and(|place| self.book_adjustment(place, adjust));
-        if booked {
+        if let Some(place) = place.filter(|_| booked) {
+            self.begin_values(place);
             self.owe(News::Adjusted(adjust.id));
             self.adjusted.insert(adjust.id, adjust.clone());
         }

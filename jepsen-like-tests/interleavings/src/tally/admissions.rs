@@ -9,7 +9,7 @@ use holdfast_ledger::{Amounts, ReservationId};
 
 use super::neighbours::Ceiling;
 use super::refusals::{Decision, Expected};
-use super::{KnownId, Leg, Life, Tally, receipt};
+use super::{KnownId, Leg, Life, Place, Tally, receipt};
 use crate::found::Kind;
 use crate::subject::{Dimension, Subject};
 
@@ -69,7 +69,12 @@ impl Tally {
         // A gateway must not run under a reservation that a caller has made with the same key, since the caller could end it.
         let is_callers =
             |life: &Life| by_gateway && found != reserve.id && !life.by_gateway && life.state.is_open();
-        let same = life.map(|life| life.digest == reserve.request_digest && !is_callers(life));
+        let is_repeat = |life: &&Life| life.digest == reserve.request_digest && !is_callers(life);
+        let first = life.filter(is_repeat).map(|life| &life.sent);
+        let same = life.map(|_| first.is_some_and(|first| first.named == self.sent.named));
+        let has_other_key =
+            first.is_some_and(|first| first.of_credential.get("key") != self.sent.of_credential.get("key"));
+        let has_other_labels = first.is_some() && same == Some(false);
         let right = match (answer, life) {
             (Answer::Refused(Refusal::WrongState { state: State::Released }), None) => true,
             (Answer::Refused(Refusal::Conflict { .. }), Some(_)) => same == Some(false),
@@ -82,6 +87,8 @@ impl Tally {
             }
             _ => false,
         };
+        self.label_cases.other_labels += u64::from(has_other_labels);
+        self.label_cases.other_key += u64::from(has_other_key && !has_other_labels);
         if !right {
             let id = reserve.id;
             self.find(Kind::SecondReservation, || {
@@ -97,6 +104,14 @@ impl Tally {
         match self.expect(reserve) {
             Expected::Decided(expected, _) if expected != lane => {
                 self.find(Kind::OverIssue, || format!("{id} is admitted in the wrong lane: {receipt:?}"));
+            }
+            Expected::Decided(Lane::Shadow, Decision::Admitted(..)) if has_no_accounts(receipt) => {
+                held = Amounts::NONE;
+                self.judge_values(&self.places_for(reserve, lane), Some(None));
+                self.count_shadow(
+                    reserve.request.route.as_str(),
+                    &ShadowDecision::Undecided(Undecided::AccountsMax),
+                );
             }
             Expected::Decided(Lane::Shadow, decision) => {
                 held = match &decision {
@@ -114,11 +129,12 @@ impl Tally {
                 lane = Lane::Enforced;
             }
         }
-        let (Some(subject), Some(facts)) = (Subject::of_request(&reserve.request), self.plan.clone()) else {
+        let (Some(subject), Some(facts)) = (self.subject_of(&reserve.request), self.plan.clone()) else {
             return;
         };
         let legs = self.hold(&subject, lane, &held);
-        self.judge_legs(receipt, &legs);
+        self.judge_legs(receipt, &subject, &legs);
+        self.count_labelled_admission(&subject, &legs);
         self.count_admission(&subject, &legs);
         let terms = facts.route_of(&subject);
         let ttl_ms = reserve.request.hold_ttl_ms.or(terms.map(|terms| terms.hold_ttl_ms)).unwrap_or(0);
@@ -133,7 +149,8 @@ impl Tally {
     }
 
     pub(super) fn admit(&mut self, id: ReservationId, life: Life) {
-        let tenant = life.tenant();
+        let (tenant, life) = (life.tenant(), Life { sent: self.sent.clone(), ..life });
+        self.use_values(&life.subject, life.lane);
         self.known.insert(id, KnownId { life: Some(life), tenant, ended_at_ms: None, forget_at_ms: None });
     }
 
@@ -184,12 +201,24 @@ impl Tally {
         }
     }
 
+    /// The lineages on which a reserve would hold something.
+    pub(super) fn places_for(&self, reserve: &Reserve, lane: Lane) -> Vec<Place> {
+        let subject = self.subject_of(&reserve.request).unwrap_or_default();
+        self.places(&subject, lane, &reserve.request.amounts_asked())
+    }
+
+    pub(super) fn places(&self, subject: &Subject, lane: Lane, amounts: &Amounts) -> Vec<Place> {
+        self.asks(subject, lane, amounts).filter_map(|(place, amount)| amount.map(|_| place)).collect()
+    }
+
     pub(super) fn hold(&mut self, subject: &Subject, lane: Lane, amounts: &Amounts) -> Vec<Leg> {
-        let places: Vec<_> = self.asks(subject, lane, amounts).collect();
+        let places = self.places(subject, lane, amounts);
+        self.judge_values(&places, None);
         let mut legs = Vec::with_capacity(places.len());
-        for (place, amount) in places {
-            let Some(amount) = amount else { continue };
+        for place in places {
+            self.begin_values(place);
             let unit = self.unit_at(place);
+            let amount = amounts.get(unit).unwrap_or(0);
             let Some(balance) = self.lineages.balance(place) else { continue };
             legs.push(Leg::new(place, unit, amount, balance.stretch()));
             balance.hold(amount);
@@ -197,8 +226,11 @@ impl Tally {
         legs
     }
 
-    /// Checks that the receipt names exactly the lineages that hold the amounts.
-    fn judge_legs(&mut self, receipt: &Receipt, legs: &[Leg]) {
+    /// Checks that the receipt names the request's labels, and exactly the lineages that hold the amounts.
+    fn judge_legs(&mut self, receipt: &Receipt, subject: &Subject, legs: &[Leg]) {
+        if receipt.hold.labels != subject.labels() {
+            self.find(Kind::Lifecycle, || format!("{receipt:?} must have the labels of {subject:?}"));
+        }
         let mut said: Vec<_> = receipt.hold.legs.iter().map(|leg| (leg.limit.as_str(), leg.amount)).collect();
         let mut held: Vec<_> =
             legs.iter().map(|leg| (self.lineages.at(leg.place).limit, leg.amount)).collect();
@@ -211,4 +243,9 @@ impl Tally {
             });
         }
     }
+}
+
+/// Whether the shadow lane has booked nothing, since the tenant has too many values of a label.
+pub(super) fn has_no_accounts(receipt: &Receipt) -> bool {
+    receipt.shadow.as_deref() == Some(&ShadowDecision::Undecided(Undecided::AccountsMax))
 }

@@ -89,6 +89,8 @@ impl Tally {
     }
 
     pub(super) fn count_frozen(&mut self, subject: &Subject) {
+        self.label_cases.label_frozen +=
+            u64::from(!self.is_frozen(&subject.only(|of| of.source().is_none())));
         self.cases.model_frozen += u64::from(!self.is_frozen(&subject.clone().with(Dimension::Model, None)));
     }
 
@@ -100,6 +102,8 @@ impl Tally {
     pub(super) fn count_shard(&mut self, legs: &[Leg]) {
         let given = || legs.iter().filter(|leg| leg.amount > 0);
         let has_model = |leg: &Leg| self.lineages.at(leg.place).subject.get(Dimension::Model).is_some();
+        let is_groups = |leg: &Leg| self.lineages.at(leg.place).scope.contains(&Dimension::Department);
+        self.label_cases.group_in_shards += u64::from(given().any(is_groups));
         self.cases.model_in_shards += u64::from(given().any(has_model));
         self.cases.money_in_shards += u64::from(given().any(|leg| leg.unit == Unit::Micros));
     }

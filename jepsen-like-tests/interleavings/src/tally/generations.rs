@@ -9,7 +9,7 @@ use super::news::News;
 use super::{Facts, Tally, refusal};
 use crate::found::Kind;
 use crate::plans::TENANTS;
-use crate::subject::Subject;
+use crate::subject::{Dimension, Subject};
 
 impl Tally {
     pub(super) fn on_publish(&mut self, publish: &PublishPlan, answer: &Answer) {
@@ -69,11 +69,13 @@ impl Tally {
         if let Answer::Published { changed: true, .. } = answer {
             self.generation += 1;
             self.plans.push((self.generation, Arc::clone(facts)));
+            let before = [0, 1].map(|tenant| self.department_of(tenant));
             self.plan = Some(Arc::clone(facts));
             self.raise_floor();
             self.forget_shadows();
-            for tenant in [None].into_iter().chain((0..TENANTS.len()).map(Some)) {
-                self.apply_rules(tenant);
+            self.apply_rules();
+            for (tenant, before) in before.into_iter().enumerate() {
+                self.label_cases.moved_by_plan += u64::from(self.count_move(tenant, before));
             }
         }
     }
@@ -92,18 +94,30 @@ impl Tally {
             self.find(Kind::Lifecycle, || format!("record of generation {generation}, expected {counted}"));
         }
         self.records[tenant] = said.map(|settable| settable.record.clone());
-        self.apply_rules(Some(tenant));
+        self.apply_rules();
     }
 
-    /// Updates the rules of a tenant's lineages; `None`: of the global ones.
-    fn apply_rules(&mut self, tenant: Option<usize>) {
-        let Some(plan) = &self.plan else { return };
-        let record = tenant.and_then(|tenant| self.records[tenant].as_ref());
-        self.lineages.apply_rules(tenant, plan, record, self.clock_ms);
+    /// Updates the rules of all lineages.
+    pub(super) fn apply_rules(&mut self) {
+        let own = |limit| Some(self.plan.as_ref()?.limit(limit)?.rule);
+        let rules: Vec<_> = self
+            .lineages
+            .iter()
+            .map(|(_, row)| self.rule_of(row.limit, row.subject).zip(own(row.limit)))
+            .collect();
+        for ((_, row), rules) in self.lineages.iter_mut().zip(rules) {
+            row.set_rule(rules, self.clock_ms);
+        }
     }
 
     pub(super) fn on_freeze(&mut self, freeze: &Freeze, answer: &Answer) {
-        let Some(key) = Subject::of_freeze(&freeze.scope) else { return };
+        let Some(key) = Subject::of_freeze(&freeze.scope, &self.sent.named) else { return };
+        let is_declared = |label| self.plan.as_ref().is_some_and(|plan| plan.company.label(label).is_some());
+        let can_freeze =
+            |(label, _)| label == Dimension::Key || (label != Dimension::Department && is_declared(label));
+        if key.each_label().count() > 1 || !key.each_label().all(can_freeze) {
+            return self.expect_invalid_change(freeze, answer);
+        }
         let changed = !self.frozen.contains(&key);
         if changed {
             self.frozen.push(key.clone());
@@ -115,7 +129,7 @@ impl Tally {
     }
 
     pub(super) fn on_unfreeze(&mut self, unfreeze: &Unfreeze, answer: &Answer) {
-        let Some(key) = Subject::of_freeze(&unfreeze.scope) else { return };
+        let Some(key) = Subject::of_freeze(&unfreeze.scope, &self.sent.named) else { return };
         let changed = self.frozen.contains(&key);
         self.frozen.retain(|frozen| *frozen != key);
         if changed {

@@ -5,7 +5,7 @@ use holdfast_ledger::record::Lane;
 
 use super::Balance;
 use super::news::Announced;
-use crate::facts::{Plan, Record};
+use crate::facts::Rule;
 use crate::plans::Family;
 use crate::subject::{Dimension, Named, Subject};
 
@@ -25,15 +25,33 @@ pub struct Lineage {
     pub subject: &'static Subject,
     /// Its balance; `None`: no plan had its limit yet.
     pub balance: Option<Balance>,
+    /// If its values can end: the balance that it would have without any booking.
+    pub(super) unused: Option<Balance>,
     /// Whether there was a booking since the last check.
     pub(super) touched: bool,
     pub(super) announced: Announced,
 }
 
 impl Lineage {
-    /// Its level.
+    /// The level of its owner.
     pub fn level(&self) -> Level {
         self.subject.level()
+    }
+
+    /// Sets its rule from now on, with the limit's own rule. `None`: the plan does not have its limit.
+    pub(super) fn set_rule(&mut self, rules: Option<(Rule, Rule)>, at_ms: u64) {
+        for balance in self.balance.iter_mut().chain(&mut self.unused) {
+            balance.change(rules.map(|(rule, _)| rule), at_ms);
+        }
+        if let (None, Some((rule, own))) = (&self.balance, rules) {
+            self.balance = Some(Balance::open(&own, rule, at_ms));
+            self.unused = self.balance.clone().filter(|_| self.scope.iter().any(|of| of.has_values()));
+        }
+    }
+
+    /// Forgets all bookings, since one of its values has ended.
+    pub(super) fn begin_anew(&mut self) {
+        (self.balance, self.announced) = (self.unused.clone(), Announced::default());
     }
 
     /// Whether it has the request's values of its scope, and lacks those that the request lacks.
@@ -61,6 +79,7 @@ impl Lineages {
                     scope: limit.scope,
                     subject,
                     balance: None,
+                    unused: None,
                     touched: false,
                     announced: Announced::default(),
                 }));
@@ -99,21 +118,8 @@ impl Lineages {
 
     /// Advances the time of all lineages.
     pub fn advance(&mut self, until_ms: u64) {
-        for balance in self.rows.iter_mut().filter_map(|row| row.balance.as_mut()) {
+        for balance in self.rows.iter_mut().flat_map(|row| row.balance.iter_mut().chain(&mut row.unused)) {
             balance.advance(until_ms);
-        }
-    }
-
-    /// Sets the rules of a tenant's lineages (`None`: of the global ones) from a plan and a record.
-    pub fn apply_rules(&mut self, tenant: Option<usize>, plan: &Plan, record: Option<&Record>, at_ms: u64) {
-        for row in self.rows.iter_mut().filter(|row| row.subject.index(Dimension::Tenant) == tenant) {
-            let limit = plan.limit(row.limit);
-            let rule = plan.rule_for(row.limit, record);
-            match (&mut row.balance, limit.zip(rule)) {
-                (Some(balance), found) => balance.change(found.map(|(_, rule)| rule), at_ms),
-                (empty, Some((limit, rule))) => *empty = Some(Balance::open(&limit.rule, rule, at_ms)),
-                (None, None) => {}
-            }
         }
     }
 

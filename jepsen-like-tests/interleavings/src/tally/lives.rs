@@ -94,6 +94,8 @@ impl Tally {
                 in_debt |= balance.debt > 0;
             }
         }
+        let (subject, lane) = (life.subject.clone(), life.lane);
+        self.use_values(&subject, lane);
         in_debt
     }
 
@@ -256,7 +258,7 @@ impl Tally {
                 receipt.id == id
                     && receipt.state == state
                     && receipt.reserved_revision == life.revision
-                    && receipt.request_digest == life.digest
+                    && (receipt.request_digest == life.digest) == life.sent.named.is_empty()
                     && receipt.reserved == life.amounts
                     && receipt.operation.as_ref().map(|bound| bound.as_str()) == life.operation.as_deref()
             })

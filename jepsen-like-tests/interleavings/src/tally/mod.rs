@@ -8,6 +8,7 @@ mod bookings;
 mod cases;
 mod decisions;
 mod generations;
+mod labels;
 mod lineages;
 mod lives;
 mod neighbours;
@@ -29,11 +30,13 @@ use holdfast_ledger::answer::{Answer, Receipt, Refusal, State};
 use holdfast_ledger::command::Command;
 use holdfast_ledger::event::{Effect, Event};
 use holdfast_ledger::ids::{AdjustmentId, IdempotencyKey};
+use holdfast_ledger::labels::SentLabels;
 use holdfast_ledger::record::Lane;
 use holdfast_ledger::{Amounts, ReservationId, Unit};
 
 pub use balance::Balance;
 pub use cases::Cases;
+pub use labels::LabelCases;
 pub use lineages::{Lineages, Place};
 pub use neighbours::Protections;
 use news::Why;
@@ -67,7 +70,9 @@ struct Life {
     subject: Subject,
     lane: Lane,
     facts: Arc<Facts>,
+    /// The digest of the request without its labels.
     digest: [u8; 32],
+    sent: SentLabels,
     key: Option<IdempotencyKey>,
     amounts: Amounts,
     legs: Vec<Leg>,
@@ -103,6 +108,7 @@ impl Life {
             lane,
             facts,
             digest,
+            sent: SentLabels::NONE,
             key: None,
             amounts,
             legs: Vec::new(),
@@ -157,6 +163,16 @@ pub struct Tally {
     floor_ms: u64,
     plan: Option<Arc<Facts>>,
     records: [Option<Record>; TENANTS.len()],
+    /// The department that a command has set for each tenant.
+    departments: [Option<&'static str>; TENANTS.len()],
+    amounts: Vec<labels::Amount>,
+    /// The labels of the command that is being judged.
+    sent: SentLabels,
+    /// The values that may be live, each with the time of its last use, ms.
+    values: BTreeMap<labels::Value, u64>,
+    /// The values that have ended with usage, and have not begun again.
+    ended_values: Vec<labels::Value>,
+    refused_run: Option<Place>,
     lineages: Lineages,
     known: BTreeMap<ReservationId, KnownId>,
     /// The frozen subjects. Each has a tenant and a route.
@@ -176,6 +192,7 @@ pub struct Tally {
     past_bounds: Vec<Subject>,
     protections: Protections,
     cases: Cases,
+    label_cases: LabelCases,
     found: Vec<Found>,
 }
 
@@ -188,6 +205,12 @@ impl Tally {
             floor_ms: 0,
             plan: None,
             records: Default::default(),
+            departments: Default::default(),
+            amounts: Vec::new(),
+            sent: SentLabels::NONE,
+            values: BTreeMap::new(),
+            ended_values: Vec::new(),
+            refused_run: None,
             lineages: Lineages::new(family),
             known: BTreeMap::new(),
             frozen: Vec::new(),
@@ -202,6 +225,7 @@ impl Tally {
             past_bounds: Vec::new(),
             protections: Protections::default(),
             cases: Cases::default(),
+            label_cases: LabelCases::default(),
             found: Vec::new(),
         }
     }
@@ -231,8 +255,10 @@ impl Tally {
     ) {
         self.begin_entry(stamp_ms);
         self.hear(events_of(effects, 0..=revision_before), true);
+        self.end_values();
         for ((command, answer), revision) in commands.iter().zip(answers).zip(revision_before + 1..) {
             let generation = self.generation;
+            self.sent = command.labels().clone();
             self.observe(command, answer, revision);
             self.note(if self.generation == generation { Why::Booked } else { Why::Rules });
             self.hear(events_of(effects, revision..=revision), false);
@@ -279,9 +305,9 @@ impl Tally {
             Command::CloseShard(close) => self.on_close_shard(close, answer),
             Command::SetShardKey(set) => self.on_set_shard_key(set, answer),
             Command::Sent { by: Some(by), command, .. } => self.on_sent(by, command, answer, revision),
-            Command::Sent { by: None, .. } | Command::SetAmount(_) | Command::SetTenantLabels(_) => {
-                unreachable!("no world has labels")
-            }
+            Command::Sent { by: None, command, .. } => self.observe(command, answer, revision),
+            Command::SetAmount(set) => self.on_set_amount(set, answer),
+            Command::SetTenantLabels(set) => self.on_set_tenant_labels(set, answer),
             Command::Report(report) => self.on_report(report, false, answer, revision),
             Command::ResolveDispute(resolve) => self.on_resolve_dispute(resolve, answer),
             // These commands do not change balances.

@@ -11,7 +11,7 @@ use super::balance::Passed;
 use super::decisions::LADDER;
 use super::{Place, Tally};
 use crate::found::Kind;
-use crate::subject::{Named, Subject};
+use crate::subject::{Dimension, Named, Subject};
 
 /// The contents of an event.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,6 +31,9 @@ pub(super) enum News {
     /// The new generation, and the one that is in force again.
     RolledBack(u64, u64),
     TenantSet(u64),
+    AmountSet(u64),
+    /// The new generation, and the department that the tenant has in it.
+    Placed(u64, Option<&'static str>),
     /// A gateway was registered with this boot epoch.
     Registered(u64),
     ShardKey(ShardKeyId),
@@ -196,13 +199,17 @@ impl Tally {
             }
             EventKind::Breached { reservation, .. } => News::Breached(*reservation),
             EventKind::Dispute(event) => News::Dispute(event.id, event.step, event.amounts),
-            EventKind::Frozen { scope, .. } => News::Frozen(Subject::of_freeze(scope)?),
-            EventKind::Unfrozen { scope, .. } => News::Unfrozen(Subject::of_freeze(scope)?),
+            EventKind::Frozen { scope, labels, .. } => News::Frozen(Subject::of_freeze(scope, labels)?),
+            EventKind::Unfrozen { scope, labels, .. } => News::Unfrozen(Subject::of_freeze(scope, labels)?),
             EventKind::UnknownResolved { reservation, .. } => News::Resolved(*reservation),
             EventKind::Adjusted(receipt) => News::Adjusted(receipt.command.id),
             EventKind::PlanPublished { generation, .. } => News::Published(*generation),
             EventKind::RolledBack { generation, restored, .. } => News::RolledBack(*generation, *restored),
             EventKind::TenantSet { generation, .. } => News::TenantSet(*generation),
+            EventKind::AmountSet(version) => News::AmountSet(version.generation),
+            EventKind::TenantLabelsSet { generation, labels, .. } => {
+                News::Placed(*generation, Subject::default().with_labels(labels)?.get(Dimension::Department))
+            }
             EventKind::GatewayRegistered { boot_epoch, .. } => News::Registered(*boot_epoch),
             EventKind::ShardKeySet { id, .. } => News::ShardKey(*id),
             EventKind::Shard(event) => News::Shard(event.id, event.step),
@@ -210,8 +217,6 @@ impl Tally {
             EventKind::Crossed { .. }
             | EventKind::WebhookSet { .. }
             | EventKind::CredentialSet { .. }
-            | EventKind::AmountSet(_)
-            | EventKind::TenantLabelsSet { .. }
             | EventKind::RulesRaised { .. } => return None,
         })
     }

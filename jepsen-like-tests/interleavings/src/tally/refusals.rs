@@ -5,7 +5,8 @@ use holdfast_ledger::command::Reserve;
 use holdfast_ledger::record::Lane;
 use holdfast_ledger::{Amounts, ReservationId, Unit};
 
-use super::{AHEAD_MS, Place, Tally};
+use super::labels::too_many;
+use super::{AHEAD_MS, Place, Tally, refusal};
 use crate::found::Kind;
 use crate::subject::Subject;
 
@@ -61,7 +62,7 @@ impl Tally {
             Some(_) => return Expected::InFuture,
             None => {}
         }
-        let Some(subject) = Subject::of_request(&reserve.request) else { return Expected::Invalid };
+        let Some(subject) = self.subject_of(&reserve.request) else { return Expected::Invalid };
         let Some(route) = self.plan.as_ref().and_then(|plan| plan.route_of(&subject)) else {
             return Expected::Invalid;
         };
@@ -73,7 +74,7 @@ impl Tally {
         let tokens = amounts.get(Unit::Tokens);
         let is_large = route.tokens_max.is_some_and(|most| tokens.is_some_and(|tokens| tokens > most));
         let lane = match route.rollout.enforces(&subject) {
-            true if is_large => return Expected::Invalid,
+            true if is_large || !self.is_complete(&subject) => return Expected::Invalid,
             true => Lane::Enforced,
             false if is_large => return Expected::Decided(Lane::Shadow, Decision::Undecided),
             false => Lane::Shadow,
@@ -124,20 +125,36 @@ impl Tally {
     /// Checks the refusal of a reserve with a new id.
     pub(super) fn judge_refusal(&mut self, reserve: &Reserve, answer: &Answer) {
         let expected = self.expect(reserve);
+        if let Expected::Invalid = expected {
+            self.count_bad_labels(&reserve.request);
+        }
         let right = match (answer, &expected) {
             (Answer::Refused(Refusal::IdTooOld { .. }), Expected::TooOld)
             | (Answer::Refused(Refusal::IdInFuture { .. }), Expected::InFuture)
             | (Answer::Refused(Refusal::Invalid { .. }), Expected::Invalid) => true,
-            (Answer::Refused(Refusal::Rejected(said)), Expected::Decided(Lane::Enforced, decision)) => {
-                match decision {
-                    Decision::Refused(no) => return self.judge_rejection(reserve, said, no, Lane::Enforced),
-                    Decision::Frozen => {
-                        self.count_frozen(&Subject::of_request(&reserve.request).unwrap_or_default());
-                        self.is_frozen_by(said)
-                    }
-                    Decision::Admitted(..) | Decision::Undecided => false,
-                }
+            (
+                Answer::Refused(Refusal::TooManyValues { .. }),
+                Expected::Decided(Lane::Enforced, Decision::Admitted(..)),
+            ) => {
+                return self
+                    .judge_values(&self.places_for(reserve, Lane::Enforced), too_many(refusal(answer)));
             }
+            (
+                Answer::Refused(
+                    whole @ (Refusal::Rejected(said) | Refusal::RejectedFor { rejection: said, .. }),
+                ),
+                Expected::Decided(Lane::Enforced, decision),
+            ) => match decision {
+                Decision::Refused(no) => {
+                    self.judge_rejection(reserve, said, no, Lane::Enforced);
+                    self.names_its_labels(whole, no)
+                }
+                Decision::Frozen => {
+                    self.count_frozen(&self.subject_of(&reserve.request).unwrap_or_default());
+                    self.is_frozen_by(said)
+                }
+                Decision::Admitted(..) | Decision::Undecided => false,
+            },
             _ => false,
         };
         if !right {

@@ -16,7 +16,7 @@ use super::news::{News, Why};
 use super::{AHEAD_MS, CORRECTION_MS, Leg, Tally};
 use crate::facts::{DAY_MS, Emergency, SHARD_GRACE_MS};
 use crate::found::Kind;
-use crate::plans::unit_of_limit;
+use crate::plans::{TENANTS, unit_of_limit};
 use crate::subject::Subject;
 
 /// The tally's data about shards.
@@ -97,7 +97,7 @@ impl No {
             | (No::InFuture, Refusal::IdInFuture { .. })
             | (No::Invalid | No::Unsigned, Refusal::Invalid { .. })
             | (No::EpochClosed, Refusal::EpochClosed { .. }) => true,
-            (No::Rejected, Refusal::Rejected(said)) => said.reason != Reason::NeverFits,
+            (No::Rejected, _) => refusal.rejection().is_some_and(|said| said.reason != Reason::NeverFits),
             (No::Conflict(state), Refusal::ShardConflict { state: said }) => state == said,
             _ => false,
         }
@@ -191,7 +191,7 @@ impl Tally {
             None if issue.id.time_ms() > self.clock_ms + AHEAD_MS => return Err(No::InFuture),
             None => {}
         }
-        let subject = Subject::of_shard(&issue.subject).ok_or(No::Invalid)?;
+        let subject = self.subject_of_shard(&issue.subject).ok_or(No::Invalid)?;
         let route = self.plan.as_ref().and_then(|plan| plan.route_of(&subject)).ok_or(No::Invalid)?;
         let is_enforced = route.rollout.enforces(&subject);
         let emergency = route.emergency.filter(|_| is_enforced).ok_or(No::Invalid)?;
@@ -285,7 +285,7 @@ impl Tally {
     }
 
     fn lend(&mut self, issue: &IssueShard, more: &Amounts, row: &Shard) {
-        let Some(subject) = Subject::of_shard(&issue.subject) else { return };
+        let Some(subject) = self.subject_of_shard(&issue.subject) else { return };
         let route = self.plan.as_ref().and_then(|plan| plan.route_of(&subject));
         let ttl_ms = route.and_then(|route| route.emergency).map_or(0, |emergency| emergency.ttl_ms);
         let places: Vec<_> = self.asks(&subject, Lane::Enforced, more).collect();
@@ -471,6 +471,13 @@ impl Tally {
         (row.corrected, row.state) = (Some(*spent), ShardState::Corrected);
         self.owe(News::Shard(id, ShardStep::Corrected));
         Ok(())
+    }
+
+    pub(super) fn has_open_shard(&self, tenant: usize) -> bool {
+        self.shards
+            .rows
+            .values()
+            .any(|row| row.state.is_open() && row.subject.tenant.as_str() == TENANTS[tenant])
     }
 
     /// Shards that are not closed yet.

@@ -1,6 +1,9 @@
 //! Compares the tally's balances with the ledger's quotas, and its sums with the ledger's columns.
 
-use holdfast_ledger::query::{AuditReport, QuotaLine};
+use std::collections::BTreeSet;
+
+use holdfast_ledger::plan::Level;
+use holdfast_ledger::query::{AuditReport, QuerySubject, QuotaLine};
 use holdfast_ledger::record::Lane;
 use holdfast_ledger::{Book, Unit};
 
@@ -10,14 +13,18 @@ use super::{Balance, Tally};
 use crate::facts::Rule;
 use crate::found::Kind;
 use crate::plans::{TENANT_IDS, USER_IDS};
-use crate::subject::{Named, Subject};
+use crate::subject::{Dimension, Named, Subject};
 
 impl Tally {
     /// Compares every balance with the quotas of a ledger at the same revision.
     pub fn compare_quotas(&mut self, book: &Book) {
         let clock_ms = self.clock_ms;
         let mut differences = Vec::new();
-        let mut unseen: Vec<_> = self.lineages.iter().filter(|(_, row)| must_be_shown(row)).collect();
+        let mut unseen: Vec<_> = self
+            .lineages
+            .iter()
+            .filter(|(_, row)| must_be_shown(row) && self.is_for_its_tenant(row))
+            .collect();
         let mut compare = |lines: &[QuotaLine], tenant: Option<&str>| {
             for line in lines {
                 let place = self.lineages.find(Named::of_line(tenant, line));
@@ -43,11 +50,26 @@ impl Tally {
                 }
             }
         }
+        // Lines below the tenant are shown only for the labels that are asked for.
+        let below = self.lineages.iter().filter(|(_, row)| row.subject.named_level() > Level::Global);
+        let labelled = below.filter(|(_, row)| row.subject.each_label().next().is_some());
+        let asked: BTreeSet<_> =
+            labelled.map(|(_, row)| (row.subject.only(|of| of != Dimension::Model), row.lane)).collect();
+        for (subject, lane) in asked {
+            let tenant = subject.index(Dimension::Tenant).map(|at| &TENANT_IDS[at]);
+            let user = subject.index(Dimension::User).map(|at| &USER_IDS[at]);
+            let query = QuerySubject { tenant, user, labels: &subject.labels() };
+            compare(
+                &book.quota_part_of(query, lane, clock_ms, None, usize::MAX).0,
+                subject.get(Dimension::Tenant),
+            );
+        }
         for (_, Lineage { limit, subject, lane, .. }) in unseen {
             differences
                 .push((Kind::Conservation, format!("{limit} of {subject:?} ({lane:?}) has no quota line")));
         }
-        let shown: Vec<_> = book.freezes().map(|freeze| Subject::of_freeze(&freeze.scope)).collect();
+        let shown: Vec<_> =
+            book.freezes().map(|freeze| Subject::of_freeze(&freeze.scope, &freeze.labels)).collect();
         let frozen = &self.frozen;
         if shown.len() != frozen.len() || frozen.iter().any(|one| !shown.contains(&Some(one.clone()))) {
             differences.push((Kind::Lifecycle, format!("the ledger freezes {shown:?}, expected {frozen:?}")));
@@ -92,6 +114,13 @@ impl Tally {
 }
 
 impl Tally {
+    /// Whether the limit of a lineage matches the name, the tier and the department that its tenant has now.
+    fn is_for_its_tenant(&self, row: &Lineage) -> bool {
+        let Some(limit) = self.plan.as_ref().and_then(|plan| plan.limit(row.limit)) else { return true };
+        let is_tenants = |of| matches!(of, Dimension::Tenant | Dimension::Tier | Dimension::Department);
+        limit.takes_in(&self.placed(row.subject.clone()), is_tenants)
+    }
+
     fn has_buckets(&self, unit: Unit) -> bool {
         let mut limits = self.family.plans.iter().flat_map(|plan| &plan.facts.limits);
         limits.any(|limit| limit.unit == unit && matches!(limit.rule, Rule::Bucket { .. }))

@@ -1,7 +1,7 @@
 //! Checks rejections: the named limit, its reset time, and the time to wait, which must be neither too short nor too long.
 
 use holdfast_ledger::Amounts;
-use holdfast_ledger::answer::{Reason, Rejection};
+use holdfast_ledger::answer::{Reason, Refusal, Rejection};
 use holdfast_ledger::command::Reserve;
 use holdfast_ledger::plan::Level;
 use holdfast_ledger::record::Lane;
@@ -10,13 +10,16 @@ use super::balance::Shape;
 use super::{Balance, Place, Tally};
 use crate::facts::Rule;
 use crate::found::Kind;
-use crate::subject::Subject;
+use crate::subject::Dimension;
 
 /// The time to wait that a concurrency limit suggests, ms. It is a guess, since no one knows when a slot is released.
 const SLOT_HINT_MS: u64 = 1_000;
 
 /// Longest time until a bucket is full in any world, ms.
 const FULL_MS: u64 = 3_600_000;
+
+/// The place of a refusal in the order of [`Tally::rank`].
+type Rank = (u8, Option<Shape>, (Level, Option<Dimension>), &'static str);
 
 impl Tally {
     pub(super) fn judge_rejection(
@@ -27,6 +30,7 @@ impl Tally {
         lane: Lane,
     ) {
         self.count_refusal(no);
+        self.count_labelled_refusal(no);
         let least = reserve.request.amounts_least();
         let wrong = self.wrong_limit(said, no, &least).or_else(|| self.wrong_wait(reserve, said, no, lane));
         if let Some(wrong) = wrong {
@@ -35,9 +39,21 @@ impl Tally {
         }
     }
 
+    /// Whether a rejection names its lineage, if that has labels, and otherwise none.
+    pub(super) fn names_its_labels(&self, said: &Refusal, no: &[(Place, Reason)]) -> bool {
+        let first = no.iter().min_by_key(|one| self.rank(one)).map(|(place, _)| *place);
+        let labelled = first.filter(|place| self.lineages.at(*place).subject.each_label().next().is_some());
+        match said {
+            Refusal::RejectedFor { lineage, .. } => {
+                labelled.is_some() && self.lineages.find(&**lineage) == labelled
+            }
+            _ => labelled.is_none(),
+        }
+    }
+
     /// The order in which a rejection names limits: first *never fits*, then debt, then the others (buckets, concurrency, totals).
-    /// Within each, by level (global, tenant, user) and limit id.
-    fn rank(&self, (place, reason): &(Place, Reason)) -> (u8, Option<Shape>, Level, &'static str) {
+    /// Within each, by the breadth of the scope and limit id.
+    pub(super) fn rank(&self, (place, reason): &(Place, Reason)) -> Rank {
         let row = self.lineages.at(*place);
         let class = match reason {
             Reason::Frozen => 0,
@@ -45,13 +61,14 @@ impl Tally {
             Reason::Debt => 2,
             Reason::Held | Reason::Spent => 3,
         };
-        (class, row.balance.as_ref().map(|balance| balance.shape), row.level(), row.limit)
+        (class, row.balance.as_ref().map(|balance| balance.shape), row.subject.breadth(), row.limit)
     }
 
     fn wrong_limit(&self, said: &Rejection, no: &[(Place, Reason)], least: &Amounts) -> Option<String> {
         let first = no.iter().min_by_key(|one| self.rank(one))?;
         let row = self.lineages.at(first.0);
-        let expected = (row.limit, first.1, row.level(), self.unit_at(first.0), self.generation);
+        let expected =
+            (row.limit, first.1, row.subject.named_level(), self.unit_at(first.0), self.generation);
         if expected != (said.limit.as_str(), said.reason, said.level, said.unit, said.generation) {
             return Some(format!("the named limit must be {expected:?}"));
         }
@@ -78,7 +95,7 @@ impl Tally {
         no: &[(Place, Reason)],
         lane: Lane,
     ) -> Option<String> {
-        let (subject, least) = (Subject::of_request(&reserve.request)?, reserve.request.amounts_least());
+        let (subject, least) = (self.subject_of(&reserve.request)?, reserve.request.amounts_least());
         let asks: Vec<_> = self
             .asks(&subject, lane, &least)
             .filter_map(|(place, amount)| {

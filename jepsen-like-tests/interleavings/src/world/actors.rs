@@ -8,6 +8,7 @@ use holdfast_client::core::{
 use holdfast_ledger::ReservationId;
 use holdfast_ledger::answer::Answer;
 use holdfast_ledger::command::Sender;
+use holdfast_ledger::labels::SentLabels;
 use holdfast_proto::convert::answers::Decided;
 
 use super::cheats::Cheat;
@@ -55,12 +56,34 @@ pub enum NextAction {
     Over,
 }
 
+/// What travels beside the commands of a caller.
+#[derive(Clone, Default)]
+pub struct Envelope {
+    /// Who the ledger is told has sent them.
+    pub by: Option<Sender>,
+    /// The labels of its reserves and reports.
+    pub labels: SentLabels,
+}
+
+impl Envelope {
+    pub fn new(by: Sender, labels: SentLabels) -> Self {
+        Envelope { by: Some(by), labels }
+    }
+
+    /// A command as the ledger gets it.
+    pub fn around(&self, command: holdfast_ledger::Command) -> holdfast_ledger::Command {
+        use holdfast_ledger::Command::{Report, Reserve};
+        let labels =
+            if matches!(command, Reserve(_) | Report(_)) { self.labels.clone() } else { SentLabels::NONE };
+        command.sent_by(self.by.as_ref()).with_labels(labels)
+    }
+}
+
 /// A caller.
 pub struct Actor {
     pub gateway: usize,
     pub driver: Driver,
-    /// Who the ledger is told has sent its commands.
-    pub sender: Option<Sender>,
+    pub envelope: Envelope,
     pub serial: u32,
     /// The current attempt, and the member that it was sent to.
     pub waiting: Option<(u32, usize)>,
@@ -81,7 +104,7 @@ impl Actor {
         Actor {
             gateway,
             driver,
-            sender: None,
+            envelope: Envelope::default(),
             serial: 0,
             waiting: None,
             due_ms: None,

@@ -4,10 +4,11 @@ use holdfast_ledger::command::{
     Command, Correct, Release, Renew, Report, ReportUnknown, Request, Reserve, Sender, Settle, Start,
 };
 use holdfast_ledger::dispute::{ResolveDispute, Verdict};
+use holdfast_ledger::labels::SentLabels;
 use holdfast_ledger::{Amounts, ReservationId, Unit};
 
 use super::World;
-use super::actors::{Driver, LedgerCall};
+use super::actors::{Driver, Envelope, LedgerCall};
 use super::network::words;
 use super::program::{CALL_MS, operation_of};
 use crate::plans::{TENANT_IDS, named};
@@ -81,7 +82,11 @@ impl World<'_> {
         let first = self.choices.index(commands.len());
         commands.rotate_left(first);
         commands.truncate(2);
-        self.send_all(Sender::Caller(TENANT_IDS[tenant].clone()), commands, false);
+        self.send_all(
+            &Envelope::new(Sender::Caller(TENANT_IDS[tenant].clone()), SentLabels::NONE),
+            commands,
+            false,
+        );
     }
 
     /// Claims this usage several times: in reports, or at the end of reservations that held one token.
@@ -114,12 +119,13 @@ impl World<'_> {
             }
         }
         let by = if is_measured { Sender::Gateway } else { Sender::Caller(request.tenant) };
-        self.send_all(by, commands, false);
+        let labels = self.draw_labels();
+        self.send_all(&Envelope::new(by, labels), commands, false);
     }
 
     /// Sends one report through several gateways: under one id or one key, and sometimes with another amount.
     fn repeat_report(&mut self) {
-        let (request, id) = (self.draw_request(), self.cheats_id());
+        let (request, id, first) = (self.draw_request(), self.cheats_id(), self.draw_labels());
         let key = self.choices.chance(35).then_some("usage-1");
         for _ in 0..2 + self.choices.below(2) {
             let id = if key.is_some() && self.choices.chance(60) { self.cheats_id() } else { id };
@@ -128,7 +134,8 @@ impl World<'_> {
                 request.amounts.set(Unit::Tokens, Some(33));
             }
             let (by, loses_answer) = (Sender::Caller(request.tenant.clone()), self.choices.chance(35));
-            self.send_all(by, vec![report(id, request, key)], loses_answer);
+            let labels = self.draw_labels_again(first.clone());
+            self.send_all(&Envelope::new(by, labels), vec![report(id, request, key)], loses_answer);
         }
     }
 
@@ -143,7 +150,11 @@ impl World<'_> {
                 1 => Command::Release(Release { id }),
                 _ => report(id, Request { amounts: Amounts::NONE, ..request.clone() }, None),
             };
-            self.send_all(Sender::Caller(request.tenant.clone()), vec![command], false);
+            self.send_all(
+                &Envelope::new(Sender::Caller(request.tenant.clone()), SentLabels::NONE),
+                vec![command],
+                false,
+            );
         }
     }
 
@@ -153,8 +164,8 @@ impl World<'_> {
         ReservationId::from_parts(self.now_ms, 1 << 79 | u128::from(self.cheats_ids))
     }
 
-    fn send_all(&mut self, by: Sender, commands: Vec<Command>, loses_answer: bool) {
-        let then = commands.into_iter().rev().map(|command| command.sent_by(Some(&by))).collect();
+    fn send_all(&mut self, envelope: &Envelope, commands: Vec<Command>, loses_answer: bool) {
+        let then = commands.into_iter().rev().map(|command| envelope.around(command)).collect();
         self.send_next(then, loses_answer);
     }
 

@@ -8,6 +8,7 @@ mod actors;
 mod cheats;
 mod cluster;
 mod converge;
+mod labels;
 mod network;
 mod operators;
 mod prices;
@@ -23,15 +24,16 @@ use std::sync::Arc;
 
 use holdfast_client::core::Routes;
 use holdfast_ledger::adjust::Adjust;
-use holdfast_ledger::command::{Reserve, Sender};
+use holdfast_ledger::command::Reserve;
+use holdfast_ledger::labels::{Labels, SentLabels};
 use holdfast_ledger::{ReservationId, Unit};
 use parking_lot::Mutex;
 
 use super::choices::Choices;
 use super::found::{Found, Kind};
 use super::plans::{Family, Variant};
-use super::tally::{Cases, Protections, Tally};
-use actors::Actor;
+use super::tally::{Cases, LabelCases, Protections, Tally};
+use actors::{Actor, Envelope};
 use cluster::Cluster;
 use network::Message;
 use shards::Emergencies;
@@ -40,7 +42,7 @@ use turns::{Shares, Turns};
 /// When every world begins, ms. This is shortly before the end of a day, so that short worlds also contain the end of a day.
 const BEGIN_MS: u64 = 1_800_000_000_000 / 86_400_000 * 86_400_000 + 86_400_000 - 45_000;
 
-/// Most steps of the part with faults.
+/// Most steps of the part with faults, for each wave of requests.
 const STEPS_MAX: u32 = 400;
 
 /// The results of one world.
@@ -129,6 +131,8 @@ pub struct Counts {
     pub protections: Protections,
     /// The cases of money, routes and models.
     pub cases: Cases,
+    /// The cases of labels.
+    pub labels: LabelCases,
 }
 
 impl Counts {
@@ -163,6 +167,7 @@ impl Counts {
         self.cheats += other.cheats;
         self.protections.add(&other.protections);
         self.cases.add(&other.cases);
+        self.labels.add(&other.labels);
     }
 }
 
@@ -198,17 +203,20 @@ struct World<'a> {
     /// Delayed messages, with the times of their delivery, ms.
     held_up: Vec<(u64, Message)>,
     /// Commands that were sent. Some are repeated late.
-    sent: Vec<(holdfast_client::Command, Option<Sender>)>,
+    sent: Vec<(holdfast_client::Command, Envelope)>,
     /// Ids that several callers have used. The conclusion of one caller may not hold for them.
     shared: Vec<ReservationId>,
     truths: Vec<Truth>,
     /// Adjustments that were sent. Some are repeated.
-    adjustments: Vec<Adjust>,
+    adjustments: Vec<(Adjust, Labels)>,
     /// Reserves with an idempotency key.
-    keyed: Vec<Reserve>,
+    keyed: Vec<(Reserve, SentLabels)>,
     /// The queue of each gateway.
     turns: Vec<Turns>,
     requests_left: u32,
+    /// How often more requests arrive after a pause.
+    waves_left: u32,
+    labellings_left: u32,
     rushes_left: u32,
     late_left: u32,
     operator_left: u32,
@@ -248,7 +256,8 @@ pub fn play_with(families: Families, choices: &mut Choices, script: Option<Scrip
     if world.family.has_prices && world.choices.chance(15) {
         world.freeze_first();
     }
-    while world.report.counts.steps < u64::from(STEPS_MAX) && world.has_work() && !world.has_found() {
+    let steps_max = u64::from(STEPS_MAX * (1 + world.waves_left));
+    while world.report.counts.steps < steps_max && world.has_work() && !world.has_found() {
         world.step();
     }
     if !world.has_found() {
@@ -274,6 +283,7 @@ impl<'a> World<'a> {
         let variant = match choices.below(20) {
             19 => Variant::Small,
             12..17 => Variant::Priced,
+            7..12 => Variant::Labelled,
             // A gateway that dies may lose its journal.
             drawn if drawn >= 17 || trouble.deaths => Variant::Settling,
             _ => Variant::Plain,
@@ -291,6 +301,8 @@ impl<'a> World<'a> {
             priorities: [[0, 0], [0, 2]][choices.index(2)],
             slots: 3 - choices.index(3),
         };
+        let (waves_left, labellings_left) =
+            if family.has_labels { (choices.below(3), choices.below(5)) } else { (0, 0) };
         let world = World {
             choices,
             now_ms: BEGIN_MS,
@@ -309,6 +321,8 @@ impl<'a> World<'a> {
             keyed: Vec::new(),
             turns: (0..gateways).map(|_| Turns::new(shares)).collect(),
             requests_left,
+            waves_left,
+            labellings_left,
             rushes_left,
             late_left: 3,
             operator_left: 3,
@@ -350,6 +364,7 @@ impl<'a> World<'a> {
     /// Whether the part with faults has anything left to do.
     fn has_work(&self) -> bool {
         self.requests_left > 0
+            || self.waves_left > 0
             || self.late_left > 0
             || self.emergencies.steps_left > 0
             || self.actors.iter().any(Actor::is_alive)
@@ -358,6 +373,7 @@ impl<'a> World<'a> {
     fn end(mut self) -> WorldReport {
         self.report.counts.protections = self.cluster.tally.protections();
         self.report.counts.cases = self.cluster.tally.cases();
+        self.report.counts.labels = self.cluster.tally.label_cases();
         for (since_ms, until_ms) in self.cluster.tally.unknown_spans_ms() {
             let within =
                 |(from_ms, to_ms): &(u64, u64)| until_ms.min(*to_ms).saturating_sub(since_ms.max(*from_ms));

@@ -8,7 +8,7 @@ use holdfast_proto::convert::answers::{Decided, Done};
 use holdfast_proto::{ErrorReason, Failure, LeaderHint};
 
 use super::World;
-use super::actors::{Actor, Brought, Driver, NextAction};
+use super::actors::{Actor, Brought, Driver, Envelope, NextAction};
 use super::cluster::{Origin, Owed, Proposal};
 use super::program::operation_of;
 
@@ -34,12 +34,12 @@ enum Body {
 impl World<'_> {
     /// Adds an actor and starts what it needs first.
     pub fn enter(&mut self, gateway: usize, driver: Driver, next: NextAction) {
-        self.enter_as(None, gateway, driver, next);
+        self.enter_as(Envelope::default(), gateway, driver, next);
     }
 
-    /// The same for an actor whose commands have a sender.
-    pub fn enter_as(&mut self, sender: Option<Sender>, gateway: usize, driver: Driver, next: NextAction) {
-        self.actors.push(Actor { sender, ..Actor::new(gateway, driver) });
+    /// The same for an actor whose commands have a sender or labels.
+    pub fn enter_as(&mut self, envelope: Envelope, gateway: usize, driver: Driver, next: NextAction) {
+        self.actors.push(Actor { envelope, ..Actor::new(gateway, driver) });
         self.follow(self.actors.len() - 1, next);
     }
 
@@ -64,9 +64,9 @@ impl World<'_> {
             (Driver::Cheat(cheat), _) => cheat.call.command.clone(),
             (_, Some(outgoing)) => {
                 if self.late_left > 0 {
-                    self.sent.push((outgoing.clone(), self.actors[place].sender.clone()));
+                    self.sent.push((outgoing.clone(), self.actors[place].envelope.clone()));
                 }
-                Command::from(outgoing).sent_by(self.actors[place].sender.as_ref())
+                self.actors[place].envelope.around(outgoing.into())
             }
             (_, None) => return,
         };
@@ -179,7 +179,7 @@ impl World<'_> {
         if reserve.attempt != 1 || member.has_under_way(reserve.id) {
             return None;
         }
-        let refusal = member.book.preview(reserve, member.clock_ms(self.now_ms))?;
+        let refusal = member.book.preview_with(reserve, command.labels(), member.clock_ms(self.now_ms))?;
         Some(Failure::from(&refusal).at_revision(member.book.revision()))
     }
 
@@ -308,6 +308,10 @@ fn asked(request: &Request) -> String {
 /// A short description of a command.
 pub fn words(command: &Command) -> String {
     match command {
+        Command::Sent { by, labels, command } if !labels.is_empty() => {
+            let plain = words(&command.as_ref().clone().sent_by(by.as_ref()));
+            format!("{plain} [{}; of the credential: {}]", labels.named, labels.of_credential)
+        }
         Command::Reserve(reserve) => {
             let key = reserve.key.as_ref().map_or(String::new(), |key| format!(" as {key}"));
             format!(

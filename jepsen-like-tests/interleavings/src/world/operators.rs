@@ -8,6 +8,7 @@ use holdfast_ledger::adjust::{Adjust, Adjustment};
 use holdfast_ledger::answer::State;
 use holdfast_ledger::command::{Correct, Freeze, PublishPlan, ResolveUnknown, RollBack, SetTenant, Unfreeze};
 use holdfast_ledger::ids::AdjustmentId;
+use holdfast_ledger::labels::Labels;
 use holdfast_ledger::plan::Level;
 use holdfast_ledger::record::FreezeScope;
 use holdfast_ledger::{Amounts, Unit};
@@ -51,7 +52,7 @@ impl World<'_> {
         }
     }
 
-    fn record_command(&mut self) -> Command {
+    pub fn record_command(&mut self) -> Command {
         let tenant = self.choices.index(TENANT_IDS.len());
         let records = &self.family.records;
         let which = self.choices.index(records.len() + 1);
@@ -61,11 +62,15 @@ impl World<'_> {
     }
 
     pub fn unfreeze_command(&mut self) -> Option<Command> {
-        Some(Command::Unfreeze(Unfreeze {
-            scope: self.cluster.tally.frozen().first()?.freeze_scope()?,
-            actor: named("operator"),
-            reason: "for a test".to_owned(),
-        }))
+        let frozen = self.cluster.tally.frozen().first()?;
+        Some(
+            Command::Unfreeze(Unfreeze {
+                scope: frozen.freeze_scope()?,
+                actor: named("operator"),
+                reason: "for a test".to_owned(),
+            })
+            .with_labels(frozen.labels().into()),
+        )
     }
 
     fn freeze_command(&mut self) -> Command {
@@ -78,13 +83,16 @@ impl World<'_> {
             named(ROUTES[route]),
         );
         freeze(FreezeScope { model: self.draw_model().map(named), ..whole })
+            .with_labels(self.draw_frozen_labels().into())
     }
 
-    /// An operator begins by freezing one model. Other freezes come too late for most requests.
+    /// An operator begins by freezing one model, or one label. Other freezes come too late for most requests.
     pub fn freeze_first(&mut self) {
         let whole = FreezeScope::of_route(TENANT_IDS[0].clone(), None, named(ROUTES[0]));
         let model = Some(named(MODELS[self.choices.index(2)]));
-        self.propose_own(freeze(FreezeScope { model, ..whole }));
+        let labels = self.draw_frozen_labels();
+        let model = model.filter(|_| labels.is_empty());
+        self.propose_own(freeze(FreezeScope { model, ..whole }).with_labels(labels.into()));
     }
 
     /// Resolves the unknown usage of an operation. The executor may report another amount later.
@@ -123,28 +131,31 @@ impl World<'_> {
     fn adjust_command(&mut self) -> Command {
         self.report.counts.adjustments += 1;
         let what = self.draw_adjustment();
-        let mut adjust = match self.adjustments.is_empty() || self.choices.chance(70) {
+        let (mut adjust, mut labels) = match self.adjustments.is_empty() || self.choices.chance(70) {
             true => self.new_adjustment(what),
             false => {
-                let mut again = self.adjustments[self.choices.index(self.adjustments.len())].clone();
+                let (mut again, labels) =
+                    self.adjustments[self.choices.index(self.adjustments.len())].clone();
                 if self.choices.chance(20) {
                     again.what = what;
                 }
-                return Command::Adjust(Box::new(again));
+                return Command::Adjust(Box::new(again)).with_labels(labels.into());
             }
         };
-        let boosts = self.adjustments.iter().filter(|known| matches!(known.what, Adjustment::Boost { .. }));
-        let boosts: Vec<_> = boosts.map(|known| (known.id, Arc::clone(&known.lineage))).collect();
+        let boosts =
+            self.adjustments.iter().filter(|(known, _)| matches!(known.what, Adjustment::Boost { .. }));
+        let boosts: Vec<_> =
+            boosts.map(|(known, labels)| (known.id, Arc::clone(&known.lineage), labels.clone())).collect();
         if !boosts.is_empty() && self.choices.chance(30) {
             // Usually the boost's own lineage, sometimes another one.
-            let (boost, lineage) = boosts[self.choices.index(boosts.len())].clone();
+            let (boost, lineage, own) = boosts[self.choices.index(boosts.len())].clone();
             adjust.what = Adjustment::EndBoost { boost };
             if !self.choices.chance(10) {
-                adjust.lineage = lineage;
+                (adjust.lineage, labels) = (lineage, own);
             }
         }
-        self.adjustments.push(adjust.clone());
-        Command::Adjust(Box::new(adjust))
+        self.adjustments.push((adjust.clone(), labels.clone()));
+        Command::Adjust(Box::new(adjust)).with_labels(labels.into())
     }
 
     fn draw_adjustment(&mut self) -> Adjustment {
@@ -172,19 +183,25 @@ impl World<'_> {
         };
         let limits = &self.family.limits;
         let Some(limit) = limits.iter().find(|limit| limit.level() == Level::Tenant) else { return };
-        let adjust = self.adjustment_of(*limit, 0, 0, what);
-        self.adjustments.push(adjust.clone());
+        let (adjust, labels) = self.adjustment_of(*limit, 0, 0, what);
+        self.adjustments.push((adjust.clone(), labels));
         self.propose_own(Command::Adjust(Box::new(adjust)));
     }
 
-    fn new_adjustment(&mut self, what: Adjustment) -> Adjust {
+    fn new_adjustment(&mut self, what: Adjustment) -> (Adjust, Labels) {
         let limit = self.family.limits[self.choices.index(self.family.limits.len())];
         // In the same ratio as requests choose tenants.
         let (tenant, user) = (usize::from(self.choices.chance(25)), self.choices.index(USER_IDS.len()));
         self.adjustment_of(limit, tenant, user, what)
     }
 
-    fn adjustment_of(&mut self, limit: Limit, tenant: usize, user: usize, what: Adjustment) -> Adjust {
+    fn adjustment_of(
+        &mut self,
+        limit: Limit,
+        tenant: usize,
+        user: usize,
+        what: Adjustment,
+    ) -> (Adjust, Labels) {
         let mut subject = Subject::default();
         for dimension in limit.scope {
             let value = match dimension {
@@ -192,6 +209,7 @@ impl World<'_> {
                 Dimension::User => Some(USERS[user]),
                 Dimension::Route => Some(ROUTES[usize::from(self.choices.chance(25))]),
                 Dimension::Model => self.draw_model(),
+                label => Some(self.draw_value(*label)),
             };
             subject = subject.with(*dimension, value);
         }
@@ -199,7 +217,10 @@ impl World<'_> {
         let number = self.report.counts.adjustments;
         let id = AdjustmentId::from_parts(self.now_ms, u128::from(number));
         let (lineage, actor) = (Arc::new(lineage), named("operator"));
-        Adjust { id, lineage, epoch_start_ms: None, what, actor, reason: "for a test".to_owned() }
+        (
+            Adjust { id, lineage, epoch_start_ms: None, what, actor, reason: "for a test".to_owned() },
+            subject.labels(),
+        )
     }
 
     /// Corrects an estimate, sometimes for the second time.

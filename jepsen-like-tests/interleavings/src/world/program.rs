@@ -3,11 +3,11 @@
 use holdfast_client::Command;
 use holdfast_client::core::{CommandCall, End, Stage};
 use holdfast_client::limits::CALL_DEADLINE;
-use holdfast_ledger::command::{Release, Sender, Settle, Start};
+use holdfast_ledger::command::{Release, Settle, Start};
 use holdfast_ledger::ids::OperationId;
 use holdfast_ledger::{Amounts, ReservationId, Unit};
 
-use super::actors::{Driver, of_call, of_life, reservation_of};
+use super::actors::{Driver, Envelope, of_call, of_life, reservation_of};
 use super::network::words;
 use super::{Truth, World};
 use crate::plans::named;
@@ -132,13 +132,13 @@ impl World<'_> {
 
     /// Starts a single call.
     pub fn call(&mut self, gateway: usize, command: Command, attempts: u32) {
-        self.call_as(None, gateway, command, attempts);
+        self.call_as(Envelope::default(), gateway, command, attempts);
     }
 
-    fn call_as(&mut self, sender: Option<Sender>, gateway: usize, command: Command, attempts: u32) {
+    fn call_as(&mut self, envelope: Envelope, gateway: usize, command: Command, attempts: u32) {
         let mut call = CommandCall::new(command, self.now_ms + CALL_MS[0], attempts);
         let due = of_call(call.resume(self.now_ms));
-        self.enter_as(sender, gateway, Driver::Call(Box::new(call)), due);
+        self.enter_as(envelope, gateway, Driver::Call(Box::new(call)), due);
     }
 
     /// Sends an earlier command again, sometimes with other content and sometimes much later.
@@ -149,12 +149,13 @@ impl World<'_> {
         }
         self.report.counts.late += 1;
         let which = self.choices.index(self.sent.len());
-        let (mut command, sender) = self.sent[which].clone();
+        let (mut command, mut envelope) = self.sent[which].clone();
         let other = self.choices.chance(50);
         let mut attempts = 0;
         match &mut command {
             Command::Reserve(reserve) => {
                 attempts = reserve.attempt;
+                envelope.labels = self.draw_labels_again(envelope.labels);
                 self.shared.push(reserve.id);
                 if other && self.choices.chance(50) {
                     command = Command::Release(Release { id: reserve.id });
@@ -186,7 +187,7 @@ impl World<'_> {
         }
         let gateway = self.choices.index(self.routes.len());
         self.tell(|| format!("late: {}", words(&command.clone().into())));
-        self.call_as(sender, gateway, command, attempts);
+        self.call_as(envelope, gateway, command, attempts);
     }
 
     /// Publishes the first plan before any request arrives.

@@ -4,9 +4,10 @@
 use holdfast_client::core::{Asked, CommandCall, Next, Operation, OperationEnd, OperationStep};
 use holdfast_client::{CallError, Command, Decided, Done};
 use holdfast_ledger::command::{Release, Request, Reserve, Sender};
+use holdfast_ledger::labels::SentLabels;
 use holdfast_ledger::{Amounts, ReservationId, Unit};
 
-use super::actors::{Driver, NextAction};
+use super::actors::{Driver, Envelope, NextAction};
 use super::program::{CALL_MS, operation_of};
 use super::{Truth, World};
 use crate::found::Kind;
@@ -154,12 +155,17 @@ impl Proxied {
 
 impl World<'_> {
     /// Gives a request to a gateway.
-    pub fn proxy(&mut self, gateway: usize, reserve: Reserve) {
+    pub fn proxy(&mut self, gateway: usize, reserve: Reserve, labels: SentLabels) {
         let deadline_ms = self.now_ms + CALL_MS[self.choices.index(2)];
         let at_once = reserve.key.is_none() && !self.shared.contains(&reserve.id) && self.choices.chance(50);
         let mut proxied = Proxied::new(reserve, at_once, deadline_ms);
         let due = proxied.resume(self.now_ms);
-        self.enter_as(Some(Sender::Gateway), gateway, Driver::Proxied(Box::new(proxied)), due);
+        self.enter_as(
+            Envelope::new(Sender::Gateway, labels),
+            gateway,
+            Driver::Proxied(Box::new(proxied)),
+            due,
+        );
     }
 
     /// Continues the request: it gets its slot, its caller hangs up, or the upstream answers.

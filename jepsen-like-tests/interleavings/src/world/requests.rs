@@ -2,10 +2,11 @@
 
 use holdfast_client::core::Life;
 use holdfast_ledger::command::{Request, Reserve, Sender};
+use holdfast_ledger::labels::SentLabels;
 use holdfast_ledger::{Amounts, ReservationId, Unit};
 
 use super::World;
-use super::actors::{Actor, Driver, of_life};
+use super::actors::{Actor, Driver, Envelope, of_life};
 use super::program::CALL_MS;
 use crate::plans::{ROUTES, TENANT_IDS, USER_IDS, named};
 
@@ -21,10 +22,10 @@ impl World<'_> {
         self.requests_left -= 1;
         let gateway = self.choices.index(self.routes.len());
         self.report.counts.requests += 1;
-        let reserve = self.draw_reserve();
+        let (reserve, labels) = self.draw_reserve();
         match self.choices.chance(50) {
-            true => self.proxy(gateway, reserve),
-            false => self.ask(gateway, reserve),
+            true => self.proxy(gateway, reserve, labels),
+            false => self.ask(gateway, reserve, labels),
         }
     }
 
@@ -43,40 +44,41 @@ impl World<'_> {
             let (user, model, region, hold_ttl_ms) = (None, None, None, None);
             let request = Request { tenant, user, route, model, region, amounts, minimum, hold_ttl_ms };
             let (id, request_digest) = (self.draw_id(), request.digest());
-            self.ask(gateway, Reserve { id, attempt: 0, key: None, request, request_digest });
+            let labels = self.draw_labels();
+            self.ask(gateway, Reserve { id, attempt: 0, key: None, request, request_digest }, labels);
         }
     }
 
-    fn ask(&mut self, gateway: usize, reserve: Reserve) {
+    fn ask(&mut self, gateway: usize, reserve: Reserve, labels: SentLabels) {
         let call_ms = CALL_MS[self.choices.index(2)];
         let sender = Sender::Caller(reserve.request.tenant.clone());
         let (life, step) = Life::begin(reserve, call_ms, self.now_ms);
         let due = of_life(&life, step);
-        self.enter_as(Some(sender), gateway, Driver::Life(Box::new(life)), due);
+        self.enter_as(Envelope::new(sender, labels), gateway, Driver::Life(Box::new(life)), due);
     }
 
     /// Usually a new request. A request with an idempotency key often repeats an earlier one with another id, or uses the same
     /// key for another request.
-    fn draw_reserve(&mut self) -> Reserve {
+    fn draw_reserve(&mut self) -> (Reserve, SentLabels) {
         let keyed = self.choices.chance(15);
         let known = if keyed && !self.keyed.is_empty() { self.choices.below(4) } else { 0 };
-        let mut request = self.draw_request();
+        let (mut request, mut labels) = (self.draw_request(), self.draw_labels());
         let id = self.draw_id();
         let mut key = keyed.then(|| named(KEYS[self.choices.index(KEYS.len())]));
         if known > 0 {
-            let earlier = &self.keyed[self.choices.index(self.keyed.len())];
-            key.clone_from(&earlier.key);
+            let (earlier, first) = self.keyed[self.choices.index(self.keyed.len())].clone();
+            key = earlier.key;
             if known > 1 {
-                request = earlier.request.clone();
+                (request, labels) = (earlier.request, self.draw_labels_again(first));
             }
         }
         let request_digest = request.digest();
         let reserve = Reserve { id, attempt: 0, key, request, request_digest };
         if keyed {
             self.report.counts.keyed += 1;
-            self.keyed.push(reserve.clone());
+            self.keyed.push((reserve.clone(), labels.clone()));
         }
-        reserve
+        (reserve, labels)
     }
 
     pub fn draw_request(&mut self) -> Request {

@@ -37,7 +37,13 @@ impl World<'_> {
         let cheats = u32::from(self.cheats_left > 0);
         let floods = u32::from(self.floods_left > 0);
         let verdicts = u32::from(self.needs_verdict());
-        let mut drawn = self.choices.below(going_on + arrives + time + mishaps + cheats + floods + verdicts);
+        let labellings = u32::from(self.labellings_left > 0);
+        let waves = 2 * u32::from(self.waves_left > 0 && self.requests_left == 0 && going_on == 0);
+        let others = going_on + arrives + time + mishaps + cheats + floods + verdicts;
+        let mut drawn = self.choices.below(others + labellings + waves);
+        if drawn >= others {
+            return if drawn < others + labellings { self.label() } else { self.next_wave() };
+        }
         for (routine, weight) in routines {
             if drawn < weight {
                 return self.go_on(routine);

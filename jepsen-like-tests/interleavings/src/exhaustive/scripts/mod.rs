@@ -16,6 +16,7 @@ use holdfast_ledger::plan::Level;
 
 use super::Script;
 use crate::facts::{Every, Limit, Plan, Rule};
+use crate::labelled::Company;
 use crate::plans::{ROUTES, limit, route};
 
 /// Every script.
@@ -39,7 +40,14 @@ pub fn all() -> Vec<Script> {
 
 /// A plan with these limits. Holds last 8 s plus a grace period of 0.5 s, operations 30 s, and ids are valid for 20 s.
 fn plan(limits: Vec<Limit>) -> Plan {
-    Plan { id_window_ms: 20_000, grace_ms: 500, routes: ROUTES.map(route).into(), limits, ceilings: None }
+    Plan {
+        id_window_ms: 20_000,
+        grace_ms: 500,
+        routes: ROUTES.map(route).into(),
+        limits,
+        ceilings: None,
+        company: Company::default(),
+    }
 }
 
 /// A lifetime limit on a tenant's tokens.

@@ -8,6 +8,7 @@ use holdfast_ledger::{Amounts, ReservationId, Unit};
 
 use crate::facts::{Route, Rule};
 use crate::subject::{Dimension, Subject};
+use crate::tally::lineages::Lineage;
 use crate::tally::news::News;
 use crate::tally::{Balance, Leg, Life, Tally};
 
@@ -40,7 +41,7 @@ impl Balance {
 
 /// Whether every reservation keeps its value of a dimension. It keeps the others only in the lineages of its legs.
 fn is_kept(dimension: Dimension) -> bool {
-    matches!(dimension, Dimension::Tenant | Dimension::User | Dimension::Route)
+    dimension != Dimension::Model
 }
 
 impl Tally {
@@ -123,13 +124,30 @@ impl Tally {
         by_debt.chain(by_own_amount).chain(by_execution).min()
     }
 
-    /// The request's tenant, user and route, and the further values of its narrowest lineage. `None`: all its lineages are global.
-    fn subject_to_freeze(&self, life: &Life) -> Option<Subject> {
+    /// The narrowest lineage of a reservation, with the label that narrows its freeze. `None`: all its lineages are shared by tenants.
+    ///
+    /// Only a label of the credential narrows a freeze, since a caller could go on with another value of its own. A user is frozen
+    /// with all keys.
+    fn narrowest(&self, life: &Life) -> Option<(&Lineage, Option<Dimension>)> {
         let rows = life.legs.iter().map(|leg| self.lineages.at(leg.place));
-        let own = rows.filter(|row| row.level() > Level::Global);
-        let narrowest =
-            own.max_by_key(|row| (row.level(), row.subject.dimensions().count(), Reverse(row.limit)))?;
-        Some(life.subject.only(|dimension| is_kept(dimension) || narrowest.scope.contains(&dimension)))
+        let own = rows.filter(|row| row.level() > Level::Global).map(|row| {
+            let label = [Dimension::Key, Dimension::Project].into_iter().find(|of| row.scope.contains(of));
+            (row, label.filter(|_| life.subject.level() < Level::User))
+        });
+        own.max_by_key(|(row, label)| {
+            let values = row.subject.dimensions().filter(|of| of.source().is_none()).count();
+            (row.level(), label.is_some(), values, Reverse(row.limit))
+        })
+    }
+
+    /// The request's tenant, user and route, and the model and the label of its narrowest lineage.
+    fn subject_to_freeze(&self, life: &Life) -> Option<Subject> {
+        let (row, label) = self.narrowest(life)?;
+        Some(life.subject.only(|dimension| match dimension {
+            Dimension::Tenant | Dimension::User | Dimension::Route => true,
+            Dimension::Model => row.scope.contains(&dimension),
+            _ => Some(dimension) == label,
+        }))
     }
 
     /// Opens the dispute of a booking, and freezes its subject after a breach. Nobody is frozen in the shadow lane, or if only
@@ -139,14 +157,21 @@ impl Tally {
         let Some(life) = self.life(id) else { return };
         let (subject, is_enforced) = (life.subject.clone(), life.lane == Lane::Enforced);
         let frozen = self.subject_to_freeze(life).filter(|_| overrun.is_guilty && is_enforced);
+        let is_runs = self.narrowest(life).is_some_and(|(row, _)| row.scope.contains(&Dimension::Run));
+        let is_groups = |leg: &Leg| self.lineages.at(leg.place).scope.contains(&Dimension::Department);
+        let is_on_group =
+            life.legs.iter().zip(&overrun.excess).any(|(leg, excess)| is_groups(leg) && *excess > 0);
         let mut by_leg = life.legs.iter().zip(&overrun.excess);
         self.cases.money_disputed +=
             u64::from(by_leg.any(|(leg, excess)| leg.unit == Unit::Micros && *excess > 0));
+        self.label_cases.group_disputed += u64::from(is_on_group);
         if is_enforced && (overrun.is_breach || !overrun.excess.is_empty()) {
             self.past_bounds.push(subject);
         }
         if let Some(frozen) = frozen.filter(|frozen| !self.frozen.contains(frozen)) {
             self.cases.model_breached += u64::from(frozen.get(Dimension::Model).is_some());
+            self.label_cases.label_breached += frozen.each_label().count() as u64;
+            self.label_cases.run_breached += u64::from(is_runs);
             self.frozen.push(frozen);
         }
         if overrun.is_breach {

@@ -106,25 +106,28 @@ impl Tally {
     pub fn ask_for_neighbours(&mut self, book: &Book) -> Option<Found> {
         std::mem::take(&mut self.past_bounds).into_iter().find_map(|culprit| {
             // A neighbour differs from the culprit in one value.
-            [Dimension::Tenant, Dimension::User, Dimension::Model].into_iter().find_map(|dimension| {
-                let values = dimension.values();
-                let other = values[(culprit.index(dimension)? + 1) % values.len()];
-                let neighbour = culprit.clone().with(dimension, Some(other));
-                let said = self.wrongly_refused(book, &neighbour)?;
-                let detail =
-                    format!("{neighbour:?} is refused since {culprit:?} went past its bounds: {said}");
-                Some(Found::new(Kind::Neighbour, detail))
-            })
+            [Dimension::Tenant, Dimension::User, Dimension::Model, Dimension::Key].into_iter().find_map(
+                |dimension| {
+                    let values = dimension.values();
+                    let other = values[(culprit.index(dimension)? + 1) % values.len()];
+                    let neighbour = culprit.clone().with(dimension, Some(other));
+                    let said = self.wrongly_refused(book, &neighbour)?;
+                    let detail =
+                        format!("{neighbour:?} is refused since {culprit:?} went past its bounds: {said}");
+                    Some(Found::new(Kind::Neighbour, detail))
+                },
+            )
         })
     }
 
     /// The ledger's refusal of the smallest request, if the limit or the freeze that it names has no reason to refuse.
     fn wrongly_refused(&self, book: &Book, subject: &Subject) -> Option<String> {
-        let request = subject.request()?;
+        let (request, sent) = (subject.request()?, subject.sent_labels());
+        let subject = &self.subject_with(&request, &sent)?;
         // No world uses this id.
         let (id, request_digest) = (ReservationId::from_parts(self.clock_ms, 0), request.digest());
         let reserve = Reserve { id, attempt: 1, key: None, request, request_digest };
-        let Refusal::Rejected(said) = book.preview(&reserve, self.clock_ms)? else { return None };
+        let said = book.preview_with(&reserve, &sent, self.clock_ms)?.rejection()?.clone();
         let is_named = |(place, _): &(_, Reason)| self.lineages.at(*place).limit == said.limit.as_str();
         let has_reason = match self.decide(&reserve, subject, Lane::Enforced, reserve.request.amounts_asked())
         {

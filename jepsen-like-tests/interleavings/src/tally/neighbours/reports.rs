@@ -8,6 +8,8 @@ use holdfast_ledger::{Amounts, ReservationId, Unit};
 use super::Ceiling;
 use crate::found::Kind;
 use crate::subject::{Dimension, Subject};
+use crate::tally::admissions::has_no_accounts;
+use crate::tally::labels::too_many;
 use crate::tally::{Life, Tally, receipt, refusal};
 
 impl Tally {
@@ -35,6 +37,10 @@ impl Tally {
         }
         let Some(route) = facts.route_of(&subject) else { return };
         let is_enforced = route.rollout.enforces(&subject);
+        let Some(subject) = self.subject_of(request).filter(|of| !is_enforced || self.is_complete(of)) else {
+            self.count_bad_labels(request);
+            return self.expect_invalid_change(report, answer);
+        };
         let lane = if is_enforced { Lane::Enforced } else { Lane::Shadow };
         let (mut held, mut used) = (Amounts::NONE, Amounts::NONE);
         for (unit, default) in [(Unit::Requests, 1), (Unit::Tokens, 0), (Unit::Micros, 0)] {
@@ -42,9 +48,17 @@ impl Tally {
             used.set(unit, amount);
             held.set(unit, amount.map(|_| 0));
         }
+        let (said, mut on_legs) = (too_many(refusal(answer)), held);
+        if said.is_some() && is_enforced {
+            return self.judge_values(&self.places(&subject, lane, &held), said);
+        }
+        if receipt(answer).is_some_and(has_no_accounts) && !is_enforced {
+            self.judge_values(&self.places(&subject, lane, &held), Some(None));
+            on_legs = Amounts::NONE;
+        }
         let life = Life {
             key: report.key.clone(),
-            legs: self.hold(&subject, lane, &held),
+            legs: self.hold(&subject, lane, &on_legs),
             state: State::Started,
             operation: Some(id.to_string()),
             by_gateway,
@@ -60,8 +74,11 @@ impl Tally {
         self.protections.reports_repeated += 1;
         let right = match self.life(found) {
             None => refusal(answer) == Some(&Refusal::WrongState { state: State::Released }),
-            Some(life) if life.digest == report.digest() => receipt(answer)
-                .is_some_and(|receipt| (receipt.id, receipt.ended_revision) == (found, life.ended_revision)),
+            Some(life) if life.digest == report.digest() && life.sent.named == self.sent.named => {
+                receipt(answer).is_some_and(|receipt| {
+                    (receipt.id, receipt.ended_revision) == (found, life.ended_revision)
+                })
+            }
             Some(_) => matches!(refusal(answer), Some(Refusal::Conflict { .. })),
         };
         if !right {

@@ -1,0 +1,191 @@
+//! Predicts the labels that a request has, and what commands set beside the plan: departments, and amounts for one subject.
+
+mod cases;
+mod values;
+
+use std::cmp::Reverse;
+
+use holdfast_ledger::answer::{Answer, Refusal};
+use holdfast_ledger::command::Request;
+use holdfast_ledger::labels::{SentLabels, SetAmount, SetTenantLabels};
+use holdfast_ledger::plan::{self, LabelSource, Level};
+use holdfast_ledger::shard::ShardSubject;
+
+pub use cases::LabelCases;
+pub(super) use values::{Value, too_many};
+
+use super::news::News;
+use super::{Tally, refusal};
+use crate::facts::{Limit, Override, Rule};
+use crate::found::Kind;
+use crate::labelled::TIERS;
+use crate::plans::TENANTS;
+use crate::subject::{Dimension, Named, Subject};
+
+/// An amount that a command has set.
+#[derive(Clone, Debug)]
+pub(super) struct Amount {
+    limit: &'static str,
+    subject: Subject,
+    amount: Override,
+}
+
+/// More values, then more labels, then a user, then a tenant.
+fn narrowness(subject: &Subject) -> (usize, usize, bool, bool) {
+    let has = |dimension| subject.get(dimension).is_some();
+    (subject.dimensions().count(), subject.each_label().count(), has(Dimension::User), has(Dimension::Tenant))
+}
+
+impl Tally {
+    /// The subject of the request whose command is being judged. `None`: it is invalid in both lanes.
+    pub(super) fn subject_of(&self, request: &Request) -> Option<Subject> {
+        self.subject_with(request, &self.sent)
+    }
+
+    /// The subject of a request that is sent with these labels.
+    pub(super) fn subject_with(&self, request: &Request, sent: &SentLabels) -> Option<Subject> {
+        let (mut subject, company) = (Subject::of_request(request)?, &self.plan.as_ref()?.company);
+        let from = |source, name: &str| {
+            let label = Dimension::of_label(name).filter(|label| label.source() == Some(source))?;
+            (label == Dimension::Key || company.label(label).is_some()).then_some(label)
+        };
+        for (name, value) in sent.named.iter() {
+            subject = subject.with_text(from(LabelSource::Caller, name)?, value)?;
+        }
+        for (name, value) in sent.of_credential.iter() {
+            if let Some(label) = from(LabelSource::Credential, name) {
+                subject = subject.with_text(label, value)?;
+            }
+        }
+        Some(self.placed(subject))
+    }
+
+    /// A shard has only the labels of its tenant.
+    pub(super) fn subject_of_shard(&self, shard: &ShardSubject) -> Option<Subject> {
+        Subject::of_shard(shard).map(|subject| self.placed(subject))
+    }
+
+    /// Adds the department and the tier that the subject's tenant has now.
+    pub(super) fn placed(&self, subject: Subject) -> Subject {
+        let Some(tenant) = subject.index(Dimension::Tenant).filter(|_| self.family.has_labels) else {
+            return subject;
+        };
+        let tier = TIERS[usize::from(self.is_gold(tenant))];
+        subject.with(Dimension::Department, self.department_of(tenant)).with(Dimension::Tier, Some(tier))
+    }
+
+    pub(super) fn department_of(&self, tenant: usize) -> Option<&'static str> {
+        self.departments[tenant].or(self.plan.as_ref()?.company.departments[tenant])
+    }
+
+    /// The record of a command replaces that of the plan, and none of them has a tier.
+    fn is_gold(&self, tenant: usize) -> bool {
+        self.records[tenant].is_none() && self.plan.as_ref().is_some_and(|plan| plan.company.is_gold[tenant])
+    }
+
+    /// Whether a request has all required labels, and only values that the plan allows.
+    pub(super) fn is_complete(&self, request: &Subject) -> bool {
+        let Some(company) = self.plan.as_ref().map(|plan| &plan.company) else { return true };
+        company.labels.iter().all(|label| {
+            request.get(label.name).map_or(!label.required, |value| company.allows(label.name, value))
+        })
+    }
+
+    /// The amounts that commands have set for a lineage.
+    pub(super) fn amounts_for(&self, limit: &str, subject: &Subject) -> impl Iterator<Item = &Amount> {
+        self.amounts.iter().filter(move |set| set.limit == limit && set.subject.covers(subject))
+    }
+
+    /// The rule of a lineage. `None`: the plan does not have its limit.
+    pub(super) fn rule_of(&self, limit: &str, subject: &Subject) -> Option<Rule> {
+        let (plan, tenant) = (self.plan.as_ref()?, subject.index(Dimension::Tenant));
+        let said_by = |record: &[(&str, Override)]| {
+            record.iter().find(|(id, _)| *id == limit).map(|(_, amount)| *amount)
+        };
+        let of_record = tenant.and_then(|tenant| said_by(self.records[tenant].as_ref()?));
+        let of_tier = tenant.filter(|tenant| self.is_gold(*tenant)).and_then(|_| said_by(&plan.company.gold));
+        // Among equally narrow subjects, a model counts before a route, and labels count in the order of their names.
+        let narrowest = self.amounts_for(limit, subject).max_by_key(|set| {
+            (narrowness(&set.subject), set.subject.get(Dimension::Route).is_none(), Reverse(&set.subject))
+        });
+        // A record is as narrow as its tenant.
+        let beats_record = |set: &&Amount| {
+            narrowness(&set.subject) >= narrowness(&subject.only(|of| of == Dimension::Tenant))
+        };
+        let set = narrowest.filter(|set| of_record.is_none() || beats_record(set)).map(|set| set.amount);
+        Some(plan.limit(limit)?.rule_with(set.or(of_record).or(of_tier)))
+    }
+
+    pub(super) fn on_set_amount(&mut self, set: &SetAmount, answer: &Answer) {
+        let Named { limit, subject, .. } = Named::from(&*set.subject);
+        let limit = self.family.limits.iter().find(|known| known.id == limit);
+        let (Some(limit), Some(subject)) = (limit, subject) else { return };
+        let amount = set.amount.map(|amount| match amount {
+            plan::Override::Unlimited => Override::Unlimited,
+            plan::Override::Amount { amount, burst } => Override::Amount(amount, burst),
+        });
+        if amount.is_some() && !self.may_have_amount(limit, &subject) {
+            self.label_cases.amount_invalid += 1;
+            return self.expect_invalid_change(set, answer);
+        }
+        let is_it = |known: &Amount| known.limit == limit.id && known.subject == subject;
+        let changed = self.amounts.iter().find(|known| is_it(known)).map(|known| known.amount) != amount;
+        self.expect_change(set, changed, answer);
+        if changed {
+            self.amounts.retain(|known| !is_it(known));
+            self.label_cases.amount_removed += u64::from(amount.is_none());
+            self.amounts.extend(amount.map(|amount| Amount { limit: limit.id, subject, amount }));
+            self.owe(News::AmountSet(self.generation));
+            self.apply_rules();
+        }
+    }
+
+    fn may_have_amount(&self, limit: &Limit, subject: &Subject) -> bool {
+        let Some(plan) = self.plan.as_ref().filter(|plan| plan.limit(limit.id).is_some()) else {
+            return false;
+        };
+        let is_below_tenant = limit.level() > Level::Global
+            && (subject.level() == Level::User || subject.each_label().next().is_some());
+        subject.dimensions().all(|dimension| limit.scope.contains(&dimension))
+            && (subject.dimensions().next().is_some() || limit.scope.is_empty())
+            && (!is_below_tenant || subject.get(Dimension::Tenant).is_some())
+            && subject.each_label().all(|(name, value)| plan.company.allows(name, value))
+    }
+
+    pub(super) fn on_set_tenant_labels(&mut self, set: &SetTenantLabels, answer: &Answer) {
+        let Some(tenant) = TENANTS.iter().position(|name| *name == set.tenant.as_str()) else { return };
+        let said = Subject::default().with_labels(&set.set);
+        let Some(said) = said.filter(|said| said.dimensions().all(|name| name == Dimension::Department))
+        else {
+            return self.expect_invalid_change(set, answer);
+        };
+        let kept = self.departments[tenant].filter(|_| !set.unset.iter().any(|name| name == "department"));
+        let (before, department) = (self.department_of(tenant), said.get(Dimension::Department).or(kept));
+        let changed = department != std::mem::replace(&mut self.departments[tenant], department);
+        self.expect_change(set, changed, answer);
+        if changed {
+            self.owe(News::Placed(self.generation, self.department_of(tenant)));
+            self.label_cases.moved_by_command += u64::from(self.count_move(tenant, before));
+        }
+    }
+
+    /// A change opens the next generation.
+    fn expect_change(&mut self, command: &impl std::fmt::Debug, changed: bool, answer: &Answer) {
+        self.generation += u64::from(changed);
+        let expected = Answer::Published { generation: self.generation, changed };
+        if *answer != expected {
+            self.find(Kind::Lifecycle, || format!("{command:?}: {answer:?}, expected {expected:?}"));
+        }
+    }
+
+    pub(super) fn expect_invalid_change(&mut self, command: &impl std::fmt::Debug, answer: &Answer) {
+        if !matches!(refusal(answer), Some(Refusal::Invalid { .. })) {
+            self.find(Kind::Lifecycle, || format!("{command:?}: {answer:?}, expected a refusal as invalid"));
+        }
+    }
+
+    /// The limits and subjects of the amounts that commands have set.
+    pub fn amounts(&self) -> impl Iterator<Item = (&'static str, &Subject)> {
+        self.amounts.iter().map(|set| (set.limit, &set.subject))
+    }
+}

@@ -1,0 +1,159 @@
+//! Predicts when a value of a label ends, and whether a tenant has too many.
+//!
+//! The ledger may drop a lineage that equals a new one at any time, and a value with its last lineage. So the tally knows bounds for
+//! the number of live values. The end of a value is exact: at the start of the first entry in which it may end.
+
+use holdfast_ledger::answer::Refusal;
+use holdfast_ledger::record::Lane;
+
+use crate::found::Kind;
+use crate::subject::{Dimension, Subject};
+use crate::tally::balance::Shape;
+use crate::tally::lineages::Lineage;
+use crate::tally::{Place, Tally};
+
+/// One value of a label, in one tenant and lane.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::tally) struct Value {
+    tenant: &'static str,
+    lane: Lane,
+    label: Dimension,
+    value: &'static str,
+}
+
+/// The values that a subject has. Groups and keys have none.
+fn values_of(subject: &Subject, lane: Lane) -> impl Iterator<Item = Value> {
+    let labels = subject.each_label().filter(|(label, _)| label.has_values());
+    labels.filter_map(move |(label, value)| {
+        Some(Value { tenant: subject.get(Dimension::Tenant)?, lane, label, value })
+    })
+}
+
+impl Lineage {
+    fn has(&self, value: Value) -> bool {
+        values_of(self.subject, self.lane).any(|own| own == value)
+    }
+
+    /// Whether it has booked something that a new lineage would not show.
+    fn shows_usage(&self) -> bool {
+        self.balance.as_ref().zip(self.unused.as_ref()).is_some_and(|(balance, unused)| {
+            balance.rule.is_some()
+                && (balance.available() != unused.available()
+                    || (balance.shape == Shape::Total && balance.used > 0))
+        })
+    }
+}
+
+impl Tally {
+    /// Notes a booking on a lineage. Its values are live from now on.
+    pub(in crate::tally) fn begin_values(&mut self, place: Place) {
+        let row = self.lineages.at(place);
+        for value in values_of(row.subject, row.lane) {
+            self.values.insert(value, self.clock_ms);
+            if let Some(at) = self.ended_values.iter().position(|ended| *ended == value) {
+                self.ended_values.swap_remove(at);
+                self.label_cases.value_began_anew += 1;
+            }
+        }
+    }
+
+    /// Notes that a request was admitted or has ended, even if it has no leg on a lineage of its values.
+    pub(in crate::tally) fn use_values(&mut self, request: &Subject, lane: Lane) {
+        for value in values_of(request, lane) {
+            self.values.entry(value).and_modify(|used_ms| *used_ms = self.clock_ms);
+        }
+    }
+
+    fn places_of(&self, value: Value) -> impl Iterator<Item = (Place, &Lineage)> {
+        self.lineages.iter().filter(move |(_, row)| row.has(value))
+    }
+
+    /// Whether a remembered reservation, a dispute or a boost is on a lineage of the value.
+    fn is_in_use(&self, value: Value) -> bool {
+        let remembered = self.known.values().filter(|known| !self.is_forgotten(known));
+        let mut legs = remembered.filter_map(|known| known.life.as_ref()).flat_map(|life| &life.legs);
+        legs.any(|leg| self.lineages.at(leg.place).has(value))
+            || self.places_of(value).any(|(place, row)| {
+                self.disputed_on(place) > 0 || row.balance.as_ref().is_some_and(|of| !of.boosts.is_empty())
+            })
+    }
+
+    fn owes(&self, value: Value) -> bool {
+        self.places_of(value).any(|(_, row)| row.balance.as_ref().is_some_and(|balance| balance.debt > 0))
+    }
+
+    /// Ends the values that may end, at the start of an entry.
+    pub(in crate::tally) fn end_values(&mut self) {
+        let idle_ms = |value: &Value| self.plan.as_ref()?.company.label(value.label)?.idle_ms;
+        let is_idle = |(value, used_ms): &(&Value, &u64)| {
+            idle_ms(value).is_some_and(|idle_ms| *used_ms + idle_ms <= self.clock_ms)
+        };
+        let idle: Vec<Value> = self.values.iter().filter(is_idle).map(|(value, _)| *value).collect();
+        for value in idle {
+            let (is_in_use, owes) = (self.is_in_use(value), self.owes(value));
+            self.label_cases.value_kept_in_use += u64::from(is_in_use);
+            self.label_cases.value_kept_in_debt += u64::from(owes && !is_in_use);
+            if is_in_use || owes {
+                continue;
+            }
+            let used = self.places_of(value).filter(|(_, row)| row.shows_usage()).count();
+            self.label_cases.value_ended += u64::from(used > 0);
+            self.label_cases.value_ended_whole += u64::from(used > 1);
+            self.ended_values.extend((used > 0).then_some(value));
+            self.values.remove(&value);
+            self.lineages.iter_mut().filter(|(_, row)| row.has(value)).for_each(|(_, row)| row.begin_anew());
+        }
+    }
+
+    fn is_surely_live(&self, value: Value) -> bool {
+        self.is_in_use(value) || self.owes(value) || self.places_of(value).any(|(_, row)| row.shows_usage())
+    }
+
+    /// The most values of the label, if the value may be one too many. True: it surely is.
+    fn one_too_many(&self, value: Value) -> Option<(usize, bool)> {
+        let most = self.plan.as_ref()?.company.label(value.label)?.values_max?;
+        let is_other = |other: &&Value| **other != value && Value { value: value.value, ..**other } == value;
+        let others = || self.values.keys().filter(is_other);
+        if others().count() < most || self.is_surely_live(value) {
+            return None;
+        }
+        let surely = others().filter(|other| self.is_surely_live(**other)).count();
+        Some((most, surely >= most && !self.values.contains_key(&value)))
+    }
+
+    /// Checks a command that would book on these lineages. `said`: whether the ledger has found too many values, and its
+    /// refusal if it gives one.
+    pub(in crate::tally) fn judge_values(&mut self, places: &[Place], said: Option<Option<&Refusal>>) {
+        let rows = places.iter().map(|place| self.lineages.at(*place));
+        let values: Vec<_> = rows.flat_map(|row| values_of(row.subject, row.lane)).collect();
+        let over: Vec<_> =
+            values.iter().filter_map(|value| Some((value.label, self.one_too_many(*value)?))).collect();
+        let right = match said {
+            None => over.iter().all(|(_, (_, is_sure))| !is_sure),
+            Some(said) => over.iter().any(|(label, (most, _))| {
+                let expected = Refusal::TooManyValues { label: label.as_str().to_owned(), most: *most };
+                said.is_none_or(|said| *said == expected)
+            }),
+        };
+        if !right {
+            let kind = if said.is_some() { Kind::WrongRefusal } else { Kind::OverIssue };
+            let detail =
+                format!("too many values: {said:?} for {values:?}; live are at most {:?}", self.values);
+            self.find(kind, || detail);
+        }
+        let is_full_elsewhere = |value: &Value| {
+            let is_beside = |other: &&Value| other.tenant != value.tenant && other.label == value.label;
+            let most = self.plan.as_ref().and_then(|plan| plan.company.label(value.label)?.values_max);
+            !self.values.contains_key(value)
+                && most.is_some_and(|most| self.values.keys().filter(is_beside).count() >= most)
+        };
+        let is_beside_full = said.is_none() && values.iter().any(is_full_elsewhere);
+        self.label_cases.values_beside_full += u64::from(is_beside_full);
+        self.label_cases.values_refused += u64::from(said.is_some());
+    }
+}
+
+/// What [`Tally::judge_values`] needs to know of an answer's refusal.
+pub(in crate::tally) fn too_many(said: Option<&Refusal>) -> Option<Option<&Refusal>> {
+    said.filter(|said| matches!(said, Refusal::TooManyValues { .. })).map(Some)
+}
