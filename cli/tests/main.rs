@@ -8,6 +8,7 @@ mod gateway_killed;
 mod history;
 mod import;
 mod keys;
+mod labels;
 mod offline;
 mod operate;
 mod plans;

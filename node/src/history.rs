@@ -180,7 +180,7 @@ fn statement_record(statement: &Statement, revision: u64) -> HistoryRecord {
 }
 
 fn history_event(event: &Event) -> v1::HistoryEvent {
-    let v1::Event { sequence, kind, tenant, user, limit, text, .. } = encode_event(event);
+    let v1::Event { sequence, kind, tenant, user, limit, text, labels, .. } = encode_event(event);
     v1::HistoryEvent {
         sequence,
         kind,
@@ -188,6 +188,7 @@ fn history_event(event: &Event) -> v1::HistoryEvent {
         user: user.unwrap_or_default(),
         limit: limit.unwrap_or_default(),
         text,
+        labels,
     }
 }
 

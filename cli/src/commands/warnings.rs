@@ -36,11 +36,12 @@ pub async fn unknown_tenant(client: &Client, plan: &Plan, tenant: &str) -> Optio
         return None;
     }
     let others = others_if_unknown(client, tenant).await.ok()??;
-    let known = plan.tenants.keys().map(|known| known.as_str()).chain(others.iter().map(String::as_str));
-    let hint = match did_you_mean(tenant, known) {
-        none if none.is_empty() => "; check its spelling".to_owned(),
-        hint => hint,
-    };
+    // The plan's names come first: another one may be an earlier typing error.
+    let hints = [
+        did_you_mean(tenant, plan.tenants.keys().map(|known| known.as_str())),
+        did_you_mean(tenant, others.iter().map(String::as_str)),
+    ];
+    let hint = hints.iter().find(|hint| !hint.is_empty()).map_or("; check its spelling", String::as_str);
     Some(format!(
         "tenant {} is new: the plan does not list it, and it has no record, label or usage{hint}",
         name(tenant)

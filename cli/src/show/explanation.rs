@@ -132,7 +132,8 @@ fn decision_text(answer: &v1::ExplainResponse) -> String {
             format!("The request would be admitted, with the tier {}.\n", tier(*found))
         }
         (_, Some(Failure { reason, message, facts })) => {
-            let wait = facts.retry_after_ms.map(|ms| format!("Waiting helps in {}.\n", hours_minutes(ms)));
+            let wait =
+                facts.retry_after_ms.map(|ms| format!("It can be tried again in {}.\n", hours_minutes(ms)));
             format!("The request would be refused ({reason}): {message}\n{}", wait.unwrap_or_default())
         }
         _ => String::new(),

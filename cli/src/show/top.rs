@@ -17,12 +17,7 @@ use crate::output::{Rows, put_u64};
 /// As a JSON document, with the names of the gateway's `GET /api/usage`.
 pub fn top_document(limit: &Limit, currency: Option<&str>, top: &v1::ListTopResponse) -> Value {
     let mut object = Map::new();
-    let by = match (limit.scope.level, limit.labels.is_empty()) {
-        (Level::Global, false) => "groups",
-        (_, false) => "labels",
-        (Level::User, true) => "users",
-        (_, true) => "tenants",
-    };
+    let by = if limit.level() == Level::User { "users" } else { "tenants" };
     object.insert("by".into(), by.into());
     object.insert("limit".into(), limit.id.as_str().into());
     object.insert("unit".into(), limit.unit.as_str().into());

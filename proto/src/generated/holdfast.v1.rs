@@ -11424,7 +11424,7 @@ pub mod history_entry {
         Statement(super::HistoryStatement),
     }
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct HistoryEvent {
     #[prost(uint64, tag = "1")]
     pub sequence: u64,
@@ -11441,6 +11441,9 @@ pub struct HistoryEvent {
     /// Text for people.
     #[prost(string, tag = "6")]
     pub text: ::prost::alloc::string::String,
+    /// The labels of the subject.
+    #[prost(message, repeated, tag = "7")]
+    pub labels: ::prost::alloc::vec::Vec<Label>,
 }
 /// The final columns of an account. An accounting epoch has one statement for each generation that had an account in it.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -24,6 +24,7 @@ use holdfast_ledger::rules::{NEIGHBOURS, RULES_VERSION_FIRST};
 use holdfast_proto::v1;
 use serde_json::{Map, Value, json};
 
+use super::labels::if_there;
 use super::money;
 use crate::calls;
 use crate::failure::{Failure, Kind, Outcome};
@@ -223,23 +224,37 @@ async fn apply(settings: &Settings, file: &Path, expected_generation: Option<u64
     let diff = diff_to(&client, "plan apply", v1::plan_ref::Plan::Document(document.clone())).await?;
     let answer = publish(&client, &document, expected_generation, force).await?;
     published_document(&answer).into_iter().for_each(|(key, value)| result[key] = value);
-    put_hidden(&mut result, &diff);
-    settings.output.show(&result, || {
-        let hidden = hidden_changes_text(&diff, &Money::of(Plan::parse(&document).ok()));
-        published_text(&answer, &file.display().to_string()) + &hidden
-    })
+    let hidden = add_hidden(&mut result, &diff, &Money::of(Plan::parse(&document).ok()));
+    settings.output.show(&result, || published_text(&answer, &file.display().to_string()) + &hidden)
 }
 
 /// Compares the plan in force with one that is about to be published, to find the changes that commands hide. Fails only if no
 /// member answers: the first plan has nothing to compare with, and the publish reports other problems itself.
-async fn diff_to(client: &Client, what: &str, plan: v1::plan_ref::Plan) -> Outcome<v1::DiffPlansResponse> {
+async fn diff_to(client: &Client, what: &str, plan: v1::plan_ref::Plan) -> Outcome<Hidden> {
     use ErrorReason::{NoLeader, NoQuorum, NotLeader, Unreachable};
     let side = |plan| v1::PlanRef { plan: Some(plan) };
-    match client.diff_plans(side(v1::plan_ref::Plan::Generation(0)), side(plan)).await {
+    match if_there(client.diff_plans(side(v1::plan_ref::Plan::Generation(0)), side(plan)).await) {
         Err(error) if matches!(error.reason(), Some(NoLeader | NoQuorum | NotLeader | Unreachable)) => {
             Err(calls::failure(what, error))
         }
-        answer => Ok(answer.unwrap_or_default()),
+        answer => Ok(answer.map(Option::unwrap_or_default).map_err(|error| error.to_string())),
+    }
+}
+
+/// The comparison that has the hidden changes, or why it has failed.
+type Hidden = Result<v1::DiffPlansResponse, String>;
+
+/// Adds the hidden changes to the result of a publish, and returns them as text.
+fn add_hidden(result: &mut Value, hidden: &Hidden, money: &Money) -> String {
+    match hidden {
+        Ok(diff) => {
+            put_hidden(result, diff);
+            hidden_changes_text(diff, money)
+        }
+        Err(why) => {
+            result["hidden_unknown"] = why.as_str().into();
+            format!("! it is not known whether commands hide changes of this plan: {why}\n")
+        }
     }
 }
 
@@ -379,11 +394,11 @@ async fn rollback(settings: &Settings, to: Option<u64>, expected_generation: Opt
         .await
         .map_err(|error| calls::failure("plan rollback", error))?;
     let mut result = published_document(&answer).into();
-    put_hidden(&mut result, &diff);
-    let money = money::for_table(settings, &client, !diff.hidden_amounts.is_empty()).await;
-    settings.output.show(&result, || {
-        published_text(&answer, &format!("the plan of generation {to}")) + &hidden_changes_text(&diff, &money)
-    })
+    let has_amounts = diff.as_ref().is_ok_and(|diff| !diff.hidden_amounts.is_empty());
+    let hidden = add_hidden(&mut result, &diff, &money::for_table(settings, &client, has_amounts).await);
+    settings
+        .output
+        .show(&result, || published_text(&answer, &format!("the plan of generation {to}")) + &hidden)
 }
 
 async fn status(settings: &Settings) -> Outcome {

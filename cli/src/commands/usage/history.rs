@@ -84,7 +84,8 @@ fn labels_of(entry: &v1::HistoryEntry) -> &[v1::Label] {
     match &entry.what {
         Some(What::Ended(receipt)) => &receipt.labels,
         Some(What::Statement(statement)) => statement.subject.as_ref().map_or(&[], |subject| &subject.labels),
-        Some(What::Event(_)) | None => &[],
+        Some(What::Event(event)) => &event.labels,
+        None => &[],
     }
 }
 
