@@ -254,7 +254,7 @@ mod tests {
         let mut story = Story::of_one_reservation();
         for command in story.entries.iter_mut().skip(1).flat_map(|entry| &mut entry.commands) {
             let by = holdfast_ledger::command::Sender::Caller("acme".parse().unwrap());
-            *command = Command::Sent { by, command: command.clone().into() };
+            *command = command.clone().sent_by(Some(&by));
         }
         assert_eq!(details(&story), Vec::<String>::new());
     }
