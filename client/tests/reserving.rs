@@ -207,6 +207,27 @@ async fn losing_every_answer_ends_unknown_and_resolves_by_the_same_id() {
     assert_eq!(receipt.id.to_string(), ids[0]);
 }
 
+/// Without its labels, the repeated reserve would pass their limits.
+#[tokio::test]
+async fn a_reserve_with_an_unknown_outcome_is_resolved_with_its_labels() {
+    let mut member = Fake::spawn().await;
+    let client = client(&[&member.address]);
+    let impatient = client.with_deadline(Duration::from_millis(300));
+    let reserving = tokio::spawn(async move { impatient.reserve(request().label("run", "r1")).await });
+    let unanswered = member.next().await;
+    let Err(CallError::Unknown(unknown)) = reserving.await.unwrap() else { panic!() };
+
+    // Another client does not know the labels, and sends nothing.
+    let stranger = crate::support::client(&[&member.address]);
+    assert!(matches!(stranger.resolve(Unknown::clone(&unknown)).await, Err(CallError::Invalid(_))));
+    let resolving = tokio::spawn(async move { client.resolve(*unknown).await });
+    let asked = member.next().await;
+    assert_eq!(asked.id(), unanswered.id());
+    assert!(format!("{:?}", asked.command).contains(r#"name: "run", value: "r1""#), "{:?}", asked.command);
+    asked.answer().await;
+    resolving.await.unwrap().unwrap();
+}
+
 #[tokio::test]
 async fn no_leader_until_the_deadline_is_unavailable() {
     let mut member = Fake::spawn().await;

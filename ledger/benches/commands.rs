@@ -10,7 +10,8 @@ use criterion::{Criterion, Throughput, criterion_group, criterion_main};
 use holdfast_ledger::answer::Answer;
 use holdfast_ledger::command::{Command, EntryHeader, PublishPlan, Request, Reserve, Settle, Start};
 use holdfast_ledger::ids::{OperationId, TenantId, UserId};
-use holdfast_ledger::{Amounts, Book, Plan, ReservationId, Unit};
+use holdfast_ledger::rules::RULES_VERSION_MAX;
+use holdfast_ledger::{Amounts, Book, Labels, Plan, ReservationId, Unit};
 
 /// The allocator of the `holdfast` program.
 #[global_allocator]
@@ -40,7 +41,7 @@ const STEP_US: u64 = 30_000;
 
 struct Load {
     book: Book,
-    requests: Vec<Request>,
+    requests: Vec<(Request, Labels)>,
     operation: OperationId,
     now_us: u64,
     index: u64,
@@ -48,10 +49,15 @@ struct Load {
 }
 
 impl Load {
-    fn new(accounts: usize) -> Load {
+    /// With `by_label`, the narrowest limits are keyed by a label and not by the user.
+    fn new(accounts: usize, by_label: bool) -> Load {
+        let document = match by_label {
+            true => PLAN.replace("tenant+user", "tenant+run") + "labels: { run: { from: caller, idle: 1h } }",
+            false => PLAN.to_owned(),
+        };
         let mut load = Load {
             book: Book::new(),
-            requests: (0..accounts).map(request).collect(),
+            requests: (0..accounts).map(|account| request(account, by_label)).collect(),
             operation: "operation-1".parse().unwrap(),
             now_us: 1_800_000_000_000_000,
             index: 0,
@@ -60,11 +66,14 @@ impl Load {
         let publish = Command::PublishPlan(PublishPlan {
             expected_generation: None,
             force: false,
-            document: PLAN.into(),
-            plan: Arc::new(Plan::parse(PLAN).unwrap()),
+            plan: Arc::new(Plan::parse(&document).unwrap()),
+            document: document.into(),
             actor: "bench".parse().unwrap(),
         });
-        load.apply(&[publish], STEP_US);
+        load.apply(
+            &[Command::RaiseRules { rules_version: RULES_VERSION_MAX, actor: None }, publish],
+            STEP_US,
+        );
         load
     }
 
@@ -76,8 +85,9 @@ impl Load {
         let ids: Vec<ReservationId> =
             numbers.map(|number| ReservationId::from_parts(time_ms, number)).collect();
         let reserve = |(i, id): (usize, &ReservationId)| {
-            let request = self.requests[i % self.requests.len()].clone();
+            let (request, labels) = self.requests[i % self.requests.len()].clone();
             Command::Reserve(Reserve { id: *id, attempt: 1, request, request_digest: [7; 32], key: None })
+                .with_labels(labels.into())
         };
         let actual = Amounts::NONE.with(Unit::Requests, 1).with(Unit::Tokens, 300);
         let start = |id: &ReservationId| Command::Start(Start { id: *id, operation: self.operation.clone() });
@@ -136,19 +146,21 @@ fn cpu_time() -> Duration {
     }
 }
 
-fn request(account: usize) -> Request {
+fn request(account: usize, by_label: bool) -> (Request, Labels) {
     let tenant: TenantId = format!("tenant-{}", account / 10).parse().unwrap();
     let user: UserId = format!("user-{account}").parse().unwrap();
-    Request {
+    let labels = Labels::new(by_label.then_some(("run", user.as_str()))).unwrap();
+    let request = Request {
         tenant,
-        user: Some(user),
+        user: (!by_label).then_some(user),
         route: "chat".parse().unwrap(),
         model: None,
         region: None,
         amounts: Amounts::NONE.with(Unit::Requests, 1).with(Unit::Tokens, 400),
         minimum: Amounts::NONE,
         hold_ttl_ms: None,
-    }
+    };
+    (request, labels)
 }
 
 /// Reservations per measured round. All of them are open at the same time.
@@ -160,8 +172,10 @@ const ROUNDS: usize = 400;
 fn reserve_and_settle(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("reserve+settle");
     group.throughput(Throughput::Elements(2 * PAIRS as u64));
-    for (name, accounts) in [("1000 accounts", 1000), ("one hot account", 1)] {
-        let mut load = Load::new(accounts);
+    for (name, accounts, by_label) in
+        [("1000 accounts", 1000, false), ("1000 runs", 1000, true), ("one hot account", 1, false)]
+    {
+        let mut load = Load::new(accounts, by_label);
         for _ in 0..32 {
             load.measure();
         }

@@ -9,9 +9,10 @@ use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
 const THREE_LEVEL: &str = include_str!("../../scripts/plans/three-level.yaml");
+const COMPANY: &str = include_str!("../../scripts/plans/company.yaml");
 
 /// Texts that a mutation inserts: YAML syntax, words of the format, and characters that are difficult for parsers.
-const FRAGMENTS: [&str; 62] = [
+const FRAGMENTS: [&str; 68] = [
     "{",
     "}",
     "[",
@@ -74,10 +75,16 @@ const FRAGMENTS: [&str; 62] = [
     "tier: ",
     "schema: ",
     "every: ",
+    "labels: ",
+    "from: ",
+    "header: ",
+    "+run",
+    "+key",
+    "department",
 ];
 
 fn mutate(random: &mut ChaCha8Rng) -> String {
-    let mut text = if random.random_bool(0.8) { THREE_LEVEL.to_owned() } else { String::new() };
+    let mut text = [THREE_LEVEL, THREE_LEVEL, COMPANY, COMPANY, ""][random.random_range(0..5)].to_owned();
     for _ in 0..random.random_range(1..10) {
         let mut at = random.random_range(0..=text.len());
         while !text.is_char_boundary(at) {
@@ -105,12 +112,13 @@ fn mutate(random: &mut ChaCha8Rng) -> String {
 fn no_document_makes_the_reader_panic() {
     let documents =
         std::env::var("HOLDFAST_FUZZ_DOCUMENTS").ok().and_then(|n| n.parse().ok()).unwrap_or(3_000_u64);
-    let sample = Plan::parse(THREE_LEVEL).unwrap();
+    let [sample, company] = [THREE_LEVEL, COMPANY].map(|text| Plan::parse(text).unwrap());
     let (mut plans, mut refused) = (0, 0);
     for seed in 0..documents {
         let text = mutate(&mut ChaCha8Rng::seed_from_u64(seed));
         let lines = text.lines().count() + text.matches(['\r', '\u{85}', '\u{2028}']).count() + 1;
         let _ = TenantRecord::parse(&text, &sample);
+        let _ = TenantRecord::parse_with_labels(&text, &company);
         match Plan::parse(&text) {
             Ok(plan) => {
                 plans += 1;

@@ -7,18 +7,21 @@ use std::sync::Arc;
 use holdfast_ledger::answer::Reason;
 use holdfast_ledger::command::{
     AdvanceWebhook, Correct, EpochBounds, Freeze, PublishPlan, Release, RemoveCredential, Renew, Report,
-    ReportUnknown, Request, Reserve, ResolveUnknown, RollBack, Sender, SetCredential, SetTenant, SetWebhook,
-    Settle, Start, Unfreeze,
+    ReportUnknown, Request, Reserve, ResolveUnknown, RollBack, Sender, SetCredential, SetKey, SetTenant,
+    SetWebhook, Settle, Start, Unfreeze,
 };
-use holdfast_ledger::credential::{Credential, Holder, SecretHash};
+use holdfast_ledger::credential::{Credential, Holder, KeyOptions, SecretHash};
 use holdfast_ledger::dispute::{ResolveDispute, Verdict};
 use holdfast_ledger::ids::{ActorName, CredentialId, TenantId};
+use holdfast_ledger::labels::{LineageId, SetAmount, SetTenantLabels};
 use holdfast_ledger::member::RetireMember;
 use holdfast_ledger::plan::{Calendar, Override, Overrides, Period, Plan, TenantRecord};
 use holdfast_ledger::record::{FreezeScope, Lane, LineageKey};
 use holdfast_ledger::traffic::{AnsweredKey, AnsweredSums, RefusedKey, ReportTraffic};
 use holdfast_ledger::webhook::{Webhook, WebhookSecret, WebhookUrl};
-use holdfast_ledger::{Adjust, Adjustment, AdjustmentId, Amounts, Command, ReservationId, Unit};
+use holdfast_ledger::{
+    Adjust, Adjustment, AdjustmentId, Amounts, Command, Labels, ReservationId, SentLabels, Unit,
+};
 use holdfast_proto::log::{decode_entry, encode_entry};
 
 const PLAN: &str = include_str!("../../scripts/plans/three-level.yaml");
@@ -398,4 +401,39 @@ fn resolve_dispute() {
         }),
         "08011a21ea031e0a100123456789abcdef001122334455667710021a036f70732203776879",
     );
+}
+
+#[test]
+fn labels_and_amounts() {
+    let label = |name, value| Labels::new([(name, value)]).unwrap();
+    let actor = || "ops".parse().unwrap();
+    let labels = SentLabels { named: label("run", "r1"), of_credential: label("key", "k1") };
+    let request_digest = [0xab; 32];
+    check(
+        Command::Reserve(Reserve { id: ID, attempt: 2, request: request(), request_digest, key: None })
+            .with_labels(labels),
+        "G1",
+    );
+    let (limit, tenant) = ("cap".parse().unwrap(), Some("acme".parse().unwrap()));
+    let key = LineageKey {
+        limit,
+        tenant,
+        user: None,
+        route: None,
+        model: None,
+        region: None,
+        lane: Lane::Enforced,
+    };
+    let (subject, amount) =
+        (Arc::new(LineageId::new(&key, &label("run", "r1"))), Override::Amount { amount: 50, burst: None });
+    check(Command::SetAmount(SetAmount { subject, amount: Some(amount), actor: actor() }), "G2");
+    let (tenant, set, unset) =
+        ("acme".parse().unwrap(), label("department", "sales"), vec!["site".to_owned()]);
+    check(Command::SetTenantLabels(Box::new(SetTenantLabels { tenant, set, unset, actor: actor() })), "G3");
+    let holder = Holder::Tenant { tenant: "acme".parse().unwrap(), user: None };
+    let credential =
+        Credential { secret_hash: SecretHash([7; 32]), holder, label: String::new(), expires_at_ms: None };
+    let set = SetCredential { id: "k1".parse().unwrap(), credential, actor: actor() };
+    let options = KeyOptions { forward_only: true, names_users: true, labels: label("project", "shop") };
+    check(Command::SetKey(Box::new(SetKey { set, options, amounts: vec![(key.limit, amount)] })), "G4");
 }

@@ -10,9 +10,9 @@ use holdfast_ledger::credential::{Credential, CredentialRow, Holder, SecretHash}
 use holdfast_ledger::dispute::{Dispute, DisputedLeg};
 use holdfast_ledger::event::{Event, EventKind, Statement};
 use holdfast_ledger::ids::TenantId;
-use holdfast_ledger::labels::LineageId;
+use holdfast_ledger::labels::{AmountVersion, LineageId, LiveValue, TenantLabels};
 use holdfast_ledger::member::RetiredMember;
-use holdfast_ledger::plan::{Calendar, Ladder, Level, Period, Plan, Rule};
+use holdfast_ledger::plan::{Calendar, Ladder, Level, Override, Period, Plan, Rule};
 use holdfast_ledger::query::{PublishedPlan, TenantVersion};
 use holdfast_ledger::record::{
     Account, CalendarRow, ClosedAccount, Columns, Freeze, FreezeCause, FreezeScope, Header, Lane, Leg,
@@ -21,7 +21,7 @@ use holdfast_ledger::record::{
 use holdfast_ledger::shadow::ShadowCounts;
 use holdfast_ledger::traffic::{AnsweredKey, AnsweredSums, RefusedKey, TrafficHour, TrafficReporter};
 use holdfast_ledger::webhook::{Webhook, WebhookRow, WebhookSecret, WebhookUrl};
-use holdfast_ledger::{Adjust, Adjustment, AdjustmentId, Amounts, ReservationId, Unit};
+use holdfast_ledger::{Adjust, Adjustment, AdjustmentId, Amounts, Labels, ReservationId, Unit};
 use holdfast_proto::records::{decode_record, encode_record};
 
 const PLAN: &str = include_str!("../../scripts/plans/three-level.yaml");
@@ -597,5 +597,33 @@ fn events() {
     check(
         event(frozen),
         "522f08011002180372270a1b0a0461636d65120275311a046368617422056c617267652a02657512036f70731a03776879",
+    );
+}
+
+#[test]
+fn labels_and_amounts() {
+    let (tenant, actor) = (|| "acme".parse().unwrap(), || "ops".parse().unwrap());
+    let labels = Labels::new([("run", "r1")]).unwrap();
+    let subject = Arc::new(LineageId::new(&LineageKey { lane: Lane::Enforced, ..key() }, &labels));
+    let version = AmountVersion {
+        subject,
+        generation: 4,
+        amount: Some(Override::Unlimited),
+        set_at_ms: 9,
+        actor: actor(),
+    };
+    check(Record::Amount(version), "G5");
+    check(
+        Record::TenantLabels(TenantLabels {
+            tenant: tenant(),
+            labels: labels.clone(),
+            set_at_ms: 9,
+            actor: actor(),
+        }),
+        "G6",
+    );
+    check(
+        Record::Value(3, LiveValue { tenant: tenant(), label: labels, lane: Lane::Shadow, used_ms: 9 }),
+        "G7",
     );
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use holdfast_ledger::answer::Answer;
 use holdfast_ledger::command::{Command, EntryHeader, PublishPlan, Request, Reserve};
-use holdfast_ledger::rules::RULES_VERSION_FIRST;
+use holdfast_ledger::rules::{RULES_VERSION_FIRST, RULES_VERSION_MAX};
 use holdfast_ledger::{Amounts, Book, Plan, ReservationId, Unit};
 
 /// Three levels × two units, with limits that never refuse.
@@ -48,6 +48,13 @@ impl Run {
         Ok(run)
     }
 
+    /// A book with another plan, under the newest rules version.
+    pub fn under_plan(document: &str) -> Result<Run, Box<dyn Error>> {
+        let mut run = Run { book: Book::new(), now_ms: BEGIN_MS, rules_version: RULES_VERSION_MAX, made: 0 };
+        run.apply(&[publish_document(document)?]);
+        Ok(run)
+    }
+
     pub fn apply(&mut self, commands: &[Command]) -> Vec<Answer> {
         let index = self.book.applied().0 + 1;
         let header = EntryHeader {
@@ -82,8 +89,11 @@ impl Run {
 
 /// Publishes [`PLAN`] with another total for each limit of tokens.
 pub fn publish(tokens: u64) -> Result<Command, Box<dyn Error>> {
-    let document = PLAN.replace("1000000000000000", &tokens.to_string());
-    let plan = Plan::parse(&document).map_err(|errors| format!("{errors:?}"))?;
+    publish_document(&PLAN.replace("1000000000000000", &tokens.to_string()))
+}
+
+fn publish_document(document: &str) -> Result<Command, Box<dyn Error>> {
+    let plan = Plan::parse(document).map_err(|errors| format!("{errors:?}"))?;
     Ok(Command::PublishPlan(PublishPlan {
         expected_generation: None,
         force: false,

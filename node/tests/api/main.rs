@@ -7,6 +7,7 @@ mod bad_operations;
 mod calls;
 mod client;
 mod cluster;
+mod labels;
 mod lifecycle;
 mod limits;
 mod neighbours;
