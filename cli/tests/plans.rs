@@ -125,10 +125,135 @@ fn case_202_a_shared_limit_that_nothing_protects_is_warned_of_by_line() {
     }
 }
 
+/// A plan whose limits begin on line 6. Its labels are `department`, `run` and `job`; the last two have these keys.
+fn with_labels(routes: &str, limits: &str, run: &str, job: &str) -> String {
+    let labels = format!(
+        "labels:\n  department: {{ from: tenant, values: [sales, research] }}\n  run: {{ from: caller, {run} }}\n  \
+         job: {{ from: credential, {job} }}\n"
+    );
+    format!("{}{labels}", plan(routes, limits))
+}
+
+#[test]
+fn shared_limits_and_shards_are_judged_with_their_labels() {
+    let (group, tenant) = (total("all", "department", ""), total("each", "tenant", ""));
+    let of = |name: &str, scope: &str, part: &str| total(name, scope, &format!("match: {{ {part} }}"));
+    let user_rate = RATE.replace("tenant", "user");
+    let in_sales = of("each", "tenant", "labels: { department: 's*' }");
+    for (limits, job, places) in [
+        (group.clone(), "", &["6 limits.all"][..]),
+        (format!("{group}{tenant}"), "", &[]),
+        (format!("{group}{}", total("each", "tenant+key", "")), "", &["6 limits.all"]),
+        (format!("{group}{}", total("each", "tenant+job", "")), "", &["6 limits.all"]),
+        (format!("{group}{}", total("each", "tenant+job", "")), "required: true", &[]),
+        (format!("{group}{}", of("each", "tenant", "tenant: acme")), "", &["6 limits.all"]),
+        (format!("{group}{in_sales}"), "", &["6 limits.all"]),
+        (format!("{}{in_sales}", of("all", "department", "labels: { department: sales }")), "", &[]),
+        // A key is no whole tenant, and its limit does not protect the tenant from a user.
+        (format!("{}{user_rate}", total("one", "tenant+key", "")), "", &[]),
+        (
+            format!("{tenant}{}{user_rate}", total("one", "tenant+job", "")),
+            "required: true",
+            &["6 limits.each"],
+        ),
+    ] {
+        assert_warns(&with_labels(ALL, &limits, "", job), places);
+    }
+    let shard = format!("  - {{ name: chat, on_unavailable: shard, {SIZES} }}\n");
+    for (keys, places) in [
+        ("scope: department", &["4 routes[0].emergency"][..]),
+        ("scope: tenant, match: { labels: { department: sales } }", &["4 routes[0].emergency"]),
+        ("scope: tenant+key", &[]),
+        ("scope: tenant, match: { labels: { job: night } }", &[]),
+    ] {
+        let slots = format!("  slots: {{ {keys}, unit: slots, concurrency: 3 }}\n");
+        assert_warns(&with_labels(&shard, &slots, "", ""), places);
+    }
+}
+
+#[test]
+fn values_that_end_never_or_too_early_are_warned_of() {
+    let every = |period: &str| format!("period: {{ limit: 900, every: {period} }}");
+    for (label, rule, keys, is_wrong) in [
+        ("run", every("lifetime"), "", true),
+        ("run", every("lifetime"), "idle: 1h", false),
+        ("run", every("lifetime"), "values: [a, b]", false),
+        // Only an operator makes new values.
+        ("job", every("lifetime"), "", false),
+        ("run", every("month"), "", false),
+        ("run", every("month"), "idle: 7d", true),
+        ("job", every("month"), "idle: 7d", true),
+        ("run", every("month"), "idle: 31d", false),
+        ("run", every("day"), "idle: 23h", true),
+        ("run", every("day"), "idle: 24h", false),
+        ("run", "bucket: { amount: 10, per: 1h, burst: 30 }".to_owned(), "idle: 2h", true),
+        ("run", "bucket: { amount: 10, per: 1h, burst: 30 }".to_owned(), "idle: 3h", false),
+    ] {
+        let limits = format!(
+            "  cap: {{ scope: tenant+{label}, unit: tokens, {rule} }}\n{}",
+            total("each", "tenant", "")
+        );
+        assert_warns(&with_labels(ALL, &limits, keys, keys), if is_wrong { &["6 limits.cap"] } else { &[] });
+    }
+}
+
+#[test]
+fn a_limit_that_a_caller_escapes_by_leaving_out_a_label_is_warned_of() {
+    let cap = total("cap", "tenant+run", "");
+    for (limits, run, is_wrong) in [
+        (cap.clone(), "", true),
+        (cap.clone(), "required: true", false),
+        (total("cap", "tenant+run", "match: { labels: { run: '*' } }"), "", false),
+        (total("cap", "tenant+job", ""), "", false),
+        (format!("{cap}{RATE}"), "", true),
+        (format!("{cap}{}", total("each", "tenant", "")), "", false),
+        (format!("{cap}{}", total("each", "tenant+key", "")), "", false),
+        (format!("{cap}{}", total("each", "tenant", "").replace("900", "unlimited")), "", true),
+        (format!("{cap}{}", total("each", "tenant", "match: { model: large }")), "", true),
+        (format!("{cap}{}", total("each", "tenant", "match: { tenant: acme }")), "", true),
+    ] {
+        assert_warns(&with_labels(ALL, &limits, run, ""), if is_wrong { &["6 limits.cap"] } else { &[] });
+    }
+}
+
+#[test]
+fn a_tenant_outside_every_group_is_warned_of() {
+    let tenants = "tenants:\n  acme: { labels: { department: sales } }\n  beta: {}\n  gamma: {}\n";
+    let group = |more: &str| total("all", "department", &format!("overdraft_max: 5, {more}"));
+    for (limit, places) in [
+        (group(""), &["9 tenants.beta"][..]),
+        (group("match: { tenant: [acme, gamma] }"), &["10 tenants.gamma"]),
+        (group("match: { labels: { department: '*' } }"), &[]),
+        (RATE.to_owned(), &[]),
+    ] {
+        assert_warns(&with_labels(ALL, &format!("{limit}{tenants}"), "", ""), places);
+    }
+    let required = with_labels(ALL, &format!("{RATE}{tenants}"), "", "")
+        .replace("from: tenant", "from: tenant, required: true");
+    assert_warns(&required, &["9 tenants.beta"]);
+}
+
+#[test]
+fn a_match_on_a_tier_or_a_value_that_cannot_occur_is_warned_of() {
+    for (part, places) in [
+        ("tier: [gold, 'g*']", &[][..]),
+        ("tier: [gold, glod]", &["6 limits.each.match.tier"]),
+        ("labels: { department: 'res*', job: any, key: any }", &[]),
+        ("labels: { department: [sales, reserach] }", &["6 limits.each.match.labels.department"]),
+    ] {
+        let limits = format!(
+            "{}tiers: {{ gold: {{ weight: 2 }} }}\n",
+            total("each", "tenant", &format!("match: {{ {part} }}"))
+        );
+        assert_warns(&with_labels(ALL, &limits, "", ""), places);
+    }
+}
+
 #[test]
 fn the_sample_plans_have_no_warning() {
     assert_warns(include_str!("../plans/three-level.yaml"), &[]);
     assert_warns(include_str!("../plans/bench.yaml"), &[]);
+    assert_warns(include_str!("../plans/company.yaml"), &[]);
     for page in [
         include_str!("../../docs/reference/plan.md"),
         include_str!("../../docs/start/first-day.md"),

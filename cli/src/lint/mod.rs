@@ -4,6 +4,7 @@
 //! enters.
 
 mod amounts;
+mod labels;
 mod money;
 mod requests;
 mod shards;
@@ -15,6 +16,9 @@ use holdfast_ledger::rules::NEIGHBOURS;
 use holdfast_yaml::{Limits, Node, read_strict};
 
 use requests::Example;
+
+/// Most names that one warning lists.
+const NAMED_MAX: usize = 5;
 
 /// A valid plan with the lines of its document.
 pub struct Review {
@@ -82,7 +86,10 @@ impl Review {
         for limit in &self.plan.limits {
             found.extend(self.unused(limit));
             found.extend(self.unprotected(limit));
+            found.extend(self.badly_keyed(limit));
+            found.extend(self.cannot_occur(limit));
         }
+        found.extend(self.plan.labels.iter().filter_map(|(name, label)| self.without_group(name, label)));
         found.sort_by_key(|warning| warning.line);
         found
     }
@@ -98,7 +105,7 @@ impl Review {
     fn unused(&self, limit: &Limit) -> Option<PlanError> {
         let is_used = (0..self.plan.routes.len()).any(|at| self.applies_on(at, limit));
         let problem = "never applies: no route takes a request that it matches".to_owned();
-        (!is_used).then(|| self.at_limit(limit, problem))
+        (!is_used).then(|| self.at_limit(limit, &[], problem))
     }
 
     fn applies_on(&self, at: usize, limit: &Limit) -> bool {
@@ -125,15 +132,21 @@ impl Review {
         PlanError { line: self.route_line(at, keys), path, problem }
     }
 
-    fn at_limit(&self, limit: &Limit, problem: String) -> PlanError {
-        let line = line(&self.root, &["limits", limit.id.as_str()]);
-        PlanError { line, path: format!("limits.{}", limit.id), problem }
+    fn at_limit(&self, limit: &Limit, keys: &[&str], problem: String) -> PlanError {
+        let keys = [&["limits", limit.id.as_str()], keys].concat();
+        PlanError { line: line(&self.root, &keys), path: keys.join("."), problem }
     }
 
     fn route_line(&self, at: usize, keys: &[&str]) -> usize {
         let route = self.root.entry("routes").and_then(|routes| routes.node.items().get(at));
         route.map_or(1, |route| line(route, keys))
     }
+}
+
+/// The first names in quotes, and how many more there are.
+fn some_of(names: &[&str]) -> String {
+    let more = (names.len() > NAMED_MAX).then(|| format!("and {} more", names.len() - NAMED_MAX));
+    names.iter().take(NAMED_MAX).map(|name| format!("{name:?}")).chain(more).collect::<Vec<_>>().join(", ")
 }
 
 /// The line of the last of the keys that the document has.

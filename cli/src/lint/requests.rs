@@ -66,7 +66,14 @@ pub fn prefix_of(name: &str) -> Option<&str> {
     name.strip_suffix(ANY)
 }
 
-fn part_fits(patterns: &[String], name: Option<&str>) -> bool {
+/// Whether the patterns `wider` match all that `patterns` match. No patterns match everything.
+pub fn covers(wider: &[String], patterns: &[String]) -> bool {
+    let is_covered = |pattern: &String| part_fits(wider, Some(&name_of(pattern)));
+    wider.is_empty() || (!patterns.is_empty() && patterns.iter().all(is_covered))
+}
+
+/// Whether one part of a match takes the name.
+pub fn part_fits(patterns: &[String], name: Option<&str>) -> bool {
     patterns.is_empty()
         || name.is_some_and(|name| patterns.iter().any(|pattern| pattern_matches(pattern, name)))
 }

@@ -1,6 +1,6 @@
 //! Routes that ask for emergency shards and never get one. These are warnings only: the route works while the ledger does.
 
-use holdfast_ledger::plan::{Level, OnUnavailable, PlanError, Rollout, Rule};
+use holdfast_ledger::plan::{LabelSource, Level, Limit, OnUnavailable, PlanError, Rollout, Rule};
 
 use super::Review;
 
@@ -21,8 +21,11 @@ impl Review {
             return never("rollout", "all requests are in the shadow lane, which has none");
         }
         let share = emergency.share_percent;
-        // Limits of the user level do not apply to shards.
-        self.plan.limits.iter().filter(|limit| limit.scope.level != Level::User).find_map(|limit| {
+        // A shard has no user, and only the labels of its tenant.
+        let is_tenants = |name: &String| self.plan.source_of(name) == Some(LabelSource::Tenant);
+        let applies =
+            |limit: &&Limit| limit.level() != Level::User && limit.audience.labels.keys().all(is_tenants);
+        self.plan.limits.iter().filter(applies).find_map(|limit| {
             let (Rule::Concurrency { limit: amount } | Rule::Period { limit: amount, .. }) =
                 self.plan.effective_rule(limit, None, None)
             else {

@@ -1,0 +1,171 @@
+//! Limits with labels that count less than their author thinks, or nothing.
+
+use holdfast_ledger::ids::TenantId;
+use holdfast_ledger::plan::{
+    Label, LabelSource, Limit, Period, PlanError, Rule, TenantRecord, pattern_matches,
+};
+
+use super::requests::{Example, covers, part_fits};
+use super::{Review, line, some_of};
+
+const HOUR_MS: u64 = 3_600_000;
+const DAY_MS: u64 = 24 * HOUR_MS;
+
+impl Review {
+    /// What is wrong between a limit and the labels of its scope.
+    pub(super) fn badly_keyed(&self, limit: &Limit) -> Vec<PlanError> {
+        let declared = limit.labels.iter().filter_map(|name| self.plan.labels.get_key_value(name));
+        let problems = declared.flat_map(|(name, label)| {
+            [never_ends(limit, name, label), ends_early(limit, name, label), self.escapable(limit, name)]
+        });
+        problems.flatten().map(|problem| self.at_limit(limit, &[], problem)).collect()
+    }
+
+    /// Patterns on tiers and labels that fit nothing in the plan's lists.
+    pub(super) fn cannot_occur(&self, limit: &Limit) -> Vec<PlanError> {
+        let tiers: Vec<&str> = self.plan.tiers.keys().map(|tier| tier.as_str()).collect();
+        let mut parts = vec![(vec!["match", "tier"], &limit.audience.tier, tiers, "tier of the plan")];
+        for (name, patterns) in &limit.audience.labels {
+            if let Some(label) = self.plan.labels.get(name).filter(|label| !label.values.is_empty()) {
+                let values = label.values.iter().map(String::as_str).collect();
+                parts.push((vec!["match", "labels", name], patterns, values, "value of the label"));
+            }
+        }
+        let mut found = Vec::new();
+        for (keys, patterns, known, what) in parts {
+            let is_vain = |pattern: &&String| !known.iter().any(|name| pattern_matches(pattern, name));
+            for pattern in patterns.iter().filter(is_vain) {
+                let known = if known.is_empty() { "none".to_owned() } else { some_of(&known) };
+                let problem = format!("{pattern:?} never matches: it fits no {what}, which has {known}");
+                found.push(self.at_limit(limit, &keys, problem));
+            }
+        }
+        found
+    }
+
+    /// Tenants of the plan without a label that is required, or that a limit of groups needs.
+    pub(super) fn without_group(&self, name: &str, label: &Label) -> Option<PlanError> {
+        let plan = &self.plan;
+        if label.source != LabelSource::Tenant {
+            return None;
+        }
+        let missed_limit = |tenant: &TenantId, record: &TenantRecord| {
+            let tier = plan.tier_of(Some(record)).map(|tier| tier.as_str());
+            plan.limits.iter().find(|limit| {
+                relies_on(limit, name)
+                    && part_fits(&limit.audience.tenant, Some(tenant.as_str()))
+                    && part_fits(&limit.audience.tier, tier)
+            })
+        };
+        let has_label = |tenant| plan.tenant_labels.get(tenant).is_some_and(|own| own.get(name).is_some());
+        let lacking: Vec<_> = (plan.tenants.iter())
+            .filter(|(tenant, record)| {
+                !has_label(*tenant) && (label.required || missed_limit(tenant, record).is_some())
+            })
+            .collect();
+        let (first, record) = *lacking.first()?;
+        let effect = match missed_limit(first, record).filter(|_| !label.required) {
+            Some(limit) => format!("{} does not count its requests", limit.id),
+            None => "its requests are refused".to_owned(),
+        };
+        let others: Vec<&str> = lacking[1..].iter().map(|(tenant, _)| tenant.as_str()).collect();
+        let others = if others.is_empty() {
+            String::new()
+        } else {
+            format!(". The label is also missing for {}", some_of(&others))
+        };
+        Some(PlanError {
+            line: line(&self.root, &["tenants", first.as_str()]),
+            path: format!("tenants.{first}"),
+            problem: format!(
+                "has no label {name}, so {effect}. Add it under `labels`, unless `holdfast tenant label` has set it{others}"
+            ),
+        })
+    }
+
+    /// A caller that leaves the label out has no limit on this unit at all.
+    fn escapable(&self, limit: &Limit, name: &str) -> Option<String> {
+        if !self.is_callers_choice(name) || !relies_on(limit, name) || !self.has_an_amount(limit) {
+            return None;
+        }
+        let bounds = |other: &&Limit| {
+            other.unit == limit.unit
+                && !other
+                    .labels
+                    .iter()
+                    .chain(other.audience.labels.keys())
+                    .any(|name| self.is_callers_choice(name))
+                && has_audience_of(other, limit)
+                && self.has_an_amount(other)
+        };
+        let others: Vec<&Limit> = self.plan.limits.iter().filter(bounds).collect();
+        let is_free = |example: Example| !others.iter().any(|other| example.fits(&other.matches));
+        let is_open =
+            (0..self.plan.routes.len()).any(|at| self.requests_of(at, Some(limit), &[]).any(is_free));
+        let unit = limit.unit;
+        is_open.then(|| {
+            format!(
+                "does not count a request without the label {name}, and no other limit on {unit} does. Give the label \
+                 `required: true`, or add a tenant limit on {unit}"
+            )
+        })
+    }
+
+    /// Whether a caller may leave the label out.
+    fn is_callers_choice(&self, name: &str) -> bool {
+        self.plan.labels.get(name).is_some_and(|label| label.source == LabelSource::Caller && !label.required)
+    }
+}
+
+/// Whether the match of `wider` takes all tenants, tiers and labels that the match of `limit` takes.
+pub(super) fn has_audience_of(wider: &Limit, limit: &Limit) -> bool {
+    let (wider, own) = (&wider.audience, &limit.audience);
+    covers(&wider.tenant, &own.tenant)
+        && covers(&wider.tier, &own.tier)
+        && wider.labels.iter().all(|(name, wider)| own.labels.get(name).is_some_and(|own| covers(wider, own)))
+}
+
+/// Whether the limit is keyed by the label. With the label in its match, it is meant only for requests that have it.
+fn relies_on(limit: &Limit, name: &str) -> bool {
+    limit.labels.iter().any(|own| own == name) && !limit.audience.labels.contains_key(name)
+}
+
+fn never_ends(limit: &Limit, name: &str, label: &Label) -> Option<String> {
+    let is_for_life = limit.shape.calendar().is_some_and(|calendar| calendar.period == Period::Lifetime);
+    let is_open = label.source == LabelSource::Caller && label.values.is_empty();
+    (is_for_life && is_open && label.idle_ms.is_none()).then(|| {
+        format!(
+            "keeps an account for each value of {name} for ever: after {} values, a tenant's new ones are refused. Give the \
+             label `idle`",
+            label.values_max
+        )
+    })
+}
+
+fn ends_early(limit: &Limit, name: &str, label: &Label) -> Option<String> {
+    let renewed_ms = match (&limit.rule, limit.shape.calendar()) {
+        (_, Some(calendar)) => shortest_ms(calendar.period)?,
+        (Rule::Bucket { amount, per_ms, burst }, _) => per_ms.saturating_mul(*burst).checked_div(*amount)?,
+        _ => return None,
+    };
+    (label.idle_ms? < renewed_ms).then(|| {
+        format!(
+            "takes longer to reset than the `idle` of {name}: a value that pauses ends, and then has its whole amount again. \
+             Make `idle` longer"
+        )
+    })
+}
+
+/// The length of a short epoch, without changes of the clocks. `None`: it has no end.
+fn shortest_ms(period: Period) -> Option<u64> {
+    Some(match period {
+        Period::Seconds(seconds) => u64::from(seconds) * 1_000,
+        Period::Hour => HOUR_MS,
+        Period::Day => DAY_MS,
+        Period::Week(_) => 7 * DAY_MS,
+        Period::Month(_) => 28 * DAY_MS,
+        Period::Year(_) => 365 * DAY_MS,
+        Period::Days(days) => u64::from(days) * DAY_MS,
+        Period::Lifetime => return None,
+    })
+}
