@@ -3,6 +3,7 @@
 
 mod cluster;
 mod common;
+mod company;
 mod gateway;
 mod gateway_killed;
 mod history;

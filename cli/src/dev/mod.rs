@@ -1,6 +1,7 @@
 //! A cluster on this machine, for `holdfast dev` and `holdfast bench --dev`.
 
 mod certificates;
+mod company;
 mod demo;
 mod fleet;
 mod gateway;
@@ -11,6 +12,7 @@ mod running;
 mod starts;
 mod stop;
 
+pub use company::Company;
 pub use demo::demo;
 pub use gateway::DevGateway;
 pub use layout::Wanted;

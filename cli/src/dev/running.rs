@@ -197,7 +197,7 @@ async fn put_in_force(client: &Client, plan: FirstPlan) -> Outcome<Option<u64>> 
     };
     plan::publish(client, &document, None, false).await.map(|_| None).map_err(|failure| match failure.reason {
         Some(ErrorReason::Destructive) => failure.advise(
-            "Start without --plan, which keeps the plan in force, and then use `holdfast plan apply FILE --force`.",
+            "Start without --plan and --sample, which keeps the plan in force, and then use `holdfast plan apply FILE --force`.",
         ),
         _ => failure,
     })

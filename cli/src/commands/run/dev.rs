@@ -5,13 +5,29 @@ use std::path::PathBuf;
 use serde_json::{Value, json};
 
 use crate::commands::plan;
-use crate::dev::{self, DevGateway, FirstPlan, Running, StopSignal, Wanted};
+use crate::dev::{self, Company, DevGateway, FirstPlan, Running, StopSignal, Wanted};
 use crate::failure::{Failure, Outcome};
-use crate::output::{Rows, print};
+use crate::output::Rows;
 use crate::settings::Settings;
 
-/// The sample plan: three levels, each with a rate and a total.
-const SAMPLE_PLAN: &str = include_str!("../../../plans/three-level.yaml");
+/// The sample plans.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
+enum Sample {
+    /// Everybody, each tenant and each user have a rate and a total
+    #[default]
+    ThreeLevel,
+    /// Budgets in money for departments, teams, people, keys and agent runs. It comes with keys
+    Company,
+}
+
+impl Sample {
+    fn plan(self) -> &'static str {
+        match self {
+            Sample::ThreeLevel => include_str!("../../../plans/three-level.yaml"),
+            Sample::Company => include_str!("../../../plans/company.yaml"),
+        }
+    }
+}
 
 /// Options of `dev`.
 #[derive(Debug, clap::Args)]
@@ -29,6 +45,12 @@ pub struct Args {
     /// The plan to apply [default: the plan in force in --data, else the three-level sample]
     #[arg(long, value_name = "FILE")]
     plan: Option<PathBuf>,
+    /// The sample plan to apply, with its own demo traffic
+    #[arg(long, value_enum, value_name = "NAME", conflicts_with = "plan")]
+    sample: Option<Sample>,
+    /// Print the sample plan, and start nothing
+    #[arg(long, conflicts_with = "plan")]
+    print_plan: bool,
     /// Make certificates, and use TLS on every port
     #[arg(long)]
     tls: bool,
@@ -42,8 +64,13 @@ pub struct Args {
 
 /// Runs until it is stopped.
 pub async fn run(settings: &Settings, args: Args) -> Outcome {
+    let sample = args.sample.unwrap_or_default().plan();
+    if args.print_plan {
+        return settings.output.show(&json!({"document": sample}), || sample.to_owned());
+    }
     let plan = match &args.plan {
-        None => FirstPlan::OrElse(SAMPLE_PLAN.to_owned()),
+        None if args.sample.is_some() => FirstPlan::Publish(sample.to_owned()),
+        None => FirstPlan::OrElse(sample.to_owned()),
         Some(file) => {
             let document = plan::read_document(file)?;
             let problems = plan::problems(&document);
@@ -53,7 +80,8 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
             FirstPlan::Publish(document)
         }
     };
-    let wanted = Wanted { data: args.data, nodes: args.nodes, port_base: args.port_base, tls: args.tls };
+    let wanted =
+        Wanted { data: args.data.clone(), nodes: args.nodes, port_base: args.port_base, tls: args.tls };
     let mut stop = StopSignal::listen(args.stop_with_stdin)?;
     eprintln!("holdfast dev: starting the nodes and a gateway …");
     let mut running = Running::start(&wanted, plan, &mut stop).await?;
@@ -62,9 +90,8 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
             "holdfast dev: the plan of generation {generation} stays in force; --plan FILE applies another one"
         );
     }
-    let has_sample = args.plan.is_none() && running.kept_generation.is_none();
     let outcome = match running.start_gateway(&mut stop).await {
-        Ok(()) => serve(settings, &mut running, &mut stop, args.no_traffic, has_sample).await,
+        Ok(()) => serve(settings, &mut running, &mut stop, &args).await,
         Err(failure) => Err(failure),
     };
     eprintln!("holdfast dev: stopping …");
@@ -72,29 +99,33 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
     outcome
 }
 
-async fn serve(
-    settings: &Settings,
-    running: &mut Running,
-    stop: &mut StopSignal,
-    no_traffic: bool,
-    has_sample: bool,
-) -> Outcome {
-    if settings.output.is_json() {
-        print(&format!("{}\n", ready_line(running)))?;
-    } else {
-        print(&welcome(running, has_sample))?;
-    }
-    let traffic = !no_traffic && !settings.output.is_json();
-    let demo = dev::demo(running.client.clone(), running.gateway(), running.gateway_tls()?, traffic);
+async fn serve(settings: &Settings, running: &mut Running, stop: &mut StopSignal, args: &Args) -> Outcome {
+    let (client, gateway, tls) = (running.client.clone(), running.gateway(), running.gateway_tls()?);
+    let output = settings.output;
+    let company = match args.sample {
+        Some(Sample::Company) => Some(Company::found(&client).await?),
+        _ => None,
+    };
+    let has_sample = args.plan.is_none() && running.kept_generation.is_none();
+    output.show(&ready_line(running, company.as_ref()), || welcome(running, company.as_ref(), has_sample))?;
+    let demo = async {
+        match &company {
+            _ if args.no_traffic => Ok(()),
+            Some(company) => company.demo(&client, &gateway, tls, output).await,
+            None if output.is_json() => Ok(()),
+            None => dev::demo(&client, &gateway, tls).await,
+        }?;
+        std::future::pending().await
+    };
     tokio::pin!(demo);
     loop {
         tokio::select! {
             () = stop.asked() => return Ok(()),
-            failure = &mut demo => return Err(failure),
+            failed = &mut demo => return failed,
             death = running.death() => {
                 eprintln!("holdfast dev: {}", death.describe());
                 // Programs that use `--json` may kill nodes on purpose and start them again.
-                if !settings.output.is_json() && !running.has_nodes() {
+                if !output.is_json() && !running.has_nodes() {
                     return Err(Failure::failed("all nodes have ended, see their logs above"));
                 }
             }
@@ -102,33 +133,63 @@ async fn serve(
     }
 }
 
-fn ready_line(running: &Running) -> Value {
-    json!({
+fn ready_line(running: &Running, company: Option<&Company>) -> Value {
+    let mut line = json!({
         "ready": true,
         "nodes": running.nodes_document(),
         "gateway": running.dev_gateway().map(DevGateway::gateway_document),
         "upstream": running.dev_gateway().map(DevGateway::upstream_document),
         "tls": running.files().map(|files| json!({"ca": files.ca, "cert": files.cert, "key": files.key})),
-    })
+    });
+    if let Some(company) = company {
+        let Shell { holdfast, curl, gateway, .. } = Shell::of(running);
+        let tries = company.tries(&holdfast, &curl, &gateway);
+        line["keys"] = company.keys_document();
+        line["try"] = tries.map(|(what, command)| json!({"what": what, "command": command})).into();
+    }
+    line
 }
 
-/// `has_sample`: the sample plan is in force, and nobody has used anything yet.
-fn welcome(running: &Running, has_sample: bool) -> String {
+/// How commands in another terminal reach the cluster.
+struct Shell {
+    holdfast: String,
+    curl: String,
+    gateway: String,
+    /// The lines that set the environment.
+    exports: String,
+}
+
+impl Shell {
+    fn of(running: &Running) -> Shell {
+        // All addresses, so that commands still work after one node is killed.
+        let mut exports = format!("  export HOLDFAST_ENDPOINTS={}\n", running.client_addresses().join(","));
+        let (mut curl, mut gateway) = ("curl".to_owned(), running.gateway());
+        if let Some(files) = running.files() {
+            let (ca, cert) = (files.ca.display(), files.cert.display());
+            exports.push_str(&format!("  export HOLDFAST_CACERT={ca} HOLDFAST_CERT={cert}\n"));
+            (curl, gateway) = (format!("curl --cacert {ca}"), format!("https://{gateway}"));
+        }
+        Shell { holdfast: invoked_as(), curl, gateway, exports }
+    }
+}
+
+/// `has_sample`: a sample plan is in force, and nobody has used anything yet.
+fn welcome(running: &Running, company: Option<&Company>, has_sample: bool) -> String {
     let mut rows = Rows::new(["node", "client", "peer", "http", "pid", "data"]);
     for row in running.node_rows() {
         rows.add(row);
     }
-    // All addresses, so that commands still work after one node is killed.
-    let endpoints = running.client_addresses().join(",");
-    let (address, holdfast) = (running.gateway(), invoked_as());
-    let (curl, gateway, certificates) = match running.files() {
-        None => ("curl".to_owned(), address.clone(), String::new()),
-        Some(files) => {
-            let (ca, cert) = (files.ca.display(), files.cert.display());
-            let certificates = format!("\x20 export HOLDFAST_CACERT={ca} HOLDFAST_CERT={cert}\n");
-            (format!("curl --cacert {ca}"), format!("https://{address}"), certificates)
-        }
-    };
+    let shell = Shell::of(running);
+    let tries =
+        company.map_or_else(|| tries_with_tenants(&shell, has_sample), |company| tries_in(company, &shell));
+    format!(
+        "\n{}\nThe gateway listens on {}; a stand-in for a model answers behind it. {tries}\nCtrl-C stops everything.\n\n",
+        rows.text(),
+        running.gateway()
+    )
+}
+
+fn tries_with_tenants(Shell { holdfast, curl, gateway, exports }: &Shell, has_sample: bool) -> String {
     let chat = r#"{"model": "large", "max_tokens": 20, "messages": [{"role": "user", "content": "Hello"}]}"#;
     let set = r#"{"tenantId": "acme", "used": 48000000}"#;
     let nearly_spent = match has_sample {
@@ -139,15 +200,24 @@ fn welcome(running: &Running, has_sample: bool) -> String {
         false => "\n".to_owned(),
     };
     format!(
-        "\n{}\nThe gateway listens on {address}; a stand-in for a model answers behind it. Try in another terminal:\n\n\
+        "Try in another terminal:\n\n\
          \x20 {curl} -i {gateway}/v1/chat/completions -H 'X-Tenant: acme' -H 'X-User: eve' -d '{chat}'\n\
          \x20 {curl} {gateway}/api/quota/acme\n\
          {nearly_spent}Commands for the cluster:\n\n\
-         \x20 export HOLDFAST_ENDPOINTS={endpoints}\n\
-         {certificates}\
+         {exports}\
          \x20 {holdfast} status\n\
-         \x20 {holdfast} top --watch\n\nCtrl-C stops everything.\n\n",
-        rows.text()
+         \x20 {holdfast} top --watch\n"
+    )
+}
+
+fn tries_in(company: &Company, Shell { holdfast, curl, gateway, exports }: &Shell) -> String {
+    let tries =
+        company.tries(holdfast, curl, gateway).map(|(what, command)| format!("  # {what}:\n  {command}\n"));
+    format!(
+        "The company has these keys:\n\n{}\nTry in another terminal:\n\n{exports}{}\n\
+         `{holdfast} plan get` prints the plan, which you can copy.",
+        company.keys_text(),
+        tries.concat()
     )
 }
 

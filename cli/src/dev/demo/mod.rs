@@ -13,9 +13,10 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use self::log::{DemoLog, Seen};
+pub(super) use self::request::chat;
 use self::scenario::Caller;
 use crate::calls;
-use crate::failure::{Failure, Outcome};
+use crate::failure::Outcome;
 use crate::http::Connection;
 use crate::output::print;
 use crate::task::task;
@@ -32,18 +33,8 @@ const REQUESTS_PER_NAME: u64 = 150;
 /// Names to try for the tenant that goes through all tiers.
 const LADDER_TENANTS_MAX: u32 = 1_000;
 
-/// Sends demo traffic to the gateway if `traffic` is set. Uses TLS if there is a connector. Returns only on failure.
-pub async fn demo(client: Client, gateway: String, tls: Option<Connector>, traffic: bool) -> Failure {
-    if !traffic {
-        return std::future::pending().await;
-    }
-    match run(&client, &gateway, tls).await {
-        Ok(()) => std::future::pending().await,
-        Err(failure) => failure,
-    }
-}
-
-async fn run(client: &Client, gateway: &str, tls: Option<Connector>) -> Outcome {
+/// Sends demo traffic to the gateway. Uses TLS if there is a connector. Returns only on failure.
+pub async fn demo(client: &Client, gateway: &str, tls: Option<Connector>) -> Outcome {
     let callers = scenario::callers(&ladder_tenant(client).await?);
     let begun = Instant::now();
     let (report, mut seen) = mpsc::channel(SEEN_WAITING_MAX);

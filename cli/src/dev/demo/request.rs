@@ -17,30 +17,36 @@ const PAUSE_MS_MAX: u64 = 60_000;
 
 /// Sends one request and returns its outcome.
 pub async fn one(gateway: &mut Connection, caller: &Caller, user: String) -> Seen {
-    let (ended, note) = match ask(gateway, caller, &user).await {
-        Ok(answer) => answer,
-        Err(problem) => (DemoOutcome::Failed("no answer".to_owned()), problem),
-    };
+    let (ended, note) =
+        match chat(gateway, &[("x-tenant", &caller.tenant), ("x-user", &user)], caller.tokens).await {
+            Ok(answer) => read(&answer),
+            Err(problem) => (DemoOutcome::Failed("no answer".to_owned()), problem),
+        };
     Seen { tenant: caller.tenant.clone(), user, ended, note }
 }
 
-async fn ask(gateway: &mut Connection, caller: &Caller, user: &str) -> Result<(DemoOutcome, String), String> {
+/// Asks for an answer of so many tokens.
+pub async fn chat(
+    gateway: &mut Connection,
+    headers: &[(&str, &str)],
+    tokens: u64,
+) -> Result<Response<Value>, String> {
     let body = json!({
         "model": super::MODEL,
         "messages": [{"role": "user", "content": "Summarise what happened today."}],
-        "max_completion_tokens": caller.tokens,
-        "metadata": {"stand_in_reasoning_tokens": caller.tokens.saturating_sub(TEXT_TOKENS).to_string()},
+        "max_completion_tokens": tokens,
+        "metadata": {"stand_in_reasoning_tokens": tokens.saturating_sub(TEXT_TOKENS).to_string()},
     });
-    let request = Request::post("/v1/chat/completions")
-        .header("content-type", "application/json")
-        .header("x-tenant", &caller.tenant)
-        .header("x-user", user)
+    let request = Request::post("/v1/chat/completions").header("content-type", "application/json");
+    let request = headers
+        .iter()
+        .fold(request, |request, (name, value)| request.header(*name, *value))
         .body(Full::new(Bytes::from(body.to_string())))
         .map_err(|e| e.to_string())?;
     let (head, body) = gateway.send(request).await.map_err(|e| e.to_string())?.into_parts();
     let body = body.collect().await.map_err(|e| e.to_string())?.to_bytes();
     let document: Value = serde_json::from_slice(&body).map_err(|e| e.to_string())?;
-    Ok(read(&Response::from_parts(head, document)))
+    Ok(Response::from_parts(head, document))
 }
 
 /// The outcome, and the note to show beside it.

@@ -1,0 +1,105 @@
+//! The requests of the company's callers.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use holdfast_client::Client;
+use holdfast_ledger::labels::{KEY, Labels, LineageId, SetAmount};
+use holdfast_ledger::plan::Override;
+use holdfast_ledger::record::{Lane, LineageKey};
+use holdfast_tls::Connector;
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+
+use super::callers::{CALLERS, CI, CRM, Caller, DEPARTMENT_USD, KEY_USD, USD};
+use super::keys::{Company, name};
+use super::story::{Turn, Verdict, preface};
+use crate::calls;
+use crate::commands::plan::named_actor;
+use crate::dev::demo::chat;
+use crate::failure::{Failure, Outcome};
+use crate::http::Connection;
+use crate::output::{Output, print};
+use crate::task::task;
+
+impl Company {
+    /// Makes two budgets small and sends traffic to the gateway. Uses TLS if there is a connector. Returns only on failure.
+    pub async fn demo(
+        &self,
+        client: &Client,
+        gateway: &str,
+        tls: Option<Connector>,
+        output: Output,
+    ) -> Outcome {
+        set_budget(client, "key-month", Some(CI.team), (KEY, CI.id), KEY_USD).await?;
+        set_budget(client, "department-month", None, ("department", CRM.department), DEPARTMENT_USD).await?;
+        if !output.is_json() {
+            print(&preface())?;
+        }
+        let (begun, mut tasks) = (Instant::now(), JoinSet::new());
+        let (report, mut turns) = mpsc::channel(CALLERS.len());
+        for caller in CALLERS {
+            let (gateway, secret) =
+                (Connection::new(gateway, tls.clone()), self.secret(caller.key).to_owned());
+            tasks.spawn(task(call_again_and_again(gateway, caller, secret, begun, report.clone())));
+        }
+        drop(report);
+        while let Some(turn) = turns.recv().await {
+            output.show(&turn.document(), || turn.text())?;
+        }
+        Ok(())
+    }
+}
+
+/// Does what `holdfast limit set` does.
+async fn set_budget(
+    client: &Client,
+    limit: &str,
+    team: Option<&str>,
+    label: (&str, &str),
+    usd: u64,
+) -> Outcome {
+    let (tenant, lane) = (team.map(name).transpose()?, Lane::Enforced);
+    let key =
+        LineageKey { limit: name(limit)?, tenant, user: None, route: None, model: None, region: None, lane };
+    let labels = Labels::new([label]).map_err(|error| Failure::failed(error.to_string()))?;
+    let set = SetAmount {
+        subject: Arc::new(LineageId::new(&key, &labels)),
+        amount: Some(Override::Amount { amount: usd * USD, burst: None }),
+        actor: named_actor()?,
+    };
+    client
+        .set_amount(&set)
+        .await
+        .map(drop)
+        .map_err(|error| calls::failure(&format!("limit set {limit}"), error))
+}
+
+/// A refused caller keeps asking, so that it goes on after a raise.
+async fn call_again_and_again(
+    mut gateway: Connection,
+    caller: Caller,
+    secret: String,
+    begun: Instant,
+    report: mpsc::Sender<Turn>,
+) {
+    let bearer = format!("Bearer {secret}");
+    let run = caller.run.map(|run| ("x-run-id", run));
+    let headers: Vec<(&str, &str)> = [("authorization", bearer.as_str())].into_iter().chain(run).collect();
+    let mut ticks = tokio::time::interval(caller.pause);
+    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let (mut told, mut admitted) = (None, 0);
+    loop {
+        ticks.tick().await;
+        let answer = chat(&mut gateway, &headers, caller.tokens).await;
+        let verdict = answer.map_or_else(Verdict::Failed, |answer| Verdict::of(&answer));
+        if told.as_ref() != Some(&verdict) {
+            let turn = Turn { at: begun.elapsed(), caller, verdict: verdict.clone(), admitted };
+            if report.send(turn).await.is_err() {
+                return;
+            }
+        }
+        admitted += u64::from(verdict == Verdict::Admitted);
+        told = Some(verdict);
+    }
+}
