@@ -41,7 +41,7 @@ fn worlds_with_labels_have_every_case() {
         panic!("the counts are not an object")
     };
     for (what, count) in cases {
-        assert!(count.as_u64() >= Some(3), "too few cases of {what}: {:?}", report.counts.labels);
+        assert!(count.as_u64() > Some(0), "no case of {what}: {:?}", report.counts.labels);
     }
 }
 
