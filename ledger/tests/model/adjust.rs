@@ -1,5 +1,6 @@
 //! Operators' adjustments in the model.
 
+use holdfast_ledger::labels::LineageId;
 use holdfast_ledger::limits::ID_AHEAD_MS;
 use holdfast_ledger::plan::{Rule, Shape};
 use holdfast_ledger::record::Lane;
@@ -13,8 +14,11 @@ use crate::verdict::{Booked, Verdict, figures_of};
 
 impl Model {
     pub fn adjust(&mut self, adjust: &Adjust) -> Verdict {
-        if let Some((known, verdict, _)) = self.adjustments.iter().find(|(known, ..)| known.id == adjust.id) {
-            return if known == adjust { verdict.clone() } else { Verdict::AdjustmentConflict };
+        let key = Key::from(&LineageId::new(&adjust.lineage, &self.sent.named));
+        if let Some((known, of, verdict, _)) =
+            self.adjustments.iter().find(|(known, ..)| known.id == adjust.id)
+        {
+            return if (known, of) == (adjust, &key) { verdict.clone() } else { Verdict::AdjustmentConflict };
         }
         let (time, now) = (adjust.id.time_ms(), self.clock_ms);
         if time < self.floor_ms {
@@ -23,8 +27,10 @@ impl Model {
         if time > now + ID_AHEAD_MS {
             return Verdict::IdInFuture(now + ID_AHEAD_MS);
         }
-        let key = Key::from(&*adjust.lineage);
         let Some(unit) = self.unit_of(&key) else { return Verdict::Invalid };
+        if self.has_too_many_values(std::slice::from_ref(&key)) {
+            return Verdict::TooManyValues;
+        }
         let before = self.balance(&key, now);
         let epoch_start_ms = before.epoch.map(|(start, _)| start);
         if adjust.epoch_start_ms.is_some_and(|meant| Some(meant) != epoch_start_ms) {
@@ -32,7 +38,9 @@ impl Model {
         }
         let Some(facts) = self.facts_of(adjust, unit, &before) else { return Verdict::Invalid };
         self.units.insert(key.clone(), unit);
+        self.begin_values(&key);
         self.meet([
+            ("labels: adjusted", key.subject.each_label().next().is_some()),
             ("money: adjusted", unit == Unit::Micros),
             ("model: adjusted", key.subject.has(Dimension::Model)),
         ]);
@@ -46,7 +54,7 @@ impl Model {
         };
         let verdict = Verdict::Adjusted(Box::new(booked));
         let forget_at_ms = now.max(time) + self.window_ms() + ID_AHEAD_MS;
-        self.adjustments.push((adjust.clone(), verdict.clone(), forget_at_ms));
+        self.adjustments.push((adjust.clone(), key, verdict.clone(), forget_at_ms));
         verdict
     }
 
@@ -90,7 +98,7 @@ impl Model {
     /// Forgets adjustments by the same rule as reservations.
     pub fn forget_adjustments(&mut self) {
         let (now, floor, window) = (self.clock_ms, self.floor_ms, self.window_ms());
-        self.adjustments.retain_mut(|(adjust, _, forget_at_ms)| {
+        self.adjustments.retain_mut(|(adjust, _, _, forget_at_ms)| {
             let due = now >= *forget_at_ms;
             if due && adjust.id.time_ms() >= floor {
                 *forget_at_ms = (adjust.id.time_ms() + window + ID_AHEAD_MS).max(now + 1);

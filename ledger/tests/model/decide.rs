@@ -7,24 +7,12 @@ use holdfast_ledger::record::Lane;
 use holdfast_ledger::{Amounts, Unit};
 
 use crate::lineage::Balance;
-use crate::subject::{Dimension, Key, Subject};
+use crate::subject::Subject;
 
 /// The first route of the plan that fits a request.
 pub fn route_of<'a>(plan: &'a Plan, request: &Request) -> Option<&'a Route> {
     let subject = Subject::of_request(request);
     plan.routes.iter().find(|route| subject.fits(&route.matches))
-}
-
-/// The subject of a request in lineages and freezes. They have the plan's route, while a `match` has the request's.
-pub fn subject_of(route: &Route, request: &Request) -> Subject {
-    Subject::of_request(request).with(Dimension::Route, route.name.as_str())
-}
-
-/// The limits that apply to a request, by id, each with the lineage that counts it.
-pub fn lineages_of<'a>(plan: &'a Plan, route: &Route, request: &Request) -> Vec<(&'a Limit, Key)> {
-    let (asked, subject) = (Subject::of_request(request), subject_of(route, request));
-    let limits = plan.limits.iter().filter(|limit| asked.fits(&limit.matches));
-    limits.filter_map(|limit| Some((limit, Key::of(limit, &subject, lane_of(route, request))?))).collect()
 }
 
 /// The lane of a request. Its subject is hashed, and the range of the hash is divided into 100 equal parts.

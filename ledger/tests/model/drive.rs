@@ -10,6 +10,7 @@ use holdfast_ledger::event::EventKind;
 use holdfast_ledger::plan::Calendar;
 use holdfast_ledger::record::Lane;
 use holdfast_ledger::rules::RULES_VERSION_MAX;
+use holdfast_ledger::shadow::{ShadowDecision, Undecided};
 use holdfast_ledger::{Answer, Book, Effect, QuotaLine, Receipt, Refusal, ReservationId};
 
 use crate::compare::{
@@ -138,6 +139,7 @@ impl<'s> Run<'s> {
             if let Some(tamper) = self.tamper {
                 tamper(first + at, &mut answer);
             }
+            self.model.book_is_full = is_full(&answer);
             let verdict = self.model.apply(command);
             compare_answer(&answer, &verdict, &self.model).map_err(|text| difference(at, text))?;
             self.answers.push(answer);
@@ -166,10 +168,10 @@ impl<'s> Run<'s> {
 
     /// The preview of a reserve, if it must agree with the answer: that is, if no timer is due before the entry.
     fn preview(&self, command: Option<&Command>) -> Option<Option<Refusal>> {
-        let Some(Command::Reserve(reserve)) = command else { return None };
+        let (Command::Reserve(reserve), labels) = (command?.plain(), command?.labels()) else { return None };
         let due = self.book.next_timer_ms().is_some_and(|due| due <= self.stamp_ms);
         let known = self.book.reservation(reserve.id, self.stamp_ms).is_some();
-        (!due && !known).then(|| self.book.preview(reserve, self.stamp_ms))
+        (!due && !known).then(|| self.book.preview_with(reserve, labels, self.stamp_ms))
     }
 
     /// The bounds that a leader would add, for the calendars in force and for those of plans in the entry.
@@ -296,6 +298,16 @@ impl<'s> Run<'s> {
     }
 }
 
+/// Whether the book has found too many values of a label, in either lane.
+fn is_full(answer: &Answer) -> bool {
+    match answer {
+        Answer::Reservation(receipt) => {
+            receipt.shadow.as_deref() == Some(&ShadowDecision::Undecided(Undecided::AccountsMax))
+        }
+        other => matches!(other, Answer::Refused(Refusal::TooManyValues { .. })),
+    }
+}
+
 /// Statements have no revision and are not retained.
 fn with_revision(effect: Effect) -> Option<(u64, Effect)> {
     let revision = match &effect {
@@ -385,6 +397,8 @@ fn enforced_events(book: &Book, left_out: &BTreeSet<ReservationId>) -> Vec<(u64,
 
 fn check_preview(previewed: Option<&Refusal>, answer: &Answer) -> Result<(), String> {
     let refused = match answer {
+        // A preview looks at no ceiling.
+        Answer::Refused(Refusal::TooManyValues { .. }) => None,
         Answer::Refused(refusal) => Some(refusal),
         _ => None,
     };

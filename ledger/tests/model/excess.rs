@@ -7,7 +7,7 @@ use holdfast_ledger::{Amounts, ReservationId, Unit};
 use crate::lineage::Fact;
 use crate::naive::Model;
 use crate::rows::{Happening, Reservation};
-use crate::subject::{Dimension, Key};
+use crate::subject::{DEPARTMENT, Dimension, KEY, Key, RUN};
 use crate::verdict::Verdict;
 
 /// What a shared limit has disputed of a reservation.
@@ -64,6 +64,7 @@ impl Model {
         self.disputed.push(Disputed { id, key: key.clone(), amount: more, is_void: false });
         self.disputed.retain(|part| part.amount > 0);
         self.meet([("disputed", more > 0), ("money: disputed", more > 0 && self.units[key] == Unit::Micros)]);
+        self.meet([("group: disputed", more > 0 && key.subject.has(DEPARTMENT))]);
         (old, new)
     }
 
@@ -160,19 +161,33 @@ impl Model {
     }
 
     /// A breach freezes the narrowest lineage of the reservation, and only its user if it has one. It never freezes the global
-    /// level.
+    /// level. Only a label of the credential narrows it, and only without a user.
     fn freeze_subject(&mut self, known: &Reservation) {
         let keys = known.legs.iter().map(|(key, _)| key).filter(|key| key.level() > Level::Global);
-        let narrow =
-            |key: &&Key| (key.level(), key.subject.narrowness(), std::cmp::Reverse(key.limit.clone()));
+        let label_of = |key: &Key| {
+            let mut proven = [KEY, Dimension::named("project")].into_iter();
+            proven.find(|label| key.subject.has(*label) && known.request.user.is_none())
+        };
+        let narrow = |key: &&Key| {
+            let values = key.subject.only(|dimension| dimension.label().is_none()).narrowness();
+            (key.level(), label_of(key).is_some(), values, std::cmp::Reverse(key.limit.clone()))
+        };
         let Some(narrowest) = keys.max_by_key(narrow) else { return };
-        let frozen = known.subject.only(|dimension| is_kept(dimension) || narrowest.subject.has(dimension));
-        self.meet([("model: frozen by a breach", frozen.has(Dimension::Model))]);
+        let frozen = known.subject.only(|dimension| match dimension {
+            Dimension::Tenant | Dimension::User | Dimension::Route => true,
+            Dimension::Label(_) => label_of(narrowest) == Some(dimension),
+            _ => narrowest.subject.has(dimension),
+        });
+        self.meet([
+            ("model: frozen by a breach", frozen.has(Dimension::Model)),
+            ("labels: frozen by a breach", label_of(narrowest).is_some()),
+            ("labels: a run's breach froze all runs", narrowest.subject.has(RUN)),
+        ]);
         self.frozen.insert(frozen);
     }
 }
 
 /// Whether every reservation keeps its value of a dimension. It keeps the others only in the lineages of its legs.
 fn is_kept(dimension: Dimension) -> bool {
-    matches!(dimension, Dimension::Tenant | Dimension::User | Dimension::Route)
+    !matches!(dimension, Dimension::Model | Dimension::Region)
 }

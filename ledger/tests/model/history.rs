@@ -1,9 +1,7 @@
 //! What the model computes from its whole history: rules, balances and reservations at an instant.
 
-use std::sync::Arc;
-
 use holdfast_ledger::ReservationId;
-use holdfast_ledger::ids::{TenantId, UserId};
+use holdfast_ledger::ids::UserId;
 use holdfast_ledger::plan::{Rule, Shape};
 
 use crate::decide::hit;
@@ -22,11 +20,11 @@ impl Model {
     /// The rule of a lineage in an era.
     fn rule_in(&self, era: &Era, key: &Key) -> Option<Rule> {
         let limit = era.plan.limit(&key.limit).filter(|limit| key.subject.suits(limit))?;
-        let tenant: Option<TenantId> = key.subject.get(Dimension::Tenant).map(|name| name.parse().unwrap());
         let user: Option<UserId> = key.subject.get(Dimension::User).map(|name| name.parse().unwrap());
-        let set = tenant.as_ref().and_then(|tenant| era.records.get(tenant)).map(Arc::as_ref);
-        let record = tenant.as_ref().and_then(|tenant| era.plan.record_for(tenant, set));
-        Some(era.plan.effective_rule(limit, record, user.as_ref()))
+        Some(match era.amount_of(key) {
+            Some(amount) => limit.with_override(amount),
+            None => era.plan.effective_rule(limit, era.record_of(&key.subject), user.as_ref()),
+        })
     }
 
     /// The generation in which a lineage's rule last changed.
@@ -82,7 +80,8 @@ impl Model {
                     }
                 }
                 Happening::Leg(of, fact) if of == key => facts.push((*when, fact.clone())),
-                Happening::Leg(..) => {}
+                Happening::Ended(of) if of == key => facts.retain(|(_, fact)| matches!(fact, Fact::Rule(..))),
+                Happening::Leg(..) | Happening::Ended(_) => {}
             }
         }
         facts

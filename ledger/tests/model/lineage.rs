@@ -269,6 +269,10 @@ impl Balance {
         }
     }
 
+    pub fn is_boosted(&self) -> bool {
+        !self.boosts.is_empty()
+    }
+
     pub fn has_boost(&self, id: AdjustmentId) -> bool {
         self.boosts.iter().any(|(known, ..)| *known == id)
     }

@@ -13,6 +13,7 @@ mod epochs;
 mod equation;
 mod excess;
 mod history;
+mod labels;
 mod lineage;
 mod met;
 mod naive;
@@ -41,19 +42,18 @@ fn number(variable: &str) -> Option<u64> {
     std::env::var(variable).ok().and_then(|text| text.parse().ok())
 }
 
-fn run_seed(seed: u64) -> naive::Model {
-    let script = Script::generate(seed);
-    match drive::run(&script, None) {
+fn run_seed(seed: u64, script: &Script) -> naive::Model {
+    match drive::run(script, None) {
         Ok(outcome) => outcome.model,
         Err(first) => {
-            let (shortest, difference) = shrink::shrink(&script, None);
+            let (shortest, difference) = shrink::shrink(script, None);
             panic!("{}", shrink::report(seed, &shortest, &difference.unwrap_or(first)));
         }
     }
 }
 
-#[test]
-fn book_and_model_agree() {
+/// Runs the scripts of all seeds. Every one of the `wanted` cases must occur, or the run has not tested it.
+fn run_seeds(script_of: fn(u64) -> Script, wanted: &[&str]) {
     let seeds = match number("HOLDFAST_MODEL_SEED") {
         Some(seed) => seed..seed + 1,
         None => 0..number("HOLDFAST_MODEL_SEEDS").unwrap_or(SEEDS),
@@ -61,9 +61,14 @@ fn book_and_model_agree() {
     let whole = seeds.end - seeds.start >= SEEDS;
     let mut seen: BTreeSet<&'static str> = BTreeSet::new();
     for seed in seeds {
-        seen.extend(run_seed(seed).seen);
+        seen.extend(run_seed(seed, &script_of(seed)).seen);
     }
-    // Every one of these must occur, or the run has not tested it.
+    let missed: Vec<_> = wanted.iter().filter(|word| !seen.contains(*word)).collect();
+    assert!(!whole || missed.is_empty(), "no script met: {missed:?}");
+}
+
+#[test]
+fn book_and_model_agree() {
     let wanted = [
         "adjusted",
         "adjustment conflict",
@@ -134,16 +139,60 @@ fn book_and_model_agree() {
         "unknown",
         "wrong state",
     ];
-    let missed: Vec<_> = wanted.iter().filter(|word| !seen.contains(*word)).collect();
-    assert!(!whole || missed.is_empty(), "no script met: {missed:?}");
+    run_seeds(Script::generate, &wanted);
+}
+
+#[test]
+fn book_and_model_agree_on_labels() {
+    let wanted = [
+        "amount: a refused run goes on",
+        "amount: beats a record",
+        "amount: beats a tier",
+        "amount: for some values",
+        "amount: invalid",
+        "amount: loses to a record",
+        "amount: removed",
+        "amount: the narrowest of several",
+        "group: disputed",
+        "group: left by a command",
+        "group: left by a plan",
+        "group: refused",
+        "labels: a run's breach froze all runs",
+        "labels: adjusted",
+        "labels: decided the order",
+        "labels: frozen by a breach",
+        "labels: missing",
+        "labels: outside the list",
+        "labels: refused by a freeze",
+        "labels: refused for a key",
+        "labels: refused for a project",
+        "labels: refused for a run",
+        "labels: repeated with another key",
+        "labels: repeated with others",
+        "labels: undeclared",
+        "labels: wrong source",
+        "match: refused by a label",
+        "match: refused by a tenant",
+        "match: refused by a tier",
+        "value: began anew",
+        "value: ended",
+        "value: ended as a whole",
+        "value: kept by a boost",
+        "value: kept by a dispute",
+        "value: kept by a reservation",
+        "value: kept by debt",
+        "values: new beside a full tenant",
+        "values: too many",
+    ];
+    run_seeds(Script::with_labels, &wanted);
 }
 
 /// The shadow lane never changes the enforced one, whatever is admitted, owed or breached in shadow.
 #[test]
 fn the_shadow_lane_leaves_no_trace_in_the_enforced_one() {
     let mut in_shadow = 0;
-    for seed in 0..80 {
-        let script = Script::generate(seed);
+    let labelled = (0..20).map(|seed| (seed, Script::with_labels(seed)));
+    for (seed, script) in (0..80).map(|seed| (seed, Script::generate(seed))).chain(labelled) {
         match drive::shadow_leaves_no_trace(&script) {
             Ok(found) => in_shadow += found,
             Err(difference) => panic!("{}", shrink::report(seed, &script, &difference)),

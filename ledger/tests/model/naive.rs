@@ -14,10 +14,11 @@ use holdfast_ledger::plan::{Level, Plan, Route, Rule};
 use holdfast_ledger::record::Lane;
 use holdfast_ledger::traffic::ReportTraffic;
 use holdfast_ledger::webhook::Webhook;
-use holdfast_ledger::{Adjust, Amounts, ReservationId, Unit};
+use holdfast_ledger::{Adjust, Amounts, ReservationId, SentLabels, Unit};
 
-use crate::decide::{actual_of, hit, lane_of, lineages_of, reason_rank, route_of, subject_of, tier_of};
+use crate::decide::{actual_of, hit, lane_of, reason_rank, route_of, tier_of};
 use crate::excess::Disputed;
+use crate::labels::Value;
 use crate::lineage::Fact;
 use crate::rows::{Era, Happening, Reservation};
 use crate::subject::{Key, Subject};
@@ -33,8 +34,8 @@ pub struct Model {
     pub reservations: Vec<Reservation>,
     /// Id, and when it is forgotten.
     tombstones: Vec<(ReservationId, u64)>,
-    /// The command, its answer, and when it is forgotten.
-    pub adjustments: Vec<(Adjust, Verdict, u64)>,
+    /// The command, its lineage, its answer, and when it is forgotten.
+    pub adjustments: Vec<(Adjust, Key, Verdict, u64)>,
     pub frozen: BTreeSet<Subject>,
     pub disputed: Vec<Disputed>,
     pub webhooks: BTreeMap<TenantId, Webhook>,
@@ -46,6 +47,16 @@ pub struct Model {
     pub units: BTreeMap<Key, Unit>,
     /// Counts of the shadow lane's decisions, by route.
     pub shadow: BTreeMap<(RouteName, Shadow), u64>,
+    /// The labels of the command that is being decided.
+    pub sent: SentLabels,
+    /// The departments that commands have set.
+    pub departments: BTreeMap<TenantId, String>,
+    /// The values that may be live, each with the time of its last use.
+    pub values: BTreeMap<Value, u64>,
+    /// Whether the book has found too many values for the command that is being decided.
+    pub book_is_full: bool,
+    /// The lineages that have refused a request, and admitted none since.
+    pub refused: BTreeSet<Key>,
     /// The rules that this run has met.
     pub seen: BTreeSet<&'static str>,
 }
@@ -84,6 +95,7 @@ impl Model {
         }
         self.forget();
         self.forget_adjustments();
+        self.end_values();
     }
 
     /// Unknown usage is settled as held if its route says so. Otherwise only its slots return.
@@ -142,6 +154,8 @@ impl Model {
         let (now, reservation) = (self.clock_ms, &mut self.reservations[at]);
         reservation.receipt.ended_at_ms = Some(now);
         reservation.forget_at_ms = Some(now.max(reservation.id.time_ms()) + window_ms + ID_AHEAD_MS);
+        let (subject, lane) = (reservation.subject.clone(), reservation.lane);
+        self.use_values(&subject, lane);
     }
 
     /// Ends every leg of a reservation without usage.
@@ -168,6 +182,7 @@ impl Model {
 
     pub fn apply(&mut self, command: &Command) -> Verdict {
         self.revision += 1;
+        self.sent = command.labels().clone();
         let verdict = self.decide(command);
         self.seen.extend(words_for(&verdict));
         verdict
@@ -184,12 +199,10 @@ impl Model {
             Command::ReportUnknown(report) => self.report_unknown(report),
             Command::Report(report) => self.report(report),
             Command::ResolveDispute(resolve) => self.resolve_dispute(resolve),
-            Command::Sent { .. }
-            | Command::SetKey(_)
-            | Command::SetAmount(_)
-            | Command::SetTenantLabels(_) => {
-                unreachable!("golden scripts have the senders")
-            }
+            Command::Sent { by: None, command, .. } => self.decide(command),
+            Command::Sent { .. } | Command::SetKey(_) => unreachable!("golden scripts have senders and keys"),
+            Command::SetAmount(set) => self.set_amount(set),
+            Command::SetTenantLabels(set) => self.set_tenant_labels(set),
             Command::PublishPlan(publish) => self.publish(publish),
             Command::UnreadablePlan(_) => Verdict::Invalid,
             Command::RollBack(roll_back) => self.roll_back(roll_back),
@@ -233,21 +246,28 @@ impl Model {
 
     /// The answer to a known id or key, or to an id that is not fresh.
     fn answer_known(&mut self, reserve: &Reserve) -> Option<Verdict> {
-        let now = self.clock_ms;
         if let Some(at) = self.find(reserve.id) {
-            let known = &self.reservations[at];
-            let same = known.digest == reserve.request_digest;
-            return Some(if same { known.sketch(now) } else { Verdict::Conflict(known.state_at(now)) });
+            return Some(self.repeat(&self.reservations[at].clone(), reserve));
         }
         if self.has_tombstone(reserve.id) {
             return Some(Verdict::WrongState(State::Released));
         }
         if let Some(first) = self.first_with_key(reserve) {
             self.seen.insert("key");
-            let same = first.digest == reserve.request_digest;
-            return Some(if same { first.sketch(now) } else { Verdict::Conflict(first.state_at(now)) });
+            return Some(self.repeat(&first, reserve));
         }
         self.check_fresh(reserve.id).err()
+    }
+
+    /// The caller's labels are a part of the request. Those of its credential are not.
+    fn repeat(&mut self, first: &Reservation, reserve: &Reserve) -> Verdict {
+        let (now, is_same) = (self.clock_ms, first.digest == reserve.request_digest);
+        let has_same_labels = first.sent.named == self.sent.named;
+        self.meet([
+            ("labels: repeated with others", is_same && !has_same_labels),
+            ("labels: repeated with another key", is_same && has_same_labels && first.sent != self.sent),
+        ]);
+        if is_same && has_same_labels { first.sketch(now) } else { Verdict::Conflict(first.state_at(now)) }
     }
 
     /// A report is a reservation that holds nothing, is never refused by a limit, and is settled at once.
@@ -261,10 +281,19 @@ impl Model {
         let Some(route) = route_of(&plan, &reserve.request) else { return Verdict::Invalid };
         let used = report.used();
         let nothing = used.iter().fold(Amounts::NONE, |nothing, (unit, _)| nothing.with(unit, 0));
-        let mut row = self.hold(&plan, route, &reserve, nothing);
         let in_shadow = lane_of(route, &reserve.request) == Lane::Shadow;
-        (row.receipt.tier, row.receipt.shadow) =
-            (Tier::Normal, in_shadow.then_some(Shadow::Admitted(Tier::Normal)));
+        if self.has_bad_labels(&plan, &reserve.request, in_shadow) {
+            return Verdict::Invalid;
+        }
+        let (held, shadow) =
+            match self.has_too_many_values(&self.keys_for(&plan, route, &reserve.request, used)) {
+                true if in_shadow => (Amounts::NONE, Shadow::Undecided),
+                true => return Verdict::TooManyValues,
+                false => (nothing, Shadow::Admitted(Tier::Normal)),
+            };
+        let mut row = self.hold(&plan, route, &reserve, held);
+        (row.receipt.tier, row.receipt.reserved, row.receipt.shadow) =
+            (Tier::Normal, nothing, in_shadow.then_some(shadow));
         (row.receipt.operation, row.receipt.started_at_ms) =
             (id.to_string().parse().ok(), Some(self.clock_ms));
         self.reservations.push(row);
@@ -295,16 +324,24 @@ impl Model {
         minimum.iter().for_each(|(unit, least)| needed.set(unit, Some(least)));
         let too_large = asked.iter().any(too_large);
         let in_shadow = lane_of(route, &reserve.request) == Lane::Shadow;
+        if self.has_bad_labels(&plan, &reserve.request, in_shadow) {
+            return Verdict::Invalid;
+        }
         let rejection = self.reject(&plan, route, &reserve.request, needed);
         let refused = match (in_shadow, too_large, rejection) {
             (false, true, _) => return Verdict::Invalid,
             (false, false, Some(no)) => {
-                self.meet_refusal(&plan, &subject_of(route, &reserve.request), &no);
+                self.meet_refusal(&plan, &self.subject_of(&plan, route, &reserve.request), &no);
                 return Verdict::Rejected(Box::new(no));
             }
             (true, true, _) => Some(Shadow::Undecided),
             (true, false, Some(no)) => Some(Shadow::of(&no)),
-            (_, false, None) => None,
+            (_, false, None) => {
+                match self.has_too_many_values(&self.keys_for(&plan, route, &reserve.request, asked)) {
+                    true if !in_shadow => return Verdict::TooManyValues,
+                    is_full => is_full.then_some(Shadow::Undecided),
+                }
+            }
         };
         let (granted, mut cut) = match refused {
             Some(_) => (Amounts::NONE, Amounts::NONE),
@@ -332,13 +369,20 @@ impl Model {
         verdict
     }
 
+    /// The lineages that would hold these amounts.
+    fn keys_for(&self, plan: &Plan, route: &Route, request: &Request, amounts: Amounts) -> Vec<Key> {
+        let lineages = self.lineages_of(plan, route, request).into_iter();
+        lineages.filter(|(limit, _)| amounts.get(limit.unit).is_some()).map(|(_, key)| key).collect()
+    }
+
     /// Holds the amounts on every limit of a request.
     fn hold(&mut self, plan: &Plan, route: &Route, reserve: &Reserve, granted: Amounts) -> Reservation {
         let (now, mut tier) = (self.clock_ms, Tier::Normal);
         let (mut legs, mut keys) = (Vec::new(), Vec::new());
-        for (limit, key) in lineages_of(plan, route, &reserve.request) {
+        for (limit, key) in self.lineages_of(plan, route, &reserve.request) {
             let Some(amount) = granted.get(limit.unit) else { continue };
             self.units.insert(key.clone(), limit.unit);
+            self.begin_values(&key);
             self.log.push((now, Happening::Leg(key.clone(), Fact::Hold(reserve.id, amount))));
             let balance = self.balance(&key, now);
             tier = tier.max(tier_of(limit, &balance));
@@ -351,12 +395,17 @@ impl Model {
             });
             keys.push((key, amount));
         }
+        let (subject, lane) =
+            (self.subject_of(plan, route, &reserve.request), lane_of(route, &reserve.request));
+        self.use_values(&subject, lane);
         Reservation {
             id: reserve.id,
+            sent: self.sent.clone(),
+            lane,
             digest: reserve.request_digest,
             key: reserve.key.clone(),
             request: reserve.request.clone(),
-            subject: subject_of(route, &reserve.request),
+            subject: subject.clone(),
             route: route.clone(),
             grace_ms: plan.expiring_grace_ms,
             legs: keys,
@@ -364,6 +413,7 @@ impl Model {
                 state: State::Reserved,
                 generation: self.generation(),
                 route: route.name.clone(),
+                labels: subject.only(|dimension| dimension.label().is_some()),
                 tier,
                 reserved: granted,
                 cut: Amounts::NONE,
@@ -399,7 +449,7 @@ impl Model {
     /// what it has.
     fn grant(&self, plan: &Plan, route: &Route, request: &Request, asked: Amounts) -> (Amounts, Amounts) {
         let (mut granted, mut cut) = (asked, Amounts::NONE);
-        for (limit, key) in lineages_of(plan, route, request) {
+        for (limit, key) in self.lineages_of(plan, route, request) {
             let balance = self.balance(&key, self.clock_ms);
             let bounded = !matches!(balance.rule, Some(Rule::Unlimited { .. }));
             let over = i128::from(granted.get(limit.unit).unwrap_or(0)) - balance.available;
@@ -415,7 +465,7 @@ impl Model {
     fn reject(&self, plan: &Plan, route: &Route, request: &Request, asked: Amounts) -> Option<No> {
         let now = self.clock_ms;
         let generation = self.generation();
-        let subject = subject_of(route, request);
+        let subject = self.subject_of(plan, route, request);
         if self.frozen.iter().any(|frozen| frozen.covers(&subject)) {
             // The specification leaves open which limit the rejection by a freeze names.
             let limit = LimitId::new("frozen").ok()?;
@@ -427,12 +477,13 @@ impl Model {
                 unit,
                 reason,
                 by: None,
+                by_breadth: false,
                 asks: Vec::new(),
                 hint: false,
             });
         }
         let (mut hits, mut asks, mut hint) = (Vec::new(), Vec::new(), false);
-        for (limit, key) in lineages_of(plan, route, request) {
+        for (limit, key) in self.lineages_of(plan, route, request) {
             let balance = self.balance(&key, now);
             // A limit in debt suspends the subject, also for requests of other units.
             let amount = asked.get(limit.unit);
@@ -450,7 +501,15 @@ impl Model {
             hint |= kind == 1 && reason.is_some();
             if let Some(reason) = reason {
                 let rank = reason_rank(reason);
-                hits.push((rank, kind, key.level(), limit.id.clone(), limit.unit, reason, key.clone()));
+                hits.push((
+                    rank,
+                    kind,
+                    key.subject.breadth(),
+                    limit.id.clone(),
+                    limit.unit,
+                    reason,
+                    key.clone(),
+                ));
             }
             // Limits that fit now are included, because they may no longer fit later. Slots are not, because the time at which
             // they come back is unknown.
@@ -459,8 +518,10 @@ impl Model {
             }
         }
         hits.sort_by(|a, b| (a.0, a.1, a.2, &a.3).cmp(&(b.0, b.1, b.2, &b.3)));
-        let (_, _, level, limit, unit, reason, key) = hits.into_iter().next()?;
-        Some(No { generation, limit, level, unit, reason, by: Some(key), asks, hint })
+        let by_breadth =
+            matches!(&hits[..], [a, b, ..] if (a.0, a.1) == (b.0, b.1) && a.3 > b.3 && a.2.1.is_some());
+        let (_, _, (level, _), limit, unit, reason, key) = hits.into_iter().next()?;
+        Some(No { generation, limit, level, unit, reason, by: Some(key), by_breadth, asks, hint })
     }
 
     fn start(&mut self, start: &Start) -> Verdict {

@@ -9,12 +9,13 @@ use holdfast_ledger::command::{
 use holdfast_ledger::credential::Credential;
 use holdfast_ledger::ids::{CredentialId, LimitId, RouteName, TenantId};
 use holdfast_ledger::loss::LossyChange;
-use holdfast_ledger::plan::{Limit, Plan, Rollout, Shape, TenantRecord};
+use holdfast_ledger::plan::{LabelSource, Limit, Plan, Rollout, Shape, TenantRecord};
 use holdfast_ledger::record::Lane;
 
+use crate::labels::source_of;
 use crate::naive::Model;
 use crate::rows::{Era, Happening};
-use crate::subject::{Key, Subject};
+use crate::subject::{Dimension, Key, Subject, scope_of};
 use crate::verdict::Verdict;
 
 impl Model {
@@ -128,7 +129,7 @@ impl Model {
         self.open_era(target, records, Some((restored, first)))
     }
 
-    fn open_era(
+    pub fn open_era(
         &mut self,
         plan: Arc<Plan>,
         records: BTreeMap<TenantId, Arc<TenantRecord>>,
@@ -141,7 +142,10 @@ impl Model {
             plan.routes.iter().any(|route| route.name == *name && route.rollout != Rollout::Enforce)
         };
         self.shadow.retain(|(route, _), _| in_shadow(route));
-        self.eras.push(Era { generation, plan, records, rolled_back });
+        let (before, amounts) = (self.plan().cloned(), self.eras.last().map(|era| era.amounts.clone()));
+        let is_new_plan = before.is_none_or(|before| !Arc::ptr_eq(&before, &plan));
+        self.eras.push(Era { generation, plan, records, amounts: amounts.unwrap_or_default(), rolled_back });
+        self.meet_moves(is_new_plan);
         self.floor_ms = self.floor_ms.max(self.clock_ms.saturating_sub(self.window_ms()));
         Verdict::Published { generation, changed: true }
     }
@@ -150,7 +154,14 @@ impl Model {
         if self.plan().is_none_or(|plan| plan.routes.iter().all(|route| route.name != freeze.scope.route)) {
             return Verdict::Invalid;
         }
-        Verdict::Frozen { changed: self.frozen.insert(Subject::of_freeze(&freeze.scope)) }
+        let subject = Subject::of_freeze(&freeze.scope, &self.sent.named);
+        let source = |(name, _)| source_of(self.plan()?, Dimension::named(name));
+        match subject.each_label().map(source).collect::<Vec<_>>()[..] {
+            [] | [Some(LabelSource::Credential | LabelSource::Caller)] => {
+                Verdict::Frozen { changed: self.frozen.insert(subject) }
+            }
+            _ => Verdict::Invalid,
+        }
     }
 
     pub fn set_webhook(&mut self, set: &SetWebhook) -> Verdict {
@@ -185,7 +196,9 @@ impl Model {
     }
 
     pub fn unfreeze(&mut self, unfreeze: &Unfreeze) -> Verdict {
-        Verdict::Unfrozen { changed: self.frozen.remove(&Subject::of_freeze(&unfreeze.scope)) }
+        Verdict::Unfrozen {
+            changed: self.frozen.remove(&Subject::of_freeze(&unfreeze.scope, &self.sent.named)),
+        }
     }
 }
 
@@ -200,7 +213,7 @@ fn change_of(limit: &Limit, next: Option<&Limit>) -> Option<LossyChange> {
         Some(LossyChange::UnitChanged { to: next.unit })
     } else if word(&next.shape) != word(&limit.shape) {
         Some(LossyChange::KindChanged)
-    } else if next.scope != limit.scope {
+    } else if scope_of(next) != scope_of(limit) {
         Some(LossyChange::Rescoped)
     } else {
         None

@@ -5,9 +5,10 @@ use std::sync::Arc;
 
 use holdfast_ledger::answer::State;
 use holdfast_ledger::command::Request;
-use holdfast_ledger::ids::{IdempotencyKey, TenantId};
-use holdfast_ledger::plan::{Plan, Route, TenantRecord};
-use holdfast_ledger::{ReservationId, Unit};
+use holdfast_ledger::ids::{IdempotencyKey, LimitId, TenantId};
+use holdfast_ledger::plan::{Override, Plan, Route, TenantRecord};
+use holdfast_ledger::record::Lane;
+use holdfast_ledger::{ReservationId, SentLabels, Unit};
 
 use crate::lineage::Fact;
 use crate::subject::{Key, Subject};
@@ -17,7 +18,10 @@ use crate::verdict::{Sketch, Verdict};
 #[derive(Clone, Debug)]
 pub struct Reservation {
     pub id: ReservationId,
+    /// Without its labels.
     pub digest: [u8; 32],
+    pub sent: SentLabels,
+    pub lane: Lane,
     pub key: Option<IdempotencyKey>,
     pub request: Request,
     /// With the plan's route.
@@ -68,14 +72,17 @@ pub enum Happening {
     Era(usize),
     /// Something happened to a lineage.
     Leg(Key, Fact),
+    /// A value of a lineage has ended, so nothing that happened to the lineage counts any more.
+    Ended(Key),
 }
 
-/// The plan and records in force from one publish to the next.
+/// The plan, records and amounts in force from one publish to the next.
 #[derive(Clone, Debug)]
 pub struct Era {
     pub generation: u64,
     pub plan: Arc<Plan>,
     pub records: BTreeMap<TenantId, Arc<TenantRecord>>,
+    pub amounts: BTreeMap<(LimitId, Subject), Override>,
     /// The restored generation and the first one that was rolled back, if a roll-back began the era.
     pub rolled_back: Option<(u64, u64)>,
 }

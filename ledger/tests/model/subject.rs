@@ -6,8 +6,8 @@ use std::fmt;
 use holdfast_ledger::QuotaLine;
 use holdfast_ledger::command::Request;
 use holdfast_ledger::ids::{LimitId, TenantId};
-use holdfast_ledger::labels::LineageId;
-use holdfast_ledger::plan::{Level, Limit, Match};
+use holdfast_ledger::labels::{Labels, LineageId};
+use holdfast_ledger::plan::{Audience, Level, Limit, Match};
 use holdfast_ledger::record::{FreezeScope, Lane, LineageKey};
 
 /// An optional name of the ledger as text.
@@ -25,11 +25,29 @@ pub enum Dimension {
     Route,
     Model,
     Region,
+    /// The tenant's tier. Limits only match it.
+    Tier,
+    Label(&'static str),
 }
 
-use Dimension::{Model, Region, Route, Tenant, User};
+use Dimension::{Model, Region, Route, Tenant, Tier, User};
+
+pub const DEPARTMENT: Dimension = Dimension::Label("department");
+pub const KEY: Dimension = Dimension::Label("key");
+pub const RUN: Dimension = Dimension::Label("run");
 
 impl Dimension {
+    /// A label of the scripts.
+    pub fn named(name: &str) -> Dimension {
+        let mut names = ["centre", "department", "key", "project", "run", "stray"].into_iter();
+        Dimension::Label(names.find(|known| *known == name).unwrap())
+    }
+
+    /// Its name, if it is a label.
+    pub fn label(self) -> Option<&'static str> {
+        if let Dimension::Label(name) = self { Some(name) } else { None }
+    }
+
     /// Whether the requests without a value share a lineage. Otherwise a limit that is keyed by it does not apply to them.
     fn counts_absent(self) -> bool {
         matches!(self, Model | Region)
@@ -46,7 +64,8 @@ pub fn scope_of(limit: &Limit) -> Vec<Dimension> {
         (Model, scope.model),
         (Region, scope.region),
     ];
-    keyed.into_iter().filter(|(_, is_keyed)| *is_keyed).map(|(dimension, _)| dimension).collect()
+    let keyed = keyed.into_iter().filter(|(_, is_keyed)| *is_keyed).map(|(dimension, _)| dimension);
+    keyed.chain(limit.labels.iter().map(|name| Dimension::named(name))).collect()
 }
 
 /// A value for some of the dimensions, sorted by dimension. The empty subject is everybody.
@@ -65,9 +84,23 @@ impl Subject {
         Subject::of([Some(tenant.as_str()), text!(user), Some(route.as_str()), text!(model), text!(region)])
     }
 
-    pub fn of_freeze(scope: &FreezeScope) -> Subject {
+    pub fn of_freeze(scope: &FreezeScope, labels: &Labels) -> Subject {
         let FreezeScope { tenant, user, route, model, region } = scope;
         Subject::of([Some(tenant.as_str()), text!(user), Some(route.as_str()), text!(model), text!(region)])
+            .with_labels(labels)
+    }
+
+    pub fn with_labels(self, labels: &Labels) -> Subject {
+        labels.iter().fold(self, |subject, (name, value)| subject.with(Dimension::named(name), value))
+    }
+
+    /// Its labels, by name.
+    pub fn each_label(&self) -> impl Iterator<Item = (&'static str, &str)> {
+        self.0.iter().filter_map(|(dimension, value)| Some((dimension.label()?, value.as_str())))
+    }
+
+    pub fn labels(&self) -> Labels {
+        Labels::new(self.each_label()).unwrap()
     }
 
     pub fn with(self, dimension: Dimension, value: &str) -> Subject {
@@ -89,11 +122,19 @@ impl Subject {
         self.get(dimension).is_some()
     }
 
-    /// The number of values.
-    pub fn narrowness(&self) -> usize {
-        self.0.len()
+    /// More values, then more labels, then a user, then a tenant.
+    pub fn narrowness(&self) -> (usize, usize, bool, bool) {
+        (self.0.len(), self.each_label().count(), self.has(User), self.has(Tenant))
     }
 
+    /// Its place in the order of refusals: global, group, tenant, user, then other labels by name. The first part is the level that
+    /// answers name.
+    pub fn breadth(&self) -> (Level, Option<&'static str>) {
+        let label = self.each_label().next().map(|(name, _)| name);
+        (if label.is_some() && self.has(Tenant) { Level::User } else { self.level() }, label)
+    }
+
+    /// The level of its owner. Labels do not change it.
     pub fn level(&self) -> Level {
         match (self.has(Tenant), self.has(User)) {
             (false, _) => Level::Global,
@@ -114,16 +155,27 @@ impl Subject {
             && self.0.iter().all(|(dimension, _)| scope.contains(dimension))
     }
 
-    /// Whether it has a fitting value for each part of a `match`. The patterns of scripts have no escapes.
+    /// Whether it has a fitting value for each part of a `match`.
     pub fn fits(&self, matches: &Match) -> bool {
         let parts = [(Route, &matches.route), (Model, &matches.model), (Region, &matches.region)];
-        parts.iter().filter(|(_, patterns)| !patterns.is_empty()).all(|(dimension, patterns)| {
-            let Some(value) = self.get(*dimension) else { return false };
-            patterns.iter().any(|pattern| match pattern.strip_suffix('*') {
+        parts.iter().all(|(dimension, patterns)| self.has_one_of(*dimension, patterns))
+    }
+
+    /// The same for the tenants, tiers and labels of a `match`, as far as they count.
+    pub fn is_in(&self, audience: &Audience, counts: impl Fn(Dimension) -> bool) -> bool {
+        let labels = audience.labels.iter().map(|(name, patterns)| (Dimension::named(name), patterns));
+        let mut parts = labels.chain([(Tenant, &audience.tenant), (Tier, &audience.tier)]);
+        parts.all(|(dimension, patterns)| !counts(dimension) || self.has_one_of(dimension, patterns))
+    }
+
+    /// No patterns fit everything. The patterns of scripts have no escapes.
+    fn has_one_of(&self, dimension: Dimension, patterns: &[String]) -> bool {
+        let Some(value) = self.get(dimension) else { return patterns.is_empty() };
+        patterns.is_empty()
+            || patterns.iter().any(|pattern| match pattern.strip_suffix('*') {
                 Some(prefix) => value.starts_with(prefix),
                 None => value == pattern,
             })
-        })
     }
 }
 
@@ -145,9 +197,9 @@ impl Key {
 
     /// The lineage of a line in the quotas of a tenant; `None`: in the global ones.
     pub fn of_line(tenant: Option<&TenantId>, line: &QuotaLine) -> Key {
-        let QuotaLine { limit, user, route, model, region, lane, .. } = line;
+        let QuotaLine { limit, user, route, model, region, labels, lane, .. } = line;
         let subject = Subject::of([text!(tenant), text!(user), text!(route), text!(model), text!(region)]);
-        Key { limit: limit.clone(), lane: *lane, subject }
+        Key { limit: limit.clone(), lane: *lane, subject: subject.with_labels(labels) }
     }
 
     pub fn level(&self) -> Level {
@@ -157,15 +209,9 @@ impl Key {
 
 impl From<&LineageId> for Key {
     fn from(id: &LineageId) -> Key {
-        Key::from(&id.key())
-    }
-}
-
-impl From<&LineageKey> for Key {
-    fn from(key: &LineageKey) -> Key {
-        let LineageKey { limit, tenant, user, route, model, region, lane } = key;
+        let LineageKey { limit, tenant, user, route, model, region, lane } = id.key();
         let subject = Subject::of([text!(tenant), text!(user), text!(route), text!(model), text!(region)]);
-        Key { limit: limit.clone(), lane: *lane, subject }
+        Key { limit, lane, subject: subject.with_labels(&id.labels()) }
     }
 }
 

@@ -7,7 +7,7 @@ use holdfast_ledger::plan::{Level, Rule};
 use holdfast_ledger::{Amounts, Unit};
 
 use crate::lineage::Balance;
-use crate::subject::Key;
+use crate::subject::{Key, Subject};
 
 /// The model's answer to a command: the parts that the specification defines.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,6 +35,7 @@ pub enum Verdict {
     EpochClosed(Option<u64>),
     Done,
     Invalid,
+    TooManyValues,
     Conflict(State),
     WrongState(State),
     NotFound,
@@ -56,6 +57,8 @@ pub struct No {
     pub reason: Reason,
     /// The lineage that refuses; `None`: a freeze does.
     pub by: Option<Key>,
+    /// Whether a label in a scope has decided which limit is named.
+    pub by_breadth: bool,
     /// What must fit for an admission. The test uses these to check the suggested wait.
     pub asks: Vec<(Key, u64)>,
     /// The wait is only a hint, because the time at which a slot comes back is unknown.
@@ -104,6 +107,8 @@ pub struct Sketch {
     pub state: State,
     pub generation: u64,
     pub route: RouteName,
+    /// Only its labels.
+    pub labels: Subject,
     pub tier: Tier,
     pub reserved: Amounts,
     /// What was asked, for units of which less was granted.
@@ -204,7 +209,7 @@ pub fn words_for(verdict: &Verdict) -> Vec<&'static str> {
         Verdict::Adjusted(_) => vec!["adjusted"],
         Verdict::AdjustmentConflict => vec!["adjustment conflict"],
         Verdict::EpochClosed(_) => vec!["epoch closed"],
-        Verdict::Done => vec![],
+        Verdict::Done | Verdict::TooManyValues => vec![],
         Verdict::Invalid => vec!["invalid"],
         Verdict::Conflict(_) => vec!["conflict"],
         Verdict::WrongState(State::Expiring) => vec!["wrong state", "expiring"],

@@ -11,7 +11,7 @@ use holdfast_ledger::ids::{LimitId, RouteName, TenantId, UserId};
 use holdfast_ledger::query::{Drain, RolledBack};
 use holdfast_ledger::record::Lane;
 use holdfast_ledger::shadow::ShadowDecision;
-use holdfast_ledger::{Amounts, Answer, Book, Refusal, Unit};
+use holdfast_ledger::{Amounts, Answer, Book, Labels, Refusal, Unit};
 
 pub use quotas::compare_quotas;
 pub use statements::compare_statements;
@@ -33,6 +33,7 @@ pub fn sketch_of(receipt: &Receipt) -> Sketch {
         state: receipt.state,
         generation: receipt.generation,
         route: receipt.hold.subject.route.clone(),
+        labels: Subject::default().with_labels(&receipt.hold.labels),
         tier: receipt.tier,
         reserved: receipt.reserved,
         cut: receipt.extras.as_ref().map_or(Amounts::NONE, |extras| extras.asked),
@@ -173,9 +174,21 @@ pub fn compare_answer(answer: &Answer, verdict: &Verdict, model: &Model) -> Resu
             Answer::Ticked { .. } | Answer::Rules { .. } | Answer::TrafficReported | Answer::DisputeResolved,
             Verdict::Done,
         ) => true,
-        (Answer::Refused(Refusal::Rejected(rejection)), Verdict::Rejected(no)) => {
+        (
+            Answer::Refused(
+                refusal @ (Refusal::Rejected(rejection) | Refusal::RejectedFor { rejection, .. }),
+            ),
+            Verdict::Rejected(no),
+        ) => {
             check_wait(rejection, no, model)?;
+            // A lineage with labels is named in full.
+            let named = if let Refusal::RejectedFor { lineage, .. } = refusal {
+                Some(Key::from(&**lineage))
+            } else {
+                None
+            };
             same_rejection(rejection, no)
+                && named == no.by.clone().filter(|key| key.subject.each_label().next().is_some())
         }
         (Answer::Refused(refusal), verdict) => same_refusal(refusal, verdict),
         _ => false,
@@ -186,6 +199,7 @@ pub fn compare_answer(answer: &Answer, verdict: &Verdict, model: &Model) -> Resu
 fn same_refusal(refusal: &Refusal, verdict: &Verdict) -> bool {
     match (refusal, verdict) {
         (Refusal::Invalid { .. }, Verdict::Invalid)
+        | (Refusal::TooManyValues { .. }, Verdict::TooManyValues)
         | (Refusal::NotFound | Refusal::NoDispute, Verdict::NotFound) => true,
         (Refusal::Conflict { state }, Verdict::Conflict(s))
         | (Refusal::WrongState { state }, Verdict::WrongState(s)) => state == s,
@@ -236,7 +250,8 @@ fn check_wait(found: &Rejection, no: &No, model: &Model) -> Result<(), String> {
 
 /// Compares who is frozen.
 pub fn compare_freezes(book: &Book, model: &Model) -> Result<(), String> {
-    let found: BTreeSet<Subject> = book.freezes().map(|freeze| Subject::of_freeze(&freeze.scope)).collect();
+    let found: BTreeSet<Subject> =
+        book.freezes().map(|freeze| Subject::of_freeze(&freeze.scope, &freeze.labels)).collect();
     if found == model.frozen {
         return Ok(());
     }
@@ -249,6 +264,13 @@ fn readers() -> impl Iterator<Item = (TenantId, Option<UserId>)> {
         [None, Some("u0"), Some("u1")]
             .map(|user| (tenant.parse().unwrap(), user.map(|user| user.parse().unwrap())))
     })
+}
+
+/// The tenant, the user and the labels of a lineage below a tenant, if it has labels. Only who asks for them is shown the lineage.
+fn reader_of(key: &Key) -> Option<(TenantId, Option<UserId>, Labels)> {
+    let user = key.subject.get(Dimension::User).map(|user| user.parse().unwrap());
+    let labels = Some(key.subject.labels()).filter(|labels| !labels.is_empty())?;
+    Some((key.subject.get(Dimension::Tenant)?.parse().unwrap(), user, labels))
 }
 
 /// Checks that a reader is shown only lineages of its tenant, and none of another user.

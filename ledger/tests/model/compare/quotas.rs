@@ -1,15 +1,16 @@
 //! Compares the quotas of book and model.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_ledger::plan::Limit;
+use holdfast_ledger::query::QuerySubject;
 use holdfast_ledger::record::Lane;
-use holdfast_ledger::{Book, QuotaLine};
+use holdfast_ledger::{Book, Labels, QuotaLine};
 
-use super::{check_reader, readers};
+use super::{check_reader, reader_of, readers};
 use crate::lineage::Balance;
 use crate::naive::Model;
-use crate::subject::{Dimension, Key, Subject, scope_of};
+use crate::subject::{DEPARTMENT, Dimension, Key, Subject, scope_of};
 use crate::verdict::{Figures, figures_of};
 
 /// Compares every quota at an instant: each line that the book shows, and that no line is missing.
@@ -19,12 +20,16 @@ pub fn compare_quotas(book: &Book, model: &Model, at_ms: u64) -> Result<(), Stri
         lines.insert(Key::of_line(None, &line), line);
     }
     check_complete(model, &Subject::default(), &lines, at_ms)?;
-    for (tenant, user) in readers() {
-        let mut own = book.quota(&tenant, user.as_ref(), at_ms);
-        own.extend(book.quota_in_shadow(&tenant, user.as_ref(), at_ms));
+    let labelled: BTreeSet<_> = model.units.keys().filter_map(reader_of).collect();
+    for (tenant, user, labels) in readers().map(|(tenant, user)| (tenant, user, Labels::NONE)).chain(labelled)
+    {
+        let asked = QuerySubject { tenant: Some(&tenant), user: user.as_ref(), labels: &labels };
+        let own = [Lane::Enforced, Lane::Shadow]
+            .map(|lane| book.quota_part_of(asked, lane, at_ms, None, usize::MAX).0)
+            .concat();
         let own: BTreeMap<_, _> =
             own.into_iter().map(|line| (Key::of_line(Some(&tenant), &line), line)).collect();
-        let reader = Subject::default().with(Dimension::Tenant, tenant.as_str());
+        let reader = Subject::default().with(Dimension::Tenant, tenant.as_str()).with_labels(&labels);
         let reader = user.iter().fold(reader, |reader, user| reader.with(Dimension::User, user.as_str()));
         check_complete(model, &reader, &own, at_ms)?;
         for (key, line) in own {
@@ -59,10 +64,18 @@ fn check_complete(
     let limits = model.plan().into_iter().flat_map(|plan| &plan.limits);
     let plain = limits.filter(|limit: &&Limit| scope_of(limit).into_iter().all(is_level));
     let plain = plain.filter_map(|limit| Key::of(limit, reader, Lane::Enforced));
+    let placed = model.placed(reader.clone());
+    let is_for_it = |key: &Key| {
+        let limit = model.plan().and_then(|plan| plan.limit(&key.limit));
+        key.subject.only(|of| of.label().is_some()).covers(reader)
+            && limit
+                .is_none_or(|limit| placed.is_in(&limit.audience, |of| placed.has(of) || of == DEPARTMENT))
+    };
     let is_missing = |key: &Key| {
         key.subject.has(Dimension::Tenant) == reader.has(Dimension::Tenant)
             && !lines.contains_key(key)
             && key.subject.only(is_level).covers(reader)
+            && (!reader.has(Dimension::Tenant) || is_for_it(key))
     };
     let stands = |key: &Key| {
         let balance = model.balance(key, at_ms);

@@ -1,25 +1,34 @@
 //! Compares the statements of ended epochs in book and model.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use holdfast_ledger::Book;
+use holdfast_ledger::query::QuerySubject;
 use holdfast_ledger::record::Lane;
+use holdfast_ledger::{Book, Labels};
 
-use super::{check_reader, readers};
+use super::{check_reader, reader_of, readers};
 use crate::naive::Model;
 use crate::subject::{Dimension, Key};
 
 /// Used and held amounts by lineage and start of the epoch.
 type EpochFigures = BTreeMap<(Key, u64), (i128, i128)>;
 
-/// Compares every ended epoch of all tenants and users at an instant.
+/// Compares every ended epoch of all tenants and users at an instant, but not those of values that have ended.
 pub fn compare_statements(book: &Book, model: &mut Model, at_ms: u64) -> Result<(), String> {
     let mut shown = EpochFigures::new();
-    for (tenant, user) in readers() {
-        let statements = book.statements(&tenant, user.as_ref(), at_ms);
+    let labelled: BTreeSet<_> = model.units.keys().filter_map(reader_of).collect();
+    for (tenant, user, labels) in readers().map(|(tenant, user)| (tenant, user, Labels::NONE)).chain(labelled)
+    {
+        let statements = book.statements_of(
+            QuerySubject { tenant: Some(&tenant), user: user.as_ref(), labels: &labels },
+            at_ms,
+        );
         for of in statements.iter().filter(|of| (of.used, of.held) != (0, 0)) {
             let (key, figures) = (Key::from(&*of.lineage), (i128::from(of.used), i128::from(of.held)));
             check_reader(&key, &tenant, user.as_ref())?;
+            if key.subject.labels() != labels || model.has_ended(&key) {
+                continue;
+            }
             if shown.insert((key, of.epoch_start_ms), figures).is_some_and(|other| other != figures) {
                 return Err(format!("at {at_ms} readers see different figures of {of:?}"));
             }
@@ -29,7 +38,7 @@ pub fn compare_statements(book: &Book, model: &mut Model, at_ms: u64) -> Result<
     let cut = |amount: i128| amount.min(i128::from(u64::MAX));
     let mut wanted = EpochFigures::new();
     for key in model.keys() {
-        if key.lane == Lane::Enforced && key.subject.has(Dimension::Tenant) {
+        if key.lane == Lane::Enforced && key.subject.has(Dimension::Tenant) && !model.has_ended(&key) {
             let ended = model.balance(&key, at_ms).ended(at_ms).into_iter();
             wanted.extend(ended.map(|(start, used, held)| ((key.clone(), start), (cut(used), cut(held)))));
         }

@@ -1,5 +1,6 @@
 //! Scripts: lists of steps. Each step can be left out.
 
+mod labelled;
 mod priced;
 
 use std::sync::Arc;
@@ -14,13 +15,15 @@ use holdfast_ledger::dispute::{ResolveDispute, Verdict};
 use holdfast_ledger::ids::{
     ActorName, CredentialId, IdempotencyKey, ModelName, OperationId, RegionName, RouteName, TenantId, UserId,
 };
-use holdfast_ledger::plan::{Level, Plan, TenantRecord};
+use holdfast_ledger::plan::{Level, Override, Plan, TenantRecord};
 use holdfast_ledger::record::{FreezeScope, Lane, LineageKey};
 use holdfast_ledger::traffic::{AnsweredKey, AnsweredSums, RefusedKey, ReportTraffic};
 use holdfast_ledger::webhook::{Webhook, WebhookSecret, WebhookUrl};
-use holdfast_ledger::{Adjust, Adjustment, AdjustmentId, Amounts, ReservationId, Unit};
+use holdfast_ledger::{Adjust, Adjustment, AdjustmentId, Amounts, ReservationId, SentLabels, Unit};
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
+
+pub use labelled::Marks;
 
 use crate::epochs::BEGIN_MS;
 use crate::naive::Model;
@@ -143,6 +146,17 @@ pub enum Act {
         gateway: u8,
         sequence: u64,
     },
+    /// Sets or removes the department of a tenant.
+    Move {
+        tenant: u8,
+        department: Option<u8>,
+    },
+    SetAmount {
+        limit: &'static str,
+        subject: Asker,
+        left_out: [bool; 2],
+        amount: Option<Override>,
+    },
     Tick,
 }
 
@@ -161,6 +175,7 @@ pub struct Asker {
     pub route: u8,
     pub model: Option<u8>,
     pub region: Option<u8>,
+    pub marks: Marks,
 }
 
 impl Id {
@@ -216,6 +231,15 @@ impl Asker {
 impl Script {
     /// Generates the script of a seed.
     pub fn generate(seed: u64) -> Script {
+        Script::write(seed, false)
+    }
+
+    /// The same with labels.
+    pub fn with_labels(seed: u64) -> Script {
+        Script::write(seed, true)
+    }
+
+    fn write(seed: u64, has_labels: bool) -> Script {
         let mut random = ChaCha8Rng::seed_from_u64(seed);
         let scale = if random.random_ratio(1, 8) { Scale::Edge } else { Scale::Small };
         let shape = random.random_range(0..1 << 40);
@@ -223,14 +247,20 @@ impl Script {
         let ends = if random.random_bool(0.5) { "name: r0, settle_unknown_after: 20s," } else { "name: r0," };
         let has_prices = seed % 3 == 2;
         let document = if has_prices { priced::document } else { plans::document };
-        let documents =
-            (0..VARIANTS).map(|variant| document(shape, variant, scale).replace("name: r0,", ends)).collect();
+        let document = |variant| {
+            let text = document(shape, variant, scale).replace("name: r0,", ends);
+            if has_labels { labelled::add_to(&text, shape, variant, scale) } else { text }
+        };
+        let documents = (0..VARIANTS).map(document).collect();
         let mut script = Script { documents, shape, scale, steps: Vec::new() };
         let model = Model::default();
         let mut writer = Writer {
             random,
             scale,
             has_prices,
+            has_labels,
+            amount_set: None,
+            raised: None,
             now: BEGIN_MS,
             ids: Vec::new(),
             adjustments: Vec::new(),
@@ -254,7 +284,15 @@ impl Script {
     pub fn command(&self, act: &Act, plan: Option<&Plan>) -> Option<Command> {
         let actor = ActorName::new("tester").unwrap();
         let operation = |number: &u8| OperationId::new(format!("op{number}")).unwrap();
-        Some(match act {
+        let labels = match act {
+            Act::Reserve { subject, .. } | Act::Report { subject, .. } => subject.marks.sent(),
+            Act::Freeze { subject, .. } | Act::Unfreeze { subject, .. } => {
+                subject.marks.labels(|_| true).into()
+            }
+            Act::Adjust { limit, subject, .. } => subject.marks.of_limit(limit, plan).into(),
+            _ => SentLabels::NONE,
+        };
+        let command = match act {
             Act::Reserve { id, subject, amounts, minimum, key, ttl_ms } => {
                 let request =
                     Request { minimum: *minimum, hold_ttl_ms: *ttl_ms, ..subject.request(*amounts) };
@@ -371,8 +409,13 @@ impl Script {
                     refused: vec![(refused, 1)],
                 })
             }
+            Act::Move { tenant, department } => labelled::move_command(*tenant, *department),
+            Act::SetAmount { limit, subject, left_out, amount } => {
+                labelled::amount_command(limit, *subject, *left_out, *amount, plan)
+            }
             Act::Tick => Command::Tick,
-        })
+        };
+        Some(command.with_labels(labels))
     }
 }
 
@@ -399,6 +442,11 @@ struct Writer {
     scale: Scale,
     /// Whether the plans are those of [`priced`]. Most requests then name money and a model.
     has_prices: bool,
+    has_labels: bool,
+    /// The last step that set an amount for some values.
+    amount_set: Option<Act>,
+    /// A reserve that comes again, since the cap that refused it was raised.
+    raised: Option<Act>,
     now: u64,
     ids: Vec<Id>,
     adjustments: Vec<Id>,
@@ -453,6 +501,8 @@ impl Writer {
                 | Act::Freeze { .. }
                 | Act::Unfreeze { .. }
                 | Act::ReportTraffic { .. }
+                | Act::Move { .. }
+                | Act::SetAmount { .. }
         ) {
             self.last = Some(act.clone());
         }
@@ -460,6 +510,10 @@ impl Writer {
     }
 
     fn after_ms(&mut self) -> i64 {
+        // The book forgets a reservation 65 s after its end. Only then can its values end.
+        if self.has_labels && self.random.random_ratio(1, 20) {
+            return self.random.random_range(20_000..90_000);
+        }
         match self.random.random_range(0..100) {
             0..45 => 0,
             45..70 => self.random.random_range(1..50),
@@ -477,8 +531,8 @@ impl Writer {
         if !self.model.frozen.is_empty() && self.random.random_ratio(1, 12) {
             return self.publish();
         }
-        if let Some(decide) = self.decide() {
-            return decide;
+        if let Some(act) = self.decide().or_else(|| self.labelled_act()) {
+            return act;
         }
         match self.random.random_range(0..100) {
             0..29 => self.reserve(),
@@ -538,7 +592,8 @@ impl Writer {
             .disputed
             .iter()
             .rfind(|part| !part.is_void)
-            .filter(|_| self.random.random_ratio(1, 10))?;
+            // With labels, some disputes must outlast their reservations.
+            .filter(|_| self.random.random_ratio(1, if self.has_labels { 50 } else { 10 }))?;
         let id = *self.ids.iter().find(|id| id.ulid() == open.id)?;
         let is_single = self.model.reservation(open.id, self.now).is_some_and(|found| !found.estimated);
         Some(Act::Decide { id, bookings: (is_single && self.random.random_ratio(2, 3)).then_some(1) })
@@ -635,7 +690,8 @@ impl Writer {
 
     /// Usually a limit of the plan in force.
     fn limit(&mut self) -> &'static str {
-        let all = || plans::LIMITS.iter().chain(&priced::LIMITS).map(|(id, ..)| *id);
+        let more = if self.has_labels { &labelled::LIMITS[..] } else { &[] };
+        let all = || plans::LIMITS.iter().chain(&priced::LIMITS).chain(more).map(|(id, ..)| *id);
         let any = all().nth(self.random.random_range(0..all().count())).unwrap();
         let Some(plan) = self.model.plan() else { return any };
         let known: Vec<_> =
@@ -696,7 +752,12 @@ impl Writer {
             route: self.random.random_range(0..2),
             model: if self.random.random_ratio(1, 2) { Some(self.random.random_range(0..2)) } else { None },
             region: None,
+            marks: Marks::NONE,
         };
+        if self.has_labels {
+            subject.tenant &= self.random.random_range(0..2);
+            subject.marks = self.marks();
+        }
         if self.has_prices {
             // Mostly one tenant and one model, so that requests meet on the many lineages.
             subject.tenant &= self.random.random_range(0..2);
@@ -710,7 +771,8 @@ impl Writer {
 
     /// The subject of a freeze, or of its end. Usually it names no region.
     fn frozen(&mut self) -> Asker {
-        let subject = self.subject();
+        let mut subject = self.subject();
+        self.thin_out(&mut subject, 0.25);
         Asker { region: subject.region.filter(|_| self.random.random_ratio(1, 4)), ..subject }
     }
 
