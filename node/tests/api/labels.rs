@@ -69,7 +69,7 @@ async fn found() -> (Cluster, [Client; 3]) {
 /// The limits in a client's quota of acme, each with what is left.
 async fn left(client: &Client) -> Vec<(String, u64)> {
     let lines = client.quota("acme", None).await.unwrap().lines;
-    let mut left: Vec<_> = lines.into_iter().map(|line| (line.limit, line.remaining.unwrap())).collect();
+    let mut left: Vec<_> = lines.into_iter().map(|line| (line.limit_id, line.remaining.unwrap())).collect();
     left.sort();
     left
 }
@@ -115,7 +115,7 @@ async fn a_tenant_learns_that_its_group_refused_and_none_of_the_numbers() {
     let refused = app.reserve(tokens(200)).await.unwrap_err();
     let failure = refused.failure().unwrap();
     assert_eq!(failure.facts.rejection.as_ref().unwrap().limit.as_str(), "department");
-    assert!(failure.facts.quota.iter().all(|line| line.limit != "department"));
+    assert!(failure.facts.quota.iter().all(|line| line.limit_id != "department"));
     assert!(
         !["777", "654", "123"].iter().any(|number| failure.message.contains(number)),
         "{}",
