@@ -412,7 +412,7 @@ fn labels_and_amounts() {
     check(
         Command::Reserve(Reserve { id: ID, attempt: 2, request: request(), request_digest, key: None })
             .with_labels(labels),
-        "G1",
+        "08011a84010a6a0a100123456789abcdef001122334455667710021a320a0461636d65120275311a046368617422056c617267652a02657532110a04080110010a05080210d8040a02080438b0ea012220abababababababababababababababababababababababababababababababab9201090a0372756e120272319a01090a036b657912026b31",
     );
     let (limit, tenant) = ("cap".parse().unwrap(), Some("acme".parse().unwrap()));
     let key = LineageKey {
@@ -426,14 +426,23 @@ fn labels_and_amounts() {
     };
     let (subject, amount) =
         (Arc::new(LineageId::new(&key, &label("run", "r1"))), Override::Amount { amount: 50, burst: None });
-    check(Command::SetAmount(SetAmount { subject, amount: Some(amount), actor: actor() }), "G2");
+    check(
+        Command::SetAmount(SetAmount { subject, amount: Some(amount), actor: actor() }),
+        "08011a26b204230a160a03636170120461636d653a090a0372756e120272311204120208321a036f7073",
+    );
     let (tenant, set, unset) =
         ("acme".parse().unwrap(), label("department", "sales"), vec!["site".to_owned()]);
-    check(Command::SetTenantLabels(Box::new(SetTenantLabels { tenant, set, unset, actor: actor() })), "G3");
+    check(
+        Command::SetTenantLabels(Box::new(SetTenantLabels { tenant, set, unset, actor: actor() })),
+        "08011a29ba04260a0461636d6512130a0a6465706172746d656e74120573616c65731a047369746522036f7073",
+    );
     let holder = Holder::Tenant { tenant: "acme".parse().unwrap(), user: None };
     let credential =
         Credential { secret_hash: SecretHash([7; 32]), holder, label: String::new(), expires_at_ms: None };
     let set = SetCredential { id: "k1".parse().unwrap(), credential, actor: actor() };
     let options = KeyOptions { forward_only: true, names_users: true, labels: label("project", "shop") };
-    check(Command::SetKey(Box::new(SetKey { set, options, amounts: vec![(key.limit, amount)] })), "G4");
+    check(
+        Command::SetKey(Box::new(SetKey { set, options, amounts: vec![(key.limit, amount)] })),
+        "08011a5afa03570a330a026b3112280a200707070707070707070707070707070707070707070707070707070707070707120461636d651a036f70731215080110011a0f0a0770726f6a656374120473686f701a090a036361701a020832",
+    );
 }

@@ -612,7 +612,10 @@ fn labels_and_amounts() {
         set_at_ms: 9,
         actor: actor(),
     };
-    check(Record::Amount(version), "G5");
+    check(
+        Record::Amount(version),
+        "b2043d0a2e0a06746f6b656e73120461636d651a0275312204636861742a056c61726765320265753a090a0372756e1202723112020a00180420092a036f7073",
+    );
     check(
         Record::TenantLabels(TenantLabels {
             tenant: tenant(),
@@ -620,10 +623,10 @@ fn labels_and_amounts() {
             set_at_ms: 9,
             actor: actor(),
         }),
-        "G6",
+        "ba04180a0461636d6512090a0372756e12027231180922036f7073",
     );
     check(
         Record::Value(3, LiveValue { tenant: tenant(), label: labels, lane: Lane::Shadow, used_ms: 9 }),
-        "G7",
+        "c204170803120461636d651a090a0372756e1202723120012809",
     );
 }

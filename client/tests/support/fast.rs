@@ -46,8 +46,8 @@ fn batched(command: v1::FastCommand) -> (v1::BatchCommand, String) {
     let content = match kind {
         Kind::Unspecified => panic!("a command without a kind"),
         Kind::Reserve => Wire::Reserve(v1::ReserveRequest {
-            credential_labels: Default::default(),
-            labels: Default::default(),
+            credential_labels: command.credential_labels,
+            labels: command.labels,
             id,
             attempt,
             request,

@@ -84,7 +84,7 @@ async fn a_key_gets_its_labels_from_the_node_and_cannot_state_others() {
     }
     for cheat in [app.clone(), app.as_gateway()] {
         let refused = cheat.reserve(tokens(1).credential_label("key", "other")).await.unwrap_err();
-        assert_eq!(told(refused).0, ErrorReason::Denied);
+        assert_eq!(told(refused).0, ErrorReason::Invalid);
     }
     gateway.reserve(tokens(5).credential_label("key", "app")).await.unwrap().detach();
     // A call that knows no labels replaces the key, and leaves them.
