@@ -273,8 +273,9 @@ async fn keys_are_believed_while_the_ledger_is_away() {
         (config.ledger.deadline_ms, config.ledger.breaker_failures, config.ledger.breaker_ms) =
             (200, 3, 60_000);
     };
-    let door = world.door("a", adjust).await;
+    // The key comes first: a late event of its creation would make the gateway forget it.
     let known = world.key("k1", "acme").await;
+    let door = world.door("a", adjust).await;
     let ask = async |key: &str| {
         let headers = [("authorization", key)];
         door.post("/v1/chat/completions", &headers, &chat(json!({"max_tokens": 9}))).await

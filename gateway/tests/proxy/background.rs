@@ -66,7 +66,8 @@ async fn case_111_the_gateway_asks_until_a_response_has_ended() {
     assert_eq!(world.used("beta", "tokens").await, USED);
 
     // The connection breaks in the middle of a stream, and the provider works on.
-    let orders = json!({"stand_in_cut_after": 6, "stand_in_tokens_per_s": 200});
+    // It is slow, so that a busy gateway has sent the head by then.
+    let orders = json!({"stand_in_cut_after": 6, "stand_in_tokens_per_s": 10});
     let streamed = body("gamma", json!({"stream": true}), orders);
     let cut = door.post("/v1/responses", &[("x-tenant", "gamma")], &streamed).await;
     assert!(!cut.is_whole && cut.text.contains("response.created"), "{}", cut.text);
