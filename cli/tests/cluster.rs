@@ -497,6 +497,7 @@ fn what_the_plan_has_not_comes_with_the_next_step() {
             reason: "spent".into(),
             requests: 7,
         }],
+        named: Vec::new(),
     };
     node.with_client(async move |client| client.report_traffic(report).await.unwrap());
     let models = node.ask(&["top", "models"]).document();

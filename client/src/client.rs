@@ -7,6 +7,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use holdfast_proto::convert::answers::{Decided, Done};
 use holdfast_proto::fast::Want;
+use holdfast_proto::ledger::Details;
 use holdfast_proto::ledger::cache::prefetch;
 use holdfast_proto::ledger::command::{Release, Sender};
 use holdfast_proto::ledger::ids::{OperationId, TenantId};
@@ -44,6 +45,8 @@ pub struct Client {
     pub(crate) sender: Option<Sender>,
     /// See [`Client::with_labels`].
     pub(crate) labels: SentLabels,
+    /// See [`Client::with_details`].
+    pub(crate) details: Details,
 }
 
 /// The state that the handles of a client share. The background task holds only the [`Core`], so the task ends when the last
@@ -91,7 +94,15 @@ impl Client {
         });
         let abandoned = Abandoned::spawn(Arc::clone(&core), options);
         let shared = Arc::new(SharedClient { core, abandoned: Mutex::new(Some(abandoned)) });
-        Client { shared, options, pinned: None, token: None, sender: None, labels: SentLabels::NONE }
+        Client {
+            shared,
+            options,
+            pinned: None,
+            token: None,
+            sender: None,
+            labels: SentLabels::NONE,
+            details: Details::NONE,
+        }
     }
 
     /// Returns a handle whose calls have another deadline, retries included.
@@ -174,6 +185,13 @@ impl Client {
     #[must_use]
     pub fn with_labels(&self, labels: impl Into<SentLabels>) -> Client {
         Client { labels: labels.into(), ..self.clone() }
+    }
+
+    /// Returns a handle whose settlements, corrections and reports have these details, for the usage record. Make them with
+    /// [`usage::details`](crate::usage::details). A cluster before rules version 10 ignores them.
+    #[must_use]
+    pub fn with_details(&self, details: Details) -> Client {
+        Client { details, ..self.clone() }
     }
 
     /// Returns a handle that asks only the member at `address` and follows no redirection to the leader. For stale reads,
@@ -443,7 +461,9 @@ impl Core {
         };
         let (start, by) = (ask.start.clone(), ask.by.clone());
         let labels = if is_release { SentLabels::NONE } else { ask.labels.clone() };
-        let queued = asked.peer.submit(Submission { command, want, start, by, labels, time, reply });
+        let has_row = matches!(*command, Command::Settle(_) | Command::Correct(_));
+        let details = if has_row { ask.details.clone() } else { Details::NONE };
+        let queued = asked.peer.submit(Submission { command, want, start, by, labels, details, time, reply });
         SentAttempt::To { asked, ending: queued.map(|()| ending), is_release }
     }
 

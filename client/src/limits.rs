@@ -134,3 +134,9 @@ const _: () = assert!((SHARDS_MAX / SHARD_ASKS_MAX) as u64 * SHARD_ROUND_MS < SH
 
 /// Most reserves with an unknown outcome whose labels a client keeps for [`Client::resolve`](crate::Client::resolve).
 pub const UNRESOLVED_LABELS_MAX: usize = 4_096;
+
+/// The pause before a reader that follows the usage record asks for new rows.
+pub const USAGE_POLL: Duration = Duration::from_millis(200);
+
+/// How long a member may send nothing while it makes a report or a check of the usage record.
+pub const USAGE_SILENCE_MAX: Duration = Duration::from_secs(60);

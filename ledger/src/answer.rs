@@ -15,6 +15,7 @@ use crate::rules::Need;
 use crate::shadow::ShadowDecision;
 use crate::shard::{GatewayRow, Shard, ShardState};
 use crate::unit::{Amounts, Unit};
+use crate::usage::Named;
 
 /// The answer to one command. The book's revision after it is [`crate::Book::revision`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,6 +69,11 @@ pub enum Answer {
     },
     /// The counts of a gateway were added (or had been already).
     TrafficReported,
+    /// Runs have rows in the usage record.
+    RunsAdded {
+        /// How many of them had none before.
+        added: u32,
+    },
     /// A member's id and disk are remembered as removed (or were already).
     MemberRetired {
         /// Whether the member was not recorded as removed before.
@@ -204,6 +210,8 @@ pub struct Hold {
     pub subject: Arc<Subject>,
     /// The labels that it was admitted with, those of its credential and its tenant included.
     pub labels: Labels,
+    /// The model and the region that its request names, for the usage record.
+    pub(crate) named: Named,
     /// The amounts, by account.
     pub legs: Box<[LegReceipt]>,
     /// The same amounts by the slots of the accounts in the book; empty outside of a book. It is here so that a reservation and
@@ -214,7 +222,18 @@ pub struct Hold {
 impl Hold {
     /// The hold of a receipt outside of a book.
     pub fn new(subject: Subject, legs: Box<[LegReceipt]>) -> Hold {
-        Hold { subject: Arc::new(subject), labels: Labels::NONE, legs, places: SmallVec::new() }
+        Hold {
+            subject: Arc::new(subject),
+            labels: Labels::NONE,
+            named: Named::default(),
+            legs,
+            places: SmallVec::new(),
+        }
+    }
+
+    /// The model and the region that its request names. Only the book knows them, since [`crate::rules::NEIGHBOURS`].
+    pub fn named(&self) -> &Named {
+        &self.named
     }
 
     /// The same hold with labels.
@@ -224,7 +243,7 @@ impl Hold {
     }
 }
 
-/// Compares what receipts show; `places` does not count.
+/// Compares what receipts show; `named` and `places` do not count.
 impl PartialEq for Hold {
     fn eq(&self, other: &Hold) -> bool {
         self.subject == other.subject && self.labels == other.labels && self.legs == other.legs

@@ -21,6 +21,7 @@ use crate::record::FreezeScope;
 use crate::shard::{CloseShard, IssueShard, RegisterGateway, SetShardKey};
 use crate::traffic::ReportTraffic;
 use crate::unit::{Amounts, Unit};
+use crate::usage::{AddRuns, Details};
 use crate::webhook::Webhook;
 
 /// The header of a log entry: its place in the log and its time stamp. `apply` depends on this, the book and the command, and
@@ -80,6 +81,8 @@ pub enum Command {
         by: Option<Sender>,
         /// Its labels.
         labels: SentLabels,
+        /// What the sender knows of the request, for the row of the usage record.
+        details: Details,
         /// The command.
         command: Box<Command>,
     },
@@ -121,6 +124,8 @@ pub enum Command {
     SetShardKey(SetShardKey),
     /// Add what a gateway has counted to the sums of the hour.
     ReportTraffic(ReportTraffic),
+    /// Add rows to the usage record for requests that ran without the ledger.
+    AddRuns(AddRuns),
     /// Remember the id and the disk of a member that is being removed, so that neither is used again.
     RetireMember(RetireMember),
     /// Do timer work that is due: expiry, usage deadlines, forgetting. The leader proposes it.
@@ -146,8 +151,15 @@ impl Command {
         };
         match (sender.filter(matters).cloned(), self) {
             (None, command) => command,
-            (by, Command::Sent { labels, command, .. }) => Command::Sent { by, labels, command },
-            (by, command) => Command::Sent { by, labels: SentLabels::NONE, command: Box::new(command) },
+            (by, Command::Sent { labels, details, command, .. }) => {
+                Command::Sent { by, labels, details, command }
+            }
+            (by, command) => Command::Sent {
+                by,
+                labels: SentLabels::NONE,
+                details: Details::NONE,
+                command: Box::new(command),
+            },
         }
     }
 
@@ -156,10 +168,29 @@ impl Command {
     #[must_use]
     pub fn with_labels(self, labels: SentLabels) -> Command {
         match self {
-            Command::Sent { by, command, .. } => Command::Sent { by, labels, command },
+            Command::Sent { by, details, command, .. } => Command::Sent { by, labels, details, command },
             command if labels.is_empty() => command,
-            command => Command::Sent { by: None, labels, command: Box::new(command) },
+            command => Command::Sent { by: None, labels, details: Details::NONE, command: Box::new(command) },
         }
+    }
+
+    /// The command with these details in place of its own. They count for a settlement, a correction and a report.
+    #[inline]
+    #[must_use]
+    pub fn with_details(self, details: Details) -> Command {
+        match self {
+            Command::Sent { by, labels, command, .. } => Command::Sent { by, labels, details, command },
+            command if details.is_empty() => command,
+            command => {
+                Command::Sent { by: None, labels: SentLabels::NONE, details, command: Box::new(command) }
+            }
+        }
+    }
+
+    /// The bytes of the details that are sent with the command.
+    #[inline]
+    pub fn details(&self) -> &[u8] {
+        if let Command::Sent { details, .. } = self { details.as_bytes() } else { &[] }
     }
 
     /// The labels that are sent with the command.
@@ -187,6 +218,7 @@ impl Command {
             Command::Start(_) => 0,
             Command::Reserve(_) => 2,
             Command::Report(_) => 3,
+            Command::AddRuns(add) => add.runs.len(),
             _ => 1,
         };
         plain.plus(self.labels().bytes() / LABEL_BYTES_PER_COST)
@@ -225,6 +257,7 @@ impl Command {
             | Command::CloseShard(_)
             | Command::SetShardKey(_)
             | Command::ReportTraffic(_)
+            | Command::AddRuns(_)
             | Command::RetireMember(_)
             | Command::Tick
             | Command::RaiseRules { .. } => None,

@@ -250,6 +250,13 @@ macro_rules! ulid {
         pub struct $type(pub u128);
 
         impl $type {
+            /// The bytes of its text.
+            pub fn text(self) -> [u8; ulid::ULID_LEN] {
+                let mut text = [0; ulid::ULID_LEN];
+                ulid::Ulid(self.0).array_to_str(&mut text);
+                text
+            }
+
             /// The time in the id: milliseconds since the Unix epoch, 48 bits.
             pub fn time_ms(self) -> u64 {
                 (self.0 >> 80) as u64

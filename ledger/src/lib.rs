@@ -32,6 +32,7 @@ pub mod shadow;
 pub mod shard;
 pub mod traffic;
 pub mod unit;
+pub mod usage;
 pub mod webhook;
 
 mod apply;
@@ -50,3 +51,4 @@ pub use query::{AuditReport, Counts, EpochStatement, PublishedPlan, QuotaLine, U
 pub use record::{Record, RestoreError};
 pub use shard::Shard;
 pub use unit::{Amounts, Unit};
+pub use usage::Details;

@@ -388,6 +388,15 @@ const _: () = assert!(USAGE_DEADLINE_MS <= USAGE_DEADLINE_MS_MAX && USAGE_DEADLI
 /// Most violations that an audit lists. A wrong book may have millions, and the first ones show the problem.
 pub const VIOLATIONS_SHOWN_MAX: usize = 100;
 
+/// The most bytes of the details of one row.
+pub const DETAILS_BYTES_MAX: usize = 2_048;
+
+/// The most runs in one command.
+pub const RUNS_PER_PAGE_MAX: usize = 128;
+
+/// The most boot epochs of gateways whose last run is remembered. Only a gateway that was cut off has one.
+pub const LAST_RUNS_KEPT_MAX: usize = 4_096;
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -2,7 +2,7 @@
 //!
 //! The order in a snapshot is: one header, then plans, tenants, labels of tenants, amounts, calendars, values,
 //! lineages, closed accounts, reservations, tombstones,
-//! freezes, disputes, shadow counts, adjustments, webhooks, credentials, gateways, shard keys, shards, hours of traffic, traffic reporters,
+//! freezes, disputes, shadow counts, adjustments, webhooks, credentials, gateways, shard keys, shards, hours of traffic, traffic reporters, last runs,
 //! removed members, statements, events. Within a kind, records are ordered by slot, generation, time, name, disk or sequence.
 
 use std::fmt;
@@ -15,6 +15,7 @@ use crate::credential::CredentialRow;
 use crate::dispute::Dispute;
 use crate::event::{Event, Statement};
 use crate::labels::{AmountVersion, Labels, LineageId, LiveValue, TenantLabels};
+use crate::usage::{LastRun, Named};
 
 use crate::ids::{
     ActorName, LimitId, ModelName, OperationId, Quoted, RegionName, ReservationId, RouteName, TenantId,
@@ -76,6 +77,8 @@ pub enum Record {
     TrafficHour(Arc<TrafficHour>),
     /// The last traffic report of a gateway.
     TrafficReporter(TrafficReporter),
+    /// The last run that a gateway has sent of a boot epoch.
+    LastRun(LastRun),
     /// A member that was removed.
     RetiredMember(RetiredMember),
     /// The statement of an archived account.
@@ -105,6 +108,10 @@ pub struct Header {
     pub event_sequence: u64,
     /// Statements are complete for accounting epochs that began at this instant or later, ms. 0: for all.
     pub statements_from_ms: u64,
+    /// The number of the last row of the usage record.
+    pub last_row: u64,
+    /// Book time of this cluster's first row, ms; 0: there is none yet.
+    pub record_began_ms: u64,
     /// The digest of the book that the snapshot holds.
     pub digest: u128,
     /// How many records follow the header.
@@ -367,6 +374,8 @@ pub struct ReservationRow {
     pub subject: Arc<Subject>,
     /// The labels that it was admitted with.
     pub labels: Labels,
+    /// The model and the region that its request names.
+    pub named: Named,
     /// The generation it was admitted under.
     pub generation: u64,
     /// The tier at admission.

@@ -20,7 +20,7 @@
 //! | 8 | an entry serves half as many timers, and checks half as many unused lineages |
 //! | 9 | an entry replays half as many old plans; its first timer work counts toward the work for its new rows |
 //! | 10 | reports; disputed usage; a gateway's own reservations; a tenant's share of each ceiling; unknown usage ends;
-//! |   | labels; amounts for one subject; options of keys, and a million of them |
+//! |   | labels; amounts for one subject; options of keys, and a million of them; the usage record |
 
 use std::borrow::Cow;
 use std::fmt;
@@ -75,7 +75,7 @@ pub const SHORTER_ENTRIES: u32 = 8;
 pub const PACED_ENTRIES: u32 = 9;
 
 /// The version that keeps tenants apart: reports, disputed usage, a share of each ceiling, and an end for unknown usage.
-/// It also brought labels.
+/// It also brought labels and the usage record.
 pub const NEIGHBOURS: u32 = 10;
 
 /// The version that the commands of emergency shards need.
@@ -96,6 +96,9 @@ static USAGE_REPORTS_NEED: Need =
     Need { rules_version: NEIGHBOURS, what: Cow::Borrowed("a report of usage") };
 
 static DISPUTES_NEED: Need = Need { rules_version: NEIGHBOURS, what: Cow::Borrowed("disputed usage") };
+
+/// What every use of the usage record needs.
+pub static RECORD_NEED: Need = Need { rules_version: NEIGHBOURS, what: Cow::Borrowed("the usage record") };
 
 static KEY_NEED: Need =
     Need { rules_version: NEIGHBOURS, what: Cow::Borrowed("a key with options or amounts") };
@@ -239,7 +242,7 @@ impl Command {
             | Command::Report(_)
             | Command::ResolveDispute(_)
             | Command::SetKey(_) | Command::SetAmount(_) | Command::SetTenantLabels(_)
-            | Command::ReportTraffic(_)
+            | Command::ReportTraffic(_) | Command::AddRuns(_)
             | Command::RetireMember(_)
             | Command::Tick
             | Command::RaiseRules { .. } => None,
@@ -256,7 +259,9 @@ impl Command {
             | Command::IssueShard(_)
             | Command::CloseShard(_)
             | Command::SetShardKey(_) => Some(&SHARDS_NEED),
+            Command::ReportTraffic(report) if !report.named.is_empty() => Some(&RECORD_NEED),
             Command::ReportTraffic(_) => Some(&REPORTS_NEED),
+            Command::AddRuns(_) => Some(&RECORD_NEED),
             Command::Sent { labels, .. } if !labels.named.is_empty() => Some(&LABELS_NEED),
             Command::Sent { command, .. } => command.need_for_kind(),
             Command::Report(_) => Some(&USAGE_REPORTS_NEED),

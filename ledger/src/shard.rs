@@ -171,6 +171,8 @@ pub struct Shard {
     pub state: ShardState,
     /// The total amounts that the shard took from the limits.
     pub amounts: Amounts,
+    /// What those of its runs have used that got their rows in the usage record while it was open.
+    pub in_runs: Amounts,
     /// The accounts that it was taken from.
     pub legs: SmallVec<[Leg; 8]>,
     /// The plan's generation when it was last issued or extended.

@@ -1,9 +1,12 @@
 //! What gateways have counted: answered and refused requests, by hour. These sums are for people; no decision depends on them.
+//!
+//! Since [`crate::rules::NEIGHBOURS`], the book adds nothing to its hours: the usage record has the requests and the refusals.
 
 use std::collections::BTreeMap;
 
 use crate::answer::Reason;
 use crate::ids::{GatewayName, LimitId, ModelName, TenantId};
+use crate::usage::Who;
 
 /// The length of an hour, ms.
 pub const TRAFFIC_HOUR_MS: u64 = 3_600_000;
@@ -19,6 +22,21 @@ pub struct ReportTraffic {
     pub answered: Vec<(AnsweredKey, AnsweredSums)>,
     /// The number of requests that a limit or a freeze has refused since its last report.
     pub refused: Vec<(RefusedKey, u64)>,
+    /// Further refusals, with who has asked.
+    pub named: Vec<NamedRefusals>,
+}
+
+/// Requests of one subject that a gateway has refused.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NamedRefusals {
+    /// Who has asked for what.
+    pub who: Who,
+    /// The limit that has refused them.
+    pub limit: Option<LimitId>,
+    /// Why; `None`: the model has no price.
+    pub reason: Option<Reason>,
+    /// How many.
+    pub requests: u64,
 }
 
 /// Which answered requests a row counts.

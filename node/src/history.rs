@@ -1,12 +1,13 @@
 //! Connects the history index with the node: encodes the book's effects for it, and its records for the `History` service.
+//! Once the usage record has begun, the index gets nothing more.
 
 use std::path::Path;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use holdfast_ledger::event::{Event, Statement};
+use holdfast_ledger::event::Statement;
 use holdfast_ledger::{BookSnapshot, Effect, Receipt};
-use holdfast_proto::convert::events::encode_event;
+use holdfast_proto::usage::history_event;
 use holdfast_proto::v1;
 use holdfast_proto::v1::history_entry::What;
 use prost::Message;
@@ -33,9 +34,18 @@ pub fn start(
         Some(book) => tell_retained(&book.freeze(), take),
         None => Ok(()),
     };
+    let retention_ms = config.retention_ms;
     let (feed, reader, thread) = spawn_history(dir, config, Box::new(tell))?;
     Ok((
-        HistorySink { feed, book, revision_before: AtomicU64::new(0), left_out: AtomicUsize::new(0) },
+        HistorySink {
+            feed,
+            book,
+            revision_before: AtomicU64::new(0),
+            left_out: AtomicUsize::new(0),
+            retention_ms,
+            is_archive: AtomicBool::new(false),
+            is_removed: AtomicBool::new(false),
+        },
         reader,
         thread,
     ))
@@ -50,6 +60,27 @@ pub struct HistorySink {
     revision_before: AtomicU64,
     /// The endings of that entry that have no effect in the list.
     left_out: AtomicUsize,
+    retention_ms: u64,
+    /// The usage record has begun.
+    is_archive: AtomicBool,
+    is_removed: AtomicBool,
+}
+
+impl HistorySink {
+    /// Whether the usage record has begun. Removes the index once that was long enough ago.
+    fn notice_record(&self) -> bool {
+        if self.is_removed.load(Ordering::Relaxed) {
+            return true;
+        }
+        let times = self.book.get().map(|book| book.read(|book| (book.record_began_ms(), book.clock_ms())));
+        let Some((began_ms, now_ms)) = times.filter(|(began_ms, _)| *began_ms > 0) else { return false };
+        self.is_archive.store(true, Ordering::Relaxed);
+        self.is_removed.store(
+            now_ms.saturating_sub(began_ms) > self.retention_ms && self.feed.remove(),
+            Ordering::Relaxed,
+        );
+        true
+    }
 }
 
 impl EffectSink for HistorySink {
@@ -60,6 +91,12 @@ impl EffectSink for HistorySink {
 
     fn entry_applied(&self, index: u64, effects: Vec<Effect>) {
         let left_out = self.left_out.swap(0, Ordering::Relaxed);
+        // The entry that finishes an upgrade may have effects from before that. The first entry of a new cluster has none.
+        let is_earlier =
+            !self.is_archive.load(Ordering::Relaxed) && self.revision_before.load(Ordering::Relaxed) > 0;
+        if self.notice_record() && !is_earlier {
+            return;
+        }
         if left_out > 0 {
             return self.feed.skip(index, effects.len() + left_out);
         }
@@ -77,7 +114,7 @@ impl EffectSink for HistorySink {
     }
 
     fn has_room(&self, effects: usize) -> bool {
-        self.feed.has_room(effects)
+        !self.is_archive.load(Ordering::Relaxed) && self.feed.has_room(effects)
     }
 
     fn left_out(&self, endings: usize) {
@@ -85,13 +122,18 @@ impl EffectSink for HistorySink {
     }
 
     fn restored(&self, index: u64) {
-        self.feed.start_after(index);
+        if !self.notice_record() {
+            self.feed.start_after(index);
+        }
     }
 }
 
 /// Gives the index the effects that a frozen book still remembers, in parts, oldest first.
 fn tell_retained(book: &BookSnapshot, take: TakeRetained<'_>) -> Result<(), HistoryError> {
     let header = book.header();
+    if header.record_began_ms > 0 {
+        return Ok(());
+    }
     let mut retained = book.retained(HISTORY_RETAINED_RECORDS_MAX);
     let first_revision = retained.complete_from_revision;
     let mut first_number = RETAINED_NUMBER;
@@ -179,19 +221,6 @@ fn statement_record(statement: &Statement, revision: u64) -> HistoryRecord {
     }
 }
 
-fn history_event(event: &Event) -> v1::HistoryEvent {
-    let v1::Event { sequence, kind, tenant, user, limit, text, labels, .. } = encode_event(event);
-    v1::HistoryEvent {
-        sequence,
-        kind,
-        tenant: tenant.unwrap_or_default(),
-        user: user.unwrap_or_default(),
-        limit: limit.unwrap_or_default(),
-        text,
-        labels,
-    }
-}
-
 /// A record as an entry of the `History` service.
 ///
 /// # Errors
@@ -214,7 +243,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     use holdfast_ledger::Unit;
-    use holdfast_ledger::event::EventKind;
+    use holdfast_ledger::event::{Event, EventKind};
     use holdfast_ledger::record::{Columns, Lane, LineageKey};
 
     use super::*;

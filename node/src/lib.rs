@@ -25,6 +25,7 @@ mod signer;
 pub mod storage;
 pub mod testing;
 mod timers;
+pub mod usage;
 mod webhooks;
 
 #[doc(hidden)]

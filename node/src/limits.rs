@@ -286,3 +286,69 @@ pub const CLOCK_CONFIRM_MS_MAX: u64 = 60_000;
 
 /// Most amounts that one page of their list looks at: about a millisecond under the lock of the book.
 pub(crate) const AMOUNTS_PER_LOOK: usize = 8_192;
+
+/// A block of the usage record is written when its rows have this many bytes, or at this age.
+pub const USAGE_BLOCK_BYTES: usize = 256 << 10;
+/// See [`USAGE_BLOCK_BYTES`].
+pub const USAGE_BLOCK_AGE_MS: u64 = 600_000;
+
+/// Apply waits while this many blocks wait for the disk.
+pub const USAGE_BLOCKS_WAITING_MAX: usize = 64;
+
+/// A segment of the usage record is closed at this size or age, or earlier if little is kept.
+pub const USAGE_SEGMENT_BYTES: u64 = 64 << 20;
+/// See [`USAGE_SEGMENT_BYTES`].
+pub const USAGE_SEGMENT_AGE_MS: u64 = 24 * 3_600_000;
+
+/// The default of `usage.bytes_max` if the size of the disk is not known.
+pub const USAGE_BYTES_ON_UNKNOWN_DISK: u64 = 16 << 30;
+
+/// The pause of the record's background work. Each time, one block is checked for damage.
+pub const USAGE_KEEPER_POLL: Duration = Duration::from_secs(1);
+
+/// The bytes of rows, without compression, after which a member ends its answer to another one.
+pub const USAGE_COPY_BYTES: usize = 2 << 20;
+/// How long a member waits for that answer.
+pub const USAGE_COPY_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Most ranges of missing rows that are listed, or copied in one round.
+pub const USAGE_GAPS_MAX: usize = 100;
+
+/// The sums of an hour are stored in several parts if they have more keys or rows. Reports read the rows of the last part.
+pub const USAGE_HOUR_KEYS_MAX: usize = 1 << 16;
+/// See [`USAGE_HOUR_KEYS_MAX`].
+pub const USAGE_HOUR_ROWS_MAX: u64 = 1 << 18;
+/// The same for the sums of a day.
+pub const USAGE_DAY_KEYS_MAX: usize = 1 << 17;
+
+/// Most keys of sums whose columns a report remembers.
+pub const USAGE_KEYS_REMEMBERED_MAX: usize = 1 << 18;
+
+/// Most columns that a report is grouped by.
+pub const USAGE_GROUPINGS_MAX: usize = 8;
+/// Most lines of a report.
+pub const USAGE_LINES_MAX: usize = 250_000;
+
+/// Most rows on a page.
+pub const USAGE_PAGE_ROWS_MAX: usize = 4_096;
+/// The time after which a page ends, and after which a report or a check lets other readers have their turn.
+pub const USAGE_PAGE_TIME: Duration = Duration::from_millis(200);
+/// The pause of a stream that has sent the last row.
+pub const USAGE_FOLLOW_POLL: Duration = Duration::from_millis(200);
+
+/// Most reads of the record that run at the same time.
+pub const USAGE_READS_AT_ONCE: usize = 3;
+/// Most reads that run or wait.
+pub const USAGE_READS_MAX: u64 = 256;
+/// Most streams of rows.
+pub const USAGE_STREAMS_MAX: u64 = 128;
+/// Most reports and checks that are under way.
+pub const USAGE_REPORTS_MAX: u64 = 32;
+
+/// Most statements of one subject that a call collects. That is more than fit in a message.
+pub const USAGE_STATEMENTS_MAX: usize = 1 << 15;
+
+/// Most digests of a check.
+pub const USAGE_DIGESTS_MAX: u64 = 1_024;
+/// Most problems that a check lists.
+pub const USAGE_PROBLEMS_MAX: usize = 100;

@@ -217,6 +217,18 @@ const RPCS: &[(&str, &[(&str, May)])] = &[
             ("ListTraffic", Only(&[Gateway, Observer])),
         ],
     ),
+    (
+        "holdfast.v1.UsageRecord",
+        &[
+            ("Status", Only(&[Gateway, Observer])),
+            // A caller gets only its own rows.
+            ("List", ANYBODY),
+            ("Watch", ANYBODY),
+            ("Report", ANYBODY),
+            ("Verify", Only(&[Observer])),
+            ("AddRuns", Only(&[Gateway])),
+        ],
+    ),
     ("holdfast.v1.History", &[("Read", Only(&[Observer]))]),
     (
         // On the port for members.
@@ -229,6 +241,7 @@ const RPCS: &[(&str, &[(&str, May)])] = &[
             ("TransferLeadership", Only(&[Node])),
             ("InstallSnapshot", Only(&[Node])),
             ("Identify", Only(&[Node])),
+            ("CopyRows", Only(&[Node])),
         ],
     ),
     ("grpc.health.v1.Health", &[("Check", Everybody), ("Watch", Everybody)]),

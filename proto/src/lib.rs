@@ -6,7 +6,8 @@
 //!   replaces them.
 //! - The ledger decides whether a request is allowed. This crate only refuses what cannot become a ledger value, and certain
 //!   mistakes: a missing field, a malformed name, an explicit 0.
-//! - Stored messages (`storage.proto`) and public messages are separate. They share only some basic types.
+//! - Stored messages (`storage.proto`) and public messages are separate. They share only some basic types, and the messages of the
+//!   usage record.
 
 pub mod access;
 pub mod certificate;
@@ -24,6 +25,7 @@ pub mod records;
 pub mod request;
 pub mod unary;
 pub mod upgrades;
+pub mod usage;
 mod varint;
 pub mod words;
 

@@ -32,6 +32,7 @@ fn head(random: &mut Random, command: &Command) -> Head {
         want,
         start,
         by: random.maybe(Random::sender),
+        details: Default::default(),
     }
 }
 
@@ -84,10 +85,10 @@ fn generated(head: &Head, command: &Command) -> v1::FastCommand {
         Wire::Start(v1::StartRequest { id: _, operation }) => {
             v1::FastCommand { operation, ..of(Kind::Start) }
         }
-        Wire::Settle(v1::SettleRequest { id: _, operation, actual, estimated }) => {
+        Wire::Settle(v1::SettleRequest { id: _, operation, actual, estimated, details: _ }) => {
             v1::FastCommand { operation, actual, estimated, ..of(Kind::Settle) }
         }
-        Wire::Correct(v1::CorrectRequest { id: _, operation, actual }) => {
+        Wire::Correct(v1::CorrectRequest { id: _, operation, actual, details: _ }) => {
             v1::FastCommand { operation, actual, ..of(Kind::Correct) }
         }
         Wire::Renew(v1::RenewRequest { id: _, extend_ms }) => {
@@ -169,9 +170,9 @@ fn by_generated_code(wire: v1::FastCommand) -> Option<Command> {
             credential_labels,
         }),
         Kind::Start => Wire::Start(v1::StartRequest { id, operation }),
-        Kind::Settle => Wire::Settle(v1::SettleRequest { id, operation, actual, estimated }),
+        Kind::Settle => Wire::Settle(v1::SettleRequest { id, operation, actual, estimated, details: None }),
         Kind::Release => Wire::Release(v1::ReleaseRequest { id }),
-        Kind::Correct => Wire::Correct(v1::CorrectRequest { id, operation, actual }),
+        Kind::Correct => Wire::Correct(v1::CorrectRequest { id, operation, actual, details: None }),
         Kind::Renew => Wire::Renew(v1::RenewRequest { id, extend_ms }),
         Kind::ReportUnknown => Wire::ReportUnknown(v1::ReportUnknownRequest { id, operation }),
     };

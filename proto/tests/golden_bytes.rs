@@ -309,7 +309,8 @@ fn report_traffic() {
         (AnsweredKey { tenant, model: Some("large".parse().unwrap()) }, of_acme),
         (AnsweredKey { tenant: None, model: None }, of_others),
     ];
-    let report = ReportTraffic { gateway: "g1".parse().unwrap(), sequence: 7, answered, refused };
+    let report =
+        ReportTraffic { gateway: "g1".parse().unwrap(), sequence: 7, answered, refused, named: Vec::new() };
     check(
         Command::ReportTraffic(report),
         "08011a5092034d0a02673110071a160a0461636d6512056c617267651802201e280a30ac021a02180122170a0461636d651206746f6b656e731a057370656e74200422100a0461636d651a0666726f7a656e2001",

@@ -135,6 +135,8 @@ fn header() {
         statements_from_ms: 11,
         digest: 9,
         records: 10,
+        last_row: 0,
+        record_began_ms: 0,
     };
     check(
         Record::Header(header),
@@ -242,6 +244,7 @@ fn reservation() {
             debt: Amounts::NONE.with(Unit::Tokens, 100),
         })),
         extras: None,
+        named: Default::default(),
     };
     check(
         Record::Reservation(3, row),
@@ -288,6 +291,7 @@ fn reservation_with_extras() {
             }),
             ..Extras::default()
         })),
+        named: Default::default(),
     };
     check(
         Record::Reservation(3, row),

@@ -10,7 +10,7 @@ mod lists;
 mod members;
 mod tenants;
 mod upgrades;
-mod usage;
+pub(crate) mod usage;
 
 use futures_util::FutureExt;
 use holdfast_proto::convert::answers::{Decided, Done};
@@ -306,11 +306,15 @@ impl Client {
         self.unary(Kind::Once, request, methods::MEMBERS_TRANSFER_LEADER).await
     }
 
-    /// Entries of a member's history index. Choose the member with [`Client::at`].
+    /// Ended reservations, events and statements. If the asked member lacks some of them, the others are asked.
     pub async fn history(
         &self,
         request: v1::ReadHistoryRequest,
     ) -> Result<v1::ReadHistoryResponse, CallError> {
-        self.unary(Kind::Read, request, methods::HISTORY_READ).await
+        self.of_any_member(|client| {
+            let request = request.clone();
+            async move { client.unary(Kind::Read, request, methods::HISTORY_READ).await }
+        })
+        .await
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use holdfast_proto::ledger::answer::{Receipt, State, Tier};
 use holdfast_proto::ledger::ids::OperationId;
 use holdfast_proto::ledger::shadow::ShadowDecision;
-use holdfast_proto::ledger::{Amounts, ReservationId};
+use holdfast_proto::ledger::{Amounts, Details, ReservationId};
 use holdfast_proto::v1;
 
 use crate::client::{Client, as_ms};
@@ -108,6 +108,11 @@ impl Reservation {
         let operation: OperationId = name("operation", operation.as_ref())?;
         let command = self.hold.start(operation);
         self.submit(command.into()).await
+    }
+
+    /// Sets the details of its settlement or correction, for the usage record. See [`Client::with_details`].
+    pub fn set_details(&mut self, details: Details) {
+        self.client.details = details;
     }
 
     /// Ends the reservation with what was used. Unused amounts are given back; an overrun is booked in full.

@@ -4,7 +4,7 @@ use holdfast_proto::convert::answers::Decided;
 use holdfast_proto::fast::{FastAnswer, FastDone, Heard, read_answer};
 use holdfast_proto::ledger::command::Sender;
 use holdfast_proto::ledger::ids::OperationId;
-use holdfast_proto::ledger::{ReservationId, SentLabels};
+use holdfast_proto::ledger::{Details, ReservationId, SentLabels};
 use tokio::sync::oneshot::error::RecvError;
 
 use crate::client::Client;
@@ -22,6 +22,8 @@ pub(crate) struct Ask<T> {
     pub(crate) by: Option<Sender>,
     /// For a reserve: its labels.
     pub(crate) labels: SentLabels,
+    /// For a settlement or a correction: its details.
+    pub(crate) details: Details,
     /// Reads an answer about the reservation. `None` if the answer lacks something.
     take: fn(FastAnswer, ReservationId) -> Option<T>,
 }
@@ -34,6 +36,7 @@ impl Ask<Decided> {
             start: start.cloned(),
             by: None,
             labels: SentLabels::NONE,
+            details: Details::NONE,
             take: FastAnswer::into_decided,
         }
     }
@@ -47,6 +50,7 @@ impl Ask<FastAnswer> {
             start: None,
             by: None,
             labels: SentLabels::NONE,
+            details: Details::NONE,
             take: |answer, _| Some(answer),
         }
     }
@@ -60,16 +64,17 @@ impl Ask<Brief> {
             start,
             by: None,
             labels: SentLabels::NONE,
+            details: Details::NONE,
             take: |answer, id| Some(Brief::new(id, answer)),
         }
     }
 }
 
 impl<T> Ask<T> {
-    /// Adds the sender of a handle, and its labels unless there are some already.
+    /// Adds the sender and the details of a handle, and its labels unless there are some already.
     pub(crate) fn by(self, client: &Client) -> Self {
         let labels = if self.labels.is_empty() { client.labels.clone() } else { self.labels };
-        Ask { by: client.sender.clone(), labels, ..self }
+        Ask { by: client.sender.clone(), labels, details: client.details.clone(), ..self }
     }
 
     pub(crate) fn with_labels(self, labels: SentLabels) -> Self {

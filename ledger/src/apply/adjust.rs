@@ -9,9 +9,12 @@ use crate::apply::reserve::no_plan;
 use crate::book::accounts::lineage::Sink;
 use crate::book::{Book, Counted, fits};
 use crate::event::EventKind;
+use crate::exact::Exact;
+use crate::ids::ReservationId;
 use crate::labels::{Labels, LineageId};
 use crate::limits::ADJUSTMENTS_KEPT_MAX;
-use crate::record::{Lane, Lineage};
+use crate::record::{Lane, Leg, Lineage, LineageKey};
+use crate::usage::{Booking, BookingKind, Change, Details, Who};
 
 impl Book {
     pub(super) fn apply_adjust(&mut self, adjust: &Adjust, labels: &Labels) -> Result<Answer, Refusal> {
@@ -32,7 +35,7 @@ impl Book {
         let held_before = slot.map_or(0, |slot| self.held_before(slot, &lineage));
         let before = lineage.standing(held_before);
         let mut sink = Sink::default();
-        let debt_before = lineage.debt;
+        let (debt_before, used_before) = (lineage.debt, lineage.current.columns.used());
         lineage.adjust(adjust.id, &adjust.what, held_before, self.header.clock_ms, &mut sink)?;
         lineage.note_debt(debt_before, self.header.generation);
         let receipt = Arc::new(AdjustmentReceipt {
@@ -50,7 +53,11 @@ impl Book {
         if let Some(tenant) = &key.tenant {
             self.use_values(tenant, labels, Lane::Enforced);
         }
-        self.keep_adjusted(slot, lineage, sink);
+        let charged = lineage.current.columns.used().minus(used_before);
+        let slot = self.keep_adjusted(slot, lineage, sink);
+        if charged != 0 {
+            self.add_adjustment(adjust, slot, charged);
+        }
         self.remember_adjustment(Arc::clone(&receipt));
         Ok(Answer::Adjusted(receipt))
     }
@@ -95,7 +102,7 @@ impl Book {
         }
     }
 
-    fn keep_adjusted(&mut self, slot: Option<u32>, lineage: Lineage, sink: Sink) {
+    fn keep_adjusted(&mut self, slot: Option<u32>, lineage: Lineage, sink: Sink) -> u32 {
         let slot = match slot {
             Some(slot) => {
                 *self.lineages.get_mut(slot) = lineage;
@@ -112,5 +119,21 @@ impl Book {
         self.derived.sink = sink;
         self.put_away(slot);
         self.schedule_drop(slot);
+        slot
+    }
+
+    fn add_adjustment(&mut self, adjust: &Adjust, slot: u32, charged: i128) {
+        let lineage = self.lineages.get(slot);
+        let (key, unit, account) = (Arc::clone(&lineage.key), lineage.unit, lineage.current.number);
+        self.add_leg(&Leg { lineage: slot, account, amount: 0 }, charged, (0, 0));
+        let LineageKey { limit, tenant, user, route, model, region, .. } = key.key();
+        let booking = Booking {
+            kind: BookingKind::Adjustment(adjust.actor.clone(), limit),
+            id: Some(ReservationId(adjust.id.0)),
+            who: Who { tenant, user, labels: key.labels(), route, model, region },
+            gateway: None,
+            generation: self.header.generation,
+        };
+        self.add_booking(booking, Change::of(|of| if of == unit { charged } else { 0 }), Details::NONE);
     }
 }

@@ -1,5 +1,7 @@
 //! Correct: replace the usage of an estimated settlement by that of the operation's receipt, once.
 
+use std::sync::Arc;
+
 use crate::answer::{Answer, Correction, Estimate, Refusal};
 use crate::apply::Applied;
 use crate::apply::settle::{check_reserved, settled_with};
@@ -41,13 +43,14 @@ impl Book {
             None => {}
         }
         let legs = self.touch_legs(&row)?;
-        let breach = self.find_breach(&row, &actual, Some(&before));
+        let (breach, disputed) = (self.find_breach(&row, &actual, Some(&before)), row.excess());
         let debt = self.correct_with_excess(&mut row, &legs, &before, &actual);
         let (at_ms, revision) = (self.header.clock_ms, self.header.revision);
         let correction = Some(Correction { at_ms, revision, actual, debt });
         self.derived.sums.leave(&row);
         row.extras_mut().estimate = Some(Estimate { correction });
         let receipt = self.end_again(slot, &mut row, settled_with(&debt));
+        self.add_ending(&row, Arc::clone(&receipt), (before, disputed));
         if let Some(breach) = breach {
             self.freeze(&row, &breach, &actual);
         }

@@ -301,6 +301,7 @@ impl Book {
             subject: issue.subject.clone(),
             route: terms.route.clone(),
             state: ShardState::Issued,
+            in_runs: Amounts::NONE,
             amounts: Amounts::NONE,
             legs: Default::default(),
             generation: 0,

@@ -6,7 +6,9 @@ use crate::command::Command;
 use crate::ids::{OperationId, ReservationId};
 use crate::labels::{Labels, SentLabels};
 use crate::limits::ID_AHEAD_MS;
+use crate::usage::Details;
 
+mod add_runs;
 mod adjust;
 mod advance_webhook;
 mod close_shard;
@@ -68,7 +70,12 @@ impl Book {
         let answer = match command {
             Command::Reserve(reserve) => return self.apply_reserve(reserve, SentLabels::none(), false),
             Command::Report(report) => return self.apply_report(report, SentLabels::none(), false),
-            Command::Sent { by, labels, command } => return self.apply_sent(by.as_ref(), labels, command),
+            Command::Sent { by, labels, details, command } => {
+                self.derived.details = details.clone();
+                let applied = self.apply_sent(by.as_ref(), labels, command);
+                self.derived.details = Details::NONE;
+                return applied;
+            }
             Command::Start(start) => return self.apply_start(start),
             Command::Settle(settle) => return self.apply_settle(settle),
             Command::Correct(correct) => return self.apply_correct(correct),
@@ -96,6 +103,7 @@ impl Book {
             Command::CloseShard(close) => self.apply_close_shard(close),
             Command::SetShardKey(set) => self.apply_set_shard_key(set),
             Command::ReportTraffic(report) => Ok(self.apply_report_traffic(report)),
+            Command::AddRuns(add) => Ok(self.apply_add_runs(add)),
             Command::RetireMember(retire) => self.apply_retire_member(retire),
             Command::Tick => Ok(self.apply_tick()),
             Command::RaiseRules { rules_version, actor } => {

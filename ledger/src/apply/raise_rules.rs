@@ -27,6 +27,11 @@ impl Book {
         );
         let raised = rules_version > self.header.rules_version;
         self.header.rules_version = self.header.rules_version.max(rules_version);
+        if raised {
+            // What a path keeps of a request depends on the version.
+            self.derived.paths.outdate();
+            self.begin_record();
+        }
         raised
     }
 }

@@ -2,7 +2,8 @@
 
 use crate::answer::Answer;
 use crate::book::Book;
-use crate::traffic::{ReportTraffic, TrafficReporter};
+use crate::traffic::{NamedRefusals, RefusedKey, ReportTraffic, TrafficReporter};
+use crate::usage::{Booking, BookingKind, Change, Details, Who};
 
 impl Book {
     /// A report with a number that is not greater than the gateway's last one is a repeated one, and changes nothing.
@@ -11,8 +12,28 @@ impl Book {
         if self.last_report_of(gateway).is_none_or(|last| last < *sequence) {
             let at_ms = self.header.clock_ms;
             self.put_reporter(TrafficReporter { gateway: gateway.clone(), sequence: *sequence, at_ms });
-            self.add_traffic(report);
+            if self.is_recording() { self.add_refusals(report) } else { self.add_traffic(report) }
         }
         Answer::TrafficReported
+    }
+
+    /// Answered requests have their rows already.
+    fn add_refusals(&mut self, report: &ReportTraffic) {
+        let unnamed =
+            report.refused.iter().map(|(RefusedKey { tenant, limit, reason }, requests)| NamedRefusals {
+                who: Who { tenant: tenant.clone(), ..Who::default() },
+                limit: limit.clone(),
+                reason: Some(*reason),
+                requests: *requests,
+            });
+        for NamedRefusals { who, limit, reason, requests } in unnamed.chain(report.named.iter().cloned()) {
+            let kind = BookingKind::Refusals { limit, reason, requests };
+            let (gateway, generation) = (Some(report.gateway.clone()), self.header.generation);
+            self.add_booking(
+                Booking { kind, id: None, who, gateway, generation },
+                Change::default(),
+                Details::NONE,
+            );
+        }
     }
 }

@@ -20,6 +20,7 @@ use crate::record::{Freeze, FreezeScope, Lane, Leg, Lineage};
 use crate::rules::NEIGHBOURS;
 use crate::shadow::ShadowDecision;
 use crate::unit::{Amounts, Unit};
+use crate::usage::Named;
 
 /// The lineages of a path that the book does not have yet. Each is in the state of a newly opened lineage, and comes with its
 /// index in the path.
@@ -376,7 +377,11 @@ impl Book {
         if let Some(same) = path.last.as_ref().filter(|known| can_share(known, in_shadow, places)) {
             return Arc::clone(same);
         }
-        let hold = self.hold(&path.subject, &path.labels, Legs::from_slice(places));
+        let named = match self.is_recording() {
+            true => Named::new(path.model.as_ref(), path.region.as_ref()),
+            false => Named::default(),
+        };
+        let hold = self.hold(&path.subject, &path.labels, named, Legs::from_slice(places));
         Arc::clone(path.last.insert(Arc::new(hold)))
     }
 

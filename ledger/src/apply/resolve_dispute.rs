@@ -1,9 +1,13 @@
 //! Resolve dispute: an operator confirms disputed usage, which makes it ordinary usage, or voids it.
 
 use crate::answer::{Answer, Refusal};
-use crate::book::{Book, Found};
+use crate::book::{Book, Found, amount, raise};
 use crate::dispute::{Dispute, DisputeStep, DisputedLeg, ResolveDispute, Verdict};
 use crate::exact::Exact;
+use crate::ids::ActorName;
+use crate::plan::Level;
+use crate::unit::Amounts;
+use crate::usage::{Booking, BookingKind, Change, Details, Who};
 
 impl Book {
     pub(super) fn apply_resolve_dispute(&mut self, resolve: &ResolveDispute) -> Result<Answer, Refusal> {
@@ -21,6 +25,7 @@ impl Book {
         if step == DisputeStep::Confirmed {
             dispute.legs.iter().for_each(|leg| self.confirm_leg(leg));
             self.confirm_on_receipt(&dispute);
+            self.add_confirmation(&dispute, &resolve.actor);
         } else {
             dispute
                 .legs
@@ -47,6 +52,28 @@ impl Book {
         self.disputed_account(leg).columns.confirmed.increase(leg.amount);
         self.lineages.get_mut(leg.lineage).note_debt(debt_before, self.header.generation);
         self.put_away(leg.lineage);
+    }
+
+    /// The tenant's usage grows by what its own limits have disputed. The rest was in the row of the settlement.
+    fn add_confirmation(&mut self, dispute: &Dispute, actor: &ActorName) {
+        let mut used = Amounts::NONE;
+        for leg in &dispute.legs {
+            self.add_leg(&leg.place(), leg.amount as i128, (0, 0));
+            if self.owner_of(&leg.place()) == Level::Tenant {
+                raise(&mut used, self.lineages.get(leg.lineage).unit, leg.amount);
+            }
+        }
+        let Dispute { id, tenant, user, route, .. } = dispute.clone();
+        let mut who = Who { tenant: Some(tenant), user, route, ..Who::default() };
+        if let (Some(Found::Reservation(slot)), false) = (self.find(id), dispute.is_sum) {
+            let hold = self.reservations.get(slot).hold;
+            who.model = hold.named.model().and_then(|model| model.parse().ok());
+            who.region = hold.named.region().and_then(|region| region.parse().ok());
+            who.labels = hold.labels.clone();
+        }
+        let (kind, generation) = (BookingKind::Confirmation(actor.clone()), self.header.generation);
+        let booking = Booking { kind, id: Some(id), who, gateway: None, generation };
+        self.add_booking(booking, Change::of(|unit| amount(&used, unit)), Details::NONE);
     }
 
     /// From now on, a correction of the reservation finds all its usage spent on every limit.

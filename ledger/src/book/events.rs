@@ -1,4 +1,4 @@
-//! Events: numbered, kept in the book for a limited time, and passed to the history index.
+//! Events: numbered, kept in the book for a limited time, and written to the usage record.
 
 use std::sync::Arc;
 
@@ -23,6 +23,7 @@ use crate::plan::Level;
 use crate::record::Lane;
 use crate::shard::{RunTwice, ShardEvent};
 use crate::unit::Unit;
+use crate::usage::Content;
 
 impl Book {
     pub(crate) fn push_event(&mut self, kind: EventKind) {
@@ -34,6 +35,7 @@ impl Book {
             kind,
         });
         self.keep_event(Arc::clone(&event));
+        self.add_note(Content::Event(Arc::clone(&event)));
         self.derived.effects.push(Effect::Event(event));
         while self.events.len() > EVENTS_KEPT_MAX {
             self.forget_oldest_event();

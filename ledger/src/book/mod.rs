@@ -79,6 +79,7 @@ use crate::query::{PublishedPlan, TenantVersion};
 use crate::record::{ClosedAccount, Freeze, FreezeScope, Header, Lineage, Tombstone};
 use crate::rules::RULES_VERSION_FIRST;
 use crate::shard::{Fence, GatewayRow, Shard, ShardKeyId, ShardKeyRow};
+use crate::usage::LastRun;
 use crate::webhook::WebhookRow;
 use store::prefetch::{LineagesAhead, PREFETCH_COMMANDS};
 pub(crate) use store::shared_map::SharedMap;
@@ -98,11 +99,13 @@ mod shards;
 mod snapshot;
 mod store;
 mod traffic;
+mod usage;
 mod webhooks;
 
 #[cfg(test)]
 mod tests;
 
+pub use accounts::statements::StatementDraft;
 pub use labels::SetByCommands;
 pub use query::top::Top;
 pub use snapshot::BookSnapshot;
@@ -120,6 +123,7 @@ pub(crate) use reservations::shadow::Counted;
 pub(crate) use store::bytes::RowBytes;
 pub(crate) use store::derived::Found;
 pub(crate) use store::hashing::{hash_freeze, hash_plan, hash_tenant};
+pub(crate) use usage::amount;
 
 /// Lineages are large rows, and a command writes several. So a write after a snapshot copies only its own row.
 pub(crate) const LINEAGES_PER_LEAF: usize = 1;
@@ -157,6 +161,8 @@ pub struct Book {
     pub(crate) shards: store::table::Table<Shard>,
     /// What gateways have counted.
     pub(crate) traffic: traffic::Traffic,
+    /// The last run that each gateway has sent, by its boot epoch.
+    pub(crate) last_runs: SharedMap<(GatewayName, u64), LastRun>,
     /// Removed members by disk.
     pub(crate) retired: Arc<BTreeMap<u128, RetiredMember>>,
     pub(crate) events: VecDeque<Arc<Event>>,
@@ -164,7 +170,7 @@ pub struct Book {
     pub(crate) statements: accounts::statement_rows::Statements,
     /// The part of the digest that covers everything outside the tables: plans, tenants, amounts, calendars,
     /// freezes, disputes, shadow counts,
-    /// adjustments, webhooks, credentials, gateways, shard keys, traffic, removed members, statements and events.
+    /// adjustments, webhooks, credentials, gateways, shard keys, traffic, last runs, removed members, statements and events.
     pub(crate) small_sum: u128,
     pub(crate) derived: store::derived::Derived,
 }
@@ -190,6 +196,7 @@ impl Default for Book {
             shard_keys: Arc::default(),
             shards: store::table::Table::default(),
             traffic: traffic::Traffic::default(),
+            last_runs: SharedMap::default(),
             retired: Arc::default(),
             events: VecDeque::new(),
             statements: accounts::statement_rows::Statements::default(),
@@ -208,12 +215,15 @@ impl Book {
     /// Begins a log entry: advances the clock, stores new epoch bounds and does a bounded amount of due timer work.
     pub fn begin_entry(&mut self, header: &EntryHeader) {
         self.derived.position = 0;
+        self.derived.rows.rows.clear();
+        self.derived.rows.legs.clear();
         self.header.index = header.index;
         self.header.term = header.term;
         self.header.clock_ms = self.header.clock_ms.max(header.stamp_ms);
         if let Some(rules_version) = header.rules_version.filter(|_| self.header.revision == 0) {
             self.raise_rules(rules_version);
         }
+        self.begin_record();
         for bounds in &header.epoch_bounds {
             self.extend_calendar(bounds);
         }

@@ -218,6 +218,7 @@ impl Book {
             self.lineages.get_mut(leg.lineage).note_debt(debt_before, generation);
             self.put_away(leg.lineage);
         }
+        self.add_shard_end(slot, back, over, ends);
     }
 
     /// Stores how a shard ended. Its accounts must be booked already.
@@ -380,6 +381,11 @@ impl Row for Shard {
         write_fence(self.registration, out);
         write_fence(self.fence, out);
         out.put_bytes(self.key.as_ref().map_or(&[], |key| &key.0));
+        if !self.in_runs.is_empty() {
+            // No end has this time.
+            out.put_u64(u64::MAX);
+            write_amounts(&self.in_runs, out);
+        }
         let Some(end) = &self.end else { return };
         let ShardEnd { at_ms, revision, forget_at_ms, said, actor, back, correction } = end.as_ref();
         out.put_words([*at_ms, *revision, *forget_at_ms]);

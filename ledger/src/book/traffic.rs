@@ -242,6 +242,7 @@ mod tests {
             sequence,
             answered: rows.iter().map(answered).collect(),
             refused: rows.iter().map(refused).collect(),
+            named: Vec::new(),
         })
     }
 

@@ -184,7 +184,7 @@ impl Plan {
         sent.named
             .iter()
             .try_for_each(|(name, _)| declaration(&self.labels, name, LabelSource::Caller).map(drop))?;
-        let counts = |name: &str| self.has_labels && self.source_of(name) == Some(LabelSource::Credential);
+        let counts = |name: &str| self.source_of(name) == Some(LabelSource::Credential);
         Ok(sent.named.joined(&sent.of_credential.filter(counts)))
     }
 

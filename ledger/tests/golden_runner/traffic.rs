@@ -24,6 +24,7 @@ pub fn command(words: &Words) -> Command {
         sequence: words.plain[1].parse().unwrap(),
         answered: vec![(AnsweredKey { tenant: tenant.clone(), model }, sums)],
         refused: refused.into_iter().collect(),
+        named: Vec::new(),
     })
 }
 

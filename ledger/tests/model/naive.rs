@@ -201,6 +201,7 @@ impl Model {
             Command::ResolveDispute(resolve) => self.resolve_dispute(resolve),
             Command::Sent { by: None, command, .. } => self.decide(command),
             Command::Sent { .. } | Command::SetKey(_) => unreachable!("golden scripts have senders and keys"),
+            Command::AddRuns(_) => unreachable!("tests/usage_rows.rs has runs"),
             Command::SetAmount(set) => self.set_amount(set),
             Command::SetTenantLabels(set) => self.set_tenant_labels(set),
             Command::PublishPlan(publish) => self.publish(publish),

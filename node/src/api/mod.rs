@@ -52,6 +52,7 @@ pub(crate) use connections::{Connection, ConnectionBounds, ConnectionPermit, Con
 pub(crate) use deadline::on_raft;
 pub(crate) use services::gateways::Gateways;
 pub(crate) use services::health::HealthTeller;
+pub(crate) use services::record::Readers;
 
 /// The handle by which the services call the node. The node runs on its own runtime.
 pub(crate) type Node = crate::serve::raft_thread::TokioNode;
@@ -68,6 +69,7 @@ pub(crate) struct Context {
     pub(crate) page_entries_max: usize,
     /// The history index, if this node keeps one.
     pub(crate) history: Option<HistoryReader>,
+    pub(crate) readers: Readers,
     /// Creates receivers that watch the number of the last event.
     pub(crate) events: EventEar,
     pub(crate) shares: Shares,
@@ -278,7 +280,12 @@ pub(crate) fn routes(cx: &Arc<Context>) -> Result<(Routes, HealthTeller), tonic_
     serve!(v1::backups_server::BackupsServer::new(services::backup::BackupsService { cx: Arc::clone(cx) }));
     serve!(v1::limits_server::LimitsServer::new(services::limits::LimitsService { cx: Arc::clone(cx) }));
     serve!(v1::usage_server::UsageServer::new(services::usage::UsageService::new(Arc::clone(cx))));
-    serve!(v1::history_server::HistoryServer::new(services::history::HistoryService { cx: Arc::clone(cx) }));
+    serve!(v1::usage_record_server::UsageRecordServer::new(services::record::RecordService {
+        cx: Arc::clone(cx)
+    }));
+    serve!(v1::history_server::HistoryServer::new(services::record::history::HistoryService {
+        cx: Arc::clone(cx)
+    }));
     routes
         .add_service(health)
         .add_service(guard::Guarded::of(reflection().build_v1()?, cx))

@@ -10,6 +10,7 @@ use super::file::{Contents, OpenBackup};
 use crate::clock::{Clock, RealClock, span};
 use crate::config::{Address, Listen, NodeConfig};
 use crate::raft::{Member, write_restored};
+use crate::storage::usage::Segments;
 use crate::storage::{DirectoryLock, Disk, DiskId, Identity, RealDisk};
 
 /// Restores the backup at `path` as a new cluster, whose only member has this configuration. The node must not run. Returns what
@@ -60,7 +61,13 @@ pub fn restore(path: &Path, config: &NodeConfig) -> Result<Contents, BackupError
     };
     let disk = Arc::new(disk);
     let as_dyn: Arc<dyn Disk> = disk.clone();
-    if let Err(error) = write_restored(&as_dyn, &identity, addresses, &book.snapshot()) {
+    // The new cluster has no member that it could copy the earlier rows from.
+    let begun =
+        Segments::open(as_dyn.clone()).and_then(|segments| segments.remove_before(book.last_row() + 1));
+    if let Err(error) = begun
+        .map_err(Into::into)
+        .and_then(|()| write_restored(&as_dyn, &identity, addresses, &book.snapshot()))
+    {
         let left = match disk.remove_others(&kept) {
             Ok(()) => "Nothing was changed".to_owned(),
             Err(error) => format!("Empty the directory before you try again: {error}"),

@@ -8,6 +8,7 @@ mod address;
 mod filter;
 mod validate;
 
+use crate::usage::Retention;
 use std::path::PathBuf;
 
 use holdfast_config::{Configuration, Findings, Table, Value};
@@ -49,6 +50,8 @@ pub struct NodeConfig {
     pub snapshot: SnapshotPolicy,
     /// Limits on queued and running work.
     pub queue: QueueBounds,
+    /// The usage record.
+    pub usage: UsagePolicy,
     /// The history index.
     pub history: HistoryPolicy,
     /// Sending events to tenants' webhooks.
@@ -166,7 +169,24 @@ pub struct QueueBounds {
     pub tenant_share_percent: u64,
 }
 
-/// The settings of the history index, which `holdfast history` reads.
+/// How long rows of the usage record are kept. The first bound that is reached counts.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct UsagePolicy {
+    /// By their age, ms.
+    pub retention_ms: u64,
+    /// By the size of all segments. 0: a quarter of the disk.
+    pub bytes_max: u64,
+}
+
+impl Default for UsagePolicy {
+    fn default() -> Self {
+        let Retention { age_ms, bytes_max } = Retention::default();
+        UsagePolicy { retention_ms: age_ms, bytes_max }
+    }
+}
+
+/// The settings of the history index, which is written until the usage record begins.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct HistoryPolicy {
@@ -205,6 +225,7 @@ impl Default for NodeConfig {
             storage: StorageSizes::default(),
             snapshot: SnapshotPolicy::default(),
             queue: QueueBounds::default(),
+            usage: UsagePolicy::default(),
             history: HistoryPolicy::default(),
             webhooks: WebhookPolicy::default(),
             access: AccessPolicy::default(),

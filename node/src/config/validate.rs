@@ -214,6 +214,10 @@ impl Check<'_> {
         );
         self.within("queue.deadline_ms", queue.deadline_ms, 1, 600_000);
         self.within("queue.tenant_share_percent", queue.tenant_share_percent, 1, 100);
+        self.within("usage.retention_ms", config.usage.retention_ms, 60_000, 100 * 366 * 24 * 3_600_000);
+        if config.usage.bytes_max > 0 {
+            self.within("usage.bytes_max", config.usage.bytes_max, 1 << 20, 1 << 50);
+        }
         self.within("history.retention_ms", config.history.retention_ms, 60_000, 10 * 366 * 24 * 3_600_000);
         let deadline = config.webhooks.deadline_ms;
         self.within("webhooks.deadline_ms", deadline, 100, WEBHOOK_DEADLINE_MS_CEILING);

@@ -29,6 +29,8 @@ pub(crate) struct Seat {
     pub(super) is_old_copy: bool,
     /// Log entries that it lacks. `None`: it has confirmed none to this leader.
     pub(crate) lag: Option<u64>,
+    /// Rows of the usage record that it lacks. `u64::MAX`: that is not known.
+    pub(crate) rows_missing: u64,
     /// Whether it is being removed.
     pub(super) is_retired: bool,
     /// Its entry with its new addresses, if it has moved.
@@ -118,6 +120,12 @@ impl Seats {
         ))
     }
 
+    /// Whether a member has as much of the usage record as any member that answers. Rows that all have lost cannot be copied.
+    pub(super) fn has_record(&self, seat: &Seat) -> bool {
+        let mut others = self.all.iter().filter(|other| other.answers);
+        seat.rows_missing < u64::MAX && others.all(|other| seat.rows_missing <= other.rows_missing)
+    }
+
     pub(super) fn next_duty(&self) -> Option<Duty> {
         if self.is_joint {
             return Some(Duty::Finish);
@@ -129,7 +137,8 @@ impl Seats {
         let ready = self.all.iter().find(|seat| {
             !seat.is_voter && !seat.is_retired && !seat.member.stays_learner && seat.has_caught_up()
         });
-        let mut new = self.all.iter().filter(|seat| seat.is_voter && !seat.is_retired);
+        let mut new =
+            self.all.iter().filter(|seat| seat.is_voter && !seat.is_retired && self.has_record(seat));
         let replaced = new.find_map(|seat| seat.member.replaces.filter(is_present).filter(|id| may_go(*id)));
         let leaves = self.get(self.me).is_some_and(|seat| seat.is_retired) && may_go(self.me);
         moved
@@ -171,6 +180,7 @@ impl<R: AsyncRuntime> NodeHandle<R> {
                 answers: is_me || samples.get(id).is_some_and(|sample| sample.age <= silence),
                 is_old_copy: !is_me && shared.rollback.member_lacks(*id).is_some(),
                 lag: if is_me { Some(0) } else { view.lags.get(id).copied() },
+                rows_missing: shared.rows_missing(*id),
                 is_retired: retired.contains(&member.disk_id.0),
                 moved: shared.moved(*id, member),
             }
@@ -242,6 +252,7 @@ mod tests {
             answers: true,
             is_old_copy: false,
             lag: Some(0),
+            rows_missing: 0,
             is_retired: false,
             moved: None,
         }
@@ -282,6 +293,7 @@ mod tests {
         let new = |seat| Seat { member: member.clone(), ..seat };
         let next = |new, old| seats([voter(1), voter(2), old, new]).next_duty();
         assert_eq!(next(new(learner(4)), dead(voter(3))), Some(Duty::Promote(4)));
+        assert_eq!(next(Seat { rows_missing: 1, ..new(voter(4)) }, dead(voter(3))), None);
         assert_eq!(next(new(voter(4)), dead(voter(3))), Some(Duty::Retire(3)));
         assert_eq!(next(new(voter(4)), dead(retired(voter(3)))), Some(Duty::Remove(3)));
         assert_eq!(seats([voter(1), voter(2), new(voter(4))]).next_duty(), None);

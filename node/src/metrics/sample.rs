@@ -84,6 +84,18 @@ pub struct Sample {
     pub misses_revocations: bool,
     /// Connections that were refused before the caller was identified.
     pub handshakes_refused: u64,
+    /// The number of the usage record's last row.
+    pub usage_rows: u64,
+    /// The rows that this node lacks.
+    pub usage_rows_missing: u64,
+    /// The rows that it has copied from other members.
+    pub usage_rows_copied: u64,
+    /// The size of the record's segments.
+    pub usage_bytes: u64,
+    /// The size at which the oldest ones are removed.
+    pub usage_bytes_max: u64,
+    /// Segments that were removed for that reason.
+    pub usage_removed_early: u64,
     /// Records that the history index skipped.
     pub history_left_out: u64,
     /// How often the history index was dropped and rebuilt.
@@ -178,6 +190,18 @@ impl Page<'_> {
         let outdated = "Whether the revocation list cannot be used or has ended";
         self.gauge("revocation_list_outdated", outdated, s.misses_revocations.into())?;
         self.gauge("log_segments", "Files of the log", s.log_segments)?;
+        self.gauge("usage_rows", "The number of the usage record's last row", s.usage_rows)?;
+        self.gauge(
+            "usage_rows_missing",
+            "Rows of the usage record that this node lacks",
+            s.usage_rows_missing,
+        )?;
+        self.gauge("usage_bytes", "Bytes of the usage record's segments", s.usage_bytes)?;
+        self.gauge(
+            "usage_bytes_max",
+            "The size at which the oldest segments are removed",
+            s.usage_bytes_max,
+        )?;
         self.gauge("log_bytes", "Bytes of the log's files", s.log_bytes)?;
         self.gauge("log_unsynced_bytes", "Bytes appended but not synced yet", s.log_unsynced_bytes)?;
         self.gauge(
@@ -200,6 +224,16 @@ impl Page<'_> {
         let refused = "Connections refused before they had said who they are";
         self.counter("handshakes_refused", refused, s.handshakes_refused)?;
         self.counter("log_syncs", "Syncs of the log to disk", s.log_syncs)?;
+        self.counter(
+            "usage_rows_copied",
+            "Rows of the usage record that were copied from other members",
+            s.usage_rows_copied,
+        )?;
+        self.counter(
+            "usage_removed_early",
+            "Segments of the usage record that usage.bytes_max has removed",
+            s.usage_removed_early,
+        )?;
         self.counter("history_left_out", "Records that the history index skipped", s.history_left_out)?;
         self.counter("history_dropped", "How often the history index was dropped", s.history_dropped)?;
         self.counter(

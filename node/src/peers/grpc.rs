@@ -144,6 +144,10 @@ impl Peer for GrpcPeer {
         self.call(within, |mut client| async move { client.transfer_leadership(request).await })
     }
 
+    fn copy_rows(&self, request: v1::CopyRowsRequest, within: Duration) -> Reply<v1::CopyRowsResponse> {
+        self.call(within, |mut client| async move { client.copy_rows(request).await })
+    }
+
     fn install_snapshot(&self, parts: SnapshotParts) -> Reply<v1::InstallSnapshotResponse> {
         let mut client = self.client.clone();
         Box::pin(async move {
@@ -205,6 +209,9 @@ impl Peer for NoPeer {
         _: v1::TransferLeadershipRequest,
         _: Duration,
     ) -> Reply<v1::TransferLeadershipResponse> {
+        self.refuse()
+    }
+    fn copy_rows(&self, _: v1::CopyRowsRequest, _: Duration) -> Reply<v1::CopyRowsResponse> {
         self.refuse()
     }
     fn install_snapshot(&self, _: SnapshotParts) -> Reply<v1::InstallSnapshotResponse> {
@@ -305,6 +312,14 @@ impl Raft for Service {
         check_sender(sender(&request), from(&request.get_ref().envelope)).map_err(to_status)?;
         let answer = self.peer.transfer_leadership(request.into_inner(), CALLER_DECIDES).await;
         answer.map(Response::new).map_err(to_status)
+    }
+
+    async fn copy_rows(
+        &self,
+        request: Request<v1::CopyRowsRequest>,
+    ) -> Result<Response<v1::CopyRowsResponse>, Status> {
+        check_sender(sender(&request), from(&request.get_ref().envelope)).map_err(to_status)?;
+        self.peer.copy_rows(request.into_inner(), CALLER_DECIDES).await.map(Response::new).map_err(to_status)
     }
 
     async fn install_snapshot(

@@ -22,7 +22,7 @@ pub enum Lane {
     Control,
     /// Log entries.
     Replication,
-    /// Snapshots.
+    /// Snapshots, and rows of the usage record.
     Snapshot,
 }
 
@@ -76,6 +76,8 @@ pub trait Peer: Send + Sync + 'static {
     ) -> Reply<v1::TransferLeadershipResponse>;
     /// Sends a snapshot. There is no deadline: the sender checks the progress.
     fn install_snapshot(&self, parts: SnapshotParts) -> Reply<v1::InstallSnapshotResponse>;
+    /// Asks for rows of the usage record.
+    fn copy_rows(&self, request: v1::CopyRowsRequest, within: Duration) -> Reply<v1::CopyRowsResponse>;
     /// Asks for the node's identity and the members that it knows.
     fn identify(&self, request: v1::IdentifyRequest, within: Duration) -> Reply<v1::IdentifyResponse>;
 }

@@ -25,6 +25,7 @@ use crate::propose::{Decision, LeaderAt, ProposeError, Proposer, Refused};
 use crate::replica::{AppliedCommands, Replica};
 use crate::storage::identity::Identity;
 use crate::storage::log::Log;
+use crate::usage::UsageRecord;
 
 /// The node, which all clones of a handle share.
 pub(crate) struct Inner<R: AsyncRuntime> {
@@ -402,5 +403,12 @@ impl<R: AsyncRuntime> NodeHandle<R> {
         {
             tracing::warn!("the log did not close cleanly: {error}");
         }
+    }
+}
+
+impl<R: AsyncRuntime> NodeHandle<R> {
+    /// This node's copy of the usage record.
+    pub fn record(&self) -> &Arc<UsageRecord> {
+        &self.inner.peers.record
     }
 }

@@ -17,11 +17,13 @@ use super::wire;
 use crate::failpoints::Point;
 use crate::peers::transport::{AppendRequests, AppendResponses, Peer, PeerError, Reply, SnapshotParts, hit};
 use crate::storage::identity::Identity;
+use crate::usage::{UsageRecord, blocks_to_copy};
 
 /// The server for the peers of one node. Transports call it.
 pub struct PeerServer<R: AsyncRuntime> {
     pub(crate) shared: Arc<Shared<R>>,
     pub(crate) files: Arc<SnapshotFiles>,
+    pub(crate) record: Arc<UsageRecord>,
     pub(crate) me: Member,
     pub(crate) offload: Offload,
 }
@@ -31,6 +33,7 @@ impl<R: AsyncRuntime> Clone for PeerServer<R> {
         PeerServer {
             shared: self.shared.clone(),
             files: self.files.clone(),
+            record: self.record.clone(),
             me: self.me.clone(),
             offload: self.offload.clone(),
         }
@@ -99,6 +102,7 @@ impl<R: AsyncRuntime> PeerServer<R> {
             self.shared.settle_elections();
         }
         let (ledger_ms, missed_ms) = self.shared.clock.ledger_ms();
+        let (last_row, rows_missing) = self.record.completeness();
         Ok(v1::HeartbeatResponse {
             append: Some(wire::encode_append_outcome::<R>(self.answer_to(&from), outcome)),
             clock_ms: self.shared.clock.wall_ms(),
@@ -107,6 +111,8 @@ impl<R: AsyncRuntime> PeerServer<R> {
             ledger_ms,
             missed_ms,
             lacks_until: self.shared.rollback.lacks(),
+            last_row,
+            rows_missing,
         })
     }
 
@@ -151,6 +157,17 @@ impl<R: AsyncRuntime> PeerServer<R> {
         response.vote_granted &= may_vote;
         hit(Point::VoteAnswer)?;
         Ok(wire::encode_vote_response(self.answer_to(&from), &response))
+    }
+
+    async fn handle_copy(self, request: v1::CopyRowsRequest) -> Result<v1::CopyRowsResponse, PeerError> {
+        let (from, record) = (self.shared.check_request(&request.envelope)?, self.record.clone());
+        let read = move || {
+            Ok((blocks_to_copy(&record, request.first..request.last.saturating_add(1))?, record.kept().start))
+        };
+        let read = self.offload.run::<R, _>(read).await;
+        let (blocks, first_kept) =
+            read.map_err(|error| PeerError::Unreachable(format!("cannot read the usage record: {error}")))?;
+        Ok(v1::CopyRowsResponse { envelope: Some(self.answer_to(&from)), blocks, first_kept })
     }
 
     async fn handle_transfer(
@@ -245,6 +262,10 @@ impl<R: AsyncRuntime> Peer for PeerServer<R> {
 
     fn install_snapshot(&self, parts: SnapshotParts) -> Reply<v1::InstallSnapshotResponse> {
         Box::pin(self.clone().handle_snapshot(parts))
+    }
+
+    fn copy_rows(&self, request: v1::CopyRowsRequest, _within: Duration) -> Reply<v1::CopyRowsResponse> {
+        Box::pin(self.clone().handle_copy(request))
     }
 
     fn identify(&self, request: v1::IdentifyRequest, _within: Duration) -> Reply<v1::IdentifyResponse> {

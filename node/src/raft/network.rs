@@ -148,7 +148,13 @@ impl<R: AsyncRuntime> Link<R> {
         // quorum.
         self.shared.clock.learn((response.ledger_ms, response.missed_ms));
         self.shared.clock.observe(self.to.node_id, response.clock_ms, sent);
-        self.shared.note_peer(self.to.node_id, response.rules_version, &response.digests);
+        self.shared.note_peer(
+            self.to.node_id,
+            response.rules_version,
+            &response.digests,
+            (response.last_row, response.rows_missing),
+        );
+
         self.shared.rollback.reported(self.to.node_id, response.lacks_until);
         wire::decode_append_outcome::<R>(append).inspect(|outcome| self.note_acknowledged(outcome))
     }

@@ -7,6 +7,7 @@ use holdfast_ledger::rules::RULES_VERSION_MAX;
 use openraft::{Config, ConfigError, ReadPolicy, SnapshotPolicy};
 
 use super::limits::{SNAPSHOT_IDLE, STATE_MACHINE_QUEUE_MAX};
+use crate::usage::Retention;
 
 /// Raft's timing and the policy of its snapshots.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,6 +33,8 @@ pub struct RaftSettings {
     pub log_bytes_max: u64,
     /// The node stops when its disk has less room than this, if the other members can go on without it.
     pub free_bytes_min: u64,
+    /// How long rows of the usage record are kept.
+    pub retention: Retention,
     /// Most commands that wait to be proposed.
     pub queue_commands_max: usize,
     /// Most log entries under way at a time.
@@ -62,6 +65,7 @@ impl Default for RaftSettings {
             snapshot_entries_kept: 5000,
             log_bytes_max: 4 << 30,
             free_bytes_min: 64 << 20,
+            retention: Retention::default(),
             snapshot_idle: SNAPSHOT_IDLE,
             queue_commands_max: 65_536,
             entries_under_way_max: 8,

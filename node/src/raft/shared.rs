@@ -58,6 +58,8 @@ pub(crate) struct Timeouts {
 pub(super) struct PeerReport {
     pub(crate) rules_version: u32,
     digests: Vec<EntryDigest>,
+    /// Its last row of the usage record, and how many rows it lacks.
+    rows: (u64, u64),
 }
 
 pub(crate) struct Shared<R: AsyncRuntime> {
@@ -279,7 +281,7 @@ impl<R: AsyncRuntime> Shared<R> {
     }
 
     /// Checks that an answer comes from the member that was called. `asked` is the time of the question, if it is known.
-    pub(super) fn check_answer(
+    pub(crate) fn check_answer(
         &self,
         envelope: &Option<v1::Envelope>,
         called: &Identity,
@@ -318,16 +320,22 @@ impl<R: AsyncRuntime> Shared<R> {
         newest.iter().map(wire).collect()
     }
 
-    pub(super) fn note_peer(&self, id: NodeId, rules_version: u32, digests: &[v1::DigestAt]) {
+    pub(super) fn note_peer(
+        &self,
+        id: NodeId,
+        rules_version: u32,
+        digests: &[v1::DigestAt],
+        rows: (u64, u64),
+    ) {
         let digests = digests.iter().filter_map(decode_digest).collect();
-        self.reports().insert(id, PeerReport { rules_version, digests });
+        self.reports().insert(id, PeerReport { rules_version, digests, rows });
         self.note_diverged(&self.diverged_members());
     }
 
     /// Notes the rules version of a node that has sent no report yet. 0: the node sent no version.
     pub(crate) fn note_rules(&self, id: NodeId, rules_version: u32) {
         if rules_version > 0 {
-            self.reports().entry(id).or_insert(PeerReport { rules_version, digests: Vec::new() });
+            self.reports().entry(id).or_insert(PeerReport { rules_version, ..PeerReport::default() });
         }
     }
 
@@ -390,4 +398,14 @@ fn decode_digest(wire: &v1::DigestAt) -> Option<EntryDigest> {
     // The first release does not send its version, and only supports the first one.
     let rules_version = wire.rules_version.max(RULES_VERSION_FIRST);
     Some(EntryDigest { index: wire.index, revision: wire.revision, rules_version, digest })
+}
+
+impl<R: AsyncRuntime> Shared<R> {
+    /// How many rows of the usage record a member lacks, as far as this node has heard. `u64::MAX`: that is not known.
+    pub(crate) fn rows_missing(&self, id: NodeId) -> u64 {
+        let own = self.replica.record().map_or((0, 0), |record| record.completeness());
+        let (last, missing) =
+            if id == self.me() { own } else { self.reports().get(&id).map_or((0, 0), |report| report.rows) };
+        if last == 0 && own.0 > 0 { u64::MAX } else { missing }
+    }
 }

@@ -1,4 +1,4 @@
-//! Starts a node: identity, log, snapshots, replica and Raft, in this order. An error names the part that failed.
+//! Starts a node: identity, log, snapshots, usage record, replica and Raft, in this order. An error names the part that failed.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -42,6 +42,7 @@ use crate::storage::log::{Log, LogConfig, LogOpenError};
 use crate::storage::snapshot::{SnapshotError, SnapshotStore};
 use crate::storage::{Disk, SyncedBy, acknowledgements};
 use crate::timers::Timers;
+use crate::usage::{Keeper, UsageRecord};
 
 /// How a node becomes part of its cluster, with the members that it contacts for that.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -166,7 +167,8 @@ pub async fn start<R: AsyncRuntime>(parts: NodeParts) -> Result<NodeHandle<R>, S
     failpoints::hit(Point::StartLog)?;
     let files = Arc::new(SnapshotFiles::open(SnapshotStore::open(disk.clone())?)?);
     failpoints::hit(Point::StartSnapshots)?;
-    let replica = Arc::new(Replica::new(effects, settings.rules_version));
+    let record = Arc::new(UsageRecord::open(disk.clone(), &cluster_id, settings.retention)?);
+    let replica = Arc::new(Replica::new(effects, settings.rules_version).with_record(record.clone()));
     let bounds = ClockBounds {
         off_ms_max: settings.clock_bound_ms,
         sample_age_max: settings.heartbeat * CLOCK_SAMPLE_HEARTBEATS,
@@ -213,15 +215,27 @@ pub async fn start<R: AsyncRuntime>(parts: NodeParts) -> Result<NodeHandle<R>, S
 
     let disk_id = identity.disk_id;
     let me = Member { peer_address, client_address, http_address, disk_id, ..Member::default() };
-    let peers =
-        PeerServer { shared: shared.clone(), files: files.clone(), me: me.clone(), offload: offload.clone() };
+    let peers = PeerServer {
+        shared: shared.clone(),
+        files: files.clone(),
+        record: record.clone(),
+        me: me.clone(),
+        offload: offload.clone(),
+    };
     let leadership = Leadership::new(shared.clone(), raft.clone());
     let (proposer, queue) = Proposer::new(settings.queue_commands_max);
     let batcher = Batcher::new(leadership.clone(), queue, metrics.clone(), settings.entries_under_way_max);
     let timers = Timers::new(leadership.clone(), proposer.clone());
     let reads = Reads::start(leadership.clone(), &settings, metrics.clone());
     let (leader_tx, leader_rx) = R::Watch::channel(None);
+    let keeper = Keeper {
+        shared: shared.clone(),
+        record: record.clone(),
+        transport: transport.clone(),
+        offload: offload.clone(),
+    };
     let mut tasks = vec![
+        R::spawn(shared.until_stop(keeper.run())),
         R::spawn(shared.until_stop(batcher.run())),
         R::spawn(shared.until_stop(timers.run())),
         R::spawn(watch_core(shared.clone(), raft.clone(), log.clone(), leader_tx, metrics.clone()).boxed()),

@@ -17,6 +17,7 @@ use parking_lot::{Mutex, RwLock};
 
 use crate::raft::limits::{DIGEST_INTERVAL, DIGESTS_KEPT};
 use crate::storage::applied_log::AppliedRecord;
+use crate::usage::UsageRecord;
 
 /// Applied commands of one log entry with their answers: all commands of the entry, or those of one proposal.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,6 +55,11 @@ impl BookView {
     /// As [`Replica::begin_snapshot`].
     pub fn freeze(&self) -> BookSnapshot {
         self.0.write().snapshot()
+    }
+
+    /// As [`Replica::read`].
+    pub fn read<T>(&self, look: impl FnOnce(&Book) -> T) -> T {
+        look(&self.0.read())
     }
 }
 
@@ -100,6 +106,7 @@ pub struct Replica {
     book: Arc<RwLock<Book>>,
     digests: Mutex<VecDeque<EntryDigest>>,
     effects: Box<dyn EffectSink>,
+    record: Option<Arc<UsageRecord>>,
     revision: AtomicU64,
     generation: AtomicU64,
     clock_ms: AtomicU64,
@@ -119,6 +126,7 @@ impl Replica {
             book,
             digests: Mutex::new(VecDeque::with_capacity(DIGESTS_KEPT)),
             effects,
+            record: None,
             revision: AtomicU64::new(0),
             generation: AtomicU64::new(0),
             clock_ms: AtomicU64::new(0),
@@ -129,6 +137,17 @@ impl Replica {
         };
         replica.read(|book| replica.publish(book));
         replica
+    }
+
+    /// The same replica, which gives its rows to a record.
+    #[must_use]
+    pub fn with_record(self, record: Arc<UsageRecord>) -> Self {
+        Replica { record: Some(record), ..self }
+    }
+
+    /// The record that gets its rows.
+    pub fn record(&self) -> Option<&Arc<UsageRecord>> {
+        self.record.as_ref()
     }
 
     /// Reads the book between two entries. `look` must be short, because apply waits for it.
@@ -231,6 +250,7 @@ impl Replica {
             if left_out > 0 {
                 self.effects.left_out(left_out);
             }
+            self.record.iter().for_each(|record| record.take_rows(&book));
             let digest = if self.effects.wants_digests() { book.digest() } else { 0 };
             self.effects.recorded(&AppliedRecord { index, term, revision_before, digest, payload: &payload });
             self.publish(&book);
@@ -260,6 +280,7 @@ impl Replica {
         let replaced = {
             let mut held = self.book.write();
             let replaced = std::mem::replace(&mut *held, book);
+            self.record.iter().for_each(|record| record.restored(&held));
             self.publish(&held);
             replaced
         };

@@ -1,10 +1,12 @@
 //! Starts and stops the history index, by the configuration.
 
+use holdfast_ledger::rules::RECORD_NEED;
+
 use super::Fatal;
 use super::data::DataDirectory;
 use crate::config::NodeConfig;
 use crate::history;
-use crate::replica::{EffectSink, NoEffects};
+use crate::replica::{EffectSink, NoEffects, Replica};
 use crate::storage::DiskId;
 use crate::storage::history::{HistoryConfig, HistoryReader, HistoryThread};
 
@@ -35,9 +37,14 @@ impl History {
         Ok((History { reader: Some(reader), thread: Some(thread) }, Box::new(sink)))
     }
 
-    /// Opens the index. Called when the node runs.
-    pub(super) fn begin(&self) {
-        if let Some(thread) = &self.thread {
+    /// Opens the index, if there is one. Called when the node runs. Otherwise its first records create it.
+    pub(super) fn begin(&self, replica: &Replica) {
+        let is_written = replica.revision() > 0 && replica.rules_version() < RECORD_NEED.rules_version;
+        if let Some(thread) = self
+            .thread
+            .as_ref()
+            .filter(|_| is_written || self.reader.as_ref().is_some_and(HistoryReader::exists))
+        {
             thread.begin();
         }
     }

@@ -77,6 +77,7 @@ impl StatusSource for NodeStatusSource {
             since_ms => status.ledger_ms.saturating_sub(since_ms),
         };
         let certificates = self.cx.certificates.as_ref();
+        let record = self.cx.node.record();
         let sample = Sample {
             has_leader: status.leader.is_some(),
             is_leader: status.leader == Some(self.cx.node_id),
@@ -115,6 +116,16 @@ impl StatusSource for NodeStatusSource {
             certificates_revoked: certificates.map_or(0, Certificates::revoked),
             misses_revocations: certificates.is_some_and(Certificates::misses_revocations),
             handshakes_refused: certificates.map_or(0, Certificates::refused),
+            usage_rows: record.completeness().0,
+            usage_rows_missing: record
+                .missing(record.kept())
+                .iter()
+                .map(|numbers| numbers.end - numbers.start)
+                .sum(),
+            usage_rows_copied: record.copied.load(Ordering::Relaxed),
+            usage_bytes: record.bytes(),
+            usage_bytes_max: record.bytes_max(),
+            usage_removed_early: record.removed_early.load(Ordering::Relaxed),
             history_left_out: self.cx.history.as_ref().map_or(0, HistoryReader::left_out),
             history_dropped: self.cx.history.as_ref().map_or(0, HistoryReader::dropped),
             webhooks_delivered: deliveries.delivered.load(Ordering::Relaxed),

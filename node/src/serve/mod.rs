@@ -5,7 +5,7 @@
 //! 1. Bind the ports and read the certificates. If that fails, the node has changed neither its data nor the cluster.
 //! 2. Create the data directory if it does not exist, lock it, and check that it belongs to this node.
 //! 3. Start Raft's thread. It opens the log, restores the book, starts Raft and serves the peer port.
-//! 4. Open the history index on its thread. That comes late, because a node that cannot start must not change it.
+//! 4. Open the indexes on their threads. That comes late, because a node that cannot start must not change them.
 //! 5. Serve the client port and the HTTP port on the clients' runtime.
 //!
 //! # Order of stopping
@@ -14,7 +14,7 @@
 //! 2. Accept no new calls. Answer the calls under way for a limited time, then close the client port.
 //! 3. Close the HTTP port.
 //! 4. Stop Raft, make the log durable, and close the peer port.
-//! 5. Close the history index.
+//! 5. Close the indexes.
 //! 6. Unlock the data directory.
 //!
 //! After a fatal error (of the log, the book or Raft's core) the node does not hand leadership over. The other steps are
@@ -30,6 +30,7 @@ mod ports;
 mod raft;
 pub mod raft_thread;
 mod tls;
+mod usage_index;
 
 use std::future::Future;
 use std::path::PathBuf;
@@ -46,7 +47,8 @@ use tokio::sync::watch;
 use self::clients::Clients;
 use self::data::DataDirectory;
 use self::history::History;
-use crate::api::{Access, Context, Shares};
+use self::usage_index::IndexThread;
+use crate::api::{Access, Context, Readers, Shares};
 use crate::backup::Backups;
 use crate::config::NodeConfig;
 use crate::events::EventBell;
@@ -56,6 +58,7 @@ use crate::peers::grpc::GrpcTransport;
 use crate::replica::EffectSink;
 use crate::serve::raft_thread::{RaftThread, TokioNode};
 use crate::signer::Signer;
+use crate::storage::usage::UsageIndex;
 
 pub use fatal::Fatal;
 pub use ports::{Addresses, Ports};
@@ -95,6 +98,7 @@ pub struct Running {
     raft: RaftThread,
     runtime: Runtime,
     history: History,
+    indexing: IndexThread,
     data: DataDirectory,
 }
 
@@ -135,7 +139,8 @@ impl Running {
                 return Err(error);
             }
         };
-        history.begin();
+        history.begin(node.replica());
+        let index = Arc::new(UsageIndex::new(&data.path().join("usage-index")));
         let (stop, stopped) = watch::channel(false);
         let metrics = Arc::new(Metrics::new());
         let access = Access::new(&config.access, &metrics);
@@ -154,6 +159,7 @@ impl Running {
             bounds: (&config.queue).into(),
             page_entries_max: config.page_entries_max.max(1),
             history: history.reader.clone(),
+            readers: Readers::new(Arc::clone(&index)),
             events,
             shares: Shares::new(&config.queue),
             gateways: Arc::default(),
@@ -165,8 +171,13 @@ impl Running {
             transport,
             stop: stopped,
         });
-        let clients = match Clients::start(on, cx, stop, client, http, &config.webhooks) {
-            Ok(clients) => clients,
+        let indexing =
+            IndexThread::start(Arc::clone(node.record()), index).map_err(|error| Fatal::thread(&error));
+        let started = indexing.and_then(|indexing| {
+            Ok((indexing, Clients::start(on, cx, stop, client, http, &config.webhooks)?))
+        });
+        let (indexing, clients) = match started {
+            Ok(started) => started,
             Err(error) => {
                 stop_raft(raft);
                 history.stop();
@@ -175,7 +186,7 @@ impl Running {
         };
         let Addresses { client, peer, http } = &addresses;
         tracing::info!(node = config.node_id, cluster = config.cluster_id, client, peer, http, "serving");
-        Ok(Running { node, clients, raft, runtime, history, data })
+        Ok(Running { node, clients, raft, runtime, history, indexing, data })
     }
 
     /// Calls `tell` again and again while Raft and the threads for clients respond.
@@ -220,7 +231,7 @@ impl Running {
     /// # Errors
     /// The node had failed before.
     pub fn stop(self) -> Result<(), Fatal> {
-        let Running { node, clients, raft, runtime, history, data } = self;
+        let Running { node, clients, raft, runtime, history, indexing, data } = self;
         let failure = node.watch_fatal().borrow_watched().clone();
         // A fatal error is already in the log, with its reason.
         tracing::info!("stopping");
@@ -234,6 +245,7 @@ impl Running {
         runtime.block_on(drained.boxed());
         stop_raft(raft);
         history.stop();
+        drop(indexing);
         let failure =
             failure.map(|why| if node.is_disk_full() { data.full(&why) } else { Fatal::Stopped(why) });
         drop(data);

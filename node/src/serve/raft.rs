@@ -18,6 +18,7 @@ use crate::replica::EffectSink;
 use crate::serve::raft_thread::{RaftThread, TokioNode};
 use crate::storage::log::LogConfig;
 use crate::storage::{DiskId, Identity};
+use crate::usage::Retention;
 
 /// Checks that the data directory belongs to this node, before anything else is written to it. If the directory is empty
 /// and the mode allows it, writes this node's identity. Returns the disk id.
@@ -125,6 +126,7 @@ fn settings(config: &NodeConfig) -> RaftSettings {
         queue_commands_max: size(config.queue.commands_max),
         entries_under_way_max: size(config.queue.entries_under_way_max),
         rules_version: config.rules_version,
+        retention: Retention { age_ms: config.usage.retention_ms, bytes_max: config.usage.bytes_max },
         ..RaftSettings::default()
     }
 }

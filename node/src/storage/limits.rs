@@ -98,3 +98,12 @@ pub const HISTORY_RETAINED_PART_RECORDS: usize = 512;
 pub const HISTORY_RETAINED_INTERVAL: std::time::Duration = std::time::Duration::from_secs(120);
 
 const _: () = assert!(HISTORY_RETAINED_RECORDS_MAX < 1 << 31);
+
+/// Largest block of the usage record, with or without compression. Blocks that the node writes are much smaller.
+pub const USAGE_BLOCK_BYTES_MAX: usize = 2 << 20;
+
+/// Page cache of the usage record's index.
+pub const USAGE_INDEX_CACHE_BYTES: u64 = 16 << 20;
+
+/// Largest value of that index without compression.
+pub const USAGE_INDEX_VALUE_BYTES_MAX: usize = 1 << 30;

@@ -25,6 +25,7 @@ mod secret_file;
 pub mod snapshot;
 mod synced_by;
 mod uptime;
+pub mod usage;
 
 pub use disk::{Disk, DiskFile, DiskSpace};
 pub use identity::{DiskId, Identity, IdentityError};

@@ -339,6 +339,10 @@ impl<R: AsyncRuntime> Peer for Way<R> {
         self.call(within, move |peer| peer.transfer_leadership(request.clone(), within))
     }
 
+    fn copy_rows(&self, request: v1::CopyRowsRequest, within: Duration) -> Reply<v1::CopyRowsResponse> {
+        self.call(within, move |peer| peer.copy_rows(request.clone(), within))
+    }
+
     fn install_snapshot(&self, parts: SnapshotParts) -> Reply<v1::InstallSnapshotResponse> {
         let way = self.clone();
         Box::pin(async move {

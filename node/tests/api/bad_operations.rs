@@ -57,6 +57,7 @@ async fn corrections_and_estimates() {
         id: id.into(),
         operation: operation.into(),
         actual,
+        details: None,
     };
     let fifty = || amounts(&[(v1::Unit::Tokens, 50)]);
     for (request, field) in [

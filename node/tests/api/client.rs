@@ -56,6 +56,7 @@ pub fn settle(id: &str, operation: &str, tokens: u64) -> v1::SettleRequest {
         operation: operation.into(),
         actual: Some(tokens_of(tokens)),
         estimated: false,
+        details: None,
     }
 }
 

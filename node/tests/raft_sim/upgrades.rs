@@ -119,6 +119,7 @@ fn what_an_earlier_member_does_not_know_is_refused_by_name_before_the_log() {
             sequence: 1,
             answered: Vec::new(),
             refused: Vec::new(),
+            named: Vec::new(),
         };
         let report = [Command::ReportTraffic(report)];
         let refused = sim.node(1).unwrap().propose(&report, soon(SOON)).await.unwrap_err();

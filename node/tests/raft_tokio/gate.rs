@@ -138,6 +138,10 @@ impl Peer for GatedPeer {
         self.inner.transfer_leadership(request, within)
     }
 
+    fn copy_rows(&self, request: v1::CopyRowsRequest, within: Duration) -> Reply<v1::CopyRowsResponse> {
+        self.inner.copy_rows(request, within)
+    }
+
     fn identify(&self, request: v1::IdentifyRequest, within: Duration) -> Reply<v1::IdentifyResponse> {
         self.inner.identify(request, within)
     }

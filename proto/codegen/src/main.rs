@@ -54,7 +54,7 @@ const COMPARABLE: [&str; 31] = [
 ];
 
 /// All files of package `holdfast.v1`. A file that is missing here is not compiled.
-const HOLDFAST: [&str; 16] = [
+const HOLDFAST: [&str; 17] = [
     "common",
     "ledger",
     "fast",
@@ -68,6 +68,7 @@ const HOLDFAST: [&str; 16] = [
     "emergency",
     "backup",
     "history",
+    "record",
     "raft",
     "storage",
     "snapshot",

@@ -63,6 +63,7 @@ pub fn encode_answer(
         | Answer::Shard(_)
         | Answer::ShardKey { .. }
         | Answer::TrafficReported
+        | Answer::RunsAdded { .. }
         | Answer::MemberRetired { .. }
         | Answer::Ticked { .. }
         | Answer::Rules { .. } => return Err(foreign_answer(answer, revision)),

@@ -8,6 +8,7 @@ use holdfast_ledger::command::{
 use crate::convert::amounts::{amounts_or_none, check_nonzero, none_if_empty};
 use crate::convert::labels::decode_sent;
 use crate::field::{FieldError, InField, name, optional_name, required};
+use crate::usage::optional_details;
 use crate::v1;
 use crate::v1::batch_command::Command as Wire;
 
@@ -138,6 +139,7 @@ impl From<&Settle> for v1::SettleRequest {
             operation: operation.as_str().to_owned(),
             actual: none_if_empty(*actual),
             estimated: *estimated,
+            details: None,
         }
     }
 }
@@ -160,6 +162,7 @@ impl From<&Correct> for v1::CorrectRequest {
             id: id.to_string(),
             operation: operation.as_str().to_owned(),
             actual: none_if_empty(*actual),
+            details: None,
         }
     }
 }
@@ -217,8 +220,8 @@ impl TryFrom<&Wire> for Command {
         Ok(match wire {
             Wire::Reserve(wire) => decode_reserve(wire).in_field("reserve")?,
             Wire::Start(wire) => Command::Start(wire.try_into().in_field("start")?),
-            Wire::Settle(wire) => Command::Settle(wire.try_into().in_field("settle")?),
-            Wire::Correct(wire) => Command::Correct(wire.try_into().in_field("correct")?),
+            Wire::Settle(wire) => decode_settle(wire).in_field("settle")?,
+            Wire::Correct(wire) => decode_correct(wire).in_field("correct")?,
             Wire::Renew(wire) => Command::Renew(wire.try_into().in_field("renew")?),
             Wire::Release(wire) => Command::Release(wire.try_into().in_field("release")?),
             Wire::ReportUnknown(wire) => Command::ReportUnknown(wire.try_into().in_field("report_unknown")?),
@@ -231,9 +234,20 @@ pub fn decode_reserve(wire: &v1::ReserveRequest) -> Result<Command, FieldError> 
     Ok(Command::Reserve(wire.try_into()?).with_labels(decode_sent(&wire.labels, &wire.credential_labels)?))
 }
 
-/// Decodes a report with its labels.
+/// Decodes a settlement with its details.
+pub fn decode_settle(wire: &v1::SettleRequest) -> Result<Command, FieldError> {
+    Ok(Command::Settle(wire.try_into()?).with_details(optional_details(wire.details.as_ref())?))
+}
+
+/// Decodes a correction with its details.
+pub fn decode_correct(wire: &v1::CorrectRequest) -> Result<Command, FieldError> {
+    Ok(Command::Correct(wire.try_into()?).with_details(optional_details(wire.details.as_ref())?))
+}
+
+/// Decodes a report with its labels and its details.
 pub fn decode_report(wire: &v1::ReportRequest) -> Result<Command, FieldError> {
     Ok(Command::Report(Box::new(wire.try_into()?))
+        .with_details(optional_details(wire.details.as_ref())?)
         .with_labels(decode_sent(&wire.labels, &wire.credential_labels)?))
 }
 

@@ -333,6 +333,7 @@ pub(crate) fn encode_shard(slot: u32, row: &Shard) -> v1::StoredShard {
         route,
         state,
         amounts,
+        in_runs,
         legs,
         generation,
         epoch_start_ms,
@@ -366,6 +367,7 @@ pub(crate) fn encode_shard(slot: u32, row: &Shard) -> v1::StoredShard {
         lost_at_ms: *lost_at_ms,
         key: encode_key(*key),
         end: end.as_deref().map(encode_end),
+        in_runs: none_if_empty(*in_runs),
     }
 }
 
@@ -397,6 +399,7 @@ pub(crate) fn decode_shard(wire: v1::StoredShard) -> Result<Shard, FieldError> {
         route: name("route", &wire.route)?,
         state: word("state", wire.state)?,
         amounts: amounts_or_none(wire.amounts.as_ref()).in_field("amounts")?,
+        in_runs: amounts_or_none(wire.in_runs.as_ref()).in_field("in_runs")?,
         legs: wire.legs.into_iter().map(Into::into).collect(),
         generation: wire.generation,
         epoch_start_ms: wire.epoch_start_ms,

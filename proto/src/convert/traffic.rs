@@ -13,11 +13,14 @@ use crate::field::{FieldError, name};
 use crate::v1;
 
 /// In these messages, an empty text stands for a name that is absent.
-fn text_of<T: ToString>(name: Option<&T>) -> String {
+pub(crate) fn text_of<T: ToString>(name: Option<&T>) -> String {
     name.map(ToString::to_string).unwrap_or_default()
 }
 
-fn name_if_any<T: FromStr<Err = IdError>>(field: &str, text: &str) -> Result<Option<T>, FieldError> {
+pub(crate) fn name_if_any<T: FromStr<Err = IdError>>(
+    field: &str,
+    text: &str,
+) -> Result<Option<T>, FieldError> {
     if text.is_empty() { Ok(None) } else { name(field, text).map(Some) }
 }
 
@@ -58,7 +61,7 @@ fn decode_refused(wire: &v1::RefusedTraffic) -> Result<(RefusedKey, u64), FieldE
 }
 
 /// The reason of a rejection by its word. `never_fits` means the same as `never fits`.
-fn decode_reason(text: &str) -> Result<Reason, FieldError> {
+pub(crate) fn decode_reason(text: &str) -> Result<Reason, FieldError> {
     let word = text.replace('_', " ");
     let known = Reason::ALL.into_iter().find(|reason| reason.as_str() == word);
     known.ok_or_else(|| {
@@ -68,7 +71,7 @@ fn decode_reason(text: &str) -> Result<Reason, FieldError> {
 }
 
 /// Decodes the rows of a list. An error names the row.
-fn rows<W, T>(
+pub(crate) fn rows<W, T>(
     list: &str,
     wire: &[W],
     decode: impl Fn(&W) -> Result<T, FieldError>,
@@ -82,12 +85,14 @@ fn decode_report(
     sequence: u64,
     answered: &[v1::AnsweredTraffic],
     refused: &[v1::RefusedTraffic],
+    named: &[v1::NamedRefusals],
 ) -> Result<ReportTraffic, FieldError> {
     Ok(ReportTraffic {
         gateway: name("gateway", gateway)?,
         sequence,
         answered: rows("answered", answered, decode_answered)?,
         refused: rows("refused", refused, decode_refused)?,
+        named: rows("named", named, |wire| wire.try_into())?,
     })
 }
 
@@ -95,8 +100,8 @@ impl TryFrom<&v1::ReportTrafficRequest> for ReportTraffic {
     type Error = FieldError;
 
     fn try_from(wire: &v1::ReportTrafficRequest) -> Result<Self, FieldError> {
-        let v1::ReportTrafficRequest { gateway, sequence, answered, refused } = wire;
-        let found = answered.len() + refused.len();
+        let v1::ReportTrafficRequest { gateway, sequence, answered, refused, named } = wire;
+        let found = answered.len() + refused.len() + named.len();
         if found > TRAFFIC_ROWS_PER_REPORT_MAX {
             let problem = format!(
                 "and `refused` have {found} rows in total; send at most {TRAFFIC_ROWS_PER_REPORT_MAX}"
@@ -106,17 +111,18 @@ impl TryFrom<&v1::ReportTrafficRequest> for ReportTraffic {
         if *sequence == 0 {
             return Err(FieldError::missing("sequence"));
         }
-        decode_report(gateway, *sequence, answered, refused)
+        decode_report(gateway, *sequence, answered, refused, named)
     }
 }
 
 impl From<&ReportTraffic> for v1::LogReportTraffic {
-    fn from(ReportTraffic { gateway, sequence, answered, refused }: &ReportTraffic) -> Self {
+    fn from(ReportTraffic { gateway, sequence, answered, refused, named }: &ReportTraffic) -> Self {
         v1::LogReportTraffic {
             gateway: gateway.to_string(),
             sequence: *sequence,
             answered: answered.iter().map(|(key, sums)| encode_answered((key, sums))).collect(),
             refused: refused.iter().map(|(key, requests)| encode_refused((key, requests))).collect(),
+            named: named.iter().map(Into::into).collect(),
         }
     }
 }
@@ -125,7 +131,7 @@ impl TryFrom<&v1::LogReportTraffic> for ReportTraffic {
     type Error = FieldError;
 
     fn try_from(wire: &v1::LogReportTraffic) -> Result<Self, FieldError> {
-        decode_report(&wire.gateway, wire.sequence, &wire.answered, &wire.refused)
+        decode_report(&wire.gateway, wire.sequence, &wire.answered, &wire.refused, &wire.named)
     }
 }
 

@@ -5,7 +5,7 @@ use holdfast_ledger::command::{
 };
 use holdfast_ledger::ids::OperationId;
 use holdfast_ledger::limits::LABELS_PER_PLAN_MAX;
-use holdfast_ledger::{Amounts, Command, Labels, ReservationId, SentLabels};
+use holdfast_ledger::{Amounts, Command, Details, Labels, ReservationId, SentLabels};
 
 use crate::convert::commands::{check_attempt, check_request, decode_sender, encode_sender};
 use crate::convert::labels::put_labels;
@@ -14,6 +14,7 @@ use crate::raw_fields::{
     Fields, Malformed, Value, put_amounts, put_bytes, put_message, put_number, put_present, read_amounts,
     read_name,
 };
+use crate::usage::read_details;
 use crate::v1::batch_command::Command as Wire;
 
 /// What a command says besides its content.
@@ -31,6 +32,8 @@ pub struct Head {
     pub by: Option<Sender>,
     /// For a reserve: its labels.
     pub labels: SentLabels,
+    /// For a settlement or a correction: its details.
+    pub details: Details,
 }
 
 /// What an answer should have.
@@ -174,6 +177,9 @@ pub fn put_command(out: &mut Vec<u8>, head: &Head, command: CommandRef<'_>) {
         }
         put_labels(out, 17, &head.labels.named);
         put_labels(out, 18, &head.labels.of_credential);
+        if !head.details.is_empty() {
+            put_bytes(out, 19, head.details.as_bytes());
+        }
     });
 }
 
@@ -209,6 +215,7 @@ struct Fragments<'a> {
     operation: &'a [u8],
     actual: Option<&'a [u8]>,
     request: Option<&'a [u8]>,
+    details: Option<&'a [u8]>,
     attempt: u64,
     key: Option<&'a [u8]>,
     estimated: bool,
@@ -249,7 +256,8 @@ pub fn read_command(bytes: &[u8]) -> Result<DecodedCommand, FieldError> {
             }
             (17, Value::Bytes(bytes)) => add_label(&mut named, bytes)?,
             (18, Value::Bytes(bytes)) => add_label(&mut of_credential, bytes)?,
-            (1..=18, _) => return Err(Malformed.into()),
+            (19, Value::Bytes(bytes)) if found.details.is_none() => found.details = Some(bytes),
+            (1..=19, _) => return Err(Malformed.into()),
             _ => {}
         }
     }
@@ -264,6 +272,16 @@ pub fn read_command(bytes: &[u8]) -> Result<DecodedCommand, FieldError> {
             (Ok(named), Ok(of_credential)) => head.labels = SentLabels { named, of_credential },
             (Err(error), _) | (_, Err(error)) => {
                 return Ok(DecodedCommand { head, command: Err(error.inside("reserve")) });
+            }
+        }
+    }
+    if let (Some(details), kind::SETTLE | kind::CORRECT) = (found.details, found.kind) {
+        match read_details(details) {
+            Ok(details) => head.details = details,
+            Err(error) => {
+                let command =
+                    Err(error.inside(if found.kind == kind::SETTLE { "settle" } else { "correct" }));
+                return Ok(DecodedCommand { head, command });
             }
         }
     }

@@ -15,6 +15,7 @@ pub use codec::BytesCodec;
 pub use command::DecodedCommand as Asked;
 pub use command::{CommandRef, DecodedCommand, Head, Want, put_command, read_command};
 pub use receipt::Changes;
+pub(crate) use receipt::put_receipt;
 
 use crate::field::FieldError;
 use crate::limits::MESSAGE_PARTS_MAX;

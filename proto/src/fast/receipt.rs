@@ -76,7 +76,7 @@ impl Changes {
 }
 
 /// Writes the fields of a `Receipt`.
-pub(super) fn put_receipt(out: &mut Vec<u8>, receipt: &Receipt, detail: Detail) {
+pub(crate) fn put_receipt(out: &mut Vec<u8>, receipt: &Receipt, detail: Detail) {
     // Every field is named, so that the compiler reports a new one.
     let Receipt {
         id,
@@ -100,7 +100,7 @@ pub(super) fn put_receipt(out: &mut Vec<u8>, receipt: &Receipt, detail: Detail) 
     } = receipt;
     let is_whole = detail == Detail::Whole;
     if is_whole {
-        put_bytes(out, 1, id.to_string().as_bytes());
+        put_bytes(out, 1, &id.text());
     }
     put_number(out, 2, state.number() as u64);
     if is_whole {

@@ -497,6 +497,82 @@ pub struct Page {
     #[prost(uint32, tag = "2")]
     pub entries_max: u32,
 }
+/// What the sender of a settlement, a correction or a report knows of the request, for the usage record. The ledger does not
+/// interpret it. All fields are optional. Text has at most 256 bytes and no control characters; the message has at most 2 048 bytes.
+/// It never has a prompt or an answer.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct UsageDetails {
+    /// The gateway's name. Ignored with the key of a tenant.
+    #[prost(string, tag = "1")]
+    pub gateway: ::prost::alloc::string::String,
+    /// The model that answered.
+    #[prost(string, tag = "2")]
+    pub model: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub upstream: ::prost::alloc::string::String,
+    /// The HTTP status of the answer.
+    #[prost(uint32, tag = "4")]
+    pub status: u32,
+    /// Tokens by class, each token in one class: `input`, `output`, `cached`, `reasoning`, `cache_write`, `cache_write_hour`,
+    /// `audio_input`, `audio_output`. A correction has those of the whole request. Those of an estimate are in no sum.
+    #[prost(message, repeated, tag = "5")]
+    pub tokens: ::prost::alloc::vec::Vec<UsageItem>,
+    /// All else that has a price, by kind.
+    #[prost(message, repeated, tag = "6")]
+    pub fees: ::prost::alloc::vec::Vec<UsageItem>,
+    /// The cost is the sum of tokens and fees, times each factor, rounded up.
+    #[prost(message, repeated, tag = "7")]
+    pub factors: ::prost::alloc::vec::Vec<UsageFactor>,
+    /// The plan's generation that the prices are from.
+    #[prost(uint64, tag = "8")]
+    pub price_generation: u64,
+    /// The provider's id of the request.
+    #[prost(string, tag = "9")]
+    pub provider_id: ::prost::alloc::string::String,
+    /// The W3C trace id.
+    #[prost(string, tag = "10")]
+    pub trace_id: ::prost::alloc::string::String,
+}
+/// A quantity with its price.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UsageItem {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub quantity: u64,
+    /// What a million of them cost, in millionths of the plan's currency. Absent: the price is not known.
+    #[prost(uint64, optional, tag = "3")]
+    pub price: ::core::option::Option<u64>,
+}
+/// A factor of a cost, such as that of a service tier.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UsageFactor {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub percent: u32,
+}
+/// Requests that a gateway has refused, with who has asked. Empty text: there is none, or the gateway had no room for it.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NamedRefusals {
+    #[prost(string, tag = "1")]
+    pub tenant: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub user: ::prost::alloc::string::String,
+    /// The name of the caller's credential.
+    #[prost(string, tag = "3")]
+    pub key: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub model: ::prost::alloc::string::String,
+    /// The limit's id.
+    #[prost(string, tag = "5")]
+    pub limit: ::prost::alloc::string::String,
+    /// As in `RefusedTraffic`, or `no price`.
+    #[prost(string, tag = "6")]
+    pub reason: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "7")]
+    pub requests: u64,
+}
 /// The units that limits count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -1687,6 +1763,9 @@ pub struct ReportRequest {
     pub labels: ::prost::alloc::vec::Vec<Label>,
     #[prost(message, repeated, tag = "6")]
     pub credential_labels: ::prost::alloc::vec::Vec<Label>,
+    /// As in `SettleRequest`.
+    #[prost(message, optional, tag = "7")]
+    pub details: ::core::option::Option<UsageDetails>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StartRequest {
@@ -1711,6 +1790,9 @@ pub struct SettleRequest {
     /// once, within the route's correction window.
     #[prost(bool, tag = "4")]
     pub estimated: bool,
+    /// For the usage record. If the call is repeated, those of the first one count.
+    #[prost(message, optional, tag = "5")]
+    pub details: ::core::option::Option<UsageDetails>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CorrectRequest {
@@ -1722,6 +1804,9 @@ pub struct CorrectRequest {
     /// The actual usage. An absent unit keeps its estimate.
     #[prost(message, optional, tag = "3")]
     pub actual: ::core::option::Option<Amounts>,
+    /// As in `SettleRequest`.
+    #[prost(message, optional, tag = "4")]
+    pub details: ::core::option::Option<UsageDetails>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RenewRequest {
@@ -2866,6 +2951,9 @@ pub struct FastCommand {
     pub labels: ::prost::alloc::vec::Vec<Label>,
     #[prost(message, repeated, tag = "18")]
     pub credential_labels: ::prost::alloc::vec::Vec<Label>,
+    /// SETTLE, CORRECT
+    #[prost(message, optional, tag = "19")]
+    pub details: ::core::option::Option<UsageDetails>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FastResponse {
@@ -3307,11 +3395,14 @@ pub struct ReportTrafficRequest {
     /// Greater than in every earlier report of this gateway, also after a restart. The time in milliseconds is.
     #[prost(uint64, tag = "2")]
     pub sequence: u64,
-    /// At most 1 000 of both together.
+    /// At most 1 000 of both together. `answered` is ignored since rules version 10: the usage record has these requests.
     #[prost(message, repeated, tag = "3")]
     pub answered: ::prost::alloc::vec::Vec<AnsweredTraffic>,
     #[prost(message, repeated, tag = "4")]
     pub refused: ::prost::alloc::vec::Vec<RefusedTraffic>,
+    /// Further refusals, which count towards the 1 000. They need rules version 10.
+    #[prost(message, repeated, tag = "5")]
+    pub named: ::prost::alloc::vec::Vec<NamedRefusals>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReportTrafficResponse {}
@@ -3481,7 +3572,7 @@ pub mod usage_client {
                 .insert(GrpcMethod::new("holdfast.v1.Usage", "ReportTraffic"));
             self.inner.unary(req, path, codec).await
         }
-        /// What all gateways have counted, by hour.
+        /// What was answered and refused, by hour. Since rules version 10 it comes from the usage record.
         pub async fn list_traffic(
             &mut self,
             request: impl tonic::IntoRequest<super::ListTrafficRequest>,
@@ -3534,7 +3625,7 @@ pub mod usage_server {
             tonic::Response<super::ReportTrafficResponse>,
             tonic::Status,
         >;
-        /// What all gateways have counted, by hour.
+        /// What was answered and refused, by hour. Since rules version 10 it comes from the usage record.
         async fn list_traffic(
             &self,
             request: tonic::Request<super::ListTrafficRequest>,
@@ -11769,6 +11860,1205 @@ pub mod history_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+/// A row never changes. Empty text and 0 mean that the row has no such value.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct UsageRow {
+    #[prost(enumeration = "UsageKind", tag = "1")]
+    pub kind: i32,
+    #[prost(string, tag = "2")]
+    pub tenant: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub user: ::prost::alloc::string::String,
+    /// With `key`, the name of the caller's credential.
+    #[prost(message, repeated, tag = "4")]
+    pub labels: ::prost::alloc::vec::Vec<Label>,
+    /// The plan's route.
+    #[prost(string, tag = "5")]
+    pub route: ::prost::alloc::string::String,
+    /// The model that the request names.
+    #[prost(string, tag = "6")]
+    pub model: ::prost::alloc::string::String,
+    #[prost(string, tag = "7")]
+    pub region: ::prost::alloc::string::String,
+    /// Of `micros`.
+    #[prost(string, tag = "8")]
+    pub currency: ::prost::alloc::string::String,
+    /// The request was admitted in the shadow lane.
+    #[prost(bool, tag = "9")]
+    pub shadow: bool,
+    /// What the row adds to the usage. Usage that the tenant's limits dispute comes with its CONFIRMATION.
+    #[prost(message, optional, tag = "10")]
+    pub used: ::core::option::Option<Amounts>,
+    /// What the row takes back.
+    #[prost(message, optional, tag = "11")]
+    pub returned: ::core::option::Option<Amounts>,
+    /// What the gateway or the caller knows. The ledger does not check it.
+    #[prost(message, optional, tag = "12")]
+    pub details: ::core::option::Option<UsageDetails>,
+    /// What the row changes on each total.
+    #[prost(message, repeated, tag = "13")]
+    pub legs: ::prost::alloc::vec::Vec<UsageLeg>,
+    /// For rows that end or correct a reservation. Only `List` and `Watch` with `whole` send it.
+    #[prost(message, optional, tag = "14")]
+    pub receipt: ::core::option::Option<Receipt>,
+    /// The ledger's time of the booking. It never decreases with the number.
+    #[prost(uint64, tag = "15")]
+    pub at_ms: u64,
+    /// From 1, without gaps.
+    #[prost(uint64, tag = "16")]
+    pub number: u64,
+    /// The id of the cluster's record. A restored cluster has another one for its new rows. With `number`, it names one row in the world.
+    #[prost(fixed64, tag = "17")]
+    pub record: u64,
+    #[prost(uint64, tag = "18")]
+    pub revision: u64,
+    /// The ULID of the reservation, report, run, shard or adjustment.
+    #[prost(string, tag = "19")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "20")]
+    pub started_at_ms: u64,
+    #[prost(uint64, tag = "21")]
+    pub ended_at_ms: u64,
+    /// The plan's generation at the admission.
+    #[prost(uint64, tag = "22")]
+    pub generation: u64,
+    /// The gateway that has sent a run or refusals, or has held a shard. For other rows, `details` has the gateway.
+    #[prost(string, tag = "23")]
+    pub gateway: ::prost::alloc::string::String,
+    /// SHARD_RUN: the ULID of its shard.
+    #[prost(string, tag = "24")]
+    pub shard: ::prost::alloc::string::String,
+    /// The operator who has booked the row.
+    #[prost(string, tag = "25")]
+    pub actor: ::prost::alloc::string::String,
+    /// ADJUSTMENT: its limit. REFUSALS: the limit that refused.
+    #[prost(string, tag = "26")]
+    pub limit: ::prost::alloc::string::String,
+    /// REFUSALS: why, for example `spent` or `no price`.
+    #[prost(string, tag = "27")]
+    pub reason: ::prost::alloc::string::String,
+    /// REFUSALS: their number.
+    #[prost(uint64, tag = "28")]
+    pub refused: u64,
+    /// What shared limits have booked as disputed: the largest amount of each unit.
+    #[prost(message, optional, tag = "29")]
+    pub disputed: ::core::option::Option<Amounts>,
+    #[prost(message, optional, tag = "30")]
+    pub event: ::core::option::Option<HistoryEvent>,
+    #[prost(message, optional, tag = "31")]
+    pub statement: ::core::option::Option<HistoryStatement>,
+}
+/// What a row changes on one account of a total.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct UsageLeg {
+    #[prost(message, optional, tag = "1")]
+    pub subject: ::core::option::Option<LimitSubject>,
+    #[prost(enumeration = "Unit", tag = "2")]
+    pub unit: i32,
+    /// Start of the account's epoch.
+    #[prost(uint64, tag = "3")]
+    pub epoch_start_ms: u64,
+    /// The account's generation.
+    #[prost(uint64, tag = "4")]
+    pub generation: u64,
+    #[prost(uint64, tag = "5")]
+    pub used: u64,
+    #[prost(uint64, tag = "6")]
+    pub returned: u64,
+    /// The account's `spent` less its `corrected` after the row, modulo 2^64.
+    #[prost(uint64, tag = "7")]
+    pub balance: u64,
+    /// SHARD: what the shard had taken from the account, and what has come back. Neither is in `used`, `returned` or `balance`.
+    #[prost(uint64, tag = "8")]
+    pub to_shard: u64,
+    #[prost(uint64, tag = "9")]
+    pub from_shard: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RecordStatusRequest {
+    /// Answer from this member's applied state, without asking the quorum.
+    #[prost(bool, tag = "1")]
+    pub stale: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RecordStatus {
+    #[prost(uint64, tag = "1")]
+    pub node_id: u64,
+    /// The id that new rows get; 0: the record has not begun.
+    #[prost(fixed64, tag = "2")]
+    pub record: u64,
+    /// The first number that retention has not removed.
+    #[prost(uint64, tag = "3")]
+    pub first_kept: u64,
+    /// The number of the last row.
+    #[prost(uint64, tag = "4")]
+    pub last: u64,
+    /// The rows between these two that this member lacks; at most 100 ranges.
+    #[prost(message, repeated, tag = "5")]
+    pub missing: ::prost::alloc::vec::Vec<RowRange>,
+    /// The size of its segments.
+    #[prost(uint64, tag = "6")]
+    pub bytes: u64,
+    /// The time of the oldest row that it has.
+    #[prost(uint64, tag = "7")]
+    pub first_at_ms: u64,
+    /// The ledger's time.
+    #[prost(uint64, tag = "8")]
+    pub now_ms: u64,
+}
+/// Both numbers are included.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RowRange {
+    #[prost(uint64, tag = "1")]
+    pub first: u64,
+    #[prost(uint64, tag = "2")]
+    pub last: u64,
+}
+/// Which rows a call is about. A row must meet all conditions.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct UsageSelection {
+    /// Only rows that were booked at this instant or later. 0: from the first row that is kept.
+    #[prost(uint64, tag = "1")]
+    pub from_ms: u64,
+    /// Only rows that were booked before this instant. 0: up to the last row.
+    #[prost(uint64, tag = "2")]
+    pub until_ms: u64,
+    #[prost(message, repeated, tag = "3")]
+    pub filters: ::prost::alloc::vec::Vec<UsageFilter>,
+    /// For gateways: only what a key of this tenant, or of this user of it, may read.
+    #[prost(string, optional, tag = "4")]
+    pub as_tenant: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "5")]
+    pub as_user: ::core::option::Option<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UsageFilter {
+    /// A column of docs/reference/usage-record.md, or a label. `label:NAME` is always a label.
+    #[prost(string, tag = "1")]
+    pub column: ::prost::alloc::string::String,
+    #[prost(enumeration = "usage_filter::Test", tag = "2")]
+    pub test: i32,
+    #[prost(string, repeated, tag = "3")]
+    pub values: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// Nested message and enum types in `UsageFilter`.
+pub mod usage_filter {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Test {
+        /// The column has one of the values. An empty value stands for none.
+        Is = 0,
+        IsNot = 1,
+        /// For numbers and times, with one value.
+        AtLeast = 2,
+        AtMost = 3,
+    }
+    impl Test {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Is => "TEST_IS",
+                Self::IsNot => "TEST_IS_NOT",
+                Self::AtLeast => "TEST_AT_LEAST",
+                Self::AtMost => "TEST_AT_MOST",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "TEST_IS" => Some(Self::Is),
+                "TEST_IS_NOT" => Some(Self::IsNot),
+                "TEST_AT_LEAST" => Some(Self::AtLeast),
+                "TEST_AT_MOST" => Some(Self::AtMost),
+                _ => None,
+            }
+        }
+    }
+}
+/// The place of a reader: the last row that it has passed.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UsageCursor {
+    /// The `record` of that row. 0: not known. Otherwise a cursor of another cluster is refused with CONFLICT.
+    #[prost(fixed64, tag = "1")]
+    pub record: u64,
+    /// 0: before the first row of all, which is refused if retention has removed it.
+    #[prost(uint64, tag = "2")]
+    pub number: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListUsageRequest {
+    #[prost(message, optional, tag = "1")]
+    pub selection: ::core::option::Option<UsageSelection>,
+    /// Continues after this row. Absent: begins with the first row that is kept, or with the last one if `newest_first` is set.
+    #[prost(message, optional, tag = "2")]
+    pub after: ::core::option::Option<UsageCursor>,
+    #[prost(bool, tag = "3")]
+    pub newest_first: bool,
+    /// Most rows on the page. The member also has a maximum of its own; 0: that maximum.
+    #[prost(uint32, tag = "4")]
+    pub rows_max: u32,
+    /// Only rows up to this number. 0: up to the last row.
+    #[prost(uint64, tag = "5")]
+    pub until_number: u64,
+    /// Also send `legs` and `receipt`.
+    #[prost(bool, tag = "6")]
+    pub whole: bool,
+    /// Answer from this member's applied state, without asking the quorum.
+    #[prost(bool, tag = "7")]
+    pub stale: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct UsagePage {
+    #[prost(message, repeated, tag = "1")]
+    pub rows: ::prost::alloc::vec::Vec<UsageRow>,
+    /// `after` for the next page. Absent only if no row was passed and the request had none.
+    #[prost(message, optional, tag = "2")]
+    pub next: ::core::option::Option<UsageCursor>,
+    /// There are rows after `next` that this page has not looked at.
+    #[prost(bool, tag = "3")]
+    pub more: bool,
+    /// The number of the record's last row.
+    #[prost(uint64, tag = "4")]
+    pub last: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct WatchUsageRequest {
+    /// The first page.
+    #[prost(message, optional, tag = "1")]
+    pub list: ::core::option::Option<ListUsageRequest>,
+    /// Wait for new rows after the last one.
+    #[prost(bool, tag = "2")]
+    pub follow: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct UsageReportRequest {
+    #[prost(message, optional, tag = "1")]
+    pub selection: ::core::option::Option<UsageSelection>,
+    /// One line for each combination of these columns and labels. Also `hour`, `day` and `month`. At most 8.
+    #[prost(string, repeated, tag = "2")]
+    pub by: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The IANA time zone of `hour`, `day` and `month`. Empty: UTC.
+    #[prost(string, tag = "3")]
+    pub zone: ::prost::alloc::string::String,
+    #[prost(bool, tag = "4")]
+    pub stale: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct UsageReport {
+    /// How many rows are added up, and how many there are in the time range.
+    #[prost(uint64, tag = "1")]
+    pub rows_done: u64,
+    #[prost(uint64, tag = "2")]
+    pub rows: u64,
+    /// Ordered by their values.
+    #[prost(message, repeated, tag = "3")]
+    pub lines: ::prost::alloc::vec::Vec<UsageLine>,
+    /// This is the last message.
+    #[prost(bool, tag = "4")]
+    pub done: bool,
+    /// The number of the last row in the time range.
+    #[prost(uint64, tag = "5")]
+    pub last: u64,
+    /// Set if the time range begins before the record does: the time of its first row.
+    #[prost(uint64, tag = "6")]
+    pub began_at_ms: u64,
+}
+/// Sums of rows. They are decimal text, since they have 128 bits and may be negative.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct UsageLine {
+    /// One for each name in `by`.
+    #[prost(string, repeated, tag = "1")]
+    pub values: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Lines with different currencies are never added.
+    #[prost(string, tag = "2")]
+    pub currency: ::prost::alloc::string::String,
+    /// `rows`, `requests`, `tokens`, `micros`, `refused`, and each class of tokens, as `input_tokens`. Sums of 0 are absent.
+    #[prost(map = "string, string", tag = "3")]
+    pub sums: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct VerifyUsageRequest {
+    /// `digests` covers these rows.
+    #[prost(message, optional, tag = "1")]
+    pub compared: ::core::option::Option<RowRange>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct UsageCheck {
+    /// How many rows were read, and how many there are.
+    #[prost(uint64, tag = "1")]
+    pub rows_done: u64,
+    #[prost(uint64, tag = "2")]
+    pub rows: u64,
+    /// This is the last message. Only it has the fields below.
+    #[prost(bool, tag = "3")]
+    pub done: bool,
+    /// After the check, so with the blocks that were found to be damaged.
+    #[prost(message, optional, tag = "4")]
+    pub status: ::core::option::Option<RecordStatus>,
+    /// Accounts and statements whose usage the rows were compared with.
+    #[prost(uint64, tag = "5")]
+    pub accounts: u64,
+    /// Those of them that began with an opening sum.
+    #[prost(uint64, tag = "6")]
+    pub opened: u64,
+    /// What does not add up: the first 100, and their number.
+    #[prost(string, repeated, tag = "7")]
+    pub problems: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(uint64, tag = "8")]
+    pub problems_found: u64,
+    /// Members that have the same rows have the same digests. A range with a missing row is absent.
+    #[prost(message, repeated, tag = "9")]
+    pub digests: ::prost::alloc::vec::Vec<RowsDigest>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RowsDigest {
+    #[prost(message, optional, tag = "1")]
+    pub rows: ::core::option::Option<RowRange>,
+    #[prost(fixed64, tag = "2")]
+    pub digest: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AddRunsRequest {
+    /// The gateway's name.
+    #[prost(string, tag = "1")]
+    pub gateway: ::prost::alloc::string::String,
+    /// Names the start of the gateway in which the runs have ended. Each start has another one.
+    #[prost(uint64, tag = "2")]
+    pub boot_epoch: u64,
+    /// At most 128, in the order of their sequence numbers.
+    #[prost(message, repeated, tag = "3")]
+    pub runs: ::prost::alloc::vec::Vec<UsageRun>,
+}
+/// A request that ran without the ledger.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct UsageRun {
+    /// From 1. The ledger skips a run unless its number is greater than all that it has seen of this gateway and boot epoch.
+    #[prost(uint64, tag = "1")]
+    pub sequence: u64,
+    /// The ULID that the caller was given.
+    #[prost(string, tag = "2")]
+    pub id: ::prost::alloc::string::String,
+    /// The ULID of the shard that has admitted it. Empty: an `open` route let it pass.
+    #[prost(string, tag = "3")]
+    pub shard: ::prost::alloc::string::String,
+    /// Who ran what. `amounts` is the usage, without defaults. On a shard, it is what the gateway reports of the run in `spent`.
+    #[prost(message, optional, tag = "4")]
+    pub request: ::core::option::Option<Request>,
+    /// As in `ReserveRequest`. Labels that the plan does not have are kept.
+    #[prost(message, repeated, tag = "5")]
+    pub labels: ::prost::alloc::vec::Vec<Label>,
+    /// The ledger's time, as far as the gateway knew it.
+    #[prost(uint64, tag = "6")]
+    pub started_at_ms: u64,
+    #[prost(uint64, tag = "7")]
+    pub ended_at_ms: u64,
+    #[prost(message, optional, tag = "8")]
+    pub details: ::core::option::Option<UsageDetails>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AddRunsResponse {
+    /// How many runs were new.
+    #[prost(uint32, tag = "1")]
+    pub added: u32,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum UsageKind {
+    Unspecified = 0,
+    /// A reservation was settled with what it used.
+    Settlement = 1,
+    /// A reservation was settled with an estimate.
+    Estimate = 2,
+    /// The difference between an estimate and the real usage. It has the id of the estimate.
+    Correction = 3,
+    /// Usage without a reservation.
+    Report = 4,
+    /// An operator said what a reservation with unknown usage used.
+    Resolution = 5,
+    /// An operator confirmed disputed usage.
+    Confirmation = 6,
+    /// An operator's charge or correction on one limit.
+    Adjustment = 7,
+    /// A request that an emergency shard admitted. The row of its shard has the legs.
+    ShardRun = 8,
+    /// The end of a shard, with the usage that is in no row of a run.
+    Shard = 9,
+    /// A request that an `open` route let pass while the ledger did not answer. No limit has counted it.
+    OpenRun = 10,
+    Release = 11,
+    Expiry = 12,
+    /// A number of requests that a gateway has refused.
+    Refusals = 13,
+    Event = 14,
+    /// The final columns of an account of an ended epoch.
+    Statement = 15,
+    /// The first row of a cluster: of a new one, after the upgrade, or after a restore.
+    Beginning = 16,
+}
+impl UsageKind {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "USAGE_KIND_UNSPECIFIED",
+            Self::Settlement => "USAGE_KIND_SETTLEMENT",
+            Self::Estimate => "USAGE_KIND_ESTIMATE",
+            Self::Correction => "USAGE_KIND_CORRECTION",
+            Self::Report => "USAGE_KIND_REPORT",
+            Self::Resolution => "USAGE_KIND_RESOLUTION",
+            Self::Confirmation => "USAGE_KIND_CONFIRMATION",
+            Self::Adjustment => "USAGE_KIND_ADJUSTMENT",
+            Self::ShardRun => "USAGE_KIND_SHARD_RUN",
+            Self::Shard => "USAGE_KIND_SHARD",
+            Self::OpenRun => "USAGE_KIND_OPEN_RUN",
+            Self::Release => "USAGE_KIND_RELEASE",
+            Self::Expiry => "USAGE_KIND_EXPIRY",
+            Self::Refusals => "USAGE_KIND_REFUSALS",
+            Self::Event => "USAGE_KIND_EVENT",
+            Self::Statement => "USAGE_KIND_STATEMENT",
+            Self::Beginning => "USAGE_KIND_BEGINNING",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "USAGE_KIND_UNSPECIFIED" => Some(Self::Unspecified),
+            "USAGE_KIND_SETTLEMENT" => Some(Self::Settlement),
+            "USAGE_KIND_ESTIMATE" => Some(Self::Estimate),
+            "USAGE_KIND_CORRECTION" => Some(Self::Correction),
+            "USAGE_KIND_REPORT" => Some(Self::Report),
+            "USAGE_KIND_RESOLUTION" => Some(Self::Resolution),
+            "USAGE_KIND_CONFIRMATION" => Some(Self::Confirmation),
+            "USAGE_KIND_ADJUSTMENT" => Some(Self::Adjustment),
+            "USAGE_KIND_SHARD_RUN" => Some(Self::ShardRun),
+            "USAGE_KIND_SHARD" => Some(Self::Shard),
+            "USAGE_KIND_OPEN_RUN" => Some(Self::OpenRun),
+            "USAGE_KIND_RELEASE" => Some(Self::Release),
+            "USAGE_KIND_EXPIRY" => Some(Self::Expiry),
+            "USAGE_KIND_REFUSALS" => Some(Self::Refusals),
+            "USAGE_KIND_EVENT" => Some(Self::Event),
+            "USAGE_KIND_STATEMENT" => Some(Self::Statement),
+            "USAGE_KIND_BEGINNING" => Some(Self::Beginning),
+            _ => None,
+        }
+    }
+}
+/// Generated client implementations.
+pub mod usage_record_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// The usage record: one numbered row for each booking, the same on every member. It needs rules version 10.
+    ///
+    /// Every member answers from its own copy. A member that lacks rows refuses with UNSUPPORTED and the facts `lacks_from` and
+    /// `lacks_until`: ask another member. Rows that retention has removed are refused with EVENTS_GONE and the fact `first_kept`.
+    /// The key of a tenant reads only the rows of its tenant or user.
+    #[derive(Debug, Clone)]
+    pub struct UsageRecordClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl UsageRecordClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> UsageRecordClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> UsageRecordClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            UsageRecordClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Which rows this member has.
+        pub async fn status(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RecordStatusRequest>,
+        ) -> std::result::Result<tonic::Response<super::RecordStatus>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.UsageRecord/Status",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.UsageRecord", "Status"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// One page of rows. A page may be empty and still have a next one.
+        pub async fn list(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListUsageRequest>,
+        ) -> std::result::Result<tonic::Response<super::UsagePage>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.UsageRecord/List",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.UsageRecord", "List"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// All pages, one after the other.
+        pub async fn watch(
+            &mut self,
+            request: impl tonic::IntoRequest<super::WatchUsageRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::UsagePage>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.UsageRecord/Watch",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.UsageRecord", "Watch"));
+            self.inner.server_streaming(req, path, codec).await
+        }
+        /// Sums of rows. The first messages tell the progress, the last ones have the lines.
+        pub async fn report(
+            &mut self,
+            request: impl tonic::IntoRequest<super::UsageReportRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::UsageReport>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.UsageRecord/Report",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.UsageRecord", "Report"));
+            self.inner.server_streaming(req, path, codec).await
+        }
+        /// Reads this member's whole record, and compares it with its book. The last message has the result.
+        pub async fn verify(
+            &mut self,
+            request: impl tonic::IntoRequest<super::VerifyUsageRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::UsageCheck>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.UsageRecord/Verify",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.UsageRecord", "Verify"));
+            self.inner.server_streaming(req, path, codec).await
+        }
+        /// Adds rows for requests that ran without the ledger. A repeated page adds nothing.
+        pub async fn add_runs(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AddRunsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AddRunsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.UsageRecord/AddRuns",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.UsageRecord", "AddRuns"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod usage_record_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with UsageRecordServer.
+    #[async_trait]
+    pub trait UsageRecord: std::marker::Send + std::marker::Sync + 'static {
+        /// Which rows this member has.
+        async fn status(
+            &self,
+            request: tonic::Request<super::RecordStatusRequest>,
+        ) -> std::result::Result<tonic::Response<super::RecordStatus>, tonic::Status>;
+        /// One page of rows. A page may be empty and still have a next one.
+        async fn list(
+            &self,
+            request: tonic::Request<super::ListUsageRequest>,
+        ) -> std::result::Result<tonic::Response<super::UsagePage>, tonic::Status>;
+        /// Server streaming response type for the Watch method.
+        type WatchStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::UsagePage, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// All pages, one after the other.
+        async fn watch(
+            &self,
+            request: tonic::Request<super::WatchUsageRequest>,
+        ) -> std::result::Result<tonic::Response<Self::WatchStream>, tonic::Status>;
+        /// Server streaming response type for the Report method.
+        type ReportStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::UsageReport, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Sums of rows. The first messages tell the progress, the last ones have the lines.
+        async fn report(
+            &self,
+            request: tonic::Request<super::UsageReportRequest>,
+        ) -> std::result::Result<tonic::Response<Self::ReportStream>, tonic::Status>;
+        /// Server streaming response type for the Verify method.
+        type VerifyStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::UsageCheck, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Reads this member's whole record, and compares it with its book. The last message has the result.
+        async fn verify(
+            &self,
+            request: tonic::Request<super::VerifyUsageRequest>,
+        ) -> std::result::Result<tonic::Response<Self::VerifyStream>, tonic::Status>;
+        /// Adds rows for requests that ran without the ledger. A repeated page adds nothing.
+        async fn add_runs(
+            &self,
+            request: tonic::Request<super::AddRunsRequest>,
+        ) -> std::result::Result<tonic::Response<super::AddRunsResponse>, tonic::Status>;
+    }
+    /// The usage record: one numbered row for each booking, the same on every member. It needs rules version 10.
+    ///
+    /// Every member answers from its own copy. A member that lacks rows refuses with UNSUPPORTED and the facts `lacks_from` and
+    /// `lacks_until`: ask another member. Rows that retention has removed are refused with EVENTS_GONE and the fact `first_kept`.
+    /// The key of a tenant reads only the rows of its tenant or user.
+    #[derive(Debug)]
+    pub struct UsageRecordServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> UsageRecordServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for UsageRecordServer<T>
+    where
+        T: UsageRecord,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/holdfast.v1.UsageRecord/Status" => {
+                    #[allow(non_camel_case_types)]
+                    struct StatusSvc<T: UsageRecord>(pub Arc<T>);
+                    impl<
+                        T: UsageRecord,
+                    > tonic::server::UnaryService<super::RecordStatusRequest>
+                    for StatusSvc<T> {
+                        type Response = super::RecordStatus;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RecordStatusRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as UsageRecord>::status(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = StatusSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.v1.UsageRecord/List" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListSvc<T: UsageRecord>(pub Arc<T>);
+                    impl<
+                        T: UsageRecord,
+                    > tonic::server::UnaryService<super::ListUsageRequest>
+                    for ListSvc<T> {
+                        type Response = super::UsagePage;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListUsageRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as UsageRecord>::list(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.v1.UsageRecord/Watch" => {
+                    #[allow(non_camel_case_types)]
+                    struct WatchSvc<T: UsageRecord>(pub Arc<T>);
+                    impl<
+                        T: UsageRecord,
+                    > tonic::server::ServerStreamingService<super::WatchUsageRequest>
+                    for WatchSvc<T> {
+                        type Response = super::UsagePage;
+                        type ResponseStream = T::WatchStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::WatchUsageRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as UsageRecord>::watch(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = WatchSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.server_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.v1.UsageRecord/Report" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReportSvc<T: UsageRecord>(pub Arc<T>);
+                    impl<
+                        T: UsageRecord,
+                    > tonic::server::ServerStreamingService<super::UsageReportRequest>
+                    for ReportSvc<T> {
+                        type Response = super::UsageReport;
+                        type ResponseStream = T::ReportStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::UsageReportRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as UsageRecord>::report(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReportSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.server_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.v1.UsageRecord/Verify" => {
+                    #[allow(non_camel_case_types)]
+                    struct VerifySvc<T: UsageRecord>(pub Arc<T>);
+                    impl<
+                        T: UsageRecord,
+                    > tonic::server::ServerStreamingService<super::VerifyUsageRequest>
+                    for VerifySvc<T> {
+                        type Response = super::UsageCheck;
+                        type ResponseStream = T::VerifyStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::VerifyUsageRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as UsageRecord>::verify(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = VerifySvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.server_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.v1.UsageRecord/AddRuns" => {
+                    #[allow(non_camel_case_types)]
+                    struct AddRunsSvc<T: UsageRecord>(pub Arc<T>);
+                    impl<
+                        T: UsageRecord,
+                    > tonic::server::UnaryService<super::AddRunsRequest>
+                    for AddRunsSvc<T> {
+                        type Response = super::AddRunsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AddRunsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as UsageRecord>::add_runs(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AddRunsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for UsageRecordServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "holdfast.v1.UsageRecord";
+    impl<T> tonic::server::NamedService for UsageRecordServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
 /// A member's identity: a node id on one disk of one cluster.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Identity {
@@ -12026,6 +13316,11 @@ pub struct HeartbeatResponse {
     pub ledger_ms: u64,
     #[prost(uint64, tag = "9")]
     pub missed_ms: u64,
+    /// The last row of the usage record that the member has applied, and how many rows before it the member lacks.
+    #[prost(uint64, tag = "10")]
+    pub last_row: u64,
+    #[prost(uint64, tag = "11")]
+    pub rows_missing: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct VoteRequest {
@@ -12164,6 +13459,27 @@ pub struct IdentifyResponse {
     /// Why the caller may not take part: its id or its disk belonged to a removed member. Empty: nothing is known against it.
     #[prost(string, tag = "16")]
     pub refused: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CopyRowsRequest {
+    #[prost(message, optional, tag = "1")]
+    pub envelope: ::core::option::Option<Envelope>,
+    /// The numbers of the first and the last row that the sender lacks.
+    #[prost(uint64, tag = "2")]
+    pub first: u64,
+    #[prost(uint64, tag = "3")]
+    pub last: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CopyRowsResponse {
+    #[prost(message, optional, tag = "1")]
+    pub envelope: ::core::option::Option<Envelope>,
+    /// The first blocks with such rows that the member has, as they are in its segments.
+    #[prost(bytes = "bytes", repeated, tag = "2")]
+    pub blocks: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// Retention has removed the member's rows before this one.
+    #[prost(uint64, tag = "3")]
+    pub first_kept: u64,
 }
 /// Generated client implementations.
 pub mod raft_client {
@@ -12421,6 +13737,30 @@ pub mod raft_client {
             req.extensions_mut().insert(GrpcMethod::new("holdfast.v1.Raft", "Identify"));
             self.inner.unary(req, path, codec).await
         }
+        /// Asks for rows of the usage record.
+        pub async fn copy_rows(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CopyRowsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CopyRowsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Raft/CopyRows",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("holdfast.v1.Raft", "CopyRows"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -12487,6 +13827,14 @@ pub mod raft_server {
             request: tonic::Request<super::IdentifyRequest>,
         ) -> std::result::Result<
             tonic::Response<super::IdentifyResponse>,
+            tonic::Status,
+        >;
+        /// Asks for rows of the usage record.
+        async fn copy_rows(
+            &self,
+            request: tonic::Request<super::CopyRowsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CopyRowsResponse>,
             tonic::Status,
         >;
     }
@@ -12881,6 +14229,49 @@ pub mod raft_server {
                     };
                     Box::pin(fut)
                 }
+                "/holdfast.v1.Raft/CopyRows" => {
+                    #[allow(non_camel_case_types)]
+                    struct CopyRowsSvc<T: Raft>(pub Arc<T>);
+                    impl<T: Raft> tonic::server::UnaryService<super::CopyRowsRequest>
+                    for CopyRowsSvc<T> {
+                        type Response = super::CopyRowsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CopyRowsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Raft>::copy_rows(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CopyRowsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
                 _ => {
                     Box::pin(async move {
                         let mut response = http::Response::new(
@@ -13028,9 +14419,12 @@ pub struct LogCommand {
     pub labels: ::prost::alloc::vec::Vec<Label>,
     #[prost(message, repeated, tag = "19")]
     pub credential_labels: ::prost::alloc::vec::Vec<Label>,
+    /// An encoded `UsageDetails`. Without effect before rules version 10.
+    #[prost(bytes = "bytes", tag = "21")]
+    pub details: ::prost::bytes::Bytes,
     #[prost(
         oneof = "log_command::Command",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 20, 25, 26, 30, 31, 40, 41, 42, 43, 50, 55, 60, 61, 63, 70, 71"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 20, 25, 26, 30, 31, 40, 41, 42, 43, 50, 55, 60, 61, 63, 70, 71, 80"
     )]
     pub command: ::core::option::Option<log_command::Command>,
 }
@@ -13104,6 +14498,8 @@ pub mod log_command {
         SetAmount(super::LogSetAmount),
         #[prost(message, tag = "71")]
         SetTenantLabels(super::LogSetTenantLabels),
+        #[prost(message, tag = "80")]
+        AddRuns(super::AddRunsRequest),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -13363,6 +14759,9 @@ pub struct LogReportTraffic {
     pub answered: ::prost::alloc::vec::Vec<AnsweredTraffic>,
     #[prost(message, repeated, tag = "4")]
     pub refused: ::prost::alloc::vec::Vec<RefusedTraffic>,
+    /// Since rules version 10.
+    #[prost(message, repeated, tag = "5")]
+    pub named: ::prost::alloc::vec::Vec<NamedRefusals>,
 }
 /// A member that is being removed. Its id and its disk are never used again.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -13439,7 +14838,7 @@ pub struct LogSetTenantLabels {
 pub struct SnapshotRecord {
     #[prost(
         oneof = "snapshot_record::Record",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 20, 25, 30, 40, 41, 42, 50, 51, 55, 60, 70, 71, 72"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 20, 25, 30, 40, 41, 42, 50, 51, 55, 60, 70, 71, 72, 80"
     )]
     pub record: ::core::option::Option<snapshot_record::Record>,
 }
@@ -13502,6 +14901,8 @@ pub mod snapshot_record {
         TenantLabels(super::StoredTenantLabels),
         #[prost(message, tag = "72")]
         Value(super::StoredValue),
+        #[prost(message, tag = "80")]
+        LastRun(super::StoredLastRun),
     }
 }
 /// A 128-bit number: high · 2^64 + low. Absent: 0.
@@ -13547,6 +14948,11 @@ pub struct StoredHeader {
     /// All statements of accounting epochs that began at this instant or later are still stored. 0: nothing was removed yet.
     #[prost(uint64, tag = "11")]
     pub statements_from_ms: u64,
+    /// Since rules version 10.
+    #[prost(uint64, tag = "20")]
+    pub last_row: u64,
+    #[prost(uint64, tag = "21")]
+    pub record_began_ms: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StoredPlan {
@@ -13850,6 +15256,11 @@ pub struct StoredReservation {
     pub shadow: ::core::option::Option<ShadowDecision>,
     #[prost(message, repeated, tag = "31")]
     pub labels: ::prost::alloc::vec::Vec<Label>,
+    /// Since rules version 10.
+    #[prost(string, optional, tag = "32")]
+    pub model: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "33")]
+    pub region: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StoredLeg {
@@ -14055,6 +15466,9 @@ pub struct StoredShard {
     pub key: ::prost::bytes::Bytes,
     #[prost(message, optional, tag = "19")]
     pub end: ::core::option::Option<StoredShardEnd>,
+    /// Since rules version 10.
+    #[prost(message, optional, tag = "20")]
+    pub in_runs: ::core::option::Option<Amounts>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct StoredShardEnd {
@@ -14577,6 +15991,18 @@ pub struct EventTenantLabelsSet {
     #[prost(string, tag = "4")]
     pub actor: ::prost::alloc::string::String,
 }
+/// The last run that a gateway has sent of one boot epoch.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StoredLastRun {
+    #[prost(string, tag = "1")]
+    pub gateway: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub boot_epoch: u64,
+    #[prost(uint64, tag = "3")]
+    pub sequence: u64,
+    #[prost(uint64, tag = "4")]
+    pub at_ms: u64,
+}
 /// The kind of a lineage's limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -14743,6 +16169,12 @@ pub mod methods {
         Method::new("/holdfast.v1.Backups/ReadPoint");
     pub const HISTORY_READ: Method<super::ReadHistoryRequest, super::ReadHistoryResponse> =
         Method::new("/holdfast.v1.History/Read");
+    pub const USAGE_RECORD_STATUS: Method<super::RecordStatusRequest, super::RecordStatus> =
+        Method::new("/holdfast.v1.UsageRecord/Status");
+    pub const USAGE_RECORD_LIST: Method<super::ListUsageRequest, super::UsagePage> =
+        Method::new("/holdfast.v1.UsageRecord/List");
+    pub const USAGE_RECORD_ADD_RUNS: Method<super::AddRunsRequest, super::AddRunsResponse> =
+        Method::new("/holdfast.v1.UsageRecord/AddRuns");
     pub const RAFT_HEARTBEAT: Method<super::HeartbeatRequest, super::HeartbeatResponse> =
         Method::new("/holdfast.v1.Raft/Heartbeat");
     pub const RAFT_VOTE: Method<super::VoteRequest, super::VoteResponse> =
@@ -14753,11 +16185,15 @@ pub mod methods {
         Method::new("/holdfast.v1.Raft/TransferLeadership");
     pub const RAFT_IDENTIFY: Method<super::IdentifyRequest, super::IdentifyResponse> =
         Method::new("/holdfast.v1.Raft/Identify");
+    pub const RAFT_COPY_ROWS: Method<super::CopyRowsRequest, super::CopyRowsResponse> =
+        Method::new("/holdfast.v1.Raft/CopyRows");
 }
 crate::unary::messages! {
     AcceptClocksRequest
     AcceptClocksResponse
     AddMemberRequest
+    AddRunsRequest
+    AddRunsResponse
     AdjustRequest
     AdjustResponse
     AuditRequest
@@ -14765,6 +16201,8 @@ crate::unary::messages! {
     CloseShardRequest
     CloseShardResponse
     CommandAnswer
+    CopyRowsRequest
+    CopyRowsResponse
     CorrectRequest
     DiffPlansRequest
     DiffPlansResponse
@@ -14822,6 +16260,7 @@ crate::unary::messages! {
     ListTrafficResponse
     ListUnknownRequest
     ListUnknownResponse
+    ListUsageRequest
     ListWebhooksRequest
     ListWebhooksResponse
     MemberChange
@@ -14834,6 +16273,8 @@ crate::unary::messages! {
     ReadHistoryResponse
     ReadPointRequest
     ReadPointResponse
+    RecordStatus
+    RecordStatusRequest
     RegisterGatewayRequest
     RegisterGatewayResponse
     ReleaseRequest
@@ -14872,6 +16313,7 @@ crate::unary::messages! {
     UnfreezeResponse
     UpgradeStatusRequest
     UpgradeStatusResponse
+    UsagePage
     VoteRequest
     VoteResponse
 }

@@ -20,6 +20,7 @@ use crate::convert::labels::{decode_sent, encode_labels};
 use crate::convert::operators::decode_scope;
 use crate::convert::tenants::optional_record;
 use crate::field::{FieldError, InField, fixed, name, optional_name, required};
+use crate::usage::decode_details;
 use crate::v1;
 use crate::v1::log_command::Command as Wire;
 
@@ -41,6 +42,7 @@ impl From<&Command> for v1::LogCommand {
             caller_tenant: caller_tenant.map(str::to_owned),
             labels: encode_labels(&command.labels().named),
             credential_labels: encode_labels(&command.labels().of_credential),
+            details: Bytes::copy_from_slice(command.details()),
         }
     }
 }
@@ -52,10 +54,11 @@ impl TryFrom<&v1::LogCommand> for Command {
         let command = decode(required("command", wire.command.as_ref())?)?;
         let by = decode_sender(wire.by_gateway, wire.caller_tenant.as_deref())?;
         let labels = decode_sent(&wire.labels, &wire.credential_labels)?;
-        Ok(if by.is_none() && labels.is_empty() {
+        let details = decode_details(&wire.details)?;
+        Ok(if by.is_none() && labels.is_empty() && details.is_empty() {
             command
         } else {
-            Command::Sent { by, labels, command: Box::new(command) }
+            Command::Sent { by, labels, details, command: Box::new(command) }
         })
     }
 }
@@ -182,6 +185,7 @@ fn encode(command: &Command) -> Wire {
         Command::IssueShard(issue) => Wire::IssueShard(issue.as_ref().into()),
         Command::CloseShard(close) => Wire::CloseShard(close.as_ref().into()),
         Command::SetShardKey(set) => Wire::SetShardKey(set.into()),
+        Command::AddRuns(add) => Wire::AddRuns(add.into()),
         Command::ReportTraffic(report) => Wire::ReportTraffic(report.into()),
         Command::RetireMember(retire) => Wire::RetireMember(retire.into()),
         Command::Tick => Wire::Tick(v1::LogTick {}),
@@ -291,6 +295,7 @@ fn decode(wire: &Wire) -> Result<Command, FieldError> {
         Wire::IssueShard(wire) => Command::IssueShard(Box::new(wire.try_into()?)),
         Wire::CloseShard(wire) => Command::CloseShard(Box::new(wire.try_into()?)),
         Wire::SetShardKey(wire) => Command::SetShardKey(wire.try_into()?),
+        Wire::AddRuns(wire) => Command::AddRuns(wire.try_into()?),
         Wire::ReportTraffic(wire) => Command::ReportTraffic(wire.try_into()?),
         Wire::RetireMember(wire) => Command::RetireMember(wire.try_into()?),
         Wire::Tick(v1::LogTick {}) => Command::Tick,

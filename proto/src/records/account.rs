@@ -24,6 +24,11 @@ macro_rules! columns {
         pub(crate) fn named_columns(Columns { $($column,)* }: &Columns) -> Vec<(&'static str, u128)> {
             vec![$((stringify!($column), *$column),)*]
         }
+
+        /// As [`named_columns`], for changes.
+        pub(crate) fn named_columns_mut(Columns { $($column,)* }: &mut Columns) -> Vec<(&'static str, &mut u128)> {
+            vec![$((stringify!($column), $column),)*]
+        }
     };
 }
 

@@ -1,6 +1,6 @@
 //! Encodes and decodes the rows of a snapshot.
 
-mod account;
+pub(crate) mod account;
 mod event;
 mod lineage;
 mod reservation;
@@ -98,6 +98,7 @@ impl From<&Record> for v1::SnapshotRecord {
             Record::ShardKey(row) => Wire::ShardKey(row.into()),
             Record::Shard(slot, row) => Wire::Shard(encode_shard(*slot, row)),
             Record::TrafficHour(hour) => Wire::TrafficHour(hour.as_ref().into()),
+            Record::LastRun(row) => Wire::LastRun(row.into()),
             Record::TrafficReporter(row) => Wire::TrafficReporter(row.into()),
             Record::RetiredMember(row) => Wire::RetiredMember(row.into()),
             Record::Statement(statement) => Wire::Statement(statement.as_ref().into()),
@@ -156,6 +157,7 @@ impl TryFrom<v1::SnapshotRecord> for Record {
             Wire::TrafficHour(wire) => {
                 Record::TrafficHour(Arc::new(wire.try_into().in_field("traffic_hour")?))
             }
+            Wire::LastRun(wire) => Record::LastRun(wire.try_into().in_field("last_run")?),
             Wire::TrafficReporter(wire) => {
                 Record::TrafficReporter(wire.try_into().in_field("traffic_reporter")?)
             }
@@ -178,6 +180,8 @@ impl From<&Header> for v1::StoredHeader {
             rules_version,
             event_sequence,
             statements_from_ms,
+            last_row,
+            record_began_ms,
             digest,
             records,
         } = header;
@@ -191,6 +195,8 @@ impl From<&Header> for v1::StoredHeader {
             rules_version: *rules_version,
             event_sequence: *event_sequence,
             statements_from_ms: *statements_from_ms,
+            last_row: *last_row,
+            record_began_ms: *record_began_ms,
             digest: encode_digest(*digest),
             records: *records,
         }
@@ -211,6 +217,8 @@ impl TryFrom<v1::StoredHeader> for Header {
             rules_version: wire.rules_version,
             event_sequence: wire.event_sequence,
             statements_from_ms: wire.statements_from_ms,
+            last_row: wire.last_row,
+            record_began_ms: wire.record_began_ms,
             digest: decode_digest("digest", &wire.digest)?,
             records: wire.records,
         })

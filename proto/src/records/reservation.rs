@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use holdfast_ledger::Amounts;
 use holdfast_ledger::record::{Leg, ReservationEnd, ReservationRow, Subject};
+use holdfast_ledger::usage::Named;
 use prost::encoding::message;
 
 use super::text;
@@ -24,6 +25,7 @@ pub(super) fn encode(slot: u32, row: &ReservationRow) -> v1::StoredReservation {
         request_digest,
         subject,
         labels,
+        named,
         generation,
         tier,
         state,
@@ -63,6 +65,8 @@ pub(super) fn encode(slot: u32, row: &ReservationRow) -> v1::StoredReservation {
         end: ended.as_deref().map(v1::StoredEnd::from),
         extras: extras.as_deref().map(v1::ReceiptExtras::from),
         labels: encode_labels(labels),
+        model: named.model().map(text),
+        region: named.region().map(text),
         shadow: shadow.as_deref().map(v1::ShadowDecision::from),
     }
 }
@@ -119,6 +123,9 @@ pub(super) fn put(out: &mut Vec<u8>, slot: u32, row: &ReservationRow) {
         message::encode(30, &v1::ShadowDecision::from(shadow), out);
     }
     put_labels(out, 31, &row.labels);
+    for (field, name) in [(32, row.named.model()), (33, row.named.region())] {
+        name.iter().for_each(|name| put_bytes(out, field, name.as_bytes()));
+    }
 }
 
 pub(super) fn decode(wire: v1::StoredReservation) -> Result<ReservationRow, FieldError> {
@@ -131,6 +138,10 @@ pub(super) fn decode(wire: v1::StoredReservation) -> Result<ReservationRow, Fiel
             route: name("route", &wire.route)?,
         }),
         labels: decode_labels("labels", &wire.labels)?,
+        named: Named::new(
+            optional_name("model", wire.model.as_deref())?.as_ref(),
+            optional_name("region", wire.region.as_deref())?.as_ref(),
+        ),
         generation: wire.generation,
         tier: word("tier", wire.tier)?,
         state: word("state", wire.state)?,

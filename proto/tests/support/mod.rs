@@ -683,6 +683,7 @@ impl Random {
                 })
             }),
             extras: self.maybe(|random| Arc::new(random.extras())),
+            named: Default::default(),
         }
     }
 
@@ -824,6 +825,8 @@ impl Random {
                 statements_from_ms: self.number(),
                 digest: self.wide(),
                 records: self.number(),
+                last_row: 0,
+                record_began_ms: 0,
             }),
             1 => Record::Plan(PublishedPlan {
                 generation: self.number(),

@@ -101,6 +101,7 @@ impl Random {
             lost_at_ms: self.number(),
             key: self.maybe(|random| ShardKeyId(random.0.random())),
             end: self.maybe(|random| Box::new(random.shard_end())),
+            in_runs: self.amounts(),
         }
     }
 

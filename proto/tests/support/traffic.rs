@@ -33,6 +33,7 @@ impl Random {
             sequence: self.number(),
             answered: self.list(4, Random::answered),
             refused: self.list(4, Random::refused),
+            named: Vec::new(),
         })
     }
 

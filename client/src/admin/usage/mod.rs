@@ -1,6 +1,7 @@
 //! Who uses how much, and who is refused: top users of a limit, global limits, and what gateways have counted.
 
 mod disputes;
+pub(crate) mod record;
 mod reports;
 
 use holdfast_proto::ledger::traffic::TRAFFIC_HOUR_MS;
@@ -54,7 +55,7 @@ impl Client {
     }
 
     /// What all gateways have counted in the hours that end after `from_ms`, the newest first. `tenant`: only traffic of this
-    /// tenant. The ledger keeps 48 hours.
+    /// tenant.  Since rules version 10 they come from the usage record; before, the ledger keeps 48 hours.
     pub async fn traffic(
         &self,
         from_ms: u64,
@@ -63,7 +64,10 @@ impl Client {
         let ask = |from_ms| {
             let tenant = tenant.map(ToOwned::to_owned);
             let request = v1::ListTrafficRequest { from_ms, tenant, stale: self.options.stale };
-            self.later_unary(Kind::Read, request, methods::USAGE_LIST_TRAFFIC)
+            self.of_any_member(move |client| {
+                let request = request.clone();
+                async move { client.later_unary(Kind::Read, request, methods::USAGE_LIST_TRAFFIC).await }
+            })
         };
         let mut answer = ask(from_ms).await?;
         // If not all hours fit in one message, the newer ones are missing.

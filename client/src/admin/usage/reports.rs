@@ -24,6 +24,7 @@ impl Client {
             by_gateway: self.sender == Some(Sender::Gateway),
             labels: encode_labels(&self.labels.named),
             credential_labels: encode_labels(&self.labels.of_credential),
+            details: v1::UsageDetails::of(&self.details),
             ..report.into()
         };
         let answer = self.later_unary(Kind::Repeatable, request, methods::LEDGER_REPORT).await?;

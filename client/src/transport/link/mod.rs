@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use holdfast_proto::fast::{FastAnswer, Head, Want};
+use holdfast_proto::ledger::Details;
 use holdfast_proto::ledger::SentLabels;
 use holdfast_proto::ledger::command::Sender;
 use holdfast_proto::ledger::ids::OperationId;
@@ -44,6 +45,7 @@ pub(crate) struct Submission {
     pub(crate) start: Option<OperationId>,
     pub(crate) by: Option<Sender>,
     pub(crate) labels: SentLabels,
+    pub(crate) details: Details,
     pub(crate) time: Time,
     pub(crate) reply: oneshot::Sender<Ending>,
 }
@@ -243,14 +245,17 @@ impl Link {
         let mut in_entry = 0;
         let fitting = self.waiting.iter().take_while(|submission| {
             in_entry += 1 + usize::from(submission.start.is_some());
-            // Long labels take the room of further commands, so that the message stays small.
-            in_entry += submission.labels.bytes() / LABEL_BYTES_PER_COST;
+            // Long labels and details take the room of further commands, so that the message stays small.
+            in_entry +=
+                (submission.labels.bytes() + submission.details.as_bytes().len()) / LABEL_BYTES_PER_COST;
             in_entry <= COMMANDS_PER_ENTRY_MAX
         });
         let count = self.window.take(fitting.count());
         let now = Instant::now();
         let mut message = NextMessage::new(wire, count);
-        for Submission { command, want, start, by, labels, time, reply } in self.waiting.drain(..count) {
+        for Submission { command, want, start, by, labels, details, time, reply } in
+            self.waiting.drain(..count)
+        {
             if time.deadline <= now {
                 let _ = reply.send(Ending::NotSent(too_late()));
                 continue;
@@ -269,6 +274,7 @@ impl Link {
                 start,
                 by,
                 labels,
+                details,
             };
             message.push(&head, command);
         }

@@ -92,9 +92,16 @@ impl NextMessage {
             NextMessage::Batch(commands) => {
                 let (by_gateway, caller_tenant) = encode_sender(head.by.as_ref());
                 let mut command = v1::batch_command::Command::from(command);
-                if let v1::batch_command::Command::Reserve(reserve) = &mut command {
-                    reserve.labels = encode_labels(&head.labels.named);
-                    reserve.credential_labels = encode_labels(&head.labels.of_credential);
+                match &mut command {
+                    v1::batch_command::Command::Reserve(reserve) => {
+                        reserve.labels = encode_labels(&head.labels.named);
+                        reserve.credential_labels = encode_labels(&head.labels.of_credential);
+                    }
+                    v1::batch_command::Command::Settle(v1::SettleRequest { details, .. })
+                    | v1::batch_command::Command::Correct(v1::CorrectRequest { details, .. }) => {
+                        *details = v1::UsageDetails::of(&head.details)
+                    }
+                    _ => {}
                 }
                 commands.push(v1::BatchCommand {
                     correlation: head.correlation,

@@ -90,7 +90,8 @@ impl Reports {
             }
             self.last += 1;
             let (gateway, sequence) = (self.reporter.clone(), self.last);
-            self.pending = Some(v1::ReportTrafficRequest { gateway, sequence, answered, refused });
+            self.pending =
+                Some(v1::ReportTrafficRequest { gateway, sequence, answered, refused, named: Vec::new() });
         }
         self.pending.clone()
     }

@@ -317,6 +317,7 @@ impl Tally {
             | Command::SetCredential(_)
             | Command::RemoveCredential(_)
             | Command::ReportTraffic(_)
+            | Command::AddRuns(_)
             | Command::RetireMember(_)
             | Command::Tick
             | Command::RaiseRules { .. }

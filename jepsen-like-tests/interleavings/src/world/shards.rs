@@ -156,6 +156,7 @@ impl World<'_> {
             sequence: self.now_ms / 1_000,
             answered: vec![(AnsweredKey { tenant, model: None }, sums)],
             refused: Vec::new(),
+            named: Vec::new(),
         };
         self.propose_own(Command::ReportTraffic(report));
     }

@@ -1,5 +1,5 @@
-//! Statements of ended accounting epochs. The book keeps those of archived accounts for a limited time. A query adds closed
-//! accounts that are not archived yet.
+//! Statements of ended accounting epochs. Those of archived accounts are rows of the usage record; under earlier rules versions the
+//! book keeps them for a limited time. A query adds closed accounts that are not archived yet.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -24,6 +24,42 @@ use crate::unit::{Unit, saturate};
 
 /// Statements by lineage and start of the epoch.
 type EpochStatements = BTreeMap<(Arc<LineageId>, u64), EpochStatement>;
+
+/// The statements of a subject while they are collected.
+#[derive(Debug)]
+pub struct StatementDraft<'a> {
+    subject: QuerySubject<'a>,
+    now_ms: u64,
+    found: EpochStatements,
+    /// Sums over users.
+    sums: EpochStatements,
+    /// The lineages whose closed accounts are in `found`.
+    keys: BTreeSet<Arc<LineageId>>,
+}
+
+impl StatementDraft<'_> {
+    /// Adds the statement of an archived account, if it is one of the subject.
+    pub fn add(&mut self, statement: &Statement) {
+        let Statement { lineage, unit, generation, epoch_start_ms, columns, .. } = statement;
+        let QuerySubject { tenant, user, labels } = self.subject;
+        let of_user = lineage.user.is_none() || lineage.user.as_ref() == user;
+        if lineage.tenant.as_ref() == tenant
+            && of_user
+            && lineage.dimensions.contains(labels)
+            && lineage.lane == Lane::Enforced
+        {
+            let to = if *generation == SUM_GENERATION { &mut self.sums } else { &mut self.found };
+            add(to, lineage, *unit, *epoch_start_ms, *generation, columns);
+        }
+    }
+
+    /// Drops the last statements, so that at most `most` remain.
+    pub fn truncate(&mut self, most: usize) {
+        while self.found.len() > most {
+            self.found.pop_last();
+        }
+    }
+}
 
 impl Book {
     pub(crate) fn keep_statement(&mut self, statement: Arc<Statement>) {
@@ -95,7 +131,7 @@ impl Book {
 
     /// Ended accounting epochs of the tenant-level limits of a tenant, and of the user-level ones of a user, at max(book time,
     /// `at_ms`), by limit and start. Withdrawn limits are included. A user-level statement without a user is a sum over the users
-    /// whose own statements did not fit in the book.
+    /// whose own statements did not fit in the book. The statements in the usage record are not included.
     pub fn statements(&self, tenant: &TenantId, user: Option<&UserId>, at_ms: u64) -> Vec<EpochStatement> {
         self.statements_of(QuerySubject::new(Some(tenant), user), at_ms)
     }
@@ -103,26 +139,27 @@ impl Book {
     /// As [`Book::statements`], for any subject. With labels, only limits that are keyed by them are listed. Without, a limit that is
     /// keyed by labels below the tenant has only the statements of archived accounts. The lifetime of a value ends with the value.
     pub fn statements_of(&self, subject: QuerySubject<'_>, at_ms: u64) -> Vec<EpochStatement> {
-        let (now_ms, QuerySubject { tenant, user, labels }) = (at_ms.max(self.header.clock_ms), subject);
-        let of_subject = |key: &LineageId| {
-            let of_user = key.user.is_none() || key.user.as_ref() == user;
-            key.tenant.as_ref() == tenant
-                && of_user
-                && key.dimensions.contains(labels)
-                && key.lane == Lane::Enforced
-        };
-        let (mut found, mut sums) = (EpochStatements::new(), EpochStatements::new());
-        let mut keys = self.keys_of_subject(subject);
-        for statement in self.statements.of_tenant(tenant).filter(|known| of_subject(&known.lineage)) {
-            let Statement { lineage, unit, generation, epoch_start_ms, columns, .. } = statement.as_ref();
-            if *generation == SUM_GENERATION {
-                add(&mut sums, lineage, *unit, *epoch_start_ms, *generation, columns);
-                continue;
-            }
-            add(&mut found, lineage, *unit, *epoch_start_ms, *generation, columns);
-            keys.insert(Arc::clone(lineage));
+        self.finish_statements(self.draft_statements(subject, at_ms))
+    }
+
+    /// The first step of [`Book::statements_of`]. Add the statements in the rows up to [`Book::last_row`] to it, and then call
+    /// [`Book::finish_statements`]. Entries may be applied meanwhile.
+    pub fn draft_statements<'a>(&self, subject: QuerySubject<'a>, at_ms: u64) -> StatementDraft<'a> {
+        let (now_ms, found, sums) = (at_ms.max(self.header.clock_ms), BTreeMap::new(), BTreeMap::new());
+        let mut draft = StatementDraft { subject, now_ms, found, sums, keys: self.keys_of_subject(subject) };
+        self.statements.of_tenant(subject.tenant).for_each(|statement| draft.add(statement));
+        draft.keys.extend(draft.found.keys().map(|(key, _)| Arc::clone(key)));
+        for key in &draft.keys {
+            self.closed_of(key, now_ms, &mut draft.found);
         }
-        for key in &keys {
+        draft
+    }
+
+    /// The last step of [`Book::statements_of`].
+    pub fn finish_statements(&self, draft: StatementDraft<'_>) -> Vec<EpochStatement> {
+        let StatementDraft { now_ms, mut found, mut sums, keys, .. } = draft;
+        let later: BTreeSet<_> = found.keys().map(|(key, _)| Arc::clone(key)).collect();
+        for key in later.difference(&keys) {
             self.closed_of(key, now_ms, &mut found);
         }
         self.drop_running(&mut found, now_ms);

@@ -12,6 +12,7 @@ use crate::exact::{Exact, ExactSum};
 use crate::ids::{IdempotencyKey, ReservationId, TenantId};
 use crate::record::{ClosedAccount, Leg, Lineage};
 use crate::unit::{Amounts, Unit};
+use crate::usage::Content;
 
 impl Book {
     /// Brings a lineage to the book's clock. If this fails, the lineage is unchanged.
@@ -69,7 +70,13 @@ impl Book {
             let statements = std::mem::take(&mut self.derived.sink.statements);
             for statement in statements.into_iter().map(Arc::new) {
                 self.derived.effects.push(Effect::Statement(Arc::clone(&statement)));
-                self.keep_statement(statement);
+                match self.is_recording() {
+                    true if statement.epoch_start_ms.is_some() => {
+                        self.add_note(Content::Statement(statement))
+                    }
+                    true => {}
+                    false => self.keep_statement(statement),
+                }
             }
         }
         if !self.derived.sink.events.is_empty() {

@@ -35,6 +35,7 @@ use crate::plan::Calendar;
 use crate::query::{AuditReport, TenantVersion, ViolatedRule, Violation};
 use crate::record::{Account, ClosedAccount, Columns, Header, Lane, Lineage, Tombstone};
 use crate::shard::{GatewayRow, Shard, ShardKeyId, ShardKeyRow};
+use crate::usage::LastRun;
 use crate::webhook::WebhookRow;
 
 /// Violations found so far.
@@ -110,6 +111,7 @@ impl Book {
             shard_keys: &self.shard_keys,
             shards: self.shards.all(),
             traffic: &self.traffic,
+            last_runs: &self.last_runs,
             retired: &self.retired,
             statements: self.statements.rows(),
             events: &self.events,
@@ -211,6 +213,7 @@ impl BookSnapshot {
             shard_keys: &self.shard_keys,
             shards: self.shards.all(),
             traffic: &self.traffic,
+            last_runs: &self.last_runs,
             retired: &self.retired,
             statements: &self.statements,
             events: &self.events,
@@ -244,6 +247,7 @@ struct Everything<'a> {
     shard_keys: &'a BTreeMap<ShardKeyId, ShardKeyRow>,
     shards: AllRows<'a, Shard>,
     traffic: &'a Traffic,
+    last_runs: &'a SharedMap<(GatewayName, u64), LastRun>,
     retired: &'a BTreeMap<u128, RetiredMember>,
     statements: &'a SharedMap<u64, Arc<Statement>>,
     events: &'a VecDeque<Arc<Event>>,
@@ -392,6 +396,7 @@ impl Everything<'_> {
         let small = small.chain(self.gateways.values().map(GatewayRow::hash));
         let small = small.chain(self.shard_keys.values().map(ShardKeyRow::hash));
         let small = small.chain(self.retired.values().map(RetiredMember::hash));
+        let small = small.chain(self.last_runs.values().map(LastRun::hash));
         let small = small.fold(self.traffic.hash(), u128::wrapping_add);
         let tables = [
             self.lineages.sum_in_full(),

@@ -7,6 +7,7 @@ use crate::apply::Applied;
 use crate::book::store::derived::TimerWork;
 use crate::book::store::prefetch::next_group;
 use crate::book::{Book, BookReservation, Ceiling, Uncovered};
+use crate::dispute::Excess;
 use crate::event::Effect;
 use crate::exact::Exact;
 use crate::limits::{
@@ -183,10 +184,17 @@ impl Book {
         self.schedule_reservation(slot, row);
         if let Some(left_out) = &mut self.derived.endings_left_out {
             left_out.increase(1);
-            return self.with_receipt(row);
+            if !self.is_recording() {
+                return self.with_receipt(row);
+            }
         }
         let receipt = Arc::new(row.receipt(at_ms));
-        self.derived.effects.push(Effect::Ended(Arc::clone(&receipt)));
+        if self.derived.endings_left_out.is_none() {
+            self.derived.effects.push(Effect::Ended(Arc::clone(&receipt)));
+        }
+        if self.is_recording() {
+            self.add_ending(row, Arc::clone(&receipt), (Amounts::NONE, Excess::NONE));
+        }
         Answer::Reservation(receipt).into()
     }
 

@@ -18,7 +18,7 @@ use crate::exact::Exact;
 use crate::ids::{ModelName, RegionName, RouteName, UserId};
 use crate::labels::{Labels, SentLabels, dimensions_of};
 use crate::limits::{PATHS_AGE_MS_MAX, PATHS_MAX, PATHS_SWEPT_MAX};
-use crate::plan::{LabelSource, Level, Limit, Plan};
+use crate::plan::{LabelSource, Level, Limit};
 use crate::record::{Lane, Subject};
 use crate::unit::Unit;
 
@@ -101,7 +101,7 @@ impl Path {
             true => dimensions_of(Some(&subject.route), model.as_ref(), region.as_ref(), &labels),
             false => Labels::NONE,
         };
-        let (asked, sent) = (request.route.clone(), keyed_labels(plan, sent).clone());
+        let (asked, sent) = (request.route.clone(), sent.clone());
         Ok(Path {
             edition: 0,
             asked,
@@ -205,7 +205,6 @@ impl Paths {
         request: &Request,
         sent: &SentLabels,
     ) -> Result<(usize, Box<Path>), Refusal> {
-        let sent = keyed_labels(&generations.plan().ok_or_else(no_plan)?.published.plan, sent);
         let hash = hash_request(request, sent);
         let known = self.ways(hash).find(|at| {
             let place = &self.places[*at];
@@ -278,12 +277,6 @@ impl Paths {
             }
         }
     }
-}
-
-/// The labels that a path depends on. So under a plan without labels, all keys of a subject share one path.
-#[inline]
-pub(crate) fn keyed_labels<'a>(plan: &Plan, sent: &'a SentLabels) -> &'a SentLabels {
-    if plan.has_labels || !sent.named.is_empty() { sent } else { SentLabels::none() }
 }
 
 pub(crate) fn hash_request(request: &Request, sent: &SentLabels) -> u64 {

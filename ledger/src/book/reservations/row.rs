@@ -17,6 +17,7 @@ use crate::labels::Labels;
 use crate::record::{Account, Lane, Leg, ReservationEnd, ReservationRow, Subject, Tombstone};
 use crate::shadow::ShadowDecision;
 use crate::unit::{Amounts, Unit};
+use crate::usage::Named;
 
 /// The legs of a reservation.
 pub(crate) type Legs = SmallVec<[Leg; 8]>;
@@ -114,6 +115,7 @@ impl<H: Deref<Target = Hold>> BookReservation<H> {
             request_digest: self.request_digest,
             subject: Arc::clone(&self.hold.subject),
             labels: self.hold.labels.clone(),
+            named: self.hold.named.clone(),
             generation: self.generation,
             tier: self.tier,
             state: self.state,
@@ -164,7 +166,13 @@ impl BookReservation {
         }
         let legs = self.hold.legs.iter().map(|leg| LegReceipt { amount: self.amount_on(leg), ..leg.clone() });
         let (subject, labels) = (Arc::clone(&self.hold.subject), self.hold.labels.clone());
-        Arc::new(Hold { subject, labels, legs: legs.collect(), places: self.legs() })
+        Arc::new(Hold {
+            subject,
+            labels,
+            named: self.hold.named.clone(),
+            legs: legs.collect(),
+            places: self.legs(),
+        })
     }
 
     /// The receipt of a reservation, with its state at an instant.
@@ -293,9 +301,9 @@ impl Book {
     }
 
     /// The hold of these legs: what receipts say of them.
-    pub(crate) fn hold(&self, subject: &Arc<Subject>, labels: &Labels, places: Legs) -> Hold {
+    pub(crate) fn hold(&self, subject: &Arc<Subject>, labels: &Labels, named: Named, places: Legs) -> Hold {
         let legs = places.iter().map(|leg| self.leg_receipt(leg)).collect();
-        Hold { subject: Arc::clone(subject), labels: labels.clone(), legs, places }
+        Hold { subject: Arc::clone(subject), labels: labels.clone(), named, legs, places }
     }
 
     pub(crate) fn receipt_of(&self, slot: u32) -> Arc<Receipt> {
@@ -313,6 +321,9 @@ fn write_amounts(amounts: &Amounts, out: &mut RowBytes) {
 
 /// Tag of the fixed extras. It differs from the tags of shadow decisions, which may stand in the same place.
 const FIXED_EXTRAS: u8 = 16;
+
+/// Tag of the model and the region.
+const NAMED: u8 = 30;
 
 /// Tag of the marks of a reservation. It differs from the first byte of an optional text, which stands there otherwise.
 const MARKS: u8 = 17;
@@ -409,6 +420,10 @@ impl Row for BookReservation {
         out.put_optional_text(self.hold.subject.user.as_ref().map(UserId::as_str));
         out.put_text(self.hold.subject.route.as_str());
         write_labels(&self.hold.labels, out);
+        if !self.hold.named.0.is_empty() {
+            out.put_u8(NAMED);
+            out.put_text(self.hold.named.0.as_text());
+        }
         if let Some(decision) = &self.shadow {
             write_decision(decision, out);
         }

@@ -28,6 +28,7 @@ use crate::plan::Calendar;
 use crate::query::TenantVersion;
 use crate::record::{CalendarRow, ClosedAccount, Header, Lineage, Record, Tombstone};
 use crate::shard::{GatewayRow, Shard, ShardKeyId, ShardKeyRow};
+use crate::usage::LastRun;
 use crate::webhook::WebhookRow;
 
 /// A book frozen at a revision.
@@ -54,6 +55,7 @@ pub struct BookSnapshot {
     pub(super) shard_keys: Arc<BTreeMap<ShardKeyId, ShardKeyRow>>,
     pub(super) shards: TableSnapshot<Shard>,
     pub(super) traffic: Traffic,
+    pub(super) last_runs: SharedMap<(GatewayName, u64), LastRun>,
     pub(super) retired: Arc<BTreeMap<u128, RetiredMember>>,
     pub(super) events: VecDeque<Arc<Event>>,
     pub(super) statements: SharedMap<u64, Arc<Statement>>,
@@ -86,6 +88,7 @@ impl Book {
             shard_keys: Arc::clone(&self.shard_keys),
             shards: self.shards.snapshot(),
             traffic: self.traffic.clone(),
+            last_runs: self.last_runs.clone(),
             retired: Arc::clone(&self.retired),
             events: self.events.clone(),
             statements: self.statements.rows().clone(),
@@ -110,7 +113,7 @@ impl BookSnapshot {
         let small = small.plus(self.shadows.len()).plus(self.adjustments.len()).plus(self.webhooks.len());
         let small = small.plus(self.credentials.len()).plus(self.events.len()).plus(self.statements.len());
         let small = small.plus(self.gateways.len()).plus(self.shard_keys.len()).plus(self.shards.len());
-        let small = small.plus(self.traffic.records()).plus(self.retired.len());
+        let small = small.plus(self.traffic.records()).plus(self.retired.len()).plus(self.last_runs.len());
         let small = small.plus(self.tenant_labels.len()).plus(self.values.len());
         let versions: usize =
             self.tenants.values().map(Vec::len).chain(self.amounts.values().map(Vec::len)).exact_sum();
@@ -165,6 +168,7 @@ impl BookSnapshot {
             .chain(shards)
             .chain(hours)
             .chain(reporters)
+            .chain(self.last_runs.values().map(|row| Record::LastRun(row.clone())))
             .chain(retired)
             .chain(statements)
             .chain(events)

@@ -33,6 +33,7 @@ impl Book {
     ///   number is told that these events are gone.
     /// - Gateways have to register again. Nobody can extend or close the shards that they have. These are lost with the next
     ///   entry: all of them counts as used.
+    /// - The usage record goes on with the next number, and its new rows have another id.
     /// - The keys of the old members no longer sign shards.
     /// - The ids of members that the old cluster removed are free again.
     pub fn begin_new_cluster(&mut self, now_ms: u64) {
@@ -44,6 +45,7 @@ impl Book {
             let passed_ms = now_ms.minus(self.header.clock_ms).max(LEFT_OUT_MS_MIN);
             self.leave_out_numbers(passed_ms.saturating_mul(NUMBERS_PER_MS_MAX));
         }
+        self.header.record_began_ms = 0;
         self.fence_gateways();
         let keys = std::mem::take(&mut self.shard_keys);
         for row in keys.values() {

@@ -9,6 +9,7 @@ use crate::adjust::AdjustmentRow;
 use crate::answer::Hold;
 use crate::exact::Exact;
 use crate::labels::{AmountVersion, Labels, TenantLabels};
+use crate::usage::Named;
 
 use crate::book::accounts::statements::hash_statement;
 use crate::book::reservations::shadow::hash_shadow;
@@ -54,12 +55,13 @@ impl Book {
     }
 }
 
-fn hash_subject(Subject { tenant, user, route }: &Subject, labels: &Labels) -> u64 {
+fn hash_subject(Subject { tenant, user, route }: &Subject, labels: &Labels, named: &Named) -> u64 {
     hash_names(&[
         Some(tenant.as_str()),
         user.as_ref().map(UserId::as_str),
         Some(route.as_str()),
         Some(labels.as_text()),
+        Some(named.0.as_text()),
     ])
 }
 
@@ -91,6 +93,10 @@ impl Restoring {
             Record::Shard(slot, row) => self.add_shard(slot, *row),
             Record::TrafficHour(hour) => self.add_traffic_hour(hour),
             Record::TrafficReporter(row) => self.add_reporter(row),
+            Record::LastRun(row) => {
+                self.book.put_last_run(row);
+                Ok(())
+            }
             Record::RetiredMember(row) => self.add_retired(row),
             Record::Statement(statement) => {
                 self.sum(hash_statement(&statement));
@@ -246,11 +252,13 @@ impl Restoring {
 
     fn share_hold(&mut self, row: &ReservationRow) -> Arc<Hold> {
         let new = |subject: &Arc<Subject>| {
-            Arc::new(self.book.hold(subject, &row.labels, SmallVec::from_slice(&row.legs)))
+            Arc::new(self.book.hold(subject, &row.labels, row.named.clone(), SmallVec::from_slice(&row.legs)))
         };
-        let is_same = |known: &Arc<Hold>| known.subject == row.subject && known.labels == row.labels;
-        let found = self.holds.entry(hash_subject(&row.subject, &row.labels), is_same, |known| {
-            hash_subject(&known.subject, &known.labels)
+        let is_same = |known: &Arc<Hold>| {
+            known.subject == row.subject && known.labels == row.labels && known.named == row.named
+        };
+        let found = self.holds.entry(hash_subject(&row.subject, &row.labels, &row.named), is_same, |known| {
+            hash_subject(&known.subject, &known.labels, &known.named)
         });
         let last = found.or_insert_with(|| new(&row.subject)).into_mut();
         if !can_share(last, row.shadow.is_some(), &row.legs) {

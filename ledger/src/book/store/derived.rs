@@ -31,6 +31,7 @@ use crate::exact::Exact;
 use crate::ids::{AdjustmentId, CredentialId, ReservationId, TenantId, UserId};
 use crate::labels::{LineageId, is_label};
 use crate::record::{ClosedAccount, Tombstone};
+use crate::usage::{Details, Rows};
 
 /// What a reservation id belongs to, with its slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -145,6 +146,10 @@ pub(crate) struct Derived {
     pub(crate) effects: Vec<Effect>,
     /// While nobody takes the effects of ended reservations: how many there were.
     pub(crate) endings_left_out: Option<usize>,
+    /// The rows of the running entry.
+    pub(crate) rows: Rows,
+    /// Those of the running command, until its row takes them.
+    pub(crate) details: Details,
     pub(crate) sink: Sink,
     pub(crate) bytes: RowBytes,
     pub(crate) work: TimerWork,

@@ -130,5 +130,8 @@ pub(crate) fn hash_header(header: &Header) -> u128 {
     out.put_u64(header.generation);
     out.put_u32(header.rules_version);
     out.put_u64(header.event_sequence);
+    if header.last_row > 0 {
+        out.put_words([header.last_row, header.record_began_ms]);
+    }
     xxh3_128(out.as_slice())
 }

@@ -13,7 +13,7 @@ use smallvec::SmallVec;
 use crate::answer::Hold;
 use crate::book::accounts::names::LineageNames;
 use crate::book::reservations::packed::Packed;
-use crate::book::reservations::paths::{Path, PathLeg, hash_request, keyed_labels};
+use crate::book::reservations::paths::{Path, PathLeg, hash_request};
 use crate::book::{Book, Lineages};
 use crate::cache::{prefetch, prefetch_shared};
 use crate::command::{Command, Request};
@@ -122,11 +122,11 @@ impl Book {
     /// Loads the path or the reservation of each command. Returns them with the places of their commands.
     fn prefetch_firsts(&self, commands: &[Command]) -> PerCommand<(u8, First<'_>)> {
         let paths = &self.derived.paths;
-        let Some(plan) = self.plan().map(|published| &published.plan) else { return PerCommand::new() };
+
         let mut hashes = [0; PREFETCH_COMMANDS];
         for (hash, command) in hashes.iter_mut().zip(commands) {
             if let Command::Reserve(reserve) = command.plain() {
-                *hash = hash_request(&reserve.request, keyed_labels(plan, command.labels()));
+                *hash = hash_request(&reserve.request, command.labels());
                 paths.prefetch(*hash);
             }
         }

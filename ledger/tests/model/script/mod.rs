@@ -407,6 +407,7 @@ impl Script {
                     sequence: *sequence,
                     answered: vec![(AnsweredKey { tenant, model }, sums)],
                     refused: vec![(refused, 1)],
+                    named: Vec::new(),
                 })
             }
             Act::Move { tenant, department } => labelled::move_command(*tenant, *department),

@@ -3,6 +3,7 @@
 use holdfast_ledger::credential::{CredentialRow, Holder, KeyOptions, SecretHash};
 use holdfast_ledger::ids::{ActorName, TenantId, UserId};
 use holdfast_ledger::plan::LabelSource;
+use holdfast_ledger::rules::NEIGHBOURS;
 use holdfast_ledger::{Book, Labels};
 use holdfast_proto::access::Role;
 use holdfast_proto::{ErrorReason, Failure};
@@ -128,12 +129,16 @@ impl Caller {
         }
     }
 
-    /// The labels of a tenant's key, as they are now. None if the plan has no labels, or if a certificate proved the role.
+    /// The tenant and the user that the caller is limited to.
+    pub(in crate::api) fn subject(&self) -> Option<&(TenantId, Option<UserId>)> {
+        self.subject.as_ref()
+    }
+
+    /// The labels of a tenant's key, as they are now. None if a certificate proved the role.
     pub(super) fn own_labels(&self, book: &Book) -> Labels {
-        let has_labels =
-            self.subject.is_some() && book.plan().is_some_and(|published| published.plan.has_labels);
+        let counts = self.subject.is_some() && book.rules_version() >= NEIGHBOURS;
         // An open stream may outlast its secret by a moment, so this goes by the name.
-        let id = self.secret.filter(|_| has_labels).and_then(|_| self.name.as_str().parse().ok());
+        let id = self.secret.filter(|_| counts).and_then(|_| self.name.as_str().parse().ok());
         let labels = |id| {
             book.credential(&id)
                 .map_or(KeyOptions::default().labels_of(&id), |row| row.options.labels_of(&id))

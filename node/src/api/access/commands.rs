@@ -13,8 +13,9 @@ use holdfast_ledger::ids::{ActorName, CredentialId};
 use holdfast_ledger::shard::{ShardCloser, ShardHolder};
 use holdfast_ledger::{Adjustment, Book, Command, ReservationId, SentLabels};
 use holdfast_proto::access::Role;
-use holdfast_proto::{ErrorReason, Failure, FieldError};
+use holdfast_proto::{ErrorReason, Failure, FieldError, usage, v1};
 use openraft_rt::watch::WatchReceiver;
+use prost::Message;
 
 use super::Caller;
 use crate::api::Context;
@@ -59,7 +60,17 @@ impl Caller {
         }
         let hidden = self.hide_others(command.plain_mut(), cx)?;
         self.add_own_labels(command, cx)?;
+        self.drop_gateway_name(command);
         Ok(hidden)
+    }
+
+    /// A tenant cannot put a gateway's name into the usage record.
+    fn drop_gateway_name(&self, command: &mut Command) {
+        let said = self.subject.as_ref().and_then(|_| v1::UsageDetails::decode(command.details()).ok());
+        if let Some(said) = said.filter(|said| !said.gateway.is_empty()) {
+            let details = usage::details(v1::UsageDetails { gateway: String::new(), ..said });
+            *command = std::mem::replace(command, Command::Tick).with_details(details);
+        }
     }
 
     /// Gives a tenant's reserve or report the labels of its credential. It cannot state them itself.
@@ -198,6 +209,7 @@ fn actor_of(command: &mut Command) -> Option<&mut ActorName> {
         | Command::AdvanceWebhook(_)
         | Command::RegisterGateway(_)
         | Command::ReportTraffic(_)
+        | Command::AddRuns(_)
         | Command::RetireMember(_)
         | Command::Tick => None,
     }

@@ -7,7 +7,10 @@ use holdfast_ledger::ids::TenantId;
 
 use crate::api::stream::fast;
 use crate::config::QueueBounds;
-use crate::limits::{EVENT_STREAMS_MAX, TENANT_CALLS_MAX, TENANT_QUOTA_READS_MAX, TENANT_STREAMS_MAX};
+use crate::limits::{
+    EVENT_STREAMS_MAX, TENANT_CALLS_MAX, TENANT_QUOTA_READS_MAX, TENANT_STREAMS_MAX, USAGE_READS_MAX,
+    USAGE_REPORTS_MAX, USAGE_STREAMS_MAX,
+};
 
 /// The ceilings of the client port.
 pub(crate) struct Shares {
@@ -15,6 +18,9 @@ pub(crate) struct Shares {
     pub(crate) all: Ceilings,
     pub(crate) connections: Ceiling,
     pub(in crate::api) event_streams: Ceiling,
+    pub(in crate::api) usage_reads: Ceiling,
+    pub(in crate::api) usage_streams: Ceiling,
+    pub(in crate::api) usage_reports: Ceiling,
     /// Commands from their arrival to their answer.
     commands: Ceiling,
     streams: Ceiling,
@@ -28,6 +34,9 @@ impl Shares {
         Shares {
             connections: all.add("queue.connections_max", queue.connections_max),
             event_streams: all.add("event_streams", EVENT_STREAMS_MAX as u64),
+            usage_reads: all.add("usage_reads", USAGE_READS_MAX),
+            usage_streams: all.add("usage_streams", USAGE_STREAMS_MAX),
+            usage_reports: all.add("usage_reports", USAGE_REPORTS_MAX),
             commands: all.add("queue.commands_max", queue.commands_max),
             streams: all.add("tenant_streams", TENANT_STREAMS_MAX),
             quota_reads: all.add("quota_reads", TENANT_QUOTA_READS_MAX),

@@ -6,7 +6,7 @@ use holdfast_ledger::Command;
 use holdfast_ledger::command::Sender;
 use holdfast_ledger::ids::ReservationId;
 use holdfast_proto::convert::answers::encode_answer;
-use holdfast_proto::convert::commands::{decode_report, decode_reserve};
+use holdfast_proto::convert::commands::{decode_correct, decode_report, decode_reserve, decode_settle};
 use holdfast_proto::{Failure, FieldError, v1};
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
@@ -61,8 +61,8 @@ fn decode(wire: &v1::batch_command::Command) -> Result<Command, FieldError> {
     Ok(match wire {
         Wire::Reserve(wire) => decode_reserve(wire)?,
         Wire::Start(wire) => Command::Start(wire.try_into()?),
-        Wire::Settle(wire) => Command::Settle(wire.try_into()?),
-        Wire::Correct(wire) => Command::Correct(wire.try_into()?),
+        Wire::Settle(wire) => decode_settle(wire)?,
+        Wire::Correct(wire) => decode_correct(wire)?,
         Wire::Renew(wire) => Command::Renew(wire.try_into()?),
         Wire::Release(wire) => Command::Release(wire.try_into()?),
         Wire::ReportUnknown(wire) => Command::ReportUnknown(wire.try_into()?),

@@ -54,9 +54,9 @@ fn read_names(tenant: &str, text: &str) -> Result<LineageId, FieldError> {
 
 /// The place of a statement among those of its subject. Places have the order of the list.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct StatementPlace {
-    lineage: Arc<LineageId>,
-    epoch_start_ms: u64,
+pub(in crate::api) struct StatementPlace {
+    pub(super) lineage: Arc<LineageId>,
+    pub(super) epoch_start_ms: u64,
 }
 
 impl StatementPlace {

@@ -15,6 +15,7 @@ use tonic::{Request, Response, Status};
 
 use super::events::watch_events;
 use super::places::StatementPlace;
+use super::record::statements::Statements;
 use crate::api::pages::ENTRIES_BYTES_MAX;
 use crate::api::{Context, access, deadline, fields};
 use crate::limits::{
@@ -74,24 +75,16 @@ impl QuotasService {
         let v1::ListStatementsPageRequest { list, page, labels, global } = request.into_inner();
         let (wire, labels) = (list.unwrap_or_default(), decode_labels("labels", &labels)?);
         let (tenant, user) = subject_of(global, &wire.tenant, wire.user.as_deref())?.unzip();
-        let subject = QuerySubject {
-            tenant: tenant.as_ref(),
-            user: user.as_ref().and_then(Option::as_ref),
-            labels: &labels,
-        };
         let limit: Option<LimitId> = fields::optional_name("limit", wire.limit.as_deref())?;
-        let after = StatementPlace::after(page.as_ref(), subject.tenant)?;
+        let after = StatementPlace::after(page.as_ref(), tenant.as_ref())?;
         self.cx.point(wire.stale, at).await?;
-        let now_ms = self.cx.now_ms();
-        let (revision, complete_from_ms, mut found) = self
-            .cx
-            .replica()
-            .read(|book| (book.revision(), book.statements_from_ms(), book.statements_of(subject, now_ms)));
-        found.retain(|statement| {
-            limit.as_ref().is_none_or(|limit| statement.lineage.limit == *limit)
-                && wire.epoch_start_ms.is_none_or(|start_ms| statement.epoch_start_ms == start_ms)
-                && after.as_ref().is_none_or(|after| StatementPlace::of(statement) > *after)
-        });
+        let is_wanted = move |place: StatementPlace| {
+            limit.as_ref().is_none_or(|limit| place.lineage.limit == *limit)
+                && wire.epoch_start_ms.is_none_or(|start_ms| place.epoch_start_ms == start_ms)
+                && after.as_ref().is_none_or(|after| place > *after)
+        };
+        let Statements { revision, complete_from_ms, found } =
+            self.cx.statements((tenant, user.flatten(), labels), is_wanted).await?;
         let statements = found.iter().map(v1::EpochStatement::from);
         let (statements, next) = self.cx.listed(page.as_ref(), statements, StatementPlace::text)?;
         Ok(v1::ListStatementsResponse { revision, statements, complete_from_ms, next })

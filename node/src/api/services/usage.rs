@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use holdfast_ledger::ids::{LimitId, TenantId};
-use holdfast_ledger::traffic::{ReportTraffic, TRAFFIC_HOUR_MS, TrafficHour};
+use holdfast_ledger::traffic::ReportTraffic;
 use holdfast_ledger::{Answer, Book, Command, QuotaLine, Top};
 use holdfast_proto::convert::labels::decode_labels;
 use holdfast_proto::limits::MESSAGE_TEXT_BYTES_MAX;
@@ -12,7 +12,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
-use crate::api::{Context, deadline, failures, fields, pages};
+use crate::api::{Context, deadline, failures, fields};
 use crate::limits::{TOP_LINES, TOP_LINES_MAX, TOP_SLOTS_PER_LOOK};
 use crate::propose::ProposeError;
 use crate::raft::ReadError;
@@ -132,15 +132,9 @@ impl UsageService {
         let v1::ListTrafficRequest { from_ms, tenant, stale } = request.into_inner();
         let tenant: Option<TenantId> = fields::optional_name("tenant", tenant.as_deref())?;
         self.cx.point(stale, at).await?;
-        let now_ms = self.cx.now_ms();
-        let ends_later = |hour: &&Arc<TrafficHour>| hour.start_ms.saturating_add(TRAFFIC_HOUR_MS) > from_ms;
-        let (revision, at_ms, hours) = self.cx.replica().read(|book| {
-            let hours: Vec<_> = book.traffic().filter(ends_later).cloned().collect();
-            (book.revision(), now_ms.max(book.clock_ms()), hours)
-        });
-        // An answer may have several megabytes.
-        let encoded = tokio::task::spawn_blocking(move || encode_hours(&hours, tenant.as_ref())).await;
-        let hours = encoded.map_err(|error| failures::node_failed(error.to_string()))?;
+        let (revision, at_ms) =
+            (self.cx.replica().revision(), self.cx.now_ms().max(self.cx.replica().clock_ms()));
+        let hours = self.cx.traffic(from_ms, tenant).await?;
         Ok(v1::ListTrafficResponse { revision, at_ms, hours })
     }
 }
@@ -168,56 +162,4 @@ fn check_limit(book: &Book, limit: &LimitId) -> Result<(), Failure> {
         known.push_str(limit.id.as_str());
     }
     Err(failures::not_found(format!("limit {limit}; the plan in force has {known}")))
-}
-
-/// The hours, newest first. `hours` begins with the oldest. If not all of them fit in a message, the newest are left out. Hours
-/// without traffic of the tenant are always left out.
-fn encode_hours(hours: &[Arc<TrafficHour>], tenant: Option<&TenantId>) -> Vec<v1::TrafficHour> {
-    let encode = |hour: &Arc<TrafficHour>| {
-        let mut hour = v1::TrafficHour::from(hour.as_ref());
-        if let Some(tenant) = tenant {
-            hour.answered.retain(|row| row.tenant == tenant.as_str());
-            hour.refused.retain(|row| row.tenant == tenant.as_str());
-        }
-        Some(hour).filter(|hour| !(hour.answered.is_empty() && hour.refused.is_empty()))
-    };
-    let (mut encoded, _) =
-        pages::first(hours.iter().filter_map(encode), usize::MAX, pages::ENTRIES_BYTES_MAX);
-    encoded.reverse();
-    encoded
-}
-
-#[cfg(test)]
-mod tests {
-    #![allow(clippy::unwrap_used)]
-
-    use holdfast_ledger::limits::TRAFFIC_ROWS_MAX;
-    use holdfast_ledger::traffic::{AnsweredKey, AnsweredSums};
-    use holdfast_proto::limits::MESSAGE_BYTES_MAX;
-    use prost::Message;
-
-    use super::*;
-
-    #[test]
-    fn an_answer_has_as_many_hours_as_fit_beginning_with_the_oldest() {
-        let sums = AnsweredSums { requests: 1, ..AnsweredSums::default() };
-        let hour = |number: u64| {
-            let row = |at: usize| {
-                let key = AnsweredKey { tenant: Some(format!("{at:0256}").parse().unwrap()), model: None };
-                (key, sums)
-            };
-            let answered = (0..TRAFFIC_ROWS_MAX).map(row).collect();
-            Arc::new(TrafficHour { start_ms: number, answered, ..TrafficHour::default() })
-        };
-        let hours: Vec<_> = (0..10).map(hour).collect();
-        let starts = |hours: Vec<v1::TrafficHour>| hours.iter().map(|hour| hour.start_ms).collect::<Vec<_>>();
-        let first = encode_hours(&hours, None);
-        let answer = v1::ListTrafficResponse { revision: u64::MAX, at_ms: u64::MAX, hours: first.clone() };
-        assert!(answer.encoded_len() <= MESSAGE_BYTES_MAX);
-        assert_eq!(starts(first), [6, 5, 4, 3, 2, 1, 0]);
-        assert_eq!(starts(encode_hours(&hours[7..], None)), [9, 8, 7]);
-        let tenant = format!("{:0256}", 5).parse().unwrap();
-        assert_eq!(encode_hours(&hours, Some(&tenant)).len(), 10);
-        assert!(encode_hours(&hours, Some(&"nobody".parse().unwrap())).is_empty());
-    }
 }

@@ -186,6 +186,9 @@ impl<W: Wire> Batch<W> {
             if !head.labels.is_empty() {
                 command = command.map(|command| command.with_labels(std::mem::take(&mut head.labels)));
             }
+            if !head.details.is_empty() {
+                command = command.map(|command| command.with_details(std::mem::take(&mut head.details)));
+            }
             let checked = match &mut command {
                 _ if count > BATCH_COMMANDS_MAX => Err(too_many_commands(count).into()),
                 Ok(command) => self.check(command, lapsed.as_ref()),

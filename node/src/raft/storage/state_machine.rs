@@ -26,6 +26,7 @@ use crate::raft::types::{
 };
 use crate::replica::{AppliedCommands, Replica};
 use crate::storage::disk::is_full;
+use crate::usage::UsageRecord;
 
 type Snapshot = openraft::Snapshot<CommittedLeader, NodeId, Member, OpenSnapshot>;
 
@@ -71,9 +72,28 @@ impl<R: AsyncRuntime> StateMachine<R> {
         }
     }
 
+    /// Lets another thread write the full blocks of the usage record, and waits if too many are left.
+    async fn write_rows(&self) -> io::Result<()> {
+        let Some(record) = self.replica.record() else { return Ok(()) };
+        let writer = || {
+            let record = record.clone();
+            move || record.write()
+        };
+        if record.is_behind() {
+            return self.offload.run::<R, _>(writer()).await;
+        }
+        if record.needs_writer() {
+            let write = writer();
+            // The record remembers an error, and its keeper stops the node.
+            self.offload.start::<R>(move || drop(write()));
+        }
+        Ok(())
+    }
+
     fn snapshot_builder(&self) -> SnapshotBuilder<R> {
         SnapshotBuilder {
             frozen: Some(self.replica.begin_snapshot()),
+            record: self.replica.record().cloned(),
             meta: RaftSnapshotMeta {
                 last_log_id: self.last_applied,
                 last_membership: self.membership.clone(),
@@ -181,6 +201,7 @@ impl<R: AsyncRuntime> RaftStateMachine<TypeConfig<R>> for StateMachine<R> {
             if let Some(membership) = applied.membership {
                 self.membership = membership;
             }
+            self.write_rows().await?;
         }
         Ok(())
     }
@@ -211,6 +232,7 @@ impl<R: AsyncRuntime> RaftStateMachine<TypeConfig<R>> for StateMachine<R> {
         snapshot: OpenSnapshot,
     ) -> Result<(), io::Error> {
         failpoints::hit(Point::InstallLoad)?;
+        sync_rows::<R>(&self.offload, self.replica.record().cloned()).await?;
         let (book, snapshot) = load_snapshot::<R>(&self.offload, snapshot).await?;
         failpoints::hit(Point::InstallAdopt)?;
         self.files.adopt(snapshot, meta)?;
@@ -228,10 +250,15 @@ impl<R: AsyncRuntime> RaftStateMachine<TypeConfig<R>> for StateMachine<R> {
     }
 }
 
+async fn sync_rows<R: AsyncRuntime>(offload: &Offload, record: Option<Arc<UsageRecord>>) -> io::Result<()> {
+    offload.run::<R, _>(move || record.map_or(Ok(()), |record| record.sync())).await
+}
+
 /// Writes a frozen book to a snapshot file.
 pub struct SnapshotBuilder<R> {
     /// `None` after it was written.
     frozen: Option<BookSnapshot>,
+    record: Option<Arc<UsageRecord>>,
     meta: RaftSnapshotMeta,
     files: Arc<SnapshotFiles>,
     offload: Offload,
@@ -247,7 +274,11 @@ impl<R: AsyncRuntime> RaftSnapshotBuilder<TypeConfig<R>> for SnapshotBuilder<R> 
         let began = self.metrics.begin();
         let frozen =
             self.frozen.take().ok_or_else(|| io::Error::other("this snapshot was already written"))?;
-        let built = build_snapshot::<R>(&self.offload, &self.files, &self.meta, frozen).await;
+        // After the snapshot, the log can no longer make these rows again.
+        let built = match sync_rows::<R>(&self.offload, self.record.clone()).await {
+            Ok(()) => build_snapshot::<R>(&self.offload, &self.files, &self.meta, frozen).await,
+            Err(error) => Err(error),
+        };
         match (built, self.files.newest()) {
             (Ok(snapshot), _) => {
                 self.metrics.snapshot_built(began, snapshot.bytes);

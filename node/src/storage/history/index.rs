@@ -73,17 +73,17 @@ pub(super) struct Index {
 }
 
 /// The paths of an index and its marker files.
-pub(super) struct Paths {
-    pub(super) dir: PathBuf,
-    pub(super) db: PathBuf,
+pub(in crate::storage) struct Paths {
+    pub(in crate::storage) dir: PathBuf,
+    pub(in crate::storage) db: PathBuf,
     /// A marker that exists while the node opens and checks the index.
-    pub(super) opening: PathBuf,
+    pub(in crate::storage) opening: PathBuf,
     /// A marker that the panic hook writes.
-    pub(super) suspect: PathBuf,
+    pub(in crate::storage) suspect: PathBuf,
 }
 
 impl Paths {
-    pub(super) fn new(dir: &Path) -> Self {
+    pub(in crate::storage) fn new(dir: &Path) -> Self {
         Self {
             dir: dir.to_owned(),
             db: dir.join("db"),
@@ -93,7 +93,7 @@ impl Paths {
     }
 
     /// Removes the index and its markers.
-    pub(super) fn drop_index(&self) -> Result<(), HistoryError> {
+    pub(in crate::storage) fn drop_index(&self) -> Result<(), HistoryError> {
         if self.db.exists() {
             std::fs::remove_dir_all(&self.db)?;
         }

@@ -1,5 +1,8 @@
 //! The history index: ended reservations, events and statements that are no longer in the book.
 //!
+//! It is written only under rules versions before the usage record. From then on it is an archive, which is removed when its newest
+//! record is too old.
+//!
 //! The index is stored in sled, which may lose or damage data (docs/internals/dependencies.md has figures). So the index never holds the
 //! only copy of important data, and no decision uses it. Its own thread writes it after apply. An error, a panic or a full queue
 //! may lose history, but never stops the node. The index always knows from which revision on it is complete.
@@ -28,6 +31,8 @@ mod thread;
 mod writer;
 
 pub use guard::HistoryError;
+pub(super) use guard::{guarded, mark_panics, unmark_panics};
+pub(super) use index::Paths;
 pub use record::{HistoryId, HistoryRecord};
 pub use thread::{
     HistoryBatch, HistoryConfig, HistoryFeed, HistoryPage, HistoryReader, HistoryThread, MakeBatch,

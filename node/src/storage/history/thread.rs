@@ -1,6 +1,6 @@
 //! The feed and the reader of the index, and the start of its thread.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::mpsc::{SyncSender, sync_channel};
@@ -101,10 +101,13 @@ pub(super) enum Message {
     },
     /// Wakes the thread for other work.
     Look,
+    /// Removes the index for good.
+    Remove,
     Stop,
 }
 
 pub(super) struct SharedIndex {
+    pub(super) dir: PathBuf,
     pub(super) index: RwLock<Result<Index, HistoryError>>,
     /// Number of queued records.
     pub(super) queued: AtomicUsize,
@@ -155,6 +158,11 @@ impl HistoryFeed {
         }
     }
 
+    /// Removes the index from the disk, if it is there. Returns false if the call has to be repeated.
+    pub fn remove(&self) -> bool {
+        !self.shared.dir.exists() || self.sender.try_send(Message::Remove).is_ok()
+    }
+
     /// Whether the queue would take a batch of so many records.
     pub fn has_room(&self, records: usize) -> bool {
         let queued = self.shared.queued.load(Ordering::Relaxed);
@@ -195,6 +203,11 @@ impl HistoryReader {
     /// Number of records that the index skipped because it was too far behind or not available.
     pub fn left_out(&self) -> u64 {
         self.shared.left_out.load(Ordering::Relaxed)
+    }
+
+    /// Whether the index is on the disk. A node that never ran under an earlier rules version has none.
+    pub fn exists(&self) -> bool {
+        self.shared.dir.exists()
     }
 
     /// How often the node dropped the index since its start.
@@ -301,6 +314,7 @@ pub fn spawn_history(
     let (sender, receiver) = sync_channel(config.queue_max.max(1));
     let opening = Err(HistoryError::Unavailable("the node is opening it; try again later".into()));
     let shared = Arc::new(SharedIndex {
+        dir: dir.to_owned(),
         index: RwLock::new(opening),
         queued: AtomicUsize::new(0),
         offered: AtomicU64::new(0),

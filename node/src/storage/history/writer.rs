@@ -60,6 +60,17 @@ impl Writer {
                     self.lost = true;
                 }
                 Message::Failed { .. } | Message::Look => {}
+                Message::Remove => {
+                    drop(self.set(Err(HistoryError::Unavailable("all its records are too old".into()))));
+                    match std::fs::remove_dir_all(&self.paths.dir) {
+                        Ok(()) => tracing::info!(
+                            "the history index is removed, since all its records are older than history.retention_ms"
+                        ),
+                        Err(error) => {
+                            tracing::warn!(%error, "cannot remove the history index, which is no longer needed")
+                        }
+                    }
+                }
                 Message::Stop => break,
             }
             match self.next(receiver) {

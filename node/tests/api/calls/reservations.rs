@@ -72,6 +72,7 @@ async fn an_estimate_is_corrected_once() {
         id: id.clone(),
         operation: "op".into(),
         actual: Some(tokens_of(tokens)),
+        details: None,
     };
     let corrected = receipt(ledger.correct(correct(5)).await.unwrap().into_inner());
     assert_eq!(tokens(corrected.actual.as_ref()), Some(60), "as it was settled");

@@ -73,6 +73,7 @@ async fn adds_traffic(mut usage: Usage) {
         sequence,
         answered: vec![row("acme", requests), row("beta", 1)],
         refused: vec![refused.clone()],
+        named: Vec::new(),
     };
     for report in [report("g1", 7, 2), report("g2", 3, 3), report("g1", 7, 2)] {
         usage.report_traffic(report).await.unwrap();

@@ -1,0 +1,239 @@
+//! Reads the usage record, and adds runs to it.
+//!
+//! Every member has its own copy of the record. If the one that is asked lacks rows, the call goes to the others.
+
+use std::collections::BTreeMap;
+use std::sync::Mutex;
+
+use futures_util::FutureExt;
+use futures_util::future::join_all;
+use holdfast_proto::v1::usage_record_client::UsageRecordClient;
+use holdfast_proto::v1::{self, methods};
+use holdfast_proto::{ErrorReason, Failure};
+use tonic::{Status, Streaming};
+
+use crate::client::Client;
+use crate::core::Kind;
+use crate::error::CallError;
+use crate::limits::{USAGE_POLL, USAGE_SILENCE_MAX};
+use crate::transport::dial::lock;
+use crate::transport::link::status_text;
+use crate::transport::unary::{Answer, bounded, of_earlier_release};
+
+/// Opens a stream of the `UsageRecord` service.
+macro_rules! open {
+    ($client:expr, $method:ident, $request:expr) => {
+        $client.open(&|channel, metadata| {
+            let (request, mut client) =
+                (metadata.map(|()| $request.clone()), bounded!(UsageRecordClient, channel));
+            async move {
+                let stream = client.$method(request).await.map_err(of_earlier_release)?;
+                Ok(Box::new(stream.into_inner()) as Answer)
+            }
+            .boxed()
+        })
+    };
+}
+
+/// The pages of the record, one after the other. See [`Client::usage_rows`].
+#[derive(Debug)]
+pub struct UsageRows {
+    client: Client,
+    request: v1::ListUsageRequest,
+    follow: bool,
+    /// The last page had all rows that there were.
+    is_at_end: bool,
+}
+
+impl UsageRows {
+    /// The next page; `None` after the last one. A page without rows tells how far the reader has come.
+    ///
+    /// After an error, and if the future is dropped, the next call continues at the same place.
+    pub async fn next(&mut self) -> Result<Option<v1::UsagePage>, CallError> {
+        loop {
+            match (self.is_at_end, self.follow) {
+                (true, false) => return Ok(None),
+                (true, true) => tokio::time::sleep(USAGE_POLL).await,
+                (false, _) => {}
+            }
+            let page = self.client.usage_page(self.request.clone()).await?;
+            if !self.follow && self.request.until_number == 0 {
+                self.request.until_number = page.last;
+            }
+            self.is_at_end = !page.more;
+            if std::mem::replace(&mut self.request.after, page.next) != page.next || !self.follow {
+                return Ok(Some(page));
+            }
+        }
+    }
+}
+
+/// What [`Client::verify_usage`] has found.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Verified {
+    /// The result of each member, by its node id.
+    pub members: Vec<(u64, Result<v1::UsageCheck, CallError>)>,
+    /// Where members have different rows, one sentence each.
+    pub differences: Vec<String>,
+}
+
+impl Verified {
+    /// Whether every member has answered, has all rows, agrees with its book and with the others.
+    pub fn is_clean(&self) -> bool {
+        let is_clean = |check: &v1::UsageCheck| {
+            check.problems_found == 0 && check.status.as_ref().is_some_and(|status| status.missing.is_empty())
+        };
+        self.differences.is_empty()
+            && self.members.iter().all(|(_, check)| check.as_ref().is_ok_and(is_clean))
+    }
+}
+
+impl Client {
+    /// Which rows the asked member has. Choose it with [`Client::at`].
+    pub async fn record_status(&self) -> Result<v1::RecordStatus, CallError> {
+        let request = v1::RecordStatusRequest { stale: self.options.stale };
+        self.later_unary(Kind::Read, request, methods::USAGE_RECORD_STATUS).await
+    }
+
+    /// One page of rows.
+    ///
+    /// # Errors
+    /// - *Rejected* with EVENTS_GONE if retention has removed rows that were asked for. The fact `first_kept` has the first number
+    ///   that is left.
+    /// - *Rejected* with CONFLICT if the cursor is of another cluster.
+    /// - *Invalid* with UNSUPPORTED before rules version 10, and if no member has the rows.
+    pub async fn usage_page(&self, mut request: v1::ListUsageRequest) -> Result<v1::UsagePage, CallError> {
+        request.stale |= self.options.stale;
+        self.of_any_member(|client| {
+            let request = request.clone();
+            async move { client.later_unary(Kind::Read, request, methods::USAGE_RECORD_LIST).await }
+        })
+        .await
+    }
+
+    /// All pages from that of `request` on. They end with the row that is the last one at the first call. With `follow`, they go on
+    /// with new rows.
+    pub fn usage_rows(&self, request: v1::ListUsageRequest, follow: bool) -> UsageRows {
+        UsageRows { client: self.clone(), request, follow, is_at_end: false }
+    }
+
+    /// Sums of rows. `progress` is told how many rows are done, and how many there are. The errors are those of
+    /// [`Client::usage_page`].
+    pub async fn usage_report(
+        &self,
+        mut request: v1::UsageReportRequest,
+        progress: impl FnMut(u64, u64),
+    ) -> Result<v1::UsageReport, CallError> {
+        request.stale |= self.options.stale;
+        let (request, progress) = (&request, &Mutex::new(progress));
+        self.of_any_member(|client| async move {
+            let (mut stream, mut lines) = (open!(client, report, request).await?, Vec::new());
+            loop {
+                let mut part: v1::UsageReport = next_message(&mut stream).await?;
+                lock(progress)(part.rows_done, part.rows);
+                lines.append(&mut part.lines);
+                if part.done {
+                    return Ok(v1::UsageReport { lines, ..part });
+                }
+            }
+        })
+        .await
+    }
+
+    /// Lets every member compare its record with its book, and compares the members' rows. `progress` is told a member's id, how
+    /// many rows it has read, and how many there are.
+    pub async fn verify_usage(&self, progress: impl FnMut(u64, u64, u64)) -> Result<Verified, CallError> {
+        let (last, members) = (self.record_status().await?.last, self.each_member().await?);
+        let statuses = join_all(members.iter().map(|(_, client)| client.record_status())).await;
+        let first = statuses.iter().flatten().map(|status| status.first_kept).max().unwrap_or(1);
+        let request = &v1::VerifyUsageRequest { compared: Some(v1::RowRange { first, last }) };
+        let progress = &Mutex::new(progress);
+        let check = async |id: u64, client: &Client| {
+            let mut stream = open!(client, verify, request).await?;
+            loop {
+                let check: v1::UsageCheck = next_message(&mut stream).await?;
+                lock(progress)(id, check.rows_done, check.rows);
+                if check.done {
+                    return Ok(check);
+                }
+            }
+        };
+        let checks = join_all(members.iter().map(|(id, client)| check(*id, client))).await;
+        let members: Vec<_> = members.iter().map(|(id, _)| *id).zip(checks).collect();
+        Ok(Verified { differences: differences(&members), members })
+    }
+
+    /// Adds rows for requests that a gateway ran without the ledger. Repeating the call adds nothing twice.
+    pub async fn add_runs(&self, runs: v1::AddRunsRequest) -> Result<v1::AddRunsResponse, CallError> {
+        self.later_unary(Kind::Repeatable, runs, methods::USAGE_RECORD_ADD_RUNS).await
+    }
+
+    /// A handle for each member.
+    async fn each_member(&self) -> Result<Vec<(u64, Client)>, CallError> {
+        let members = self.members().await?.members;
+        Ok(members.iter().map(|member| (member.id, self.at(&member.client_address))).collect())
+    }
+
+    /// Makes a call, and repeats it at each member if the asked one lacks rows.
+    pub(crate) async fn of_any_member<T, F: Future<Output = Result<T, CallError>>>(
+        &self,
+        call: impl Fn(Client) -> F,
+    ) -> Result<T, CallError> {
+        let has_fact = |error: &CallError, fact: &str| {
+            error.failure().is_some_and(|failure| failure.facts.metadata.contains_key(fact))
+        };
+        let first = match call(self.clone()).await {
+            Err(error)
+                if self.pinned().is_none()
+                    && (has_fact(&error, "lacks_from") || has_fact(&error, "first_kept")) =>
+            {
+                error
+            }
+            answered => return answered,
+        };
+        for (_, member) in self.each_member().await.unwrap_or_default() {
+            if let Ok(answer) = call(member.with_one_attempt()).await {
+                return Ok(answer);
+            }
+        }
+        Err(first)
+    }
+}
+
+/// The next message of a stream that has not sent its last one.
+async fn next_message<T>(stream: &mut Streaming<T>) -> Result<T, CallError> {
+    let broken = |why: String| {
+        CallError::Unavailable(Failure::new(
+            ErrorReason::Unreachable,
+            format!("the member's answer broke off: {why}; try again"),
+        ))
+    };
+    let failed = |status: Status| match Failure::from_status(&status) {
+        None => broken(status_text(&status)),
+        Some(failure) if failure.reason.is_retryable() => CallError::Unavailable(failure),
+        Some(failure) if matches!(failure.reason, ErrorReason::Invalid | ErrorReason::Unsupported) => {
+            CallError::Invalid(failure)
+        }
+        Some(failure) => CallError::Rejected(failure),
+    };
+    let silent = |_| broken(format!("nothing came for {:?}", USAGE_SILENCE_MAX));
+    let message = tokio::time::timeout(USAGE_SILENCE_MAX, stream.message()).await.map_err(silent)?;
+    message.map_err(failed)?.ok_or_else(|| broken("it ended early".to_owned()))
+}
+
+fn differences(members: &[(u64, Result<v1::UsageCheck, CallError>)]) -> Vec<String> {
+    let mut by_range: BTreeMap<(u64, u64), BTreeMap<u64, Vec<String>>> = BTreeMap::new();
+    for (id, check) in members {
+        for v1::RowsDigest { rows, digest } in check.iter().flat_map(|check| &check.digests) {
+            let v1::RowRange { first, last } = rows.unwrap_or_default();
+            by_range.entry((first, last)).or_default().entry(*digest).or_default().push(format!("node {id}"));
+        }
+    }
+    let differing = by_range.into_iter().filter(|(_, digests)| digests.len() > 1);
+    let sentence = |((first, last), digests): ((u64, u64), BTreeMap<u64, Vec<String>>)| {
+        let sides: Vec<String> = digests.into_values().map(|nodes| nodes.join(" and ")).collect();
+        format!("rows {first} to {last} differ: {}", sides.join(" against "))
+    };
+    differing.map(sentence).collect()
+}

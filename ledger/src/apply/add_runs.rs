@@ -1,0 +1,94 @@
+//! Add runs: write a row for each request that ran without the ledger. No limit changes: a shard is booked when it ends.
+
+use std::collections::BTreeMap;
+
+use crate::answer::Answer;
+use crate::book::{Book, amount};
+use crate::exact::Exact;
+use crate::ids::{GatewayName, ReservationId, ShardId};
+use crate::unit::Amounts;
+use crate::usage::{AddRuns, Booking, BookingKind, Change, Details, LastRun, Run, Who};
+
+impl Book {
+    pub(super) fn apply_add_runs(&mut self, AddRuns { gateway, boot_epoch, runs }: &AddRuns) -> Answer {
+        let known = self.last_runs.get(&(gateway.clone(), *boot_epoch));
+        let (mut sequence, mut added) = (known.map_or(0, |last| last.sequence), 0_u32);
+        // The row of a shard that has ended has the usage of these runs already. So a further row takes it back.
+        let mut late: BTreeMap<ShardId, (Booking, Amounts)> = BTreeMap::new();
+        for run in runs {
+            if run.sequence <= sequence {
+                continue;
+            }
+            sequence = run.sequence;
+            added.increase(1);
+            let (booking, used) = (self.booking_of(run, gateway), &run.request.amounts);
+            if let Some(id) = run.shard {
+                match self.derived.shards.find(id).filter(|slot| self.shards.get(*slot).state.is_open()) {
+                    Some(slot) => self.change_shard(slot, |row| add(&mut row.in_runs, used)),
+                    None => {
+                        let of_shard = || (self.shard_booking(id, &booking), Amounts::NONE);
+                        add(&mut late.entry(id).or_insert_with(of_shard).1, used);
+                    }
+                }
+            }
+            self.add_booking(booking, Change::of(|unit| amount(used, unit)), run.details.clone());
+        }
+        for (booking, used) in late.into_values() {
+            self.add_booking(booking, Change::of(|unit| 0.minus(amount(&used, unit))), Details::NONE);
+        }
+        if added > 0 {
+            let at_ms = self.header.clock_ms;
+            self.put_last_run(LastRun { gateway: gateway.clone(), boot_epoch: *boot_epoch, sequence, at_ms });
+        }
+        Answer::RunsAdded { added }
+    }
+
+    fn booking_of(&self, run: &Run, gateway: &GatewayName) -> Booking {
+        let Run { request, shard, started_at_ms, ended_at_ms, .. } = run;
+        let mut routes = self.plan().into_iter().flat_map(|published| &published.plan.routes);
+        let (route, generation) = match shard.and_then(|id| self.shard(id)) {
+            Some(shard) => (&shard.route, shard.generation),
+            None => {
+                let route = routes.find(|route| route.matches.matches(request));
+                (route.map_or(&request.route, |route| &route.name), self.header.generation)
+            }
+        };
+        Booking {
+            kind: BookingKind::Run {
+                shard: *shard,
+                started_at_ms: *started_at_ms,
+                ended_at_ms: *ended_at_ms,
+            },
+            id: Some(run.id),
+            who: Who {
+                tenant: Some(request.tenant.clone()),
+                user: request.user.clone(),
+                labels: run.labels.clone(),
+                route: Some(route.clone()),
+                model: request.model.clone(),
+                region: request.region.clone(),
+            },
+            gateway: Some(gateway.clone()),
+            generation,
+        }
+    }
+
+    /// The booking of a shard. If the book has forgotten the shard, its subject comes from one of its runs.
+    fn shard_booking(&self, id: ShardId, run: &Booking) -> Booking {
+        self.shard(id).map_or_else(
+            || Booking {
+                kind: BookingKind::Shard,
+                id: Some(ReservationId(id.0)),
+                who: Who { tenant: run.who.tenant.clone(), route: run.who.route.clone(), ..Who::default() },
+                ..run.clone()
+            },
+            |shard| shard.booking(),
+        )
+    }
+}
+
+fn add(sum: &mut Amounts, more: &Amounts) {
+    for (unit, more) in more.iter() {
+        sum.set(unit, Some(sum.get(unit).unwrap_or(0).saturating_add(more)));
+    }
+}

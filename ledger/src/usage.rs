@@ -1,0 +1,273 @@
+//! The rows of the usage record. The book numbers them and hands them to its host after each entry; it keeps none of them.
+//! docs/reference/usage-record.md has the rules.
+
+use std::fmt;
+use std::ops::Range;
+use std::sync::Arc;
+
+use crate::answer::{Reason, Receipt};
+use crate::command::Request;
+use crate::event::{Event, Statement};
+use crate::ids::{
+    ActorName, GatewayName, LimitId, ModelName, RegionName, ReservationId, RouteName, ShardId, TenantId,
+    UserId,
+};
+use crate::labels::{Labels, LineageId, MODEL, REGION, dimensions_of};
+use crate::limits::DETAILS_BYTES_MAX;
+use crate::unit::{Amounts, Unit};
+
+/// What the sender of a command knows of a request. To the book these are bytes, which it passes on to the row.
+#[derive(Clone, Default, PartialEq, Eq, Hash)]
+pub struct Details(Option<Arc<[u8]>>);
+
+impl Details {
+    /// Nothing is known.
+    pub const NONE: Details = Details(None);
+
+    /// `None`: there are more than [`DETAILS_BYTES_MAX`] bytes.
+    pub fn new(bytes: &[u8]) -> Option<Details> {
+        (bytes.len() <= DETAILS_BYTES_MAX).then(|| Details((!bytes.is_empty()).then(|| bytes.into())))
+    }
+
+    /// Whether nothing is known.
+    #[inline]
+    pub fn is_empty(&self) -> bool {
+        self.0.is_none()
+    }
+
+    /// The bytes.
+    #[inline]
+    pub fn as_bytes(&self) -> &[u8] {
+        self.0.as_deref().unwrap_or_default()
+    }
+}
+
+impl fmt::Debug for Details {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} bytes", self.as_bytes().len())
+    }
+}
+
+/// The model and the region that a request names.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Named(pub(crate) Labels);
+
+impl Named {
+    /// They take one shared text.
+    pub fn new(model: Option<&ModelName>, region: Option<&RegionName>) -> Named {
+        Named(dimensions_of(None, model, region, Labels::none()))
+    }
+
+    /// The model.
+    pub fn model(&self) -> Option<&str> {
+        self.0.get(MODEL)
+    }
+
+    /// The region.
+    pub fn region(&self) -> Option<&str> {
+        self.0.get(REGION)
+    }
+}
+
+/// The rows of one log entry.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Rows {
+    /// In the order of their numbers.
+    pub rows: Vec<Row>,
+    /// The legs of all rows.
+    pub legs: Vec<RowLeg>,
+}
+
+/// One row of the record.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Row {
+    /// From 1, without gaps.
+    pub number: u64,
+    /// The revision of its command; for timer work, of the last command before it.
+    pub revision: u64,
+    /// What it is about.
+    pub content: Content,
+    /// What it changes of the tenant's usage.
+    pub change: Change,
+    /// Its part of [`Rows::legs`].
+    pub legs: Range<usize>,
+    /// What the sender of its command knows.
+    pub details: Details,
+}
+
+/// What a row is about.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Content {
+    /// The first row of a cluster.
+    Beginning {
+        /// The generation in force; 0: there never was a plan, so nothing was used before.
+        generation: u64,
+    },
+    /// A reservation has ended, or its estimate was corrected.
+    Ended(Arc<Receipt>),
+    /// Usage without a receipt, or refusals.
+    Booking(Box<Booking>),
+    /// An event.
+    Event(Arc<Event>),
+    /// An account of a total was archived.
+    Statement(Arc<Statement>),
+}
+
+/// A difference of amounts. No unit is in both parts, and none is 0.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Change {
+    /// What is added.
+    pub used: Amounts,
+    /// What is taken back.
+    pub returned: Amounts,
+}
+
+impl Change {
+    /// The change by the amount that `of` gives for each unit. Slots are never used up.
+    #[inline]
+    pub(crate) fn of(of: impl Fn(Unit) -> i128) -> Change {
+        let mut change = Change::default();
+        for unit in [Unit::Requests, Unit::Tokens, Unit::Micros] {
+            let amount = of(unit);
+            let part = if amount < 0 { &mut change.returned } else { &mut change.used };
+            part.set(unit, (amount != 0).then(|| crate::unit::saturate(amount.unsigned_abs())));
+        }
+        change
+    }
+}
+
+/// What a row changes on one account of a total.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RowLeg {
+    /// The account's lineage.
+    pub lineage: Arc<LineageId>,
+    /// Its unit.
+    pub unit: Unit,
+    /// Start of its epoch, ms.
+    pub epoch_start_ms: u64,
+    /// Its generation.
+    pub generation: u64,
+    /// The change of `spent` less `corrected`.
+    pub change: i128,
+    /// `spent` less `corrected` after the row, modulo 2^64. So the first row of an account also tells what was used before it.
+    pub balance: u64,
+    /// What the row's shard had taken from the account.
+    pub to_shard: u64,
+    /// What has come back from that shard.
+    pub from_shard: u64,
+}
+
+/// The content of a row that has no receipt.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Booking {
+    /// What happened.
+    pub kind: BookingKind,
+    /// The id of the dispute, adjustment, run or shard.
+    pub id: Option<ReservationId>,
+    /// Who it happened to.
+    pub who: Who,
+    /// The gateway that has sent it, or the holder of the shard.
+    pub gateway: Option<GatewayName>,
+    /// The generation that it was admitted under.
+    pub generation: u64,
+}
+
+/// The subject of a [`Booking`], as far as it is known.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Who {
+    /// Who pays.
+    pub tenant: Option<TenantId>,
+    /// The user.
+    pub user: Option<UserId>,
+    /// The labels, with those of the tenant.
+    pub labels: Labels,
+    /// The plan's route.
+    pub route: Option<RouteName>,
+    /// The model that the request names.
+    pub model: Option<ModelName>,
+    /// The region.
+    pub region: Option<RegionName>,
+}
+
+/// What a [`Booking`] is.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum BookingKind {
+    /// This operator has confirmed disputed usage.
+    Confirmation(ActorName),
+    /// This operator has charged or corrected this limit.
+    Adjustment(ActorName, LimitId),
+    /// A request that ran without the ledger.
+    Run {
+        /// The shard that has admitted it; `None`: an `open` route let it pass.
+        shard: Option<ShardId>,
+        /// As in [`Run`].
+        started_at_ms: u64,
+        /// As in [`Run`].
+        ended_at_ms: u64,
+    },
+    /// What a shard has used besides its runs.
+    Shard,
+    /// Requests that a gateway has refused.
+    Refusals {
+        /// The limit that has refused them.
+        limit: Option<LimitId>,
+        /// Why; `None`: the model has no price.
+        reason: Option<Reason>,
+        /// How many.
+        requests: u64,
+    },
+}
+
+/// See [`crate::Command::AddRuns`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AddRuns {
+    /// The gateway.
+    pub gateway: GatewayName,
+    /// The start of the gateway in which the runs have ended.
+    pub boot_epoch: u64,
+    /// In the order of their sequence numbers.
+    pub runs: Vec<Run>,
+}
+
+/// A request that ran without the ledger.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Run {
+    /// Its number among the runs of the boot epoch, from 1.
+    pub sequence: u64,
+    /// The id that its caller was given.
+    pub id: ReservationId,
+    /// The shard that has admitted it; `None`: an `open` route let it pass.
+    pub shard: Option<ShardId>,
+    /// Who ran what. Its `amounts` are the usage, without defaults.
+    pub request: Request,
+    /// The labels of the caller and of its credential.
+    pub labels: Labels,
+    /// The ledger's time of its start as the gateway knew it, ms.
+    pub started_at_ms: u64,
+    /// The same of its end.
+    pub ended_at_ms: u64,
+    /// What else the gateway knows.
+    pub details: Details,
+}
+
+/// The last run that a gateway has sent of one boot epoch.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LastRun {
+    /// The gateway.
+    pub gateway: GatewayName,
+    /// The boot epoch.
+    pub boot_epoch: u64,
+    /// The number of the run.
+    pub sequence: u64,
+    /// Book time at which it came, ms.
+    pub at_ms: u64,
+}
+
+/// What an account of a total has used, for comparing it with the rows.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Booked {
+    /// As [`RowLeg::balance`].
+    pub balance: u64,
+    /// What shards that have ended have used of it.
+    pub by_shards: i128,
+}

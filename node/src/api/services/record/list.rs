@@ -1,0 +1,178 @@
+//! Pages of rows.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use futures_util::stream::{Stream, unfold};
+use holdfast_proto::usage::read_row;
+use holdfast_proto::{ErrorReason, Failure, FieldError, v1};
+use tonic::Status;
+
+use super::reading::Selection;
+use crate::api::{Context, failures};
+use crate::limits::{PAGE_BYTES_MAX, USAGE_FOLLOW_POLL, USAGE_PAGE_ROWS_MAX, USAGE_PAGE_TIME};
+use crate::usage::{Needle, Reader, RowsError, Scan};
+
+/// A checked request for rows, without its cursor.
+pub(super) struct Listing {
+    selection: Selection,
+    newest_first: bool,
+    rows_max: usize,
+    /// The end of the numbers.
+    end: u64,
+    whole: bool,
+}
+
+impl Listing {
+    pub(super) fn new(wire: &v1::ListUsageRequest) -> Result<Listing, Failure> {
+        let v1::ListUsageRequest {
+            selection,
+            after: _,
+            newest_first,
+            rows_max,
+            until_number,
+            whole,
+            stale: _,
+        } = wire;
+        Ok(Listing {
+            selection: Selection::new(selection.as_ref())?,
+            newest_first: *newest_first,
+            rows_max: Some(*rows_max as usize)
+                .filter(|most| (1..USAGE_PAGE_ROWS_MAX).contains(most))
+                .unwrap_or(USAGE_PAGE_ROWS_MAX),
+            end: if *until_number == 0 { u64::MAX } else { until_number.saturating_add(1) },
+            whole: *whole,
+        })
+    }
+
+    pub(super) async fn page(
+        self: Arc<Self>,
+        cx: &Arc<Context>,
+        after: Option<v1::UsageCursor>,
+    ) -> Result<v1::UsagePage, Failure> {
+        let tenant = self.selection.tenant.clone();
+        cx.read_record(tenant.as_ref(), move |cx, reader| self.read(cx, reader, after)).await
+    }
+
+    /// All pages from a cursor on. The connection drives the stream, so a caller that does not read costs nothing.
+    pub(super) fn pages(
+        mut self,
+        cx: &Arc<Context>,
+        after: Option<v1::UsageCursor>,
+        follow: bool,
+    ) -> Result<impl Stream<Item = Result<v1::UsagePage, Status>> + Send + 'static, Failure> {
+        if follow && self.newest_first {
+            return Err(FieldError::new("follow", "cannot be set together with newest_first").into());
+        }
+        if !follow {
+            self.end = self.end.min(cx.node.record().completeness().0 + 1);
+        }
+        let place = cx.shares.usage_streams.take(self.selection.tenant.as_ref(), 1)?;
+        let state = Arc::new((Arc::new(self), Arc::clone(cx), place));
+        Ok(unfold(Some((after, false)), move |next| {
+            let state = Arc::clone(&state);
+            async move {
+                let ((listing, cx, _place), (after, mut is_at_end)) = (&*state, next?);
+                loop {
+                    if is_at_end {
+                        tokio::time::sleep(USAGE_FOLLOW_POLL).await;
+                    }
+                    let is_stopping = *cx.stop.borrow();
+                    let page = if is_stopping {
+                        Err(failures::shutting_down())
+                    } else {
+                        Arc::clone(listing).page(cx, after).await
+                    };
+                    match page {
+                        Ok(page) if follow && page.next == after => is_at_end = true,
+                        Ok(page) => {
+                            let next = (follow || page.more).then_some((page.next, !page.more));
+                            return Some((Ok(page), next));
+                        }
+                        Err(failure) => return Some((Err(failure.to_status()), None)),
+                    }
+                }
+            }
+        }))
+    }
+
+    fn read(
+        &self,
+        cx: &Context,
+        reader: &mut Reader<'_>,
+        after: Option<v1::UsageCursor>,
+    ) -> Result<v1::UsagePage, Failure> {
+        let Selection { from_ms, until_ms, selector, tenant } = &self.selection;
+        after.iter().try_for_each(|after| check_cursor(cx, reader, after))?;
+        // Rows before a cursor need not be kept any more.
+        let mut numbers = match (reader.between(*from_ms, *until_ms), after) {
+            (Err(RowsError::Gone(_)), Some(_)) if !self.newest_first => reader.between(0, *until_ms)?,
+            (numbers, _) => numbers?,
+        };
+        match after {
+            Some(after) if self.newest_first => numbers.end = numbers.end.min(after.number),
+            Some(after) if numbers.start == reader.kept.start => {
+                numbers.start = after.number.saturating_add(1)
+            }
+            Some(after) => numbers.start = numbers.start.max(after.number.saturating_add(1)),
+            None => {}
+        }
+        numbers.end = numbers.end.min(self.end);
+        let mut scan =
+            Scan { numbers: numbers.clone(), newest_first: self.newest_first, needles: Needle::of(selector) };
+        let (mut rows, mut bytes, began) = (Vec::new(), 0, Instant::now());
+        let mut take = |number: u64, stored: &[u8]| {
+            let mut row = read_row(stored, number, self.whole)?;
+            if selector.admits(&row) {
+                // The balance of a shared limit tells what other tenants use.
+                row.legs.retain(|leg| {
+                    tenant.is_none() || leg.subject.as_ref().is_some_and(|subject| subject.tenant.is_some())
+                });
+                bytes += stored.len();
+                rows.push(row);
+            }
+            Ok(rows.len() < self.rows_max && bytes < PAGE_BYTES_MAX)
+        };
+        loop {
+            match reader.step(&mut scan, &mut take) {
+                Ok(true) if began.elapsed() < USAGE_PAGE_TIME => {}
+                // The next page has the error, and another member may answer that one.
+                Err(_) if scan.numbers != numbers => break,
+                ended => break ended.map(drop)?,
+            }
+        }
+        let passed = if self.newest_first { scan.numbers.end } else { scan.numbers.start.saturating_sub(1) };
+        let next = (scan.numbers != numbers).then(|| v1::UsageCursor {
+            record: reader.row(passed).map_or(0, |row| row.record),
+            number: passed,
+        });
+        Ok(v1::UsagePage {
+            rows,
+            next: next.or(after),
+            more: !scan.numbers.is_empty(),
+            last: reader.kept.end - 1,
+        })
+    }
+}
+
+/// Refuses the cursor of another cluster. That may be the lost cluster whose backup this one began with.
+fn check_cursor(cx: &Context, reader: &mut Reader<'_>, cursor: &v1::UsageCursor) -> Result<(), Failure> {
+    if cursor.record == 0 {
+        return Ok(());
+    }
+    let own = match cursor.number {
+        number if reader.kept.contains(&number) => Some(reader.row(number)?.record),
+        number => reader.first_from(number)?.map(|row| row.record),
+    };
+    match own.unwrap_or_else(|| cx.record_id()) {
+        own if own == cursor.record => Ok(()),
+        own => Err(Failure::new(
+            ErrorReason::Conflict,
+            format!(
+                "the cursor is at row {} of the usage record {:016x}, but this cluster has the record {own:016x} there. It is another \
+                 cluster, or was restored from a backup. Ask the right cluster, or begin again without a cursor",
+                cursor.number, cursor.record
+            ),
+        )),
+    }
+}

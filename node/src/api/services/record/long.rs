@@ -1,0 +1,178 @@
+//! Reports and checks. They may read the whole record, so they send their progress, and give their turn to others now and then.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use futures_util::StreamExt;
+use holdfast_ledger::ids::TenantId;
+use holdfast_proto::usage::{SUMS, Sums};
+use holdfast_proto::{Failure, FieldError, v1};
+use prost::Message;
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+
+use super::Answers;
+use super::reading::Selection;
+use crate::api::{Context, failures};
+use crate::limits::{PAGE_BYTES_MAX, USAGE_LINES_MAX, USAGE_PAGE_TIME};
+use crate::usage::{Grouping, Lines, Reader, Verifier};
+
+/// Work that is done in steps.
+trait Work: Send + 'static {
+    type Message: Send + 'static;
+
+    /// Returns false after the last step.
+    fn step(&mut self, reader: &mut Reader<'_>) -> Result<bool, Failure>;
+    fn progress(&self) -> Self::Message;
+    /// The last messages.
+    fn finish(self, cx: &Context, reader: &mut Reader<'_>) -> Result<Vec<Self::Message>, Failure>;
+}
+
+/// Begins work and does it in turns, until it is done or the caller has gone.
+fn run<W: Work>(
+    cx: &Arc<Context>,
+    tenant: Option<TenantId>,
+    begin: impl FnOnce(&Context, &mut Reader<'_>) -> Result<W, Failure> + Send + 'static,
+) -> Result<Answers<W::Message>, Failure> {
+    let (place, cx) = (cx.shares.usage_reports.take(tenant.as_ref(), 1)?, Arc::clone(cx));
+    let (sender, receiver) = mpsc::channel(1);
+    tokio::spawn(async move {
+        let working = async {
+            let (mut work, mut goes_on) = (cx.read_record(tenant.as_ref(), begin).await?, true);
+            while goes_on && !sender.is_closed() {
+                if *cx.stop.borrow() {
+                    return Err(failures::shutting_down());
+                }
+                // A caller that does not read needs no progress.
+                let _ = sender.try_send(Ok(work.progress()));
+                let turn = move |_: &Context, reader: &mut Reader<'_>| {
+                    let began = Instant::now();
+                    loop {
+                        let goes_on = work.step(reader)?;
+                        if !goes_on || began.elapsed() >= USAGE_PAGE_TIME {
+                            return Ok((work, goes_on));
+                        }
+                    }
+                };
+                (work, goes_on) = cx.read_record(tenant.as_ref(), turn).await?;
+            }
+            if goes_on {
+                Ok(Vec::new())
+            } else {
+                cx.read_record(tenant.as_ref(), |cx, reader| work.finish(cx, reader)).await
+            }
+        };
+        let last: Vec<_> = match working.await {
+            Ok(messages) => messages.into_iter().map(Ok).collect(),
+            Err(failure) => vec![Err(failure.to_status())],
+        };
+        for message in last {
+            let _ = sender.send(message).await;
+        }
+        drop(place);
+    });
+    Ok(ReceiverStream::new(receiver).boxed())
+}
+
+struct Report {
+    lines: Lines,
+    /// What all messages say.
+    head: v1::UsageReport,
+}
+
+pub(super) fn report(
+    cx: &Arc<Context>,
+    wire: &v1::UsageReportRequest,
+) -> Result<Answers<v1::UsageReport>, Failure> {
+    let Selection { from_ms, until_ms, selector, tenant } = Selection::new(wire.selection.as_ref())?;
+    let grouping = Grouping::new(&wire.by, &wire.zone)?;
+    run(cx, tenant, move |_, reader| {
+        let numbers = reader.between(from_ms, until_ms)?;
+        // Without a plan before the first row, nothing was used then.
+        let first = reader
+            .first_from(0)?
+            .filter(|first| first.number == 1 && first.generation > 0 && first.at_ms > from_ms);
+        let (rows, last, began_at_ms) =
+            (numbers.end - numbers.start, numbers.end - 1, first.map_or(0, |first| first.at_ms));
+        Ok(Report {
+            lines: Lines::new(numbers, selector, grouping),
+            head: v1::UsageReport { rows, last, began_at_ms, ..Default::default() },
+        })
+    })
+}
+
+impl Work for Report {
+    type Message = v1::UsageReport;
+
+    fn step(&mut self, reader: &mut Reader<'_>) -> Result<bool, Failure> {
+        let goes_on = self.lines.step(reader)?;
+        if self.lines.count() > USAGE_LINES_MAX {
+            let problem = format!(
+                "gives more than {USAGE_LINES_MAX} lines; name fewer columns, or ask for a shorter time"
+            );
+            return Err(FieldError::new("by", problem).into());
+        }
+        Ok(goes_on)
+    }
+
+    fn progress(&self) -> v1::UsageReport {
+        v1::UsageReport { rows_done: self.head.rows - self.lines.rows_left(), ..self.head.clone() }
+    }
+
+    fn finish(self, _: &Context, _: &mut Reader<'_>) -> Result<Vec<v1::UsageReport>, Failure> {
+        let (empty, mut messages, mut bytes) = (self.progress(), Vec::new(), 0);
+        let mut message = empty.clone();
+        for line in self.lines.finish().into_iter().map(encode_line) {
+            if bytes > PAGE_BYTES_MAX {
+                messages.push(std::mem::replace(&mut message, empty.clone()));
+                bytes = 0;
+            }
+            bytes += line.encoded_len();
+            message.lines.push(line);
+        }
+        messages.push(v1::UsageReport { done: true, ..message });
+        Ok(messages)
+    }
+}
+
+fn encode_line((values, currency, sums): (Vec<String>, String, Sums)) -> v1::UsageLine {
+    let sums = SUMS
+        .iter()
+        .zip(sums)
+        .filter(|(_, sum)| *sum != 0)
+        .map(|(name, sum)| ((*name).to_owned(), sum.to_string()));
+    v1::UsageLine { values, currency, sums: sums.collect() }
+}
+
+pub(super) fn verify(
+    cx: &Arc<Context>,
+    wire: &v1::VerifyUsageRequest,
+) -> Result<Answers<v1::UsageCheck>, Failure> {
+    let v1::RowRange { first, last } = wire.compared.unwrap_or_default();
+    run(cx, None, move |cx, reader| {
+        Ok(Verifier::new(cx.replica().begin_snapshot(), reader.kept.start, first..last.saturating_add(1)))
+    })
+}
+
+impl Work for Verifier {
+    type Message = v1::UsageCheck;
+
+    fn step(&mut self, reader: &mut Reader<'_>) -> Result<bool, Failure> {
+        Ok(Verifier::step(self, reader)?)
+    }
+
+    fn progress(&self) -> v1::UsageCheck {
+        Verifier::progress(self)
+    }
+
+    fn finish(self, cx: &Context, reader: &mut Reader<'_>) -> Result<Vec<v1::UsageCheck>, Failure> {
+        let (check, skipped) = Verifier::finish(self);
+        let mut status = cx.record_status(reader)?;
+        // Rows that were copied meanwhile are not checked yet.
+        status.missing = skipped
+            .iter()
+            .map(|numbers| v1::RowRange { first: numbers.start, last: numbers.end - 1 })
+            .collect();
+        Ok(vec![v1::UsageCheck { status: Some(status), ..check }])
+    }
+}

@@ -1,0 +1,115 @@
+//! The `UsageRecord` service, and the older calls that are answered from the record.
+
+pub(crate) mod history;
+mod list;
+mod long;
+mod reading;
+pub(super) mod statements;
+pub(super) mod traffic;
+
+use std::sync::Arc;
+
+use futures_util::StreamExt;
+use futures_util::stream::BoxStream;
+use holdfast_ledger::usage::AddRuns;
+use holdfast_ledger::{Answer, Command};
+use holdfast_proto::{Failure, v1};
+use tonic::{Request, Response, Status};
+
+use crate::api::{Context, deadline, failures};
+pub(crate) use reading::Readers;
+
+pub(crate) struct RecordService {
+    pub(crate) cx: Arc<Context>,
+}
+
+type Answers<T> = BoxStream<'static, Result<T, Status>>;
+
+#[tonic::async_trait]
+impl v1::usage_record_server::UsageRecord for RecordService {
+    type WatchStream = Answers<v1::UsagePage>;
+    type ReportStream = Answers<v1::UsageReport>;
+    type VerifyStream = Answers<v1::UsageCheck>;
+
+    async fn status(
+        &self,
+        request: Request<v1::RecordStatusRequest>,
+    ) -> Result<Response<v1::RecordStatus>, Status> {
+        let status = async {
+            self.point(&request, request.get_ref().stale).await?;
+            self.cx.read_record(None, |cx, reader| cx.record_status(reader)).await
+        };
+        self.cx.answer(status.await)
+    }
+
+    async fn list(&self, request: Request<v1::ListUsageRequest>) -> Result<Response<v1::UsagePage>, Status> {
+        let page = async {
+            let listing = list::Listing::new(request.get_ref())?;
+            self.point_of_record(&request, request.get_ref().stale).await?;
+            Arc::new(listing).page(&self.cx, request.get_ref().after).await
+        };
+        self.cx.answer(page.await)
+    }
+
+    async fn watch(
+        &self,
+        request: Request<v1::WatchUsageRequest>,
+    ) -> Result<Response<Self::WatchStream>, Status> {
+        let pages = async {
+            let first = request.get_ref().list.clone().unwrap_or_default();
+            let listing = list::Listing::new(&first)?;
+            self.point_of_record(&request, first.stale).await?;
+            Ok(listing.pages(&self.cx, first.after, request.get_ref().follow)?.boxed())
+        };
+        self.cx.answer(pages.await)
+    }
+
+    async fn report(
+        &self,
+        request: Request<v1::UsageReportRequest>,
+    ) -> Result<Response<Self::ReportStream>, Status> {
+        let report = async {
+            self.point_of_record(&request, request.get_ref().stale).await?;
+            long::report(&self.cx, request.get_ref())
+        };
+        self.cx.answer(report.await)
+    }
+
+    async fn verify(
+        &self,
+        request: Request<v1::VerifyUsageRequest>,
+    ) -> Result<Response<Self::VerifyStream>, Status> {
+        let check = async {
+            self.point_of_record(&request, false).await?;
+            long::verify(&self.cx, request.get_ref())
+        };
+        self.cx.answer(check.await)
+    }
+
+    async fn add_runs(
+        &self,
+        request: Request<v1::AddRunsRequest>,
+    ) -> Result<Response<v1::AddRunsResponse>, Status> {
+        let added = async {
+            let at = deadline::of_call(request.metadata(), self.cx.bounds.deadline)?;
+            match self.cx.propose_one(Command::AddRuns(AddRuns::try_from(request.get_ref())?), at).await? {
+                (Answer::RunsAdded { added }, _) => Ok(v1::AddRunsResponse { added }),
+                (Answer::Refused(refusal), revision) => Err(Failure::from(&refusal).at_revision(revision)),
+                _ => Err(failures::lost_answer()),
+            }
+        };
+        self.cx.answer(added.await)
+    }
+}
+
+impl RecordService {
+    async fn point<T: Sync>(&self, request: &Request<T>, stale: bool) -> Result<(), Failure> {
+        self.cx.point(stale, deadline::of_call(request.metadata(), self.cx.bounds.deadline)?).await
+    }
+
+    /// Also refuses the call while an upgrade is not finished.
+    async fn point_of_record<T: Sync>(&self, request: &Request<T>, stale: bool) -> Result<(), Failure> {
+        self.point(request, stale).await?;
+        self.cx.check_recording()
+    }
+}

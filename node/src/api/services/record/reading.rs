@@ -1,0 +1,155 @@
+//! What all reads of the record share: turns, what a caller may see, and errors.
+
+use std::sync::Arc;
+
+use holdfast_ledger::answer::Refusal;
+use holdfast_ledger::ids::{TenantId, UserId};
+use holdfast_ledger::rules::RECORD_NEED;
+use holdfast_proto::json::instant;
+use holdfast_proto::usage::{Selector, is, kind_name};
+use holdfast_proto::{ErrorReason, Failure, FieldError, v1};
+use tokio::sync::Semaphore;
+
+use crate::api::{Context, access, failures, fields};
+use crate::limits::{USAGE_GAPS_MAX, USAGE_READS_AT_ONCE};
+use crate::storage::usage::UsageIndex;
+use crate::usage::{Reader, RowsError};
+
+/// The readers of the record on this node.
+pub(crate) struct Readers {
+    index: Arc<UsageIndex>,
+    /// Reads take turns, so that they take few cores.
+    turns: Arc<Semaphore>,
+    /// All tenants together have one of the turns at most.
+    of_tenants: Arc<Semaphore>,
+}
+
+impl Readers {
+    pub(crate) fn new(index: Arc<UsageIndex>) -> Readers {
+        Readers {
+            index,
+            turns: Arc::new(Semaphore::new(USAGE_READS_AT_ONCE)),
+            of_tenants: Arc::new(Semaphore::new(1)),
+        }
+    }
+}
+
+/// Which rows a call is about, within what its caller may read.
+pub(super) struct Selection {
+    pub(super) from_ms: u64,
+    pub(super) until_ms: u64,
+    pub(super) selector: Selector,
+    /// Set if only this tenant's rows may be read.
+    pub(super) tenant: Option<TenantId>,
+}
+
+impl Selection {
+    pub(super) fn new(wire: Option<&v1::UsageSelection>) -> Result<Selection, Failure> {
+        let v1::UsageSelection { from_ms, until_ms, mut filters, as_tenant, as_user } =
+            wire.cloned().unwrap_or_default();
+        if until_ms != 0 && until_ms <= from_ms {
+            return Err(FieldError::new("until_ms", "must be later than from_ms").into());
+        }
+        let user: Option<UserId> = fields::optional_name("as_user", as_user.as_deref())?;
+        let named = match fields::optional_name::<TenantId>("as_tenant", as_tenant.as_deref())? {
+            None if user.is_some() => return Err(FieldError::new("as_user", "needs as_tenant").into()),
+            tenant => tenant.map(|tenant| (tenant, user)),
+        };
+        let own = access::caller().and_then(|caller| caller.subject().cloned());
+        for (tenant, user) in own.iter().chain(&named) {
+            // Events are about operators too.
+            let no_events = v1::UsageFilter {
+                test: v1::usage_filter::Test::IsNot.into(),
+                ..is("kind", [kind_name(v1::UsageKind::Event)])
+            };
+            filters.extend([is("tenant", [tenant.as_str()]), no_events]);
+            filters.extend(user.as_ref().map(|user| is("user", [user.as_str()])));
+        }
+        Ok(Selection {
+            from_ms,
+            until_ms,
+            selector: Selector::new(&filters)?,
+            tenant: own.or(named).map(|(tenant, _)| tenant),
+        })
+    }
+}
+
+impl From<RowsError> for Failure {
+    fn from(error: RowsError) -> Failure {
+        let failure = |reason| Failure::new(reason, error.to_string());
+        match &error {
+            RowsError::Gone(first_kept) => {
+                failure(ErrorReason::EventsGone).with_metadata("first_kept", first_kept)
+            }
+            RowsError::Lacks(numbers) => failure(ErrorReason::Unsupported)
+                .with_metadata("lacks_from", numbers.start)
+                .with_metadata("lacks_until", numbers.end - 1),
+            RowsError::Io(_) | RowsError::Row(_) => failure(ErrorReason::Unsupported),
+        }
+    }
+}
+
+impl Context {
+    /// Whether the rules in force have the record. An empty book has no rules yet, and an empty record.
+    pub(in crate::api) fn is_recording(&self) -> bool {
+        self.replica().rules_version() >= RECORD_NEED.rules_version || self.replica().revision() == 0
+    }
+
+    pub(super) fn check_recording(&self) -> Result<(), Failure> {
+        let refusal =
+            || Refusal::NeedsRules { need: RECORD_NEED.clone(), in_force: self.replica().rules_version() };
+        if self.is_recording() { Ok(()) } else { Err(Failure::from(&refusal())) }
+    }
+
+    /// Runs `read` on a thread that may block, when it is its turn. `tenant`: who it is for.
+    pub(super) async fn read_record<T: Send + 'static>(
+        self: &Arc<Self>,
+        tenant: Option<&TenantId>,
+        read: impl FnOnce(&Context, &mut Reader<'_>) -> Result<T, Failure> + Send + 'static,
+    ) -> Result<T, Failure> {
+        let _place = self.shares.usage_reads.take(tenant, 1)?;
+        // Nobody closes the semaphores.
+        let of_tenants = match tenant {
+            Some(_) => Arc::clone(&self.readers.of_tenants).acquire_owned().await.ok(),
+            None => None,
+        };
+        let (turns, cx) =
+            ((of_tenants, Arc::clone(&self.readers.turns).acquire_owned().await.ok()), Arc::clone(self));
+        let read = move || {
+            let (_turns, mut reader) = (turns, Reader::new(cx.node.record(), Some(&cx.readers.index)));
+            read(&cx, &mut reader).map_err(|mut failure| {
+                let first = (failure.reason == ErrorReason::EventsGone)
+                    .then(|| reader.first_from(0).ok().flatten())
+                    .flatten();
+                if let Some(first) = first {
+                    failure.message += &format!(", of {}. Begin after that", instant(first.at_ms));
+                    failure = failure.with_metadata("first_at_ms", first.at_ms);
+                }
+                failure
+            })
+        };
+        tokio::task::spawn_blocking(read).await.map_err(|error| failures::node_failed(error.to_string()))?
+    }
+
+    /// The id that new rows get.
+    pub(super) fn record_id(&self) -> u64 {
+        self.replica().read(|book| self.node.record().id_for(book))
+    }
+
+    pub(super) fn record_status(&self, reader: &mut Reader<'_>) -> Result<v1::RecordStatus, Failure> {
+        let (first_at_ms, record) = (reader.first_from(0)?.map_or(0, |row| row.at_ms), self.node.record());
+        let missing = record.missing(reader.kept.clone()).into_iter().take(USAGE_GAPS_MAX);
+        Ok(v1::RecordStatus {
+            node_id: self.node_id,
+            record: self.record_id(),
+            first_kept: reader.kept.start,
+            last: reader.kept.end - 1,
+            missing: missing
+                .map(|numbers| v1::RowRange { first: numbers.start, last: numbers.end - 1 })
+                .collect(),
+            bytes: record.bytes(),
+            first_at_ms,
+            now_ms: self.now_ms(),
+        })
+    }
+}

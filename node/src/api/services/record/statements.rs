@@ -1,0 +1,86 @@
+//! The statements of a subject: those in the record, and those that the book still has.
+
+use std::sync::Arc;
+
+use holdfast_ledger::ids::{TenantId, UserId};
+use holdfast_ledger::query::QuerySubject;
+use holdfast_ledger::{EpochStatement, Labels};
+use holdfast_proto::Failure;
+use holdfast_proto::usage::{RowSummary, read_row, read_statement};
+use holdfast_proto::v1::UsageKind;
+
+use crate::api::Context;
+use crate::api::services::places::StatementPlace;
+use crate::limits::USAGE_STATEMENTS_MAX;
+use crate::usage::{Needle, RowsError, Scan};
+
+/// The first statements of a subject.
+pub(in crate::api) struct Statements {
+    pub(in crate::api) revision: u64,
+    /// Nothing is missing of epochs that began at this instant or later, ms.
+    pub(in crate::api) complete_from_ms: u64,
+    /// There are more of them than fit in a message, unless these are all.
+    pub(in crate::api) found: Vec<EpochStatement>,
+}
+
+impl Context {
+    /// The statements of a tenant, a user and labels whose places `is_wanted` accepts.
+    pub(in crate::api) async fn statements(
+        self: &Arc<Self>,
+        (tenant, user, labels): (Option<TenantId>, Option<UserId>, Labels),
+        is_wanted: impl Fn(StatementPlace) -> bool + Send + 'static,
+    ) -> Result<Statements, Failure> {
+        self.read_record(None, move |cx, reader| {
+            let (subject, now_ms) =
+                (QuerySubject { tenant: tenant.as_ref(), user: user.as_ref(), labels: &labels }, cx.now_ms());
+            let (revision, mut complete_from_ms, last, mut draft) = cx.replica().read(|book| {
+                (
+                    book.revision(),
+                    book.statements_from_ms(),
+                    book.last_row(),
+                    book.draft_statements(subject, now_ms),
+                )
+            });
+            let (tenant, user) =
+                (tenant.as_ref().map_or("", TenantId::as_str), user.as_ref().map_or("", UserId::as_str));
+            let (mut scan, mut key) =
+                (Scan::of(1..last + 1, vec![Needle::of_statements(tenant, user)]), Vec::new());
+            let mut take = |number: u64, bytes: &[u8]| {
+                let row = RowSummary::of(bytes, &mut key)?;
+                if row.kind == UsageKind::Statement as i32
+                    && row.tenant == tenant.as_bytes()
+                    && [b"", user.as_bytes()].contains(&row.user)
+                {
+                    let statement = read_statement(
+                        &read_row(bytes, number, false)?.statement.unwrap_or_default(),
+                        row.at_ms,
+                    )?;
+                    if is_wanted(StatementPlace {
+                        lineage: Arc::clone(&statement.lineage),
+                        epoch_start_ms: statement.epoch_start_ms.unwrap_or(0),
+                    }) {
+                        draft.add(&statement);
+                        draft.truncate(USAGE_STATEMENTS_MAX);
+                    }
+                }
+                Ok(true)
+            };
+            loop {
+                scan.numbers.start = match reader.step(&mut scan, &mut take) {
+                    Ok(true) => continue,
+                    Ok(false) => break,
+                    Err(RowsError::Gone(first_kept)) => first_kept,
+                    Err(RowsError::Lacks(missing)) => missing.end,
+                    Err(error) => return Err(error.into()),
+                };
+                // The rows that were passed may have had statements of every epoch that began before the next row.
+                let next_ms = reader.first_from(scan.numbers.start)?.map_or(now_ms, |row| row.at_ms);
+                complete_from_ms = complete_from_ms.max(next_ms + 1);
+            }
+            let mut found = cx.replica().read(|book| book.finish_statements(draft));
+            found.retain(|statement| is_wanted(StatementPlace::of(statement)));
+            Ok(Statements { revision, complete_from_ms, found })
+        })
+        .await
+    }
+}

@@ -1,0 +1,146 @@
+//! A block: consecutive rows, which are compressed and checked together.
+
+use std::io;
+
+use bytes::Bytes;
+
+use super::Numbers;
+use crate::storage::codec::Cursor;
+use crate::storage::limits::USAGE_BLOCK_BYTES_MAX;
+
+/// The first bytes of a stored block. The last one is the version of the format.
+pub(super) const MAGIC: [u8; 4] = *b"HFU\x01";
+
+/// The length of a stored block's head.
+pub(super) const HEAD_BYTES: usize = 40;
+
+/// The fastest level of zstd that codes entropy.
+const LEVEL: i32 = 1;
+
+/// Consecutive rows.
+#[derive(Clone, Debug, Default)]
+pub struct Block {
+    first: u64,
+    /// No row is later than this, ms.
+    at_ms: u64,
+    /// Each row after its length.
+    rows: Vec<u8>,
+    /// Where each row ends.
+    ends: Vec<u32>,
+    /// The bytes that it was read from, so that it is not compressed again.
+    stored: Option<Bytes>,
+}
+
+/// The head of a stored block.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Head {
+    pub(super) numbers: Numbers,
+    pub(super) at_ms: u64,
+    /// The length of the block with its head.
+    pub(super) bytes: usize,
+    rows_bytes: usize,
+    body_sum: u32,
+}
+
+impl Head {
+    /// `None`: the bytes do not begin with an intact head.
+    pub(super) fn read(bytes: &[u8]) -> Option<Head> {
+        let (head, sum) = bytes.get(..HEAD_BYTES)?.split_at(HEAD_BYTES - 4);
+        let mut cursor = Cursor(head);
+        if cursor.array()? != MAGIC || crc32c::crc32c(head).to_le_bytes() != sum {
+            return None;
+        }
+        let (first, at_ms, count) = (cursor.u64()?, cursor.u64()?, cursor.u32()?);
+        let (rows_bytes, body_bytes, body_sum) =
+            (cursor.u32()? as usize, cursor.u32()? as usize, cursor.u32()?);
+        let numbers = first..first.checked_add(count.into())?;
+        let is_sound = count > 0 && rows_bytes.max(body_bytes) <= USAGE_BLOCK_BYTES_MAX;
+        is_sound.then_some(Head { numbers, at_ms, bytes: HEAD_BYTES + body_bytes, rows_bytes, body_sum })
+    }
+}
+
+impl Block {
+    /// An empty block, whose first row will have this number.
+    pub fn at(first: u64) -> Block {
+        Block { first, ..Block::default() }
+    }
+
+    /// The numbers of its rows.
+    pub fn numbers(&self) -> Numbers {
+        self.first..self.first + self.ends.len() as u64
+    }
+
+    /// No row is later than this, ms.
+    pub fn at_ms(&self) -> u64 {
+        self.at_ms
+    }
+
+    /// Its size without compression.
+    pub fn bytes(&self) -> usize {
+        self.rows.len()
+    }
+
+    /// Adds the row that `write` appends.
+    pub fn push(&mut self, at_ms: u64, write: impl FnOnce(&mut Vec<u8>)) {
+        let start = self.rows.len();
+        self.rows.extend_from_slice(&[0; 4]);
+        write(&mut self.rows);
+        let length = (self.rows.len() - start - 4) as u32;
+        self.rows[start..start + 4].copy_from_slice(&length.to_le_bytes());
+        self.ends.push(self.rows.len() as u32);
+        (self.at_ms, self.stored) = (at_ms, None);
+    }
+
+    /// Those of its rows that are in a range, with their numbers.
+    pub fn rows(&self, numbers: Numbers) -> impl DoubleEndedIterator<Item = (u64, &[u8])> {
+        (numbers.start.max(self.first)..numbers.end.min(self.numbers().end)).map(|number| {
+            let place = (number - self.first) as usize;
+            let start = place.checked_sub(1).map_or(0, |before| self.ends[before]) as usize;
+            (number, &self.rows[start + 4..self.ends[place] as usize])
+        })
+    }
+
+    /// A block with those of its rows that are in a range.
+    pub fn part(&self, numbers: Numbers) -> Block {
+        if numbers.start <= self.first && numbers.end >= self.numbers().end {
+            return self.clone();
+        }
+        let mut part = Block::at(numbers.start.max(self.first));
+        self.rows(numbers).for_each(|(_, row)| part.push(self.at_ms, |out| out.extend_from_slice(row)));
+        part
+    }
+
+    /// The block as segments store it.
+    pub fn encode(&self) -> io::Result<Bytes> {
+        if let Some(stored) = &self.stored {
+            return Ok(stored.clone());
+        }
+        let body = zstd::bulk::compress(&self.rows, LEVEL)?;
+        let mut out = Vec::with_capacity(HEAD_BYTES + body.len());
+        out.extend_from_slice(&MAGIC);
+        [self.first, self.at_ms].iter().for_each(|number| out.extend_from_slice(&number.to_le_bytes()));
+        for number in
+            [self.ends.len() as u32, self.rows.len() as u32, body.len() as u32, crc32c::crc32c(&body)]
+        {
+            out.extend_from_slice(&number.to_le_bytes());
+        }
+        out.extend_from_slice(&crc32c::crc32c(&out).to_le_bytes());
+        out.extend_from_slice(&body);
+        Ok(out.into())
+    }
+
+    /// Reads a stored block. `None`: it is damaged.
+    pub fn decode(stored: Bytes) -> Option<Block> {
+        let head = Head::read(&stored).filter(|head| head.bytes == stored.len())?;
+        let body = Some(&stored[HEAD_BYTES..]).filter(|body| crc32c::crc32c(body) == head.body_sum)?;
+        let rows = zstd::bulk::decompress(body, head.rows_bytes).ok()?;
+        let (mut ends, mut end) = (Vec::new(), 0);
+        while end < rows.len() {
+            end += 4 + Cursor(&rows[end..]).u32()? as usize;
+            ends.push(end as u32);
+        }
+        let is_whole = end == rows.len();
+        let block = Block { first: head.numbers.start, at_ms: head.at_ms, rows, ends, stored: Some(stored) };
+        (is_whole && block.numbers() == head.numbers).then_some(block)
+    }
+}

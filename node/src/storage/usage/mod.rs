@@ -1,0 +1,16 @@
+//! The files of the usage record: segments with compressed blocks of rows, and an index that can be rebuilt from them.
+//! docs/internals/format.md describes the bytes.
+//!
+//! A row never changes, and is the same on every member. So segments may overlap, and whatever is lost or damaged is simply a range
+//! of numbers that this member lacks.
+
+mod block;
+mod index;
+mod ranges;
+mod segment;
+mod segments;
+
+pub use block::Block;
+pub use index::{Tree, UsageIndex};
+pub use ranges::{Numbers, without};
+pub use segments::{Appender, SegmentBounds, Segments};

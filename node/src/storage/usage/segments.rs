@@ -1,0 +1,306 @@
+//! All segments of a node: which rows they have, reading, appending and removing.
+
+use std::io;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use super::block::Head;
+use super::segment::{DIR, Segment, find_blocks};
+use super::{Block, Numbers, without};
+use crate::storage::disk::{Disk, DiskFile, read_up_to};
+
+/// The beginning of the name of an empty file. The rest is the first number that is kept.
+const FIRST: &str = "first-";
+
+/// When a segment is closed.
+#[derive(Clone, Copy, Debug)]
+pub struct SegmentBounds {
+    /// At this size.
+    pub bytes: u64,
+    /// When its first block is this old, ms.
+    pub age_ms: u64,
+}
+
+/// The segments. Readers and [`Appender`]s hold its lock only for the names of files, never for their content.
+pub struct Segments {
+    disk: Arc<dyn Disk>,
+    state: Mutex<State>,
+}
+
+struct State {
+    first_kept: u64,
+    next_serial: u64,
+    all: Vec<Segment>,
+}
+
+impl State {
+    fn get(&mut self, serial: u64) -> Option<&mut Segment> {
+        self.all.iter_mut().rev().find(|segment| segment.serial == serial)
+    }
+}
+
+/// Whether an error says that bytes are lost. Others, such as too many open files, may pass.
+fn is_damage(error: &io::Error) -> bool {
+    error.kind() == io::ErrorKind::NotFound
+        || error.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error())
+}
+
+impl Segments {
+    /// Finds the segments, and closes those that were open. Creates nothing.
+    pub fn open(disk: Arc<dyn Disk>) -> io::Result<Segments> {
+        let names = if disk.list("")?.iter().any(|name| name == DIR) { disk.list(DIR)? } else { Vec::new() };
+        let first_kept =
+            names.iter().filter_map(|name| name.strip_prefix(FIRST)?.parse().ok()).max().unwrap_or(1);
+        let mut state = State { first_kept, next_serial: 1, all: Vec::new() };
+        for mut segment in names.iter().filter_map(|name| Segment::named(name)) {
+            state.next_serial = state.next_serial.max(segment.serial.saturating_add(1));
+            let (path, file) = (segment.path(), disk.open(&segment.path())?);
+            if segment.is_open {
+                // Any of its blocks may be torn. The log still has their rows, but only until the next snapshot.
+                let mut blocks = Vec::new();
+                for (offset, head) in find_blocks(file.as_ref())? {
+                    blocks.extend(read_block(file.as_ref(), offset, &head)?.map(|_| (offset, head)));
+                }
+                segment.numbers.end = blocks.last().map_or(0, |(_, head)| head.numbers.end);
+                if segment.numbers.is_empty() {
+                    disk.remove(&path)?;
+                    continue;
+                }
+                file.sync()?;
+                segment.is_open = false;
+                segment.set_blocks(blocks);
+                disk.rename(&path, &segment.path())?;
+                disk.sync_dir(DIR)?;
+            }
+            segment.bytes = file.size()?;
+            state.all.push(segment);
+        }
+        Ok(Segments { disk, state: Mutex::new(state) })
+    }
+
+    /// Retention has removed the rows before this one.
+    pub fn first_kept(&self) -> u64 {
+        self.state.lock().first_kept
+    }
+
+    /// The size of all segments.
+    pub fn bytes(&self) -> u64 {
+        self.state.lock().all.iter().map(|segment| segment.bytes).sum()
+    }
+
+    /// The rows of a range that are not removed and in no segment.
+    pub fn missing(&self, numbers: Numbers) -> Vec<Numbers> {
+        let state = self.state.lock();
+        let near = state.all.iter().filter(|segment| segment.numbers.end > numbers.start);
+        without(numbers.start.max(state.first_kept)..numbers.end, near.flat_map(Segment::intact))
+    }
+
+    /// The block with a row. `None`: the row is missing, also if this call has found the damage.
+    pub fn read(&self, number: u64) -> io::Result<Option<Block>> {
+        loop {
+            let (serial, file, known) = {
+                let mut state = self.state.lock();
+                let Some(place) = state.all.iter().rposition(|segment| segment.has(number)) else {
+                    return Ok(None);
+                };
+                let segment = &state.all[place];
+                let find = |blocks: &Vec<(u64, Head)>| {
+                    blocks.iter().find(|(_, head)| head.numbers.contains(&number)).cloned()
+                };
+                match self.disk.open(&segment.path()) {
+                    Ok(file) => (segment.serial, file, segment.blocks.as_ref().and_then(find)),
+                    Err(error) if is_damage(&error) => {
+                        let segment = &mut state.all[place];
+                        segment.note_damage(segment.numbers.clone());
+                        segment.bytes = 0;
+                        continue;
+                    }
+                    Err(error) => return Err(error),
+                }
+            };
+            let Some((offset, head)) = known else {
+                let blocks = find_blocks(file.as_ref())
+                    .or_else(|error| if is_damage(&error) { Ok(Vec::new()) } else { Err(error) })?;
+                self.state
+                    .lock()
+                    .get(serial)
+                    .into_iter()
+                    .for_each(|segment| segment.set_blocks(blocks.clone()));
+                continue;
+            };
+            match read_block(file.as_ref(), offset, &head)? {
+                Some(block) => return Ok(Some(block)),
+                None => self
+                    .state
+                    .lock()
+                    .get(serial)
+                    .into_iter()
+                    .for_each(|segment| segment.note_damage(head.numbers.clone())),
+            }
+        }
+    }
+
+    /// The time of the block with a row, ms. It reads that block only once.
+    pub fn time_of(&self, number: u64) -> Option<u64> {
+        let known = {
+            let state = self.state.lock();
+            let mut heads = state
+                .all
+                .iter()
+                .filter(|segment| segment.has(number))
+                .flat_map(|segment| segment.blocks.iter().flatten());
+            heads.find(|(_, head)| head.numbers.contains(&number)).map(|(_, head)| head.at_ms)
+        };
+        known.or_else(|| Some(self.read(number).ok()??.at_ms()))
+    }
+
+    /// The rows of the closed segment that ends first.
+    pub fn oldest(&self) -> Option<Numbers> {
+        let state = self.state.lock();
+        let closed = state.all.iter().filter(|segment| !segment.is_open);
+        closed.min_by_key(|segment| segment.numbers.end).map(|segment| segment.numbers.clone())
+    }
+
+    /// Gives up the rows before a number, and removes the segments that have no other ones.
+    pub fn remove_before(&self, number: u64) -> io::Result<()> {
+        let before = self.first_kept();
+        if number > before {
+            self.create(&format!("{DIR}/{FIRST}{number:020}"))?;
+            self.state.lock().first_kept = number;
+        }
+        let is_gone = |segment: &mut Segment| !segment.is_open && segment.numbers.end <= number.max(before);
+        let gone: Vec<String> =
+            self.state.lock().all.extract_if(.., is_gone).map(|segment| segment.path()).collect();
+        for path in gone.into_iter().chain((number > before).then(|| format!("{DIR}/{FIRST}{before:020}"))) {
+            self.disk
+                .remove(&path)
+                .or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })?;
+        }
+        Ok(())
+    }
+
+    /// Creates a file whose name is durable.
+    fn create(&self, path: &str) -> io::Result<Arc<dyn DiskFile>> {
+        self.disk.create_dir(DIR)?;
+        self.disk.sync_dir("")?;
+        let file = self.disk.create(path)?;
+        self.disk.sync_dir(DIR)?;
+        Ok(file)
+    }
+}
+
+/// `None`: the block is damaged.
+fn read_block(file: &dyn DiskFile, offset: u64, head: &Head) -> io::Result<Option<Block>> {
+    match read_up_to(file, offset, head.bytes) {
+        Ok(bytes) => Ok(Block::decode(bytes.into()).filter(|block| block.numbers() == head.numbers)),
+        Err(error) if is_damage(&error) => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+/// Appends blocks to a segment of its own. After an error it must not be used again.
+pub struct Appender {
+    segments: Arc<Segments>,
+    bounds: SegmentBounds,
+    open: Option<OpenSegment>,
+}
+
+struct OpenSegment {
+    serial: u64,
+    file: Arc<dyn DiskFile>,
+    bytes: u64,
+    /// The number of its next row.
+    next: u64,
+    /// The time of its first block, ms.
+    began_ms: u64,
+}
+
+impl Appender {
+    /// It has no segment until its first block.
+    pub fn new(segments: Arc<Segments>, bounds: SegmentBounds) -> Appender {
+        Appender { segments, bounds, open: None }
+    }
+
+    /// Writes those rows of a block that are missing. They are durable after [`Appender::sync`]. Returns whether there were any.
+    pub fn append(&mut self, block: &Block) -> io::Result<bool> {
+        let missing = self.segments.missing(block.numbers());
+        for numbers in &missing {
+            if *numbers == block.numbers() {
+                self.write(block)?
+            } else {
+                self.write(&block.part(numbers.clone()))?
+            }
+        }
+        Ok(!missing.is_empty())
+    }
+
+    fn write(&mut self, block: &Block) -> io::Result<()> {
+        let (numbers, stored) = (block.numbers(), block.encode()?);
+        let head = Head::read(&stored).ok_or_else(|| io::Error::other("a block of rows is too large"))?;
+        if self.open.as_ref().is_some_and(|open| open.next != numbers.start) {
+            self.close()?;
+        }
+        self.close_if_due(block.at_ms())?;
+        let open = match self.open.take() {
+            Some(open) => open,
+            None => self.begin(block)?,
+        };
+        let open = self.open.insert(open);
+        open.file.write_at(open.bytes, &stored)?;
+        let offset = open.bytes;
+        (open.bytes, open.next) = (offset + stored.len() as u64, numbers.end);
+        if let Some(segment) = self.segments.state.lock().get(open.serial) {
+            (segment.bytes, segment.numbers.end) = (open.bytes, open.next);
+            segment.blocks.get_or_insert_default().push((offset, head));
+        }
+        Ok(())
+    }
+
+    fn begin(&self, block: &Block) -> io::Result<OpenSegment> {
+        let (first, mut state) = (block.numbers().start, self.segments.state.lock());
+        let segment = Segment::new(state.next_serial, first..first, true);
+        let (serial, path) = (segment.serial, segment.path());
+        state.next_serial += 1;
+        state.all.push(segment);
+        drop(state);
+        Ok(OpenSegment {
+            serial,
+            file: self.segments.create(&path)?,
+            bytes: 0,
+            next: first,
+            began_ms: block.at_ms(),
+        })
+    }
+
+    /// Makes all that was appended durable.
+    pub fn sync(&self) -> io::Result<()> {
+        self.open.as_ref().map_or(Ok(()), |open| open.file.sync())
+    }
+
+    /// Closes its segment if that is large or old enough at `now_ms`. Retention removes only closed segments.
+    pub fn close_if_due(&mut self, now_ms: u64) -> io::Result<()> {
+        let SegmentBounds { bytes, age_ms } = self.bounds;
+        let is_due =
+            |open: &OpenSegment| open.bytes >= bytes || now_ms.saturating_sub(open.began_ms) >= age_ms;
+        if self.open.as_ref().is_some_and(is_due) { self.close() } else { Ok(()) }
+    }
+
+    /// Syncs and closes its segment.
+    pub fn close(&mut self) -> io::Result<()> {
+        self.sync()?;
+        let Some(open) = self.open.take() else { return Ok(()) };
+        if let Some(segment) = self.segments.state.lock().get(open.serial) {
+            let path = segment.path();
+            segment.is_open = false;
+            match self.segments.disk.rename(&path, &segment.path()) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                    segment.note_damage(segment.numbers.clone())
+                }
+                renamed => renamed?,
+            }
+        }
+        // After a crash the file may have its old name again. The next start closes it then.
+        Ok(())
+    }
+}

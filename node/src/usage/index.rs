@@ -1,0 +1,273 @@
+//! What the index has, and the work that makes it from the segments: a Bloom filter of each block, and sums by hour and by day.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use hashbrown::HashMap;
+use holdfast_proto::usage::{RowSummary, Selector, Sums, kind_name};
+use holdfast_proto::v1::UsageKind;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
+
+use super::UsageRecord;
+use crate::limits::{USAGE_DAY_KEYS_MAX, USAGE_HOUR_KEYS_MAX, USAGE_HOUR_ROWS_MAX};
+use crate::storage::usage::{Block, Numbers, Tree, UsageIndex};
+
+const HOUR_MS: u64 = 3_600_000;
+const DAY_MS: u64 = 24 * HOUR_MS;
+
+/// With 16 bits for a value and 8 probes, a filter is wrong about one block in 1 700.
+const FILTER_BYTES_PER_VALUE: usize = 2;
+const FILTER_PROBES: u64 = 8;
+
+/// The columns that filters know, with their trees. A column's place is the seed of its hashes.
+const FILTERED: [(&str, Tree); 6] = [
+    ("id", Tree::Ids),
+    ("provider_id", Tree::Ids),
+    ("trace_id", Tree::Ids),
+    ("tenant", Tree::Names),
+    ("user", Tree::Names),
+    ("kind", Tree::Names),
+];
+
+fn bits(hash: u64, bytes: usize) -> impl Iterator<Item = (usize, u8)> {
+    (0..FILTER_PROBES).map(move |probe| {
+        let spread = hash.wrapping_add(probe.wrapping_mul(hash.rotate_left(32) | 1));
+        let bit = ((u128::from(spread) * (bytes as u128 * 8)) >> 64) as usize;
+        (bit / 8, 1 << (bit % 8))
+    })
+}
+
+fn filter_of(hashes: &[u64]) -> Vec<u8> {
+    let mut filter = vec![0; hashes.len() * FILTER_BYTES_PER_VALUE + 8];
+    let bytes = filter.len();
+    hashes.iter().flat_map(|hash| bits(*hash, bytes)).for_each(|(byte, bit)| filter[byte] |= bit);
+    filter
+}
+
+fn hash_statement(tenant: &[u8], user: &[u8]) -> u64 {
+    xxh3_64_with_seed(user, xxh3_64(tenant))
+}
+
+/// Values of which a block must have one, to be worth reading.
+#[derive(Debug)]
+pub struct Needle {
+    tree: Tree,
+    hashes: Vec<u64>,
+}
+
+impl Needle {
+    /// What the filters of a call demand.
+    pub fn of(selector: &Selector) -> Vec<Needle> {
+        let needle = |(seed, (column, tree)): (u64, (&str, Tree))| {
+            let hashes = selector
+                .demands(column)?
+                .iter()
+                .map(|text| xxh3_64_with_seed(text.as_bytes(), seed))
+                .collect();
+            Some(Needle { tree, hashes })
+        };
+        (0..).zip(FILTERED).filter_map(needle).collect()
+    }
+
+    /// The statements of a tenant and of one of its users. Empty text stands for none.
+    pub fn of_statements(tenant: &str, user: &str) -> Needle {
+        Needle {
+            tree: Tree::Names,
+            hashes: ["", user].map(|user| hash_statement(tenant.as_bytes(), user.as_bytes())).into(),
+        }
+    }
+
+    /// Rows around a number that certainly have none of the values.
+    pub(super) fn absent_around(&self, index: &UsageIndex, number: u64) -> Option<Numbers> {
+        let numbers = index.range_from(self.tree, number).filter(|numbers| numbers.contains(&number))?;
+        let filter = index.get(self.tree, &numbers)?;
+        let may_have = |hash: &u64| bits(*hash, filter.len()).all(|(byte, bit)| filter[byte] & bit != 0);
+        (!self.hashes.iter().any(may_have)).then_some(numbers)
+    }
+}
+
+/// The sums of a range of rows, as the index stores them.
+#[derive(bincode::Encode, bincode::BorrowDecode)]
+pub(super) struct StoredSums<'a> {
+    /// The times of its first and its last row, ms.
+    pub(super) times: (u64, u64),
+    /// By the key of `RowSummary::of`.
+    pub(super) sums: Vec<(&'a [u8], Sums)>,
+}
+
+impl<'a> StoredSums<'a> {
+    pub(super) fn decode(value: &'a [u8]) -> Option<StoredSums<'a>> {
+        bincode::borrow_decode_from_slice(value, bincode::config::standard()).ok().map(|(sums, _)| sums)
+    }
+}
+
+pub(super) fn add(sums: &mut Sums, more: &Sums) {
+    sums.iter_mut().zip(more).for_each(|(sum, more)| *sum = sum.saturating_add(*more));
+}
+
+/// Sums while rows are added to them.
+#[derive(Default)]
+struct OpenSums {
+    numbers: Numbers,
+    times: (u64, u64),
+    sums: HashMap<Vec<u8>, Sums>,
+}
+
+impl OpenSums {
+    fn extend(&mut self, numbers: Numbers, times: (u64, u64)) {
+        if self.numbers.is_empty() {
+            (self.numbers.start, self.times.0) = (numbers.start, times.0);
+        }
+        (self.numbers.end, self.times.1) = (numbers.end, times.1);
+    }
+
+    fn add(&mut self, key: &[u8], more: &Sums) {
+        match self.sums.get_mut(key) {
+            Some(sums) => add(sums, more),
+            None => drop(self.sums.insert(key.to_vec(), *more)),
+        }
+    }
+
+    /// Stores the sums, and begins new ones.
+    fn store(&mut self, index: &UsageIndex, tree: Tree) {
+        let OpenSums { numbers, times, sums } = std::mem::take(self);
+        let mut sums: Vec<(&[u8], Sums)> = sums.iter().map(|(key, sums)| (&key[..], *sums)).collect();
+        // Similar keys are compressed better next to each other.
+        sums.sort_unstable_by_key(|(key, _)| *key);
+        if let (Ok(value), false) = (
+            bincode::encode_to_vec(StoredSums { times, sums }, bincode::config::standard()),
+            numbers.is_empty(),
+        ) {
+            index.put(tree, &numbers, &value);
+        }
+    }
+}
+
+/// Follows the segments, and adds to the index what it lacks.
+pub struct Indexer {
+    record: Arc<UsageRecord>,
+    index: Arc<UsageIndex>,
+    /// The rows before this one are indexed or missing.
+    next: u64,
+    hour: OpenSums,
+    /// The sums by hour before this row are in sums by day.
+    next_of_days: u64,
+    /// The first row that is kept, and the number of copied rows, at the last step.
+    seen: (u64, u64),
+}
+
+impl Indexer {
+    /// It changes nothing on the disk until the record has a block there.
+    pub fn new(record: Arc<UsageRecord>, index: Arc<UsageIndex>) -> Indexer {
+        Indexer { record, index, next: 0, hour: OpenSums::default(), next_of_days: 0, seen: (0, 0) }
+    }
+
+    /// Indexes one block. Returns false if there is nothing to do now.
+    pub fn step(&mut self) -> bool {
+        let (kept, segments) = (self.record.kept(), Arc::clone(&self.record.segments));
+        if self.record.bytes() == 0 {
+            return false;
+        }
+        match self.index.open() {
+            Ok(true) => (self.next, self.next_of_days, self.hour, self.seen) = Default::default(),
+            Ok(false) => {}
+            Err(error) => {
+                tracing::debug!(%error, "cannot open the index of the usage record");
+                return false;
+            }
+        }
+        if std::mem::replace(&mut self.seen.0, kept.start) != kept.start {
+            self.index.remove_before(kept.start);
+        }
+        self.next = self.next.max(kept.start);
+        let indexed = self.index.range_from(Tree::Hours, self.next);
+        if let Some(indexed) = indexed.as_ref().filter(|indexed| indexed.start <= self.next) {
+            self.next = indexed.end;
+            return true;
+        }
+        let end = indexed.map_or(kept.end, |indexed| indexed.start);
+        match segments.read(self.next) {
+            Ok(Some(block)) if self.next < end => self.take(&block, self.next..end.min(block.numbers().end)),
+            // Missing rows are passed if there are later ones.
+            Ok(None) => match segments.missing(self.next..kept.end).first() {
+                Some(missing) if missing.end < kept.end => self.next = missing.end,
+                _ => return self.return_to_copies(),
+            },
+            _ => return self.return_to_copies(),
+        }
+        true
+    }
+
+    /// Goes back to the beginning if rows were copied, since they may lie before those that are indexed.
+    fn return_to_copies(&mut self) -> bool {
+        let copied = self.record.copied.load(Ordering::Relaxed);
+        let has_copies = std::mem::replace(&mut self.seen.1, copied) != copied;
+        if has_copies {
+            self.hour.store(&self.index, Tree::Hours);
+            (self.next, self.next_of_days) = (0, 0);
+        }
+        has_copies
+    }
+
+    fn take(&mut self, block: &Block, numbers: Numbers) {
+        let (mut key, mut names, mut ids) = (Vec::new(), Vec::new(), Vec::new());
+        self.next = numbers.end;
+        for (number, bytes) in block.rows(numbers.clone()) {
+            // Readers get the error when they read the rows themselves.
+            let Ok(row) = RowSummary::of(bytes, &mut key) else { return };
+            let OpenSums { numbers, times: (began_ms, _), sums } = &self.hour;
+            let is_full =
+                sums.len() >= USAGE_HOUR_KEYS_MAX || numbers.end - numbers.start >= USAGE_HOUR_ROWS_MAX;
+            if is_full || numbers.end != number || began_ms / HOUR_MS != row.at_ms / HOUR_MS {
+                let is_new_day = began_ms / DAY_MS != row.at_ms / DAY_MS;
+                self.hour.store(&self.index, Tree::Hours);
+                if is_new_day {
+                    self.add_up_days(number, row.at_ms / DAY_MS);
+                }
+            }
+            self.hour.extend(number..number + 1, (row.at_ms, row.at_ms));
+            if row.is_summed() {
+                self.hour.add(&key, &row.sums);
+            }
+            let kind = UsageKind::try_from(row.kind).unwrap_or_default();
+            let values = row.ids.into_iter().chain([row.tenant, row.user, kind_name(kind).as_bytes()]);
+            for ((seed, value), (_, tree)) in
+                (0..).zip(values).zip(FILTERED).filter(|((_, value), _)| !value.is_empty())
+            {
+                if tree == Tree::Ids { &mut ids } else { &mut names }.push(xxh3_64_with_seed(value, seed));
+            }
+            names.extend((kind == UsageKind::Statement).then(|| hash_statement(row.tenant, row.user)));
+        }
+        names.sort_unstable();
+        names.dedup();
+        self.index.put(Tree::Names, &numbers, &filter_of(&names));
+        self.index.put(Tree::Ids, &numbers, &filter_of(&ids));
+    }
+
+    /// Adds up the hours before a row, as far as they are of days before `today`.
+    fn add_up_days(&mut self, end: u64, today: u64) {
+        let (index, mut day) = (&*self.index, OpenSums::default());
+        while let Some(numbers) =
+            index.range_from(Tree::Hours, self.next_of_days).filter(|numbers| numbers.end <= end)
+        {
+            if let Some(done) =
+                index.range_from(Tree::Days, numbers.start).filter(|done| done.start < numbers.end)
+            {
+                self.next_of_days = done.end.max(numbers.end);
+                continue;
+            }
+            let value = index.get(Tree::Hours, &numbers).unwrap_or_default();
+            let Some(hour) = StoredSums::decode(&value).filter(|hour| hour.times.0 / DAY_MS < today) else {
+                break;
+            };
+            let follows = day.numbers.end == numbers.start && day.times.0 / DAY_MS == hour.times.0 / DAY_MS;
+            if !follows || day.sums.len() >= USAGE_DAY_KEYS_MAX {
+                day.store(index, Tree::Days);
+            }
+            self.next_of_days = numbers.end;
+            day.extend(numbers, hour.times);
+            hour.sums.iter().for_each(|(key, sums)| day.add(key, sums));
+        }
+        day.store(index, Tree::Days);
+    }
+}

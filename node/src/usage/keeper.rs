@@ -1,0 +1,218 @@
+//! The record's background work: it writes old blocks, removes what retention ends, looks for damage, and copies missing rows from
+//! other members.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use holdfast_proto::v1;
+use openraft_rt::{AsyncRuntime, Instant};
+
+use super::UsageRecord;
+use crate::limits::{USAGE_COPY_BYTES, USAGE_COPY_TIMEOUT, USAGE_GAPS_MAX, USAGE_KEEPER_POLL};
+use crate::peers::transport::{Lane, Peer, PeerError, Transport};
+use crate::raft::Offload;
+use crate::raft::shared::Shared;
+use crate::storage::Identity;
+use crate::storage::disk::is_full;
+use crate::storage::usage::{Appender, Block, Numbers};
+
+/// The task.
+pub(crate) struct Keeper<R: AsyncRuntime> {
+    pub(crate) shared: Arc<Shared<R>>,
+    pub(crate) record: Arc<UsageRecord>,
+    pub(crate) transport: Arc<dyn Transport>,
+    pub(crate) offload: Offload,
+}
+
+impl<R: AsyncRuntime> Keeper<R> {
+    /// Runs until a write fails. Then the node stops.
+    pub(crate) async fn run(self) {
+        let (mut checked, mut was_missing) = (0, false);
+        let error = loop {
+            let (record, now_ms) = (Arc::clone(&self.record), self.shared.replica.clock_ms());
+            let tidy = move || {
+                record.write_old(now_ms)?;
+                record.remove_old(now_ms)?;
+                Ok((record.check_next(checked), record.count_missing()))
+            };
+            let missing;
+            (checked, missing) = match self.offload.run::<R, _>(tidy).await {
+                Ok(tidied) => tidied,
+                Err(error) => break error,
+            };
+            match (missing.first(), std::mem::replace(&mut was_missing, !missing.is_empty())) {
+                (Some(Numbers { start, end }), false) => {
+                    tracing::info!(
+                        first = start,
+                        last = end - 1,
+                        "this node lacks rows of the usage record, and copies them"
+                    );
+                }
+                (None, true) => tracing::info!("this node has the whole usage record"),
+                _ => {}
+            }
+            if let Err(error) = self.copy_all(missing).await {
+                break error;
+            }
+            R::sleep(USAGE_KEEPER_POLL).await;
+        };
+        if is_full(error.kind()) {
+            self.shared.disk_usage.note_full();
+        }
+        self.shared.fail(format!("{error}. Repair the disk or make room, then start the node again"));
+    }
+
+    /// Asks each other member for each range, as far as it is still missing.
+    async fn copy_all(&self, missing: Vec<Numbers>) -> io::Result<()> {
+        let Some(membership) = self.shared.membership().filter(|_| !missing.is_empty()) else {
+            return Ok(());
+        };
+        let mut removed_before = 0;
+        for (id, member) in membership.nodes().filter(|(id, _)| **id != self.shared.me()) {
+            let address = self.shared.peer_address(*id).unwrap_or_else(|| member.peer_address.clone());
+            let peer = self.transport.peer(*id, &address, Lane::Snapshot);
+            let to = Identity {
+                cluster_id: self.shared.identity.cluster_id.clone(),
+                node_id: *id,
+                disk_id: member.disk_id,
+            };
+            for numbers in
+                missing.iter().take(USAGE_GAPS_MAX).flat_map(|numbers| self.record.missing(numbers.clone()))
+            {
+                match self.copy(peer.as_ref(), &to, numbers).await? {
+                    Ok(first_kept) => removed_before = removed_before.max(first_kept),
+                    Err(error) => {
+                        tracing::debug!("cannot copy rows of the usage record from node {id}: {error}");
+                        break;
+                    }
+                }
+            }
+        }
+        let record = Arc::clone(&self.record);
+        // Nobody has the first rows, and a member has removed them. So they are not missing, but gone.
+        let give_up = move || match record
+            .count_missing()
+            .first()
+            .filter(|numbers| numbers.start == record.kept().start)
+        {
+            Some(numbers) if removed_before > numbers.start => {
+                record.segments.remove_before(removed_before.min(numbers.end))
+            }
+            _ => Ok(()),
+        };
+        self.offload.run::<R, _>(give_up).await
+    }
+
+    /// Copies what a member has of a range. Returns the first row that this member keeps. The outer error is one of the own disk.
+    async fn copy(
+        &self,
+        peer: &dyn Peer,
+        to: &Identity,
+        mut numbers: Numbers,
+    ) -> io::Result<Result<u64, PeerError>> {
+        let mut appender = Appender::new(Arc::clone(&self.record.segments), self.record.bounds);
+        let ended = loop {
+            let (first_kept, blocks) = match self.ask(peer, to, &numbers).await {
+                Ok(answer) => (answer.first_kept, answer.blocks),
+                Err(error) => break Err(error),
+            };
+            let (record, wanted, now_ms) =
+                (Arc::clone(&self.record), numbers.clone(), self.shared.replica.clock_ms());
+            let append = move || {
+                let mut next = wanted.start;
+                for block in
+                    blocks.into_iter().map_while(Block::decode).map(|block| block.part(wanted.clone()))
+                {
+                    let Numbers { start, end } = block.numbers();
+                    if appender.append(&block)? {
+                        record.copied.fetch_add(end - start, Ordering::Relaxed);
+                    }
+                    next = next.max(end);
+                }
+                // The other member may keep more than this one has room for.
+                record.remove_old(now_ms)?;
+                Ok((appender, next))
+            };
+            let next;
+            (appender, next) = self.offload.run::<R, _>(append).await?;
+            if next == numbers.start || next >= numbers.end {
+                break Ok(first_kept);
+            }
+            numbers.start = next;
+        };
+        self.offload.run::<R, _>(move || appender.close()).await.map(|()| ended)
+    }
+
+    async fn ask(
+        &self,
+        peer: &dyn Peer,
+        to: &Identity,
+        numbers: &Numbers,
+    ) -> Result<v1::CopyRowsResponse, PeerError> {
+        let request = v1::CopyRowsRequest {
+            envelope: Some(self.shared.envelope(to)),
+            first: numbers.start,
+            last: numbers.end - 1,
+        };
+        let sent = R::Instant::now();
+        let answer = peer.copy_rows(request, USAGE_COPY_TIMEOUT).await?;
+        self.shared.check_answer(&answer.envelope, to, Some(sent))?;
+        Ok(answer)
+    }
+}
+
+/// The first blocks with rows of a range that this node has, for another member.
+pub(crate) fn blocks_to_copy(record: &UsageRecord, numbers: Numbers) -> io::Result<Vec<Bytes>> {
+    let (kept, mut blocks, mut bytes) = (record.kept(), Vec::new(), 0);
+    let (mut next, end) = (numbers.start.max(kept.start), numbers.end.min(kept.end));
+    while next < end && bytes < USAGE_COPY_BYTES {
+        match record.block(next)? {
+            Some(block) => {
+                blocks.push(block.encode()?);
+                (next, bytes) = (block.numbers().end, bytes + block.bytes());
+            }
+            None => next = record.missing(next..end).first().map_or(next + 1, |missing| missing.end),
+        }
+    }
+    Ok(blocks)
+}
+
+impl UsageRecord {
+    /// Removes the oldest segments while they are too old at `now_ms`, or the record is too large.
+    fn remove_old(&self, now_ms: u64) -> io::Result<()> {
+        while let Some(oldest) = self.segments.oldest() {
+            let is_too_large = self.bytes() > self.retention.bytes_max;
+            // If its last row cannot be read, a later one tells its age.
+            let known = self
+                .missing(oldest.end - 1..u64::MAX)
+                .first()
+                .filter(|missing| missing.start < oldest.end)
+                .map(|missing| missing.end);
+            let at_ms = self.segments.time_of(known.unwrap_or(oldest.end - 1));
+            let is_old = at_ms.is_some_and(|at_ms| now_ms.saturating_sub(at_ms) > self.retention.age_ms);
+            if !(is_old || is_too_large || oldest.end <= self.segments.first_kept()) {
+                break;
+            }
+            if !is_old && is_too_large && self.removed_early.fetch_add(1, Ordering::Relaxed) == 0 {
+                tracing::warn!(
+                    bytes_max = self.retention.bytes_max,
+                    "the usage record is full, so rows are removed before usage.retention_ms ends; raise usage.bytes_max, or export them"
+                );
+            }
+            self.segments.remove_before(oldest.end)?;
+        }
+        Ok(())
+    }
+
+    /// Reads the block with a row, so that damage is noticed in rows that nobody asks for. Returns the row to read next.
+    fn check_next(&self, number: u64) -> u64 {
+        let kept = self.kept();
+        let number = if kept.contains(&number) { number } else { kept.start };
+        match self.segments.read(number) {
+            Ok(Some(block)) => block.numbers().end,
+            _ => self.segments.missing(number..kept.end).first().map_or(kept.start, |missing| missing.end),
+        }
+    }
+}

@@ -1,0 +1,23 @@
+//! This node's copy of the usage record. docs/reference/usage-record.md has the rules.
+//!
+//! # Architecture invariants
+//!
+//! - The record gets the rows of an entry before anybody can see the book after it.
+//! - A row is never dropped. If too many wait for the disk, apply waits.
+//! - Rows are synced before the node publishes a snapshot that covers them. Later rows come again from the log after a crash.
+//! - A reader gets all rows that it asks for, or an error.
+//! - No reader holds a lock that apply needs while it reads a file.
+
+mod index;
+mod keeper;
+mod read;
+mod record;
+mod report;
+mod verify;
+
+pub use index::{Indexer, Needle};
+pub(crate) use keeper::{Keeper, blocks_to_copy};
+pub use read::{Reader, RowsError, Scan};
+pub use record::{Retention, UsageRecord};
+pub use report::{Grouping, Lines};
+pub use verify::Verifier;

@@ -1,0 +1,165 @@
+//! Reads rows: by number, by time, and one block after the other.
+
+use std::io;
+
+use holdfast_proto::usage::read_row;
+use holdfast_proto::{FieldError, v1};
+
+use super::{Needle, UsageRecord};
+use crate::storage::usage::{Block, Numbers, UsageIndex};
+
+/// Why rows cannot be read.
+#[derive(Debug, thiserror::Error)]
+pub enum RowsError {
+    /// Retention has removed the rows before this number.
+    #[error("the usage record no longer has these rows; the first one that is kept is {0}")]
+    Gone(u64),
+    /// This member lacks these rows.
+    #[error(
+        "this member lacks rows {} to {} of the usage record, and copies them if another member has them; \
+         `holdfast usage verify` shows what each member has",
+        .0.start, .0.end - 1
+    )]
+    Lacks(Numbers),
+    /// The disk failed.
+    #[error("cannot read the usage record: {0}")]
+    Io(#[from] io::Error),
+    /// A row has a right checksum and a wrong content. A later release may have written it.
+    #[error("a row of the usage record {}", .0.problem)]
+    Row(#[from] FieldError),
+}
+
+/// Reads the rows that the record had when the reader was made.
+pub struct Reader<'a> {
+    /// The rows that are not removed.
+    pub kept: Numbers,
+    pub(super) record: &'a UsageRecord,
+    pub(super) index: Option<&'a UsageIndex>,
+    /// The block that was read last.
+    block: Block,
+}
+
+/// Which rows [`Reader::step`] has still to read.
+#[derive(Debug)]
+pub struct Scan {
+    /// The rows that are left.
+    pub numbers: Numbers,
+    /// Whether to begin at their end.
+    pub newest_first: bool,
+    /// Blocks that lack one of these may be skipped.
+    pub needles: Vec<Needle>,
+}
+
+impl<'a> Reader<'a> {
+    /// Without an index, it gives the same answers more slowly.
+    pub fn new(record: &'a UsageRecord, index: Option<&'a UsageIndex>) -> Reader<'a> {
+        Reader { kept: record.kept(), record, index, block: Block::default() }
+    }
+
+    /// The block with a row.
+    pub fn block(&mut self, number: u64) -> Result<&Block, RowsError> {
+        if !self.block.numbers().contains(&number) {
+            let (found, first_kept) = (self.record.block(number)?, self.record.kept().start);
+            self.block = match found {
+                _ if number < first_kept => return Err(RowsError::Gone(first_kept)),
+                Some(block) => block,
+                None => {
+                    let missing = self
+                        .record
+                        .missing(self.kept.clone())
+                        .into_iter()
+                        .find(|missing| missing.contains(&number));
+                    return Err(RowsError::Lacks(missing.unwrap_or(number..number + 1)));
+                }
+            };
+        }
+        Ok(&self.block)
+    }
+
+    /// A row without its legs and its receipt.
+    pub fn row(&mut self, number: u64) -> Result<v1::UsageRow, RowsError> {
+        let bytes = self.block(number)?.rows(number..number + 1).next().map_or(&[][..], |(_, bytes)| bytes);
+        Ok(read_row(bytes, number, false)?)
+    }
+
+    /// The first row from a number on that this member has.
+    pub fn first_from(&mut self, mut number: u64) -> Result<Option<v1::UsageRow>, RowsError> {
+        while number < self.kept.end {
+            number = match self.row(number) {
+                Err(RowsError::Lacks(missing)) => missing.end,
+                Err(RowsError::Gone(first_kept)) => first_kept,
+                row => return row.map(Some),
+            };
+        }
+        Ok(None)
+    }
+
+    /// The first number whose row may pass a test that all later rows pass too. That row may be missing.
+    pub fn search(&mut self, passes: impl Fn(&v1::UsageRow) -> bool) -> Result<u64, RowsError> {
+        let Numbers { start: mut low, end: mut high } = self.kept.clone();
+        while low < high {
+            let middle = low + (high - low) / 2;
+            match self.first_from(middle)? {
+                Some(row) if !passes(&row) => low = row.number + 1,
+                _ => high = middle,
+            }
+        }
+        Ok(low)
+    }
+
+    /// The rows that may have been booked in a time range. 0 stands for an open end.
+    ///
+    /// # Errors
+    /// Also if retention may have removed some of them.
+    pub fn between(&mut self, from_ms: u64, until_ms: u64) -> Result<Numbers, RowsError> {
+        let start = if from_ms == 0 { self.kept.start } else { self.search(|row| row.at_ms >= from_ms)? };
+        if from_ms > 0 && start == self.kept.start && start > 1 {
+            return Err(RowsError::Gone(start));
+        }
+        let later = if until_ms == 0 { self.kept.end } else { self.search(|row| row.at_ms >= until_ms)? };
+        let end = self.first_from(later)?.map_or(self.kept.end, |row| row.number);
+        Ok(start..end.max(start))
+    }
+
+    /// Passes the rows of one block to `visit`, or skips a block. Stops after a row for which `visit` returns false. Returns whether
+    /// to go on.
+    pub fn step(
+        &mut self,
+        scan: &mut Scan,
+        mut visit: impl FnMut(u64, &[u8]) -> Result<bool, RowsError>,
+    ) -> Result<bool, RowsError> {
+        if scan.numbers.is_empty() {
+            return Ok(false);
+        }
+        let next = if scan.newest_first { scan.numbers.end - 1 } else { scan.numbers.start };
+        let skipped = self
+            .index
+            .and_then(|index| scan.needles.iter().find_map(|needle| needle.absent_around(index, next)));
+        if let Some(skipped) = skipped {
+            scan.pass(skipped);
+            return Ok(true);
+        }
+        let mut rows = self.block(next)?.rows(scan.numbers.clone());
+        while let Some((number, bytes)) = if scan.newest_first { rows.next_back() } else { rows.next() } {
+            scan.pass(number..number + 1);
+            if !visit(number, bytes)? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+}
+
+impl Scan {
+    /// Reads these rows from the first one on.
+    pub fn of(numbers: Numbers, needles: Vec<Needle>) -> Scan {
+        Scan { numbers, newest_first: false, needles }
+    }
+
+    fn pass(&mut self, passed: Numbers) {
+        match self.newest_first {
+            true => self.numbers.end = passed.start.max(self.numbers.start),
+            false => self.numbers.start = passed.end.min(self.numbers.end),
+        }
+    }
+}

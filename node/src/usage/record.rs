@@ -1,0 +1,250 @@
+//! Takes the book's rows, and writes them to segments.
+
+use std::collections::VecDeque;
+use std::io;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+
+use holdfast_ledger::Book;
+use holdfast_proto::usage::{RowContext, put_row};
+use parking_lot::Mutex;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use crate::limits::{
+    USAGE_BLOCK_AGE_MS, USAGE_BLOCK_BYTES, USAGE_BLOCKS_WAITING_MAX, USAGE_BYTES_ON_UNKNOWN_DISK,
+    USAGE_SEGMENT_AGE_MS, USAGE_SEGMENT_BYTES,
+};
+use crate::storage::Disk;
+use crate::storage::usage::{Appender, Block, Numbers, SegmentBounds, Segments, without};
+
+/// How long rows are kept.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Retention {
+    /// By their age, ms.
+    pub age_ms: u64,
+    /// By the size of all segments. 0: a quarter of the disk.
+    pub bytes_max: u64,
+}
+
+impl Default for Retention {
+    fn default() -> Self {
+        Retention { age_ms: 400 * 24 * 3_600_000, bytes_max: 0 }
+    }
+}
+
+/// The rows that are in no segment yet.
+#[derive(Default)]
+struct Waiting {
+    /// Blocks to write, oldest first. Each stays here until it is in a segment.
+    sealed: VecDeque<Arc<Block>>,
+    /// It takes the next rows.
+    open: Block,
+    /// The time of its first row, ms.
+    opened_ms: u64,
+    /// The book's last row.
+    last: u64,
+    /// How many rows are missing; `None`: they were not counted since a snapshot replaced the book.
+    missing: Option<u64>,
+    /// How often that happened.
+    restores: u64,
+}
+
+impl Waiting {
+    /// Ends the open block. The next row has the number `next`.
+    fn seal(&mut self, next: u64) {
+        let block = std::mem::replace(&mut self.open, Block::at(next));
+        if !block.numbers().is_empty() {
+            self.sealed.push_back(Arc::new(block));
+        }
+    }
+
+    fn blocks(&self) -> impl Iterator<Item = &Block> {
+        self.sealed.iter().map(|block| &**block).chain([&self.open])
+    }
+}
+
+/// A node's copy of the usage record.
+pub struct UsageRecord {
+    cluster_id: String,
+    pub(super) retention: Retention,
+    pub(super) segments: Arc<Segments>,
+    pub(super) bounds: SegmentBounds,
+    waiting: Mutex<Waiting>,
+    appender: Mutex<Appender>,
+    is_writing: AtomicBool,
+    /// The first error of a write. Nothing is written after it.
+    failed: OnceLock<(io::ErrorKind, String)>,
+    /// Rows that were copied from other members.
+    pub copied: AtomicU64,
+    /// Segments that were removed before their time, because the record was too large.
+    pub removed_early: AtomicU64,
+}
+
+impl UsageRecord {
+    /// Opens the record in a data directory.
+    pub fn open(disk: Arc<dyn Disk>, cluster_id: &str, mut retention: Retention) -> io::Result<UsageRecord> {
+        if retention.bytes_max == 0 {
+            retention.bytes_max =
+                disk.space()?.map_or(USAGE_BYTES_ON_UNKNOWN_DISK, |space| space.total_bytes / 4);
+        }
+        // Retention removes whole segments, so each is a small part of what is kept.
+        let bounds = SegmentBounds {
+            bytes: USAGE_SEGMENT_BYTES.min(retention.bytes_max / 16),
+            age_ms: USAGE_SEGMENT_AGE_MS.min(retention.age_ms / 16),
+        };
+        let segments = Arc::new(Segments::open(disk)?);
+        Ok(UsageRecord {
+            cluster_id: cluster_id.to_owned(),
+            retention,
+            appender: Mutex::new(Appender::new(Arc::clone(&segments), bounds)),
+            segments,
+            bounds,
+            waiting: Mutex::new(Waiting { missing: Some(0), ..Waiting::default() }),
+            is_writing: AtomicBool::new(false),
+            failed: OnceLock::new(),
+            copied: AtomicU64::new(0),
+            removed_early: AtomicU64::new(0),
+        })
+    }
+
+    /// The id that new rows of a book get; 0: its record has not begun.
+    pub fn id_for(&self, book: &Book) -> u64 {
+        match book.record_began_ms() {
+            0 => 0,
+            began_ms => xxh3_64_with_seed(self.cluster_id.as_bytes(), began_ms).max(1),
+        }
+    }
+
+    /// Takes the rows of the entry that the book has just applied.
+    pub(crate) fn take_rows(&self, book: &Book) {
+        let (rows, at_ms) = (book.rows(), book.clock_ms());
+        if rows.rows.is_empty() {
+            return;
+        }
+        let currency = book.plan().and_then(|published| published.plan.currency.as_deref());
+        let context = RowContext { record: self.id_for(book), at_ms, currency, legs: &rows.legs };
+        let mut waiting = self.waiting.lock();
+        for row in &rows.rows {
+            if waiting.open.bytes() >= USAGE_BLOCK_BYTES || waiting.open.numbers().end != row.number {
+                waiting.seal(row.number);
+            }
+            if waiting.open.bytes() == 0 {
+                waiting.opened_ms = at_ms;
+            }
+            waiting.open.push(at_ms, |out| put_row(out, row, &context));
+        }
+        waiting.last = book.last_row();
+    }
+
+    /// A snapshot has replaced the book. The rows up to its last one will not come.
+    pub(crate) fn restored(&self, book: &Book) {
+        let mut waiting = self.waiting.lock();
+        (waiting.last, waiting.missing, waiting.restores) = (book.last_row(), None, waiting.restores + 1);
+    }
+
+    /// The numbers of all rows that are not removed. Some of them may be missing.
+    pub fn kept(&self) -> Numbers {
+        let end = self.waiting.lock().last + 1;
+        self.segments.first_kept().min(end)..end
+    }
+
+    /// The rows of a range that this node lacks, without those that retention has removed.
+    pub fn missing(&self, numbers: Numbers) -> Vec<Numbers> {
+        // A block moves from here to the segments, so this order misses none.
+        let waiting: Vec<Numbers> = self.waiting.lock().blocks().map(Block::numbers).collect();
+        self.segments
+            .missing(numbers)
+            .into_iter()
+            .flat_map(|missing| without(missing, waiting.iter().cloned()))
+            .collect()
+    }
+
+    /// The book's last row and the number of missing rows, without waiting for the disk. `u64::MAX`: they are not counted yet.
+    pub fn completeness(&self) -> (u64, u64) {
+        let waiting = self.waiting.lock();
+        (waiting.last, waiting.missing.unwrap_or(u64::MAX))
+    }
+
+    /// Finds all missing rows, and counts them for [`UsageRecord::completeness`].
+    pub(super) fn count_missing(&self) -> Vec<Numbers> {
+        let restores = self.waiting.lock().restores;
+        let missing = self.missing(self.kept());
+        let mut waiting = self.waiting.lock();
+        if waiting.restores == restores {
+            waiting.missing = Some(missing.iter().map(|numbers| numbers.end - numbers.start).sum());
+        }
+        missing
+    }
+
+    /// The size of the segments.
+    pub fn bytes(&self) -> u64 {
+        self.segments.bytes()
+    }
+
+    /// The size at which the oldest segments are removed.
+    pub fn bytes_max(&self) -> u64 {
+        self.retention.bytes_max
+    }
+
+    /// The block with a row. `None`: this node does not have the row.
+    pub fn block(&self, number: u64) -> io::Result<Option<Block>> {
+        let waiting = self.waiting.lock().blocks().find(|block| block.numbers().contains(&number)).cloned();
+        if waiting.is_some() { Ok(waiting) } else { self.segments.read(number) }
+    }
+
+    /// Whether blocks wait and nobody writes them. The caller must then call [`UsageRecord::write`].
+    pub(crate) fn needs_writer(&self) -> bool {
+        !self.waiting.lock().sealed.is_empty() && !self.is_writing.swap(true, Ordering::AcqRel)
+    }
+
+    /// Whether apply has to wait for [`UsageRecord::write`].
+    pub(crate) fn is_behind(&self) -> bool {
+        self.waiting.lock().sealed.len() >= USAGE_BLOCKS_WAITING_MAX
+    }
+
+    /// Writes the blocks that are full now.
+    pub(crate) fn write(&self) -> io::Result<()> {
+        let written = self.with_appender(|_| Ok(()));
+        self.is_writing.store(false, Ordering::Release);
+        written
+    }
+
+    /// Makes all rows so far durable.
+    pub fn sync(&self) -> io::Result<()> {
+        self.seal_if(|_| true);
+        self.with_appender(|appender| appender.sync())
+    }
+
+    /// Writes a block and closes a segment if they are old at the book's time `now_ms`.
+    pub(super) fn write_old(&self, now_ms: u64) -> io::Result<()> {
+        let age_ms = USAGE_BLOCK_AGE_MS.min(self.bounds.age_ms);
+        self.seal_if(|waiting| now_ms.saturating_sub(waiting.opened_ms) >= age_ms);
+        self.with_appender(|appender| appender.close_if_due(now_ms))
+    }
+
+    fn seal_if(&self, is_due: impl FnOnce(&Waiting) -> bool) {
+        let mut waiting = self.waiting.lock();
+        if is_due(&waiting) {
+            let next = waiting.open.numbers().end;
+            waiting.seal(next);
+        }
+    }
+
+    /// Writes the sealed blocks, and then calls `then`.
+    fn with_appender(&self, then: impl FnOnce(&mut Appender) -> io::Result<()>) -> io::Result<()> {
+        let mut appender = self.appender.lock();
+        if let Some((kind, why)) = self.failed.get() {
+            return Err(io::Error::new(*kind, why.clone()));
+        }
+        let sealed: Vec<Arc<Block>> = self.waiting.lock().sealed.iter().cloned().collect();
+        let mut blocks = sealed.iter();
+        let written = blocks.try_for_each(|block| {
+            appender.append(block).map(|_| drop(self.waiting.lock().sealed.pop_front()))
+        });
+        written.and_then(|()| then(&mut appender)).map_err(|error| {
+            let (kind, why) =
+                self.failed.get_or_init(|| (error.kind(), format!("cannot write the usage record: {error}")));
+            io::Error::new(*kind, why.clone())
+        })
+    }
+}

@@ -1,0 +1,231 @@
+//! Sums of rows by columns. A range of rows is covered with the index's sums by day, then with those by hour, and the rest is read.
+
+use std::collections::BTreeMap;
+
+use hashbrown::HashMap;
+use holdfast_proto::usage::{Field, RowSummary, Selector, Sums, read_row};
+use holdfast_proto::{FieldError, v1};
+use jiff::Timestamp;
+use jiff::tz::TimeZone;
+
+use super::index::{StoredSums, add};
+use super::{Needle, Reader, RowsError, Scan};
+use crate::limits::{USAGE_GROUPINGS_MAX, USAGE_KEYS_REMEMBERED_MAX};
+use crate::storage::usage::{Numbers, Tree};
+
+/// The periods, with their formats.
+const PERIODS: [(&str, &str); 3] = [("hour", "%Y-%m-%dT%H:00%:z"), ("day", "%Y-%m-%d"), ("month", "%Y-%m")];
+
+/// The offset of every time zone is a multiple of this.
+const QUARTER_MS: u64 = 900_000;
+
+#[derive(Debug)]
+enum By {
+    Field(Field),
+    /// With its format.
+    Period(&'static str),
+}
+
+/// What a report has a line for.
+#[derive(Debug)]
+pub struct Grouping {
+    by: Vec<By>,
+    zone: TimeZone,
+}
+
+impl Grouping {
+    /// `by` has names of columns, labels and periods. An empty `zone` is UTC.
+    pub fn new(by: &[impl AsRef<str>], zone: &str) -> Result<Grouping, FieldError> {
+        if by.len() > USAGE_GROUPINGS_MAX {
+            return Err(FieldError::new(
+                "by",
+                format!("has {} names; at most {USAGE_GROUPINGS_MAX} are allowed", by.len()),
+            ));
+        }
+        let read = |name: &str| match PERIODS.iter().find(|(period, _)| *period == name) {
+            Some((_, format)) => Ok(By::Period(format)),
+            None => match Field::named("by", name)? {
+                field if field.groups() => Ok(By::Field(field)),
+                _ => Err(FieldError::new(
+                    "by",
+                    format!("has {name}, which differs from row to row; list or export the rows"),
+                )),
+            },
+        };
+        let unknown =
+            |_| FieldError::new("zone", format!("is {zone:?}; write an IANA name such as Europe/Berlin"));
+        let zone = if zone.is_empty() { TimeZone::UTC } else { TimeZone::get(zone).map_err(unknown)? };
+        Ok(Grouping { by: by.iter().map(|name| read(name.as_ref())).collect::<Result<_, _>>()?, zone })
+    }
+
+    /// The value of each period at an instant.
+    fn periods(&self, at_ms: u64) -> Vec<String> {
+        let at = Timestamp::from_millisecond(at_ms as i64)
+            .unwrap_or(Timestamp::MAX)
+            .to_zoned_datetime(self.zone.clone());
+        self.by
+            .iter()
+            .filter_map(|by| {
+                if let By::Period(format) = by { Some(at.strftime(format).to_string()) } else { None }
+            })
+            .collect()
+    }
+
+    /// The value of each field in a row, and its currency.
+    fn fields(&self, row: &v1::UsageRow) -> Vec<String> {
+        let fields =
+            self.by.iter().filter_map(|by| if let By::Field(field) = by { Some(field) } else { None });
+        fields
+            .map(|field| field.kind().show(field.value(row)).into_owned())
+            .chain([row.currency.clone()])
+            .collect()
+    }
+}
+
+/// Numbers for lists of values, so that adding a row needs no text.
+#[derive(Default)]
+struct Numbered(HashMap<Vec<String>, usize>);
+
+impl Numbered {
+    fn number(&mut self, values: Vec<String>) -> usize {
+        let next = self.0.len();
+        *self.0.entry(values).or_insert(next)
+    }
+
+    fn by_number(self) -> Vec<Vec<String>> {
+        self.0
+            .into_iter()
+            .map(|(values, number)| (number, values))
+            .collect::<BTreeMap<_, _>>()
+            .into_values()
+            .collect()
+    }
+}
+
+/// A report while its rows are added up.
+pub struct Lines {
+    grouping: Grouping,
+    selector: Selector,
+    scan: Scan,
+    fields: Numbered,
+    periods: Numbered,
+    /// The fields of the rows with a key; `None`: the filters refuse them.
+    by_key: HashMap<Vec<u8>, Option<usize>>,
+    /// The last quarter of an hour, with its periods.
+    quarter: Option<(u64, usize)>,
+    sums: HashMap<(usize, usize), Sums>,
+}
+
+impl Lines {
+    /// A report on a range of rows.
+    pub fn new(numbers: Numbers, selector: Selector, grouping: Grouping) -> Lines {
+        let (fields, periods, by_key, sums) = Default::default();
+        Lines {
+            scan: Scan::of(numbers, Needle::of(&selector)),
+            grouping,
+            selector,
+            fields,
+            periods,
+            by_key,
+            quarter: None,
+            sums,
+        }
+    }
+
+    /// How many rows are not added yet.
+    pub fn rows_left(&self) -> u64 {
+        self.scan.numbers.end - self.scan.numbers.start
+    }
+
+    /// The number of lines so far.
+    pub fn count(&self) -> usize {
+        self.sums.len()
+    }
+
+    /// Adds the next rows. Returns false after the last one.
+    pub fn step(&mut self, reader: &mut Reader<'_>) -> Result<bool, RowsError> {
+        self.add_next(reader).map(|()| self.rows_left() > 0)
+    }
+
+    fn add_next(&mut self, reader: &mut Reader<'_>) -> Result<(), RowsError> {
+        let Numbers { start, end } = self.scan.numbers.clone();
+        let mut until = end;
+        for (index, tree) in reader
+            .index
+            .filter(|_| self.selector.fits_sums())
+            .into_iter()
+            .flat_map(|index| [(index, Tree::Days), (index, Tree::Hours)])
+        {
+            let Some(numbers) = index.range_from(tree, start) else { continue };
+            let value =
+                (numbers.start == start && numbers.end <= end).then(|| index.get(tree, &numbers)).flatten();
+            if let Some(stored) = value.as_deref().and_then(StoredSums::decode)
+                && let period = self.period(stored.times.0)
+                && period == self.period(stored.times.1)
+            {
+                self.scan.numbers.start = numbers.end;
+                return stored.sums.iter().try_for_each(|(key, sums)| self.add(key, period, sums));
+            }
+            until = until.min(if numbers.start > start { numbers.start } else { numbers.end });
+        }
+        let (mut scan, mut key) =
+            (Scan::of(start..until, std::mem::take(&mut self.scan.needles)), Vec::new());
+        let fits_sums = self.selector.fits_sums();
+        reader.step(&mut scan, |number, bytes| {
+            let row = RowSummary::of(bytes, &mut key)?;
+            if row.is_summed() && (fits_sums || self.selector.admits(&read_row(bytes, number, false)?)) {
+                let period = self.period(row.at_ms);
+                self.add(&key, period, &row.sums)?;
+            }
+            Ok(true)
+        })?;
+        self.scan = Scan::of(scan.numbers.start..end, scan.needles);
+        Ok(())
+    }
+
+    fn period(&mut self, at_ms: u64) -> usize {
+        match self.quarter {
+            Some((quarter, period)) if quarter == at_ms / QUARTER_MS => period,
+            _ => {
+                self.quarter.insert((at_ms / QUARTER_MS, self.periods.number(self.grouping.periods(at_ms)))).1
+            }
+        }
+    }
+
+    fn add(&mut self, key: &[u8], period: usize, more: &Sums) -> Result<(), RowsError> {
+        let fields = match self.by_key.get(key) {
+            Some(fields) => *fields,
+            None => {
+                let row = read_row(key, 0, true)?;
+                // Other filters were tried on the whole row.
+                let is_admitted = !self.selector.fits_sums() || self.selector.admits(&row);
+                let fields = is_admitted.then(|| self.fields.number(self.grouping.fields(&row)));
+                if self.by_key.len() >= USAGE_KEYS_REMEMBERED_MAX {
+                    self.by_key.clear();
+                }
+                *self.by_key.entry(key.to_vec()).or_insert(fields)
+            }
+        };
+        fields.into_iter().for_each(|fields| add(self.sums.entry((fields, period)).or_default(), more));
+        Ok(())
+    }
+
+    /// The lines in order: the values of the grouping, the currency, and the sums. Lines that only count rows are left out.
+    pub fn finish(self) -> Vec<(Vec<String>, String, Sums)> {
+        let (fields, periods) = (self.fields.by_number(), self.periods.by_number());
+        let line = |((field, period), sums): ((usize, usize), Sums)| {
+            let (mut fields, mut periods) = (fields[field].iter(), periods[period].iter());
+            let next = |by: &By| if matches!(by, By::Field(_)) { fields.next() } else { periods.next() };
+            let values = self.grouping.by.iter().filter_map(next).cloned().collect();
+            (values, fields.next().cloned().unwrap_or_default(), sums)
+        };
+        let mut lines: Vec<_> = self
+            .sums
+            .into_iter()
+            .filter(|(_, sums)| sums[1..].iter().any(|sum| *sum != 0))
+            .map(line)
+            .collect();
+        lines.sort_unstable();
+        lines
+    }
+}

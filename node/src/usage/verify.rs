@@ -1,0 +1,230 @@
+//! Compares a member's rows with its book.
+//!
+//! Each leg has the balance of its account after the row. So the first row of an account gives its opening sum, each further row must
+//! continue the balance, and the last one must end at the account or at its statement. The opening sum must be 0 if the epoch began
+//! after the first row that is read.
+
+use std::collections::HashMap;
+
+use holdfast_ledger::BookSnapshot;
+use holdfast_ledger::labels::LineageId;
+use holdfast_ledger::record::Lane;
+use holdfast_ledger::usage::Booked;
+use holdfast_proto::json::instant;
+use holdfast_proto::usage::{read_row, read_statement};
+use holdfast_proto::v1::{self, UsageKind};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use super::{Reader, RowsError, Scan};
+use crate::limits::{USAGE_DIGESTS_MAX, USAGE_GAPS_MAX, USAGE_PROBLEMS_MAX};
+use crate::storage::usage::Numbers;
+
+/// An account: its subject, whether it is of the shadow lane, the start of its epoch, and its generation.
+type Account = (v1::LimitSubject, bool, u64, u64);
+
+fn account_of(lineage: &LineageId, epoch_start_ms: Option<u64>, generation: u64) -> Account {
+    (lineage.into(), lineage.lane == Lane::Shadow, epoch_start_ms.unwrap_or(0), generation)
+}
+
+/// A check while its rows are read.
+pub struct Verifier {
+    book: BookSnapshot,
+    scan: Scan,
+    /// What the rows so far say of each account that is not archived.
+    accounts: HashMap<Account, Booked>,
+    /// Epochs that began at this instant or later have all their rows, ms. `None`: the row before is not known.
+    whole_from_ms: Option<u64>,
+    /// The time and the revision of the row before.
+    before: (u64, u64),
+    /// The rows that digests are made of.
+    compared: Numbers,
+    /// The digest of the range that is being read; `None`: it lacks a row.
+    digest: Option<u64>,
+    /// The rows that were missing.
+    skipped: Vec<Numbers>,
+    check: v1::UsageCheck,
+}
+
+impl Verifier {
+    /// A check of the rows from `first` up to the last one of the book.
+    pub fn new(book: BookSnapshot, first: u64, compared: Numbers) -> Verifier {
+        let numbers = first..book.header().last_row + 1;
+        let check = v1::UsageCheck { rows: numbers.end.saturating_sub(first), ..Default::default() };
+        let (accounts, whole_from_ms, before, digest, skipped) = Default::default();
+        Verifier {
+            book,
+            scan: Scan::of(numbers, Vec::new()),
+            accounts,
+            whole_from_ms,
+            before,
+            compared,
+            digest,
+            skipped,
+            check,
+        }
+    }
+
+    /// How many rows are read, and how many there are.
+    pub fn progress(&self) -> v1::UsageCheck {
+        let (rows, left) = (self.check.rows, self.scan.numbers.end.saturating_sub(self.scan.numbers.start));
+        v1::UsageCheck { rows_done: rows - left, rows, ..Default::default() }
+    }
+
+    /// Reads the next rows. Returns false after the last one.
+    pub fn step(&mut self, reader: &mut Reader<'_>) -> Result<bool, RowsError> {
+        let mut scan = Scan::of(self.scan.numbers.clone(), Vec::new());
+        let next = match reader.step(&mut scan, |number, bytes| self.take(number, bytes).map(|()| true)) {
+            Ok(_) => scan.numbers.start,
+            Err(RowsError::Gone(first_kept)) => self.begin_again(first_kept),
+            Err(RowsError::Lacks(missing)) => {
+                self.skipped.extend((self.skipped.len() < USAGE_GAPS_MAX).then(|| missing.clone()));
+                self.begin_again(missing.end)
+            }
+            Err(error) => return Err(error),
+        };
+        self.scan.numbers.start = next;
+        Ok(!self.scan.numbers.is_empty())
+    }
+
+    /// Goes on at a later row, with new opening sums.
+    fn begin_again(&mut self, next: u64) -> u64 {
+        self.accounts.clear();
+        (self.whole_from_ms, self.digest) = (None, None);
+        next
+    }
+
+    fn take(&mut self, number: u64, bytes: &[u8]) -> Result<(), RowsError> {
+        let mut row = read_row(bytes, number, true)?;
+        // Before the first plan, nothing can have been used.
+        let is_first_ever = row.kind() == UsageKind::Beginning && row.generation == 0;
+        self.whole_from_ms.get_or_insert(if is_first_ever { 0 } else { row.at_ms + 1 });
+        let (at_ms, revision) = std::mem::replace(&mut self.before, (row.at_ms, row.revision));
+        if row.at_ms < at_ms || row.revision < revision {
+            self.problem(format!("row {number} has an earlier time or revision than the row before it"));
+        }
+        // The text of an event may change from release to release.
+        self.add_to_digest(number, row.event.as_ref().map_or(bytes, |event| event.kind.as_bytes()));
+        for leg in std::mem::take(&mut row.legs) {
+            self.take_leg(&row, leg);
+        }
+        if let Some(statement) = &row.statement {
+            let statement = read_statement(statement, row.at_ms)?;
+            let account = account_of(&statement.lineage, statement.epoch_start_ms, statement.generation);
+            self.compare(account, statement.columns.booked(), &format!("its statement in row {number}"));
+        }
+        Ok(())
+    }
+
+    fn add_to_digest(&mut self, number: u64, bytes: &[u8]) {
+        let Numbers { start, end } = self.compared.clone();
+        if !self.compared.contains(&number) {
+            return;
+        }
+        let length = (end - start).div_ceil(USAGE_DIGESTS_MAX);
+        let place = (number - start) % length;
+        self.digest =
+            if place == 0 { Some(0) } else { self.digest }.map(|digest| xxh3_64_with_seed(bytes, digest));
+        if let Some(digest) = self.digest.filter(|_| place + 1 == length || number + 1 == end) {
+            self.check.digests.push(v1::RowsDigest {
+                rows: Some(v1::RowRange { first: number - place, last: number }),
+                digest,
+            });
+        }
+    }
+
+    fn is_whole(&self, account: &Account) -> bool {
+        self.whole_from_ms.is_some_and(|from_ms| account.2 >= from_ms)
+    }
+
+    fn take_leg(&mut self, row: &v1::UsageRow, leg: v1::UsageLeg) {
+        let account = (leg.subject.unwrap_or_default(), row.shadow, leg.epoch_start_ms, leg.generation);
+        let of = |amounts: &Option<v1::Amounts>| {
+            amounts
+                .iter()
+                .flat_map(|all| &all.amounts)
+                .find(|of| of.unit == leg.unit)
+                .map_or(0, |of| of.amount)
+        };
+        // A shard's row lacks what its runs have, and an amount beyond 64 bits is cut.
+        let is_tenants =
+            account.0.tenant.is_some() && account.0.user.is_none() && row.kind() != UsageKind::Shard;
+        if is_tenants
+            && (of(&row.used), of(&row.returned)) != (leg.used, leg.returned)
+            && of(&row.used).max(of(&row.returned)) < u64::MAX
+        {
+            self.problem(format!(
+                "row {} has another amount than it books on {}",
+                row.number,
+                name(&account)
+            ));
+        }
+        let opening = leg.balance.wrapping_sub(leg.used).wrapping_add(leg.returned);
+        let known =
+            self.accounts.get(&account).copied().or_else(|| self.is_whole(&account).then(Booked::default));
+        if let Some(Booked { balance, .. }) = known.filter(|known| known.balance != opening) {
+            self.problem(format!(
+                "row {} finds {opening} on {}, but the rows before it add up to {balance}",
+                row.number,
+                name(&account)
+            ));
+        }
+        let by_shards =
+            known.unwrap_or_default().by_shards + i128::from(leg.to_shard) - i128::from(leg.from_shard);
+        self.accounts.insert(account, Booked { balance: leg.balance, by_shards });
+    }
+
+    /// Ends the rows of an account. `source` has `booked`.
+    fn compare(&mut self, account: Account, booked: Booked, source: &str) {
+        let (is_whole, rows) = (self.is_whole(&account), self.accounts.remove(&account));
+        if rows.is_none() && (!is_whole || booked == Booked::default()) {
+            return;
+        }
+        self.check.accounts += 1;
+        self.check.opened += u64::from(!is_whole);
+        // The opening sum does not say what shards had used.
+        let rows = rows
+            .map(|rows| if is_whole { rows } else { Booked { by_shards: booked.by_shards, ..rows } })
+            .unwrap_or_default();
+        if rows != booked {
+            let [rows, booked] = [rows, booked].map(|sum| i128::from(sum.balance) + sum.by_shards);
+            self.problem(format!(
+                "the rows of {} add up to {rows}, but {source} has {booked}",
+                name(&account)
+            ));
+        }
+    }
+
+    fn problem(&mut self, problem: String) {
+        self.check.problems_found += 1;
+        if self.check.problems.len() < USAGE_PROBLEMS_MAX {
+            self.check.problems.push(problem);
+        }
+    }
+
+    /// Compares the accounts of the book. Returns a check without a status, and the rows that were missing.
+    pub fn finish(mut self) -> (v1::UsageCheck, Vec<Numbers>) {
+        self.book.clone().each_total(|lineage, account, booked| {
+            self.compare(
+                account_of(&lineage.key, account.epoch_start_ms, account.generation),
+                booked,
+                "the book",
+            );
+        });
+        let mut left: Vec<String> = self.accounts.keys().map(name).collect();
+        left.sort_unstable();
+        left.into_iter().for_each(|account| {
+            self.problem(format!("{account} has rows, but neither an account nor a statement"))
+        });
+        (v1::UsageCheck { rows_done: self.check.rows, done: true, ..self.check }, self.skipped)
+    }
+}
+
+fn name((subject, shadow, epoch_start_ms, generation): &Account) -> String {
+    let lineage =
+        LineageId::try_from(subject).map_or_else(|_| subject.limit.clone(), |lineage| lineage.to_string());
+    format!(
+        "{lineage}{} (epoch {}, generation {generation})",
+        if *shadow { " lane=shadow" } else { "" },
+        instant(*epoch_start_ms)
+    )
+}

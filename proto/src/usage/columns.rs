@@ -1,0 +1,289 @@
+//! The columns of the record: one table for filters, reports and all exports.
+
+use std::borrow::Cow;
+use std::fmt;
+
+use holdfast_ledger::labels::{KEY, check_name};
+
+use crate::field::FieldError;
+use crate::json::{instant, lane};
+use crate::v1::{self, UsageKind, UsageRow};
+
+/// The kinds of rows that have usage.
+pub const BOOKINGS: [UsageKind; 10] = [
+    UsageKind::Settlement,
+    UsageKind::Estimate,
+    UsageKind::Correction,
+    UsageKind::Report,
+    UsageKind::Resolution,
+    UsageKind::Confirmation,
+    UsageKind::Adjustment,
+    UsageKind::ShardRun,
+    UsageKind::Shard,
+    UsageKind::OpenRun,
+];
+
+/// The text of a kind in the column `kind`.
+pub fn kind_name(kind: UsageKind) -> &'static str {
+    match kind {
+        UsageKind::Unspecified => "unknown",
+        UsageKind::Settlement => "settlement",
+        UsageKind::Estimate => "estimate",
+        UsageKind::Correction => "correction",
+        UsageKind::Report => "report",
+        UsageKind::Resolution => "resolution",
+        UsageKind::Confirmation => "confirmation",
+        UsageKind::Adjustment => "adjustment",
+        UsageKind::ShardRun => "shard_run",
+        UsageKind::Shard => "shard",
+        UsageKind::OpenRun => "open_run",
+        UsageKind::Release => "release",
+        UsageKind::Expiry => "expiry",
+        UsageKind::Refusals => "refusals",
+        UsageKind::Event => "event",
+        UsageKind::Statement => "statement",
+        UsageKind::Beginning => "beginning",
+    }
+}
+
+/// What a column holds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ColumnType {
+    /// Text.
+    Text,
+    /// A whole number.
+    Number,
+    /// An instant, as a number of ms since the Unix epoch.
+    Time,
+    /// Money, as a number of millionths.
+    Money,
+    /// The text of a JSON object.
+    Json,
+}
+
+/// The value of a column in one row.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Value<'a> {
+    /// The row has none.
+    None,
+    /// Never empty.
+    Text(Cow<'a, str>),
+    /// See [`ColumnType`].
+    Number(i128),
+}
+
+impl ColumnType {
+    /// A value as people write it: times by RFC 3339, and money with six decimals. Empty if there is none.
+    pub fn show<'a>(self, value: Value<'a>) -> Cow<'a, str> {
+        match (value, self) {
+            (Value::None, _) => "".into(),
+            (Value::Text(text), _) => text,
+            (Value::Number(ms), ColumnType::Time) => instant(u64::try_from(ms).unwrap_or(0)).into(),
+            (Value::Number(micros), ColumnType::Money) => {
+                let (sign, micros) = (if micros < 0 { "-" } else { "" }, micros.unsigned_abs());
+                format!("{sign}{}.{:06}", micros / 1_000_000, micros % 1_000_000).into()
+            }
+            (Value::Number(number), _) => number.to_string().into(),
+        }
+    }
+}
+
+/// A column.
+#[derive(Clone, Copy)]
+pub struct Column {
+    /// Its name.
+    pub name: &'static str,
+    /// What it holds.
+    pub kind: ColumnType,
+    /// Whether reports can have a line for each of its values.
+    pub groups: bool,
+    read: fn(&UsageRow) -> Value<'_>,
+}
+
+impl Column {
+    /// Its value in a row.
+    pub fn value<'a>(&self, row: &'a UsageRow) -> Value<'a> {
+        (self.read)(row)
+    }
+}
+
+impl fmt::Debug for Column {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name)
+    }
+}
+
+fn text(text: &str) -> Value<'_> {
+    if text.is_empty() { Value::None } else { Value::Text(text.into()) }
+}
+
+fn number(number: u64) -> Value<'static> {
+    if number == 0 { Value::None } else { Value::Number(number.into()) }
+}
+
+fn detail(row: &UsageRow, read: fn(&v1::UsageDetails) -> Value<'_>) -> Value<'_> {
+    row.details.as_ref().map_or(Value::None, read)
+}
+
+fn label<'a>(row: &'a UsageRow, name: &str) -> Value<'a> {
+    row.labels.iter().find(|label| label.name == name).map_or(Value::None, |label| text(&label.value))
+}
+
+/// What a row adds of a unit, less what it takes back.
+fn amount(row: &UsageRow, unit: v1::Unit) -> Value<'static> {
+    let of = |amounts: &Option<v1::Amounts>| {
+        let found = amounts.as_ref()?.amounts.iter().find(|amount| amount.unit == unit as i32)?;
+        Some(i128::from(found.amount))
+    };
+    match (of(&row.used), of(&row.returned)) {
+        (None, None) => Value::None,
+        (used, returned) => Value::Number(used.unwrap_or(0) - returned.unwrap_or(0)),
+    }
+}
+
+/// The correction of an estimate has the tokens of the whole request, so those of the estimate do not count.
+fn class(row: &UsageRow, name: &str) -> Value<'static> {
+    let details = row.details.as_ref().filter(|_| row.kind() != UsageKind::Estimate);
+    let item = details.and_then(|details| details.tokens.iter().find(|item| item.name == name));
+    item.map_or(Value::None, |item| number(item.quantity))
+}
+
+fn object<'a>(members: impl Iterator<Item = (&'a String, serde_json::Value)>) -> Value<'static> {
+    let object: serde_json::Map<_, _> = members.map(|(name, value)| (name.clone(), value)).collect();
+    if object.is_empty() {
+        Value::None
+    } else {
+        Value::Text(serde_json::Value::Object(object).to_string().into())
+    }
+}
+
+fn other_labels(row: &UsageRow) -> Value<'_> {
+    object(
+        row.labels
+            .iter()
+            .filter(|label| label.name != KEY)
+            .map(|label| (&label.name, label.value.as_str().into())),
+    )
+}
+
+fn fees(details: &v1::UsageDetails) -> Value<'_> {
+    object(details.fees.iter().map(|fee| (&fee.name, fee.quantity.into())))
+}
+
+fn source(row: &UsageRow) -> Value<'_> {
+    match row.kind() {
+        UsageKind::Estimate | UsageKind::Shard => text("estimated"),
+        kind if BOOKINGS.contains(&kind) => text("reported"),
+        _ => Value::None,
+    }
+}
+
+fn note(row: &UsageRow) -> Value<'_> {
+    row.event
+        .as_ref()
+        .map_or(Value::None, |event| Value::Text(format!("{}: {}", event.kind, event.text).into()))
+}
+
+/// A column of the row's own text, or else of that of its details.
+fn either<'a>(own: &'a str, row: &'a UsageRow, read: fn(&v1::UsageDetails) -> Value<'_>) -> Value<'a> {
+    if own.is_empty() { detail(row, read) } else { text(own) }
+}
+
+const fn single(name: &'static str, kind: ColumnType, read: fn(&UsageRow) -> Value<'_>) -> Column {
+    Column { name, kind, groups: false, read }
+}
+
+/// `RowSummary` must keep the fields that such a column reads.
+const fn group(name: &'static str, kind: ColumnType, read: fn(&UsageRow) -> Value<'_>) -> Column {
+    Column { name, kind, groups: true, read }
+}
+
+use ColumnType::{Json, Money, Number, Text, Time};
+
+/// All columns, in the order of exports.
+pub const COLUMNS: &[Column] = &[
+    single("record", Text, |row| Value::Text(format!("{:016x}", row.record).into())),
+    single("number", Number, |row| number(row.number)),
+    single("revision", Number, |row| Value::Number(row.revision.into())),
+    group("kind", Text, |row| text(kind_name(row.kind()))),
+    single("at", Time, |row| Value::Number(row.at_ms.into())),
+    single("started_at", Time, |row| number(row.started_at_ms)),
+    single("ended_at", Time, |row| number(row.ended_at_ms)),
+    group("tenant", Text, |row| text(&row.tenant)),
+    group("user", Text, |row| text(&row.user)),
+    group("key", Text, |row| label(row, KEY)),
+    group("labels", Json, other_labels),
+    group("gateway", Text, |row| either(&row.gateway, row, |details| text(&details.gateway))),
+    single("id", Text, |row| text(&row.id)),
+    single("shard", Text, |row| text(&row.shard)),
+    group("route", Text, |row| text(&row.route)),
+    group("region", Text, |row| text(&row.region)),
+    group("model", Text, |row| either(&row.model, row, |details| text(&details.model))),
+    group("answered_model", Text, |row| detail(row, |details| text(&details.model))),
+    group("upstream", Text, |row| detail(row, |details| text(&details.upstream))),
+    single("provider_id", Text, |row| detail(row, |details| text(&details.provider_id))),
+    group("status", Number, |row| detail(row, |details| number(details.status.into()))),
+    single("trace_id", Text, |row| detail(row, |details| text(&details.trace_id))),
+    single("requests", Number, |row| amount(row, v1::Unit::Requests)),
+    single("tokens", Number, |row| amount(row, v1::Unit::Tokens)),
+    single("input_tokens", Number, |row| class(row, "input")),
+    single("output_tokens", Number, |row| class(row, "output")),
+    single("cached_tokens", Number, |row| class(row, "cached")),
+    single("reasoning_tokens", Number, |row| class(row, "reasoning")),
+    single("cache_write_tokens", Number, |row| class(row, "cache_write")),
+    single("cache_write_hour_tokens", Number, |row| class(row, "cache_write_hour")),
+    single("audio_input_tokens", Number, |row| class(row, "audio_input")),
+    single("audio_output_tokens", Number, |row| class(row, "audio_output")),
+    single("fees", Json, |row| detail(row, fees)),
+    single("cost", Money, |row| amount(row, v1::Unit::Micros)),
+    group("currency", Text, |row| text(&row.currency)),
+    single("generation", Number, |row| number(row.generation)),
+    single("price_generation", Number, |row| detail(row, |details| number(details.price_generation))),
+    group("source", Text, source),
+    group("lane", Text, |row| text(lane(row.shadow))),
+    group("limit", Text, |row| text(&row.limit)),
+    group("reason", Text, |row| text(&row.reason)),
+    single("refused", Number, |row| number(row.refused)),
+    group("actor", Text, |row| text(&row.actor)),
+    single("text", Text, note),
+];
+
+/// A column or a label.
+#[derive(Clone, Debug)]
+pub enum Field {
+    /// A column.
+    Column(&'static Column),
+    /// The label with this name.
+    Label(String),
+}
+
+impl Field {
+    /// The column with this name, or else the label. `label:NAME` is always a label.
+    pub fn named(field: &str, name: &str) -> Result<Field, FieldError> {
+        if let Some(column) = COLUMNS.iter().find(|column| column.name == name) {
+            return Ok(Field::Column(column));
+        }
+        let label = name.strip_prefix("label:").unwrap_or(name);
+        check_name(label)
+            .map_err(|error| FieldError::new(field, format!("is neither a column nor a label: {error}")))?;
+        Ok(Field::Label(label.to_owned()))
+    }
+
+    /// What it holds.
+    pub fn kind(&self) -> ColumnType {
+        if let Field::Column(column) = self { column.kind } else { Text }
+    }
+
+    /// See [`Column::groups`].
+    pub fn groups(&self) -> bool {
+        !matches!(self, Field::Column(Column { groups: false, .. }))
+    }
+
+    /// Its value in a row.
+    pub fn value<'a>(&self, row: &'a UsageRow) -> Value<'a> {
+        match self {
+            Field::Column(column) => column.value(row),
+            Field::Label(name) => label(row, name),
+        }
+    }
+}

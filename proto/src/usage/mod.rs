@@ -1,0 +1,20 @@
+//! The usage record on the wire and on disk: its rows, their details and columns, filters and sums.
+//! docs/reference/usage-record.md explains them.
+
+mod columns;
+mod details;
+mod filter;
+mod json;
+mod row;
+mod runs;
+mod sums;
+
+pub use columns::{BOOKINGS, COLUMNS, Column, ColumnType, Field, Value, kind_name};
+pub use details::{CLASSES, check_details, cost_of, details, priced, read_details};
+pub(crate) use details::{decode_details, optional_details};
+pub use filter::{Selector, is, parse_filter};
+pub use holdfast_ledger::Details;
+pub use json::row_json;
+pub use row::{RowContext, history_event, put_row, read_row, read_statement};
+pub use runs::NO_PRICE;
+pub use sums::{RowSummary, SUMS, Sums};

@@ -1,0 +1,294 @@
+//! A row as segments store it: a `UsageRow` without its number, and with `legs` and `receipt` as its last fields.
+//!
+//! Every member writes every row, so this is done without the generated structs. Equal rows have equal bytes.
+
+use std::sync::Arc;
+
+use holdfast_ledger::answer::{Receipt, State};
+use holdfast_ledger::event::{Event, Statement};
+use holdfast_ledger::labels::LineageId;
+use holdfast_ledger::record::{Columns, Lane};
+use holdfast_ledger::usage::{Booking, BookingKind, Content, Row, RowLeg, Who};
+use holdfast_ledger::{Amounts, Unit};
+use prost::Message;
+use prost::encoding::{fixed64, message};
+
+use super::NO_PRICE;
+use crate::convert::events::encode_event;
+use crate::convert::labels::put_labels;
+use crate::fast::{Detail, put_receipt};
+use crate::field::{FieldError, required};
+use crate::raw_fields::{Fields, put_amounts, put_bytes, put_message, put_number, put_present};
+use crate::records::account::{named_columns, named_columns_mut};
+use crate::v1::{self, UsageKind};
+use crate::words::{Word, word};
+
+/// The numbers of the fields of a `UsageRow`.
+pub(super) mod field {
+    pub const KIND: u32 = 1;
+    pub const TENANT: u32 = 2;
+    pub const USER: u32 = 3;
+    pub const LABELS: u32 = 4;
+    pub const ROUTE: u32 = 5;
+    pub const MODEL: u32 = 6;
+    pub const REGION: u32 = 7;
+    pub const CURRENCY: u32 = 8;
+    pub const SHADOW: u32 = 9;
+    pub const USED: u32 = 10;
+    pub const RETURNED: u32 = 11;
+    pub const DETAILS: u32 = 12;
+    pub const LEGS: u32 = 13;
+    pub const RECEIPT: u32 = 14;
+    pub const AT_MS: u32 = 15;
+    pub const RECORD: u32 = 17;
+    pub const REVISION: u32 = 18;
+    pub const ID: u32 = 19;
+    pub const STARTED_AT_MS: u32 = 20;
+    pub const ENDED_AT_MS: u32 = 21;
+    pub const GENERATION: u32 = 22;
+    pub const GATEWAY: u32 = 23;
+    pub const SHARD: u32 = 24;
+    pub const ACTOR: u32 = 25;
+    pub const LIMIT: u32 = 26;
+    pub const REASON: u32 = 27;
+    pub const REFUSED: u32 = 28;
+    pub const DISPUTED: u32 = 29;
+    pub const EVENT: u32 = 30;
+    pub const STATEMENT: u32 = 31;
+}
+
+/// What the rows of one entry have in common.
+#[derive(Clone, Copy, Debug)]
+pub struct RowContext<'a> {
+    /// The id of the cluster's record.
+    pub record: u64,
+    /// The book's time, ms.
+    pub at_ms: u64,
+    /// That of the plan in force.
+    pub currency: Option<&'a str>,
+    /// The legs of all rows.
+    pub legs: &'a [RowLeg],
+}
+
+#[inline]
+fn put_text(out: &mut Vec<u8>, field: u32, text: Option<&str>) {
+    if let Some(text) = text {
+        put_bytes(out, field, text.as_bytes());
+    }
+}
+
+#[inline]
+fn put_any(out: &mut Vec<u8>, field: u32, amounts: &Amounts) {
+    if !amounts.is_empty() {
+        put_amounts(out, field, amounts);
+    }
+}
+
+/// Appends a row.
+pub fn put_row(out: &mut Vec<u8>, row: &Row, of: &RowContext<'_>) {
+    let Row { number: _, revision, content, change, legs, details } = row;
+    fixed64::encode(field::RECORD, &of.record, out);
+    put_number(out, field::AT_MS, of.at_ms);
+    put_number(out, field::REVISION, *revision);
+    match content {
+        Content::Beginning { generation } => {
+            put_number(out, field::KIND, UsageKind::Beginning as u64);
+            put_number(out, field::GENERATION, *generation);
+        }
+        Content::Ended(receipt) => put_ending(out, receipt, of),
+        Content::Booking(booking) => put_booking(out, booking, of),
+        Content::Event(event) => {
+            let event = history_event(event);
+            put_number(out, field::KIND, UsageKind::Event as u64);
+            for (field, name) in [(field::TENANT, &event.tenant), (field::USER, &event.user)] {
+                put_text(out, field, Some(name.as_str()).filter(|name| !name.is_empty()));
+            }
+            message::encode(field::EVENT, &event, out);
+        }
+        Content::Statement(statement) => put_statement(out, statement),
+    }
+    put_any(out, field::USED, &change.used);
+    put_any(out, field::RETURNED, &change.returned);
+    if !details.is_empty() {
+        put_bytes(out, field::DETAILS, details.as_bytes());
+    }
+    for leg in &of.legs[legs.clone()] {
+        put_message(out, field::LEGS, |out| put_leg(out, leg));
+    }
+    if let Content::Ended(receipt) = content {
+        put_message(out, field::RECEIPT, |out| put_receipt(out, receipt, Detail::Whole));
+    }
+}
+
+fn kind_of(receipt: &Receipt) -> UsageKind {
+    match (receipt.state, receipt.extras.as_deref()) {
+        (State::Released, _) => UsageKind::Release,
+        (State::Expired, _) => UsageKind::Expiry,
+        _ if receipt.correction().is_some() => UsageKind::Correction,
+        (_, Some(extras)) if extras.reported => UsageKind::Report,
+        (_, Some(extras)) if extras.resolved_by.is_some() => UsageKind::Resolution,
+        (_, Some(extras)) if extras.estimate.is_some() => UsageKind::Estimate,
+        _ => UsageKind::Settlement,
+    }
+}
+
+fn put_ending(out: &mut Vec<u8>, receipt: &Receipt, of: &RowContext<'_>) {
+    let (subject, named) = (&receipt.hold.subject, receipt.hold.named());
+    put_number(out, field::KIND, kind_of(receipt) as u64);
+    put_text(out, field::TENANT, Some(subject.tenant.as_str()));
+    put_text(out, field::USER, subject.user.as_ref().map(|user| user.as_str()));
+    put_labels(out, field::LABELS, &receipt.hold.labels);
+    put_text(out, field::ROUTE, Some(subject.route.as_str()));
+    put_text(out, field::MODEL, named.model());
+    put_text(out, field::REGION, named.region());
+    put_text(out, field::CURRENCY, of.currency);
+    put_number(out, field::SHADOW, receipt.shadow.is_some().into());
+    put_number(out, field::GENERATION, receipt.generation);
+    put_bytes(out, field::ID, &receipt.id.text());
+    put_number(out, field::STARTED_AT_MS, receipt.started_at_ms.unwrap_or(0));
+    put_number(out, field::ENDED_AT_MS, receipt.ended_at_ms.unwrap_or(0));
+    let Some(extras) = receipt.extras.as_deref() else { return };
+    put_text(out, field::ACTOR, extras.resolved_by.as_ref().map(|actor| actor.as_str()));
+    if let Some(excess) = extras.disputed.as_deref() {
+        let mut largest = Amounts::NONE;
+        Unit::ALL
+            .into_iter()
+            .for_each(|unit| largest.set(unit, excess.global.get(unit).max(excess.tenant.get(unit))));
+        put_any(out, field::DISPUTED, &largest);
+    }
+}
+
+fn put_booking(out: &mut Vec<u8>, booking: &Booking, of: &RowContext<'_>) {
+    let Booking { kind, id, who: Who { tenant, user, labels, route, model, region }, gateway, generation } =
+        booking;
+    let kind = match kind {
+        BookingKind::Confirmation(actor) => {
+            put_text(out, field::ACTOR, Some(actor.as_str()));
+            UsageKind::Confirmation
+        }
+        BookingKind::Adjustment(actor, limit) => {
+            put_text(out, field::ACTOR, Some(actor.as_str()));
+            put_text(out, field::LIMIT, Some(limit.as_str()));
+            UsageKind::Adjustment
+        }
+        BookingKind::Run { shard, started_at_ms, ended_at_ms } => {
+            put_number(out, field::STARTED_AT_MS, *started_at_ms);
+            put_number(out, field::ENDED_AT_MS, *ended_at_ms);
+            shard.iter().for_each(|shard| put_bytes(out, field::SHARD, &shard.text()));
+            if shard.is_some() { UsageKind::ShardRun } else { UsageKind::OpenRun }
+        }
+        BookingKind::Shard => {
+            id.iter().for_each(|id| put_bytes(out, field::SHARD, &id.text()));
+            UsageKind::Shard
+        }
+        BookingKind::Refusals { limit, reason, requests } => {
+            put_text(out, field::LIMIT, limit.as_ref().map(|limit| limit.as_str()));
+            put_text(out, field::REASON, Some(reason.map_or(NO_PRICE, |reason| reason.as_str())));
+            put_number(out, field::REFUSED, *requests);
+            UsageKind::Refusals
+        }
+    };
+    put_number(out, field::KIND, kind as u64);
+    put_text(out, field::TENANT, tenant.as_ref().map(|name| name.as_str()));
+    put_text(out, field::USER, user.as_ref().map(|name| name.as_str()));
+    put_labels(out, field::LABELS, labels);
+    put_text(out, field::ROUTE, route.as_ref().map(|name| name.as_str()));
+    put_text(out, field::MODEL, model.as_ref().map(|name| name.as_str()));
+    put_text(out, field::REGION, region.as_ref().map(|name| name.as_str()));
+    put_text(out, field::CURRENCY, of.currency);
+    put_text(out, field::GATEWAY, gateway.as_ref().map(|name| name.as_str()));
+    put_number(out, field::GENERATION, *generation);
+    id.iter().for_each(|id| put_bytes(out, field::ID, &id.text()));
+}
+
+/// The generated code would write the columns in the order of a hash map.
+fn put_statement(out: &mut Vec<u8>, statement: &Statement) {
+    let Statement { lineage, unit, generation, epoch_start_ms, columns, at_ms: _ } = statement;
+    let shadow = u64::from(lineage.lane == Lane::Shadow);
+    put_number(out, field::KIND, UsageKind::Statement as u64);
+    put_text(out, field::TENANT, lineage.tenant.as_ref().map(|name| name.as_str()));
+    put_text(out, field::USER, lineage.user.as_ref().map(|name| name.as_str()));
+    put_text(out, field::LIMIT, Some(lineage.limit.as_str()));
+    put_number(out, field::SHADOW, shadow);
+    put_message(out, field::STATEMENT, |out| {
+        put_message(out, 1, |out| put_subject(out, lineage));
+        put_number(out, 2, shadow);
+        put_number(out, 3, unit.number() as u64);
+        put_number(out, 4, *generation);
+        epoch_start_ms.iter().for_each(|start_ms| put_present(out, 5, *start_ms));
+        for (name, sum) in named_columns(columns).into_iter().filter(|(_, sum)| *sum != 0) {
+            put_message(out, 6, |out| {
+                put_bytes(out, 1, name.as_bytes());
+                put_bytes(out, 2, sum.to_string().as_bytes());
+            });
+        }
+    });
+}
+
+/// The fields of a `LimitSubject`.
+fn put_subject(out: &mut Vec<u8>, lineage: &LineageId) {
+    put_bytes(out, 1, lineage.limit.as_str().as_bytes());
+    put_text(out, 2, lineage.tenant.as_ref().map(|name| name.as_str()));
+    put_text(out, 3, lineage.user.as_ref().map(|name| name.as_str()));
+    (4..).zip(lineage.built_in()).for_each(|(field, name)| put_text(out, field, name));
+    for (name, value) in lineage.each_label() {
+        put_message(out, 7, |out| {
+            put_bytes(out, 1, name.as_bytes());
+            put_bytes(out, 2, value.as_bytes());
+        });
+    }
+}
+
+fn put_leg(out: &mut Vec<u8>, leg: &RowLeg) {
+    let RowLeg { lineage, unit, epoch_start_ms, generation, change, balance, to_shard, from_shard } = leg;
+    put_message(out, 1, |out| put_subject(out, lineage));
+    put_number(out, 2, unit.number() as u64);
+    put_number(out, 3, *epoch_start_ms);
+    put_number(out, 4, *generation);
+    // Modulo 2^64, as the balance is.
+    put_number(out, if *change < 0 { 6 } else { 5 }, change.unsigned_abs() as u64);
+    put_number(out, 7, *balance);
+    put_number(out, 8, *to_shard);
+    put_number(out, 9, *from_shard);
+}
+
+/// An event as the record and the `History` service have it.
+pub fn history_event(event: &Event) -> v1::HistoryEvent {
+    let v1::Event { sequence, kind, tenant, user, limit, text, labels, .. } = encode_event(event);
+    let [tenant, user, limit] = [tenant, user, limit].map(Option::unwrap_or_default);
+    v1::HistoryEvent { sequence, kind, tenant, user, limit, text, labels }
+}
+
+/// Reads a stored row. Without `whole`, its legs and its receipt are left out.
+pub fn read_row(bytes: &[u8], number: u64, whole: bool) -> Result<v1::UsageRow, FieldError> {
+    let (mut fields, mut end) = (Fields(bytes), if whole { bytes.len() } else { 0 });
+    while !whole
+        && fields.next_field()?.is_some_and(|(number, _)| !matches!(number, field::LEGS | field::RECEIPT))
+    {
+        end = bytes.len() - fields.0.len();
+    }
+    let mut row = v1::UsageRow::decode(&bytes[..end])
+        .map_err(|error| FieldError::new("row", format!("cannot be read: {error}")))?;
+    row.number = number;
+    Ok(row)
+}
+
+/// The statement in a row that was written at `at_ms`.
+pub fn read_statement(wire: &v1::HistoryStatement, at_ms: u64) -> Result<Statement, FieldError> {
+    let mut lineage = LineageId::try_from(required("subject", wire.subject.as_ref())?)?;
+    lineage.lane = if wire.shadow { Lane::Shadow } else { Lane::Enforced };
+    let mut columns = Columns::default();
+    for (name, sum) in named_columns_mut(&mut columns) {
+        let text = wire.columns.get(name).map_or("0", String::as_str);
+        *sum = text.parse().map_err(|_| FieldError::new(name, "is not a number"))?;
+    }
+    let (generation, epoch_start_ms) = (wire.generation, wire.epoch_start_ms);
+    Ok(Statement {
+        lineage: Arc::new(lineage),
+        unit: word("unit", wire.unit)?,
+        generation,
+        epoch_start_ms,
+        columns,
+        at_ms,
+    })
+}

@@ -1,0 +1,136 @@
+//! Conversions of what gateways add to the record: runs and refusals.
+
+use holdfast_ledger::Labels;
+use holdfast_ledger::command::Request;
+use holdfast_ledger::ids::LimitId;
+use holdfast_ledger::labels::KEY;
+use holdfast_ledger::limits::RUNS_PER_PAGE_MAX;
+use holdfast_ledger::traffic::NamedRefusals;
+use holdfast_ledger::usage::{AddRuns, LastRun, Run, Who};
+
+use super::optional_details;
+use crate::convert::labels::{decode_labels, encode_labels};
+use crate::convert::traffic::{decode_reason, name_if_any, rows, text_of};
+use crate::field::{FieldError, InField, name, required};
+use crate::v1;
+
+/// The reason of refusals for a model without a price.
+pub const NO_PRICE: &str = "no price";
+
+impl TryFrom<&v1::AddRunsRequest> for AddRuns {
+    type Error = FieldError;
+
+    fn try_from(
+        v1::AddRunsRequest { gateway, boot_epoch, runs }: &v1::AddRunsRequest,
+    ) -> Result<Self, FieldError> {
+        if runs.len() > RUNS_PER_PAGE_MAX {
+            return Err(FieldError::new(
+                "runs",
+                format!("are {}; send at most {RUNS_PER_PAGE_MAX}", runs.len()),
+            ));
+        }
+        if !std::iter::once(0).chain(runs.iter().map(|run| run.sequence)).is_sorted_by(|one, next| one < next)
+        {
+            return Err(FieldError::new("runs", "must have growing sequence numbers, from 1"));
+        }
+        Ok(AddRuns {
+            gateway: name("gateway", gateway)?,
+            boot_epoch: *boot_epoch,
+            runs: rows("runs", runs, decode_run)?,
+        })
+    }
+}
+
+fn decode_run(wire: &v1::UsageRun) -> Result<Run, FieldError> {
+    let v1::UsageRun { sequence, id, shard, request, labels, started_at_ms, ended_at_ms, details } = wire;
+    Ok(Run {
+        sequence: *sequence,
+        id: name("id", id)?,
+        shard: name_if_any("shard", shard)?,
+        request: Request::try_from(required("request", request.as_ref())?).in_field("request")?,
+        labels: decode_labels("labels", labels)?,
+        started_at_ms: *started_at_ms,
+        ended_at_ms: *ended_at_ms,
+        details: optional_details(details.as_ref())?,
+    })
+}
+
+impl From<&AddRuns> for v1::AddRunsRequest {
+    fn from(AddRuns { gateway, boot_epoch, runs }: &AddRuns) -> Self {
+        let encode =
+            |Run { sequence, id, shard, request, labels, started_at_ms, ended_at_ms, details }: &Run| {
+                v1::UsageRun {
+                    sequence: *sequence,
+                    id: id.to_string(),
+                    shard: text_of(shard.as_ref()),
+                    request: Some(request.into()),
+                    labels: encode_labels(labels),
+                    started_at_ms: *started_at_ms,
+                    ended_at_ms: *ended_at_ms,
+                    details: v1::UsageDetails::of(details),
+                }
+            };
+        v1::AddRunsRequest {
+            gateway: gateway.to_string(),
+            boot_epoch: *boot_epoch,
+            runs: runs.iter().map(encode).collect(),
+        }
+    }
+}
+
+impl From<&LastRun> for v1::StoredLastRun {
+    fn from(LastRun { gateway, boot_epoch, sequence, at_ms }: &LastRun) -> Self {
+        v1::StoredLastRun {
+            gateway: gateway.to_string(),
+            boot_epoch: *boot_epoch,
+            sequence: *sequence,
+            at_ms: *at_ms,
+        }
+    }
+}
+
+impl TryFrom<v1::StoredLastRun> for LastRun {
+    type Error = FieldError;
+
+    fn try_from(
+        v1::StoredLastRun { gateway, boot_epoch, sequence, at_ms }: v1::StoredLastRun,
+    ) -> Result<Self, FieldError> {
+        Ok(LastRun { gateway: name("gateway", &gateway)?, boot_epoch, sequence, at_ms })
+    }
+}
+
+impl From<&NamedRefusals> for v1::NamedRefusals {
+    fn from(NamedRefusals { who, limit, reason, requests }: &NamedRefusals) -> Self {
+        v1::NamedRefusals {
+            tenant: text_of(who.tenant.as_ref()),
+            user: text_of(who.user.as_ref()),
+            key: who.labels.get(KEY).unwrap_or_default().to_owned(),
+            model: text_of(who.model.as_ref()),
+            limit: text_of(limit.as_ref()),
+            reason: reason.map_or(NO_PRICE, |reason| reason.as_str()).to_owned(),
+            requests: *requests,
+        }
+    }
+}
+
+impl TryFrom<&v1::NamedRefusals> for NamedRefusals {
+    type Error = FieldError;
+
+    fn try_from(wire: &v1::NamedRefusals) -> Result<Self, FieldError> {
+        let v1::NamedRefusals { tenant, user, key, model, limit, reason, requests } = wire;
+        let labels = Labels::new((!key.is_empty()).then_some((KEY, key)));
+        let limit = (!limit.is_empty()).then(|| LimitId::of_rejection(limit)).transpose();
+        Ok(NamedRefusals {
+            who: Who {
+                tenant: name_if_any("tenant", tenant)?,
+                user: name_if_any("user", user)?,
+                labels: labels.map_err(|error| FieldError::new("key", error.to_string()))?,
+                model: name_if_any("model", model)?,
+                ..Who::default()
+            },
+            limit: limit.map_err(|error| FieldError::new("limit", error.to_string()))?,
+            reason: (reason != NO_PRICE).then(|| decode_reason(reason)).transpose()?,
+            requests: *requests,
+        })
+    }
+}

@@ -1,0 +1,130 @@
+//! What sums and indexes need of a stored row. Every member reads this of every row, so nothing is allocated.
+
+use holdfast_ledger::Unit;
+
+use super::CLASSES;
+use super::row::field;
+use crate::field::FieldError;
+use crate::raw_fields::{Fields, Value, put_bytes, put_message, put_present, read_amounts};
+use crate::v1::UsageKind;
+
+/// The names of the sums. The last ones are the [`CLASSES`] of tokens.
+pub const SUMS: [&str; 13] = [
+    "rows",
+    "requests",
+    "tokens",
+    "micros",
+    "refused",
+    "input_tokens",
+    "output_tokens",
+    "cached_tokens",
+    "reasoning_tokens",
+    "cache_write_tokens",
+    "cache_write_hour_tokens",
+    "audio_input_tokens",
+    "audio_output_tokens",
+];
+
+/// The place of the first class of tokens in [`SUMS`].
+const FIRST_CLASS: usize = SUMS.len() - CLASSES.len();
+
+/// A number for each of [`SUMS`].
+pub type Sums = [i128; SUMS.len()];
+
+/// The parts of a stored row that sums and indexes use. Empty bytes: the row has no such value.
+#[derive(Clone, Debug, Default)]
+pub struct RowSummary<'a> {
+    /// The number of its `UsageKind`.
+    pub kind: i32,
+    /// When it was booked, ms.
+    pub at_ms: u64,
+    /// Its tenant.
+    pub tenant: &'a [u8],
+    /// Its user.
+    pub user: &'a [u8],
+    /// Its id, the provider's id of the request, and the trace id.
+    pub ids: [&'a [u8]; 3],
+    /// What it adds to the sums.
+    pub sums: Sums,
+}
+
+impl<'a> RowSummary<'a> {
+    /// Reads a row. `key` becomes an encoded `UsageRow` with only the columns that sums are kept by.
+    pub fn of(row: &'a [u8], key: &mut Vec<u8>) -> Result<RowSummary<'a>, FieldError> {
+        let (mut found, mut fields, mut details) = (RowSummary::default(), Fields(row), &[][..]);
+        key.clear();
+        loop {
+            let rest = fields.0;
+            let Some((number, value)) = fields.next_field()? else { break };
+            match (number, value) {
+                (field::LEGS | field::RECEIPT, _) => break,
+                (field::KIND, Value::Number(kind)) => found.kind = kind as i32,
+                (field::AT_MS, Value::Number(at_ms)) => found.at_ms = at_ms,
+                (field::TENANT, Value::Bytes(tenant)) => found.tenant = tenant,
+                (field::USER, Value::Bytes(user)) => found.user = user,
+                (field::ID, Value::Bytes(id)) => found.ids[0] = id,
+                (field::DETAILS, Value::Bytes(bytes)) => details = bytes,
+                (field::REFUSED, Value::Number(refused)) => found.sums[4] = refused.into(),
+                (field::USED | field::RETURNED, Value::Bytes(bytes)) => {
+                    let (amounts, sign) = (read_amounts(bytes)?, if number == field::USED { 1 } else { -1 });
+                    for (sum, unit) in
+                        found.sums[1..].iter_mut().zip([Unit::Requests, Unit::Tokens, Unit::Micros])
+                    {
+                        *sum += sign * i128::from(amounts.get(unit).unwrap_or(0));
+                    }
+                }
+                _ => {}
+            }
+            if matches!(number, field::KIND..=field::SHADOW | field::GATEWAY | field::ACTOR..=field::REASON) {
+                key.extend_from_slice(&rest[..rest.len() - fields.0.len()]);
+            }
+        }
+        found.sums[0] = 1;
+        if !details.is_empty() {
+            let mut read = Ok(());
+            put_message(key, field::DETAILS, |key| read = found.add_details(details, key));
+            read?;
+        }
+        Ok(found)
+    }
+
+    fn add_details(&mut self, details: &'a [u8], key: &mut Vec<u8>) -> Result<(), FieldError> {
+        let mut fields = Fields(details);
+        while let Some(field) = fields.next_field()? {
+            match field {
+                (number @ 1..=3, Value::Bytes(name)) => put_bytes(key, number, name),
+                (4, Value::Number(status)) => put_present(key, 4, status),
+                (5, Value::Bytes(item)) if self.kind != UsageKind::Estimate as i32 => {
+                    self.add_tokens(item)?
+                }
+                (9, Value::Bytes(id)) => self.ids[1] = id,
+                (10, Value::Bytes(id)) => self.ids[2] = id,
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn add_tokens(&mut self, item: &[u8]) -> Result<(), FieldError> {
+        let (mut fields, mut class) = (Fields(item), None);
+        while let Some(field) = fields.next_field()? {
+            match (field, class) {
+                ((1, Value::Bytes(name)), _) => {
+                    class = CLASSES.iter().position(|class| class.as_bytes() == name)
+                }
+                ((2, Value::Number(count)), Some(class)) => {
+                    self.sums[FIRST_CLASS + class] += i128::from(count)
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether reports count the row. Events and statements are in no sum.
+    pub fn is_summed(&self) -> bool {
+        ![UsageKind::Event, UsageKind::Statement, UsageKind::Beginning]
+            .map(|kind| kind as i32)
+            .contains(&self.kind)
+    }
+}
