@@ -370,6 +370,7 @@ pub fn words(command: &Command) -> String {
         Command::IssueShard(issue) => format!("issue shard {}: {:?}", issue.id, issue.amounts),
         Command::CloseShard(close) => format!("close shard {}: {:?}", close.id, close.spent),
         Command::SetShardKey(set) => format!("set shard key {}", set.id),
+        Command::AddRuns(add) => format!("add {} runs", add.runs.len()),
         Command::ReportTraffic(report) => {
             format!("report {} of the traffic of {}", report.sequence, report.gateway)
         }
