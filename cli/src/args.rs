@@ -108,7 +108,7 @@ pub enum Command {
     /// Make a certificate authority for a cluster; make and revoke certificates for nodes, gateways and people
     #[command(subcommand)]
     Cert(commands::access::cert::Command),
-    /// Show ended reservations, past events and statements from the history index
+    /// Show the ended reservations, past events and statements of a tenant, or one ended reservation
     History(commands::usage::history::Args),
     /// Reserve capacity
     Reserve(commands::reservation::reserve::Args),
@@ -142,6 +142,9 @@ pub enum Command {
     Shard(commands::reservation::shard::Command),
     /// Show the usage and the remaining quota of a tenant, a user, a key, a run, the groups or everybody together
     Quota(commands::usage::quota::Args),
+    /// List, add up, export and verify the usage record, which has one row for each booking
+    #[command(subcommand)]
+    Usage(commands::record::Command),
     /// Show who uses the most, what each model is used for, and who was refused and why
     Top(commands::usage::top::Args),
     /// Adjust an account by hand: grant, take, charge, correct, set usage, boost

@@ -6,6 +6,7 @@ mod bench;
 mod calls;
 mod commands;
 mod dev;
+mod export;
 mod failure;
 mod http;
 mod import;

@@ -57,9 +57,9 @@ pub fn print(text: &str) -> Outcome {
 }
 
 /// As [`print()`]. False: the reader closed its end.
-pub fn write(text: &str) -> Outcome<bool> {
+pub fn write(text: &(impl AsRef<[u8]> + ?Sized)) -> Outcome<bool> {
     let mut stdout = std::io::stdout().lock();
-    match stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush()) {
+    match stdout.write_all(text.as_ref()).and_then(|()| stdout.flush()) {
         Err(e) if e.kind() == ErrorKind::BrokenPipe => Ok(false),
         Err(e) => Err(Failure::failed(format!("cannot write to standard output: {e}"))),
         Ok(()) => Ok(true),
@@ -75,14 +75,14 @@ pub struct Rows {
 
 impl Rows {
     /// An empty table with its column titles.
-    pub fn new<const N: usize>(titles: [&str; N]) -> Self {
-        let titles = Row::from(titles.map(|title| Cell::new(title.to_uppercase())));
+    pub fn new<'a>(titles: impl IntoIterator<Item = &'a str>) -> Self {
+        let titles = Row::from(titles.into_iter().map(|title| Cell::new(title.to_uppercase())));
         Rows { table: with_titles(titles), widths: Vec::new() }
     }
 
     /// Adds a row.
-    pub fn add<const N: usize>(&mut self, cells: [String; N]) {
-        self.table.add_row(cells.map(|text| {
+    pub fn add(&mut self, cells: impl IntoIterator<Item = String>) {
+        self.table.add_row(cells.into_iter().map(|text| {
             let alignment = if is_number(&text) { CellAlignment::Right } else { CellAlignment::Left };
             Cell::new(text).set_alignment(alignment)
         }));
@@ -131,6 +131,7 @@ fn with_titles(titles: Row) -> Table {
 
 /// Whether a cell is a number, perhaps with words after it, or money.
 fn is_number(text: &str) -> bool {
+    let text = text.strip_prefix('-').unwrap_or(text);
     // Instants, addresses and ids also begin with digits but are not numbers.
     let other = |c: char| matches!(c, ':' | '-' | '.') || c.is_ascii_uppercase();
     let is_money = text.rsplit_once(' ').is_some_and(|(number, currency)| {
@@ -143,6 +144,11 @@ fn is_number(text: &str) -> bool {
 
 /// Groups the digits: 12345678 becomes `12 345 678`.
 pub fn grouped(number: u64) -> String {
+    grouped_wide(number.into())
+}
+
+/// The same for a sum.
+pub fn grouped_wide(number: u128) -> String {
     let digits = number.to_string();
     let mut text = String::new();
     for (i, digit) in digits.chars().enumerate() {

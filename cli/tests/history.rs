@@ -79,7 +79,7 @@ fn crowd(node: &Node) {
     });
 }
 
-fn has_snapshot(site: &Site) -> bool {
+pub fn has_snapshot(site: &Site) -> bool {
     let names = std::fs::read_dir(site.data.join("snapshots"));
     names.is_ok_and(|mut names| {
         names.any(|name| name.unwrap().path().extension().is_some_and(|end| end == "snap"))

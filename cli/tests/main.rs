@@ -14,6 +14,7 @@ mod offline;
 mod operate;
 mod plans;
 mod prices;
+mod record;
 mod released;
 mod serve;
 mod shards;

@@ -21,20 +21,26 @@ pub fn compare_lines(one: &v1::QuotaLine, other: &v1::QuotaLine) -> std::cmp::Or
 pub const MAIN_UNITS: [Unit; 3] = [Unit::Tokens, Unit::Micros, Unit::Requests];
 
 /// The main limit of a level: a total in the first of [`MAIN_UNITS`] that has one. A total that is unlimited for everybody counts
-/// only if there is no other.
+/// only if there is no other. Before that, the same holds for a total of only some models, regions, tenants or labels.
 pub fn main_limit(plan: &Plan, level: Level) -> Option<&Limit> {
-    let of_unit = |unit: Unit, only_limited: bool| {
+    let of_unit = |unit: Unit, only_general: bool, only_limited: bool| {
         let totals = plan.limits.iter().filter(|limit| {
             limit.unit == unit
                 && limit.scope.level == level
                 && limit.labels.is_empty()
                 && limit.shape.calendar().is_some()
+                && (!only_general || is_general(limit))
                 && (!only_limited || is_limited(plan, limit))
         });
         totals.max_by_key(|limit| rank(limit))
     };
-    let find = |only_limited: bool| MAIN_UNITS.into_iter().find_map(|unit| of_unit(unit, only_limited));
-    find(true).or_else(|| find(false))
+    let find = |(general, limited)| MAIN_UNITS.into_iter().find_map(|unit| of_unit(unit, general, limited));
+    [(true, true), (true, false), (false, true), (false, false)].into_iter().find_map(find)
+}
+
+/// Whether a limit's `match` names routes at most.
+fn is_general(limit: &Limit) -> bool {
+    limit.matches.model.is_empty() && limit.matches.region.is_empty() && limit.audience == Default::default()
 }
 
 /// Whether a total has an amount for anybody.
@@ -46,8 +52,9 @@ fn is_limited<'a>(plan: &'a Plan, limit: &Limit) -> bool {
         || overrides.any(|amounts| matches!(amounts.get(&limit.id), Some(Override::Amount { .. })))
 }
 
-/// Higher for a limit that counts everything together, then for the longer period. A total that never resets comes last.
-fn rank(limit: &Limit) -> (bool, u64) {
+/// Higher for a limit that counts everything together, then for one of all routes, then for the longer period. A total that
+/// never resets comes last.
+fn rank(limit: &Limit) -> (bool, bool, u64) {
     const DAY_S: u64 = 86_400;
     let is_whole = !(limit.scope.route || limit.scope.model || limit.scope.region);
     let length_s = limit.shape.calendar().map_or(0, |calendar| match calendar.period {
@@ -60,7 +67,7 @@ fn rank(limit: &Limit) -> (bool, u64) {
         Period::Days(days) => u64::from(days) * DAY_S,
         Period::Lifetime => 0,
     });
-    (is_whole, length_s)
+    (is_whole, limit.matches.route.iter().all(|pattern| pattern == "*"), length_s)
 }
 
 /// Why a cluster has no figures of models and refusals. `None`: its rules version has them.
@@ -138,6 +145,22 @@ mod tests {
         let others =
             [("qps", "tenant", "requests", "bucket: { amount: 5 }"), ("all", "global", "tokens", month)];
         assert_eq!(main(&others, ""), None);
+    }
+
+    #[test]
+    fn case_220_a_total_without_a_match_goes_first() {
+        let all = ("all", "tenant", "micros", "period: { limit: 5, every: day }");
+        for (unit, part) in [
+            ("micros", "model: opus"),
+            ("tokens", "model: opus"),
+            ("micros", "tenant: acme"),
+            ("micros", "route: chat"),
+        ] {
+            let amount = format!("match: {{ {part} }}, period: {{ limit: 5, every: month }}");
+            let some = ("some", "tenant", unit, amount.as_str());
+            assert_eq!(main(&[all, some], "").as_deref(), Some("all"), "{unit} {part}");
+            assert_eq!(main(&[some], "").as_deref(), Some("some"), "{unit} {part}");
+        }
     }
 
     #[test]

@@ -12,6 +12,7 @@
 pub mod access;
 pub mod certificate;
 pub mod convert;
+pub mod csv;
 pub mod failure;
 pub mod fast;
 pub mod field;

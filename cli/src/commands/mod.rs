@@ -8,6 +8,7 @@ mod labels;
 pub mod limit;
 mod money;
 pub mod plan;
+pub mod record;
 pub mod reservation;
 pub mod run;
 pub mod usage;
@@ -72,6 +73,7 @@ fn run_one(settings: &Settings, command: Command) -> Outcome {
         Command::Route(command) => wait(plan::route::run(settings, command)),
         Command::Shard(command) => wait(reservation::shard::run(settings, command)),
         Command::Quota(args) => wait(usage::quota::run(settings, args)),
+        Command::Usage(command) => wait(record::run(settings, command)),
         Command::Top(args) => wait(usage::top::run(settings, args)),
         Command::Adjust(args) => wait(plan::adjust::run(settings, args)),
         Command::Events(args) => wait(usage::events::run(settings, args)),

@@ -18,15 +18,25 @@ pub fn show(
     warnings: &[String],
     text: impl FnOnce() -> String,
 ) -> Outcome {
+    put(&mut document, warnings);
+    settings.output.show(&document.into(), text)?;
+    write(settings, warnings);
+    Ok(())
+}
+
+/// Adds the warnings to a JSON document, if there are any.
+pub fn put(document: &mut Map<String, Value>, warnings: &[String]) {
     if !warnings.is_empty() {
         let documents = warnings.iter().map(|problem| json!({"problem": problem}));
         document.insert("warnings".into(), documents.collect());
     }
-    settings.output.show(&document.into(), text)?;
+}
+
+/// Writes the warnings to standard error, unless the output is JSON.
+pub fn write(settings: &Settings, warnings: &[String]) {
     if !settings.output.is_json() {
         warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
     }
-    Ok(())
 }
 
 /// A warning if the name of a tenant is probably misspelt. Any name is a tenant, so this is no error. Ask before the change, which

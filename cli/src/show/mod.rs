@@ -9,6 +9,7 @@ mod plan_diff;
 mod plan_status;
 mod quota;
 mod receipt;
+mod request;
 mod subject;
 mod top;
 mod traffic;
@@ -19,11 +20,12 @@ pub use dispute::{dispute_document, dispute_rows};
 pub use explanation::{explanation_document, explanation_text};
 pub use hidden::{hidden_changes_text, put_hidden, tenant_command};
 pub use holdfast_proto::json::{receipt_document, tombstone_document};
-pub use money::Money;
+pub use money::{Money, signed, signed_money};
 pub use plan_diff::{changes_text, losses_text};
 pub use plan_status::{NO_PLAN_TEXT, plan_status_document, plan_status_text};
 pub use quota::quota_text;
 pub use receipt::{amounts_text, receipt_text, receipt_units};
+pub use request::{request_document, request_text};
 pub use subject::{
     joined, labels_text, level_of_limit, limit_text, override_document, override_in, override_text,
     subject_document, whose_text,

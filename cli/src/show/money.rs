@@ -6,7 +6,7 @@ use holdfast_proto::v1;
 use holdfast_proto::words::Word;
 
 use super::words::unit;
-use crate::output::grouped;
+use crate::output::{grouped, grouped_wide};
 
 const MICROS: i32 = v1::Unit::Micros as i32;
 const MICROS_IN_ONE: u64 = 1_000_000;
@@ -134,12 +134,35 @@ impl Money {
 
 /// Millionths as money: `1 250 EUR`, `12.50 EUR`.
 fn with_currency(micros: u64, currency: &str) -> String {
-    let (whole, part) = (grouped(micros / MICROS_IN_ONE), micros % MICROS_IN_ONE);
+    format!("{} {currency}", fraction(micros.into(), 6))
+}
+
+/// A number of parts, of which 10^`digits` make one: `1 250`, `12.50`.
+pub(super) fn fraction(parts: u128, digits: u32) -> String {
+    let one = 10_u128.pow(digits);
+    let (whole, part) = (grouped_wide(parts / one), parts % one);
     if part == 0 {
-        return format!("{whole} {currency}");
+        return whole;
     }
-    let digits = format!("{part:06}");
-    format!("{whole}.{:0<2} {currency}", digits.trim_end_matches('0'))
+    let part = format!("{part:0width$}", width = digits as usize);
+    format!("{whole}.{:0<2}", part.trim_end_matches('0'))
+}
+
+fn sign(number: i128) -> &'static str {
+    if number < 0 { "-" } else { "" }
+}
+
+/// A sum or a difference: `-1 200`.
+pub fn signed(number: i128) -> String {
+    format!("{}{}", sign(number), grouped_wide(number.unsigned_abs()))
+}
+
+/// A sum or a difference of millionths: `-12.50 EUR`. Without a currency: `-12 500 000 micros`.
+pub fn signed_money(micros: i128, currency: &str) -> String {
+    match currency {
+        "" => format!("{} micros", signed(micros)),
+        _ => format!("{}{} {currency}", sign(micros), fraction(micros.unsigned_abs(), 6)),
+    }
 }
 
 #[cfg(test)]

@@ -86,6 +86,37 @@ fn commands<const N: usize>(section: &str) -> [String; N] {
 }
 
 #[test]
+fn case_219_a_new_member_tells_the_same_history() {
+    let folder = tempfile::tempdir().unwrap();
+    let founders = [1, 2, 3].map(|id| Place::new(folder.path(), id));
+    // Snapshots cut the log, so the new member cannot make the rows by itself.
+    let found = "holdfast serve --config holdfast.toml --bootstrap --set=snapshot.commands=100 --set=snapshot.entries_kept=0";
+    let [one, _two, three] = founders.each_ref().map(|place| Node::start(place.serve(found, &founders)));
+    let plan = concat!("holdfast plan apply ", env!("CARGO_MANIFEST_DIR"), "/plans/bench.yaml");
+    eventually("the cluster is founded and has a plan", || {
+        let answer = run(&founders[0], plan);
+        if answer.code == 0 { Ok(()) } else { Err(answer.stderr) }
+    });
+    (0..4).for_each(|_| crate::record::report_for_users(&one, "acme", 100));
+    let history = ["history", "--tenant", "acme", "--most", "1000"];
+    let before = eventually("the member has applied all", || {
+        let entries = one.ask(&history).document()["entries"].clone();
+        if entries.as_array().unwrap().len() == 400 { Ok(entries) } else { Err(entries.to_string()) }
+    });
+
+    three.kill();
+    let fourth = Place::new(folder.path(), 4);
+    let [join, replace, _] = commands(REPLACE);
+    let four = Node::start(fourth.serve(&join, &[]));
+    check(&founders[0], &replace.replace(FOURTH, &fourth.peer), "replaced node 3");
+    let [.., hand_over] = commands::<4>(GROW);
+    check(&fourth, &hand_over.replace(" 2", " 4"), "node 4 leads");
+    let after = four.ask(&history).document();
+    assert_eq!((&after["node"], &after["entries"]), (&4.into(), &before));
+    check(&fourth, "holdfast usage verify", "clean");
+}
+
+#[test]
 fn members_are_replaced_moved_added_and_removed() {
     let folder = tempfile::tempdir().unwrap();
     let founders = [1, 2, 3].map(|id| Place::new(folder.path(), id));

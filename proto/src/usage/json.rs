@@ -1,6 +1,6 @@
 //! A row as a JSON object.
 
-use serde_json::{Map, Value as Json, json};
+use serde_json::{Map, Value as Json};
 
 use super::{COLUMNS, ColumnType, Value};
 use crate::json::words::unit;
@@ -14,34 +14,39 @@ fn number(number: i128) -> Json {
 
 /// All columns that have a value in the row, and `prices`, `legs`, `disputed` and `statement` if it has them.
 pub fn row_json(row: &v1::UsageRow) -> Json {
-    let mut object = Map::new();
+    let mut text = Vec::new();
+    put_row_json(&mut text, row);
+    serde_json::from_slice(&text).unwrap_or_default()
+}
+
+/// Appends the text of [`row_json`], with the columns in their order. An export does this for every row, so it builds no tree.
+pub fn put_row_json(out: &mut Vec<u8>, row: &v1::UsageRow) {
+    let start = out.len();
     for column in COLUMNS {
-        let value = match (column.value(row), column.kind) {
-            (Value::None, _) => continue,
-            (Value::Text(text), ColumnType::Json) => serde_json::from_str(&text).unwrap_or_default(),
-            (Value::Number(value), ColumnType::Number) => number(value),
+        match (column.value(row), column.kind) {
+            (Value::None, _) => {}
+            (Value::Text(text), ColumnType::Json) => {
+                member(out, column.name).extend_from_slice(text.as_bytes())
+            }
+            (Value::Number(value), ColumnType::Number) => put(member(out, column.name), &number(value)),
             (value, kind) => {
                 if let (Value::Number(micros), ColumnType::Money) = (&value, kind) {
-                    object.insert("micros".into(), number(*micros));
+                    put(member(out, "micros"), &number(*micros));
                 }
-                kind.show(value).into()
+                put_text(member(out, column.name), &kind.show(value));
             }
-        };
-        object.insert(column.name.into(), value);
+        }
     }
     if let Some(details) =
         row.details.as_ref().filter(|details| !(details.tokens.is_empty() && details.fees.is_empty()))
     {
-        object.insert("prices".into(), prices(details));
+        put_prices(member(out, "prices"), details);
     }
     if !row.legs.is_empty() {
-        object.insert("legs".into(), row.legs.iter().map(leg).collect());
+        put(member(out, "legs"), &row.legs.iter().map(leg).collect());
     }
     if let Some(disputed) = &row.disputed {
-        object.insert(
-            "disputed".into(),
-            disputed.amounts.iter().map(|of| (unit(of.unit), of.amount)).collect(),
-        );
+        put(member(out, "disputed"), &disputed.amounts.iter().map(|of| (unit(of.unit), of.amount)).collect());
     }
     if let Some(statement) = &row.statement {
         let mut members = account(
@@ -51,22 +56,60 @@ pub fn row_json(row: &v1::UsageRow) -> Json {
             statement.generation,
         );
         members.insert("columns".into(), statement.columns.clone().into_iter().collect());
-        object.insert("statement".into(), members.into());
+        put(member(out, "statement"), &members.into());
     }
-    object.into()
+    close(out, start);
 }
 
-fn prices(details: &v1::UsageDetails) -> Json {
-    let item = |item: &v1::UsageItem| {
+/// Begins a member with a comma. Its name needs no escapes.
+fn member<'a>(out: &'a mut Vec<u8>, name: &str) -> &'a mut Vec<u8> {
+    out.extend_from_slice(b",\"");
+    out.extend_from_slice(name.as_bytes());
+    out.extend_from_slice(b"\":");
+    out
+}
+
+/// Makes an object of the members from `start` on. There is at least one.
+fn close(out: &mut Vec<u8>, start: usize) {
+    out[start] = b'{';
+    out.push(b'}');
+}
+
+fn put(out: &mut Vec<u8>, value: &Json) {
+    // A vector takes every write.
+    serde_json::to_writer(out, value).ok();
+}
+
+fn put_text(out: &mut Vec<u8>, text: &str) {
+    serde_json::to_writer(out, text).ok();
+}
+
+fn put_objects<T>(out: &mut Vec<u8>, items: &[T], put_members: impl Fn(&mut Vec<u8>, &T)) {
+    out.push(b'[');
+    for (at, item) in items.iter().enumerate() {
+        out.extend((at > 0).then_some(b','));
+        let start = out.len();
+        put_members(out, item);
+        close(out, start);
+    }
+    out.push(b']');
+}
+
+fn put_prices(out: &mut Vec<u8>, details: &v1::UsageDetails) {
+    let item = |out: &mut Vec<u8>, item: &v1::UsageItem| {
+        put_text(member(out, "name"), &item.name);
+        put(member(out, "quantity"), &item.quantity.into());
         let price = item.price.map(|price| ColumnType::Money.show(Value::Number(price.into())));
-        json!({"name": item.name, "quantity": item.quantity, "price_per_million": price})
+        put(member(out, "price_per_million"), &price.into());
     };
-    let factor = |factor: &v1::UsageFactor| json!({"name": factor.name, "percent": factor.percent});
-    json!({
-        "tokens": Json::from_iter(details.tokens.iter().map(item)),
-        "fees": Json::from_iter(details.fees.iter().map(item)),
-        "factors": Json::from_iter(details.factors.iter().map(factor)),
-    })
+    let start = out.len();
+    put_objects(member(out, "tokens"), &details.tokens, item);
+    put_objects(member(out, "fees"), &details.fees, item);
+    put_objects(member(out, "factors"), &details.factors, |out, factor| {
+        put_text(member(out, "name"), &factor.name);
+        put(member(out, "percent"), &factor.percent.into());
+    });
+    close(out, start);
 }
 
 fn account(

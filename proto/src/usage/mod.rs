@@ -5,6 +5,7 @@ mod columns;
 mod details;
 mod filter;
 mod json;
+mod lines;
 mod row;
 mod runs;
 mod sums;
@@ -14,7 +15,8 @@ pub use details::{CLASSES, check_details, cost_of, details, priced, read_details
 pub(crate) use details::{decode_details, optional_details};
 pub use filter::{Selector, is, parse_filter};
 pub use holdfast_ledger::Details;
-pub use json::row_json;
+pub use json::{put_row_json, row_json};
+pub use lines::{line_json, line_sum, lines_csv};
 pub use row::{RowContext, history_event, put_row, read_row, read_statement};
 pub use runs::NO_PRICE;
 pub use sums::{RowSummary, SUMS, Sums};

@@ -335,7 +335,7 @@ pub(crate) fn provider() -> Arc<CryptoProvider> {
 }
 
 /// All certificates of a file. Empty if no file is configured.
-fn certificates(path: &Path, text: &[u8]) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+pub(crate) fn certificates(path: &Path, text: &[u8]) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let found = CertificateDer::pem_slice_iter(text).collect::<Result<Vec<_>, _>>();
     let found = found.map_err(|error| TlsError::new(path, format!("is not PEM: {error}")))?;
     match found.is_empty() && !path.as_os_str().is_empty() {
@@ -369,7 +369,7 @@ impl Texts {
 }
 
 /// The contents of a file. Nothing if the path is empty.
-fn read(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
+pub(crate) fn read(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
     let mut text = Vec::new();
     if !path.as_os_str().is_empty() {
         File::open(path)?.take(bytes_max + 1).read_to_end(&mut text)?;

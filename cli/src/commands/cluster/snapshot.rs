@@ -98,7 +98,7 @@ async fn save(settings: &Settings, path: &Path) -> Outcome {
 }
 
 /// Gives a finished file in `folder` its name, durably. Never replaces another file.
-fn put_in_place(partial: NamedTempFile, folder: &Path, path: &Path) -> io::Result<()> {
+pub fn put_in_place(partial: NamedTempFile, folder: &Path, path: &Path) -> io::Result<()> {
     match partial.persist_noclobber(path) {
         Ok(_) => {}
         // Some network file systems have neither hard links nor a way to rename without replacing.

@@ -1,4 +1,5 @@
-//! `holdfast history`: ended reservations, events and statements from one member's history index.
+//! `holdfast history`: ended reservations, events and statements from the usage record or, before it begins, from one member's
+//! history index.
 
 use std::collections::BTreeMap;
 

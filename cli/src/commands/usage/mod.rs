@@ -38,6 +38,6 @@ pub(super) fn progress(what: &'static str) -> ProgressBar {
 }
 
 /// `1 dispute`, `2 disputes`.
-fn counted(count: usize, what: &str) -> String {
+pub(super) fn counted(count: usize, what: &str) -> String {
     format!("{} {what}{}", crate::output::grouped(count as u64), if count == 1 { "" } else { "s" })
 }

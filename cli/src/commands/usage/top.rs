@@ -50,7 +50,7 @@ pub struct Args {
     tenant: Option<String>,
     #[command(flatten)]
     labels: LabelArgs,
-    /// For models and refusals: how many hours to count, the running one included; at most 48
+    /// For models and refusals: how many hours to count, the running one included; at most 48. `usage report` takes any range
     #[arg(long, value_name = "N", default_value_t = 24, value_parser = clap::value_parser!(u64).range(1..=48))]
     hours: u64,
     /// Most rows to show

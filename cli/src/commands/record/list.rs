@@ -1,0 +1,161 @@
+//! `holdfast usage list`: rows of the record, or all rows of one request.
+
+use std::collections::BTreeMap;
+use std::iter::once_with;
+
+use holdfast_client::{Client, ReservationId, usage, v1};
+use serde_json::{Map, json};
+
+use super::selection::{Selection, unknown_names};
+use crate::calls;
+use crate::commands::warnings;
+use crate::export::{Cursor, amount, failure};
+use crate::failure::{Failure, Outcome};
+use crate::listing::Listing;
+use crate::output::grouped;
+use crate::settings::Settings;
+use crate::show::{instant, name, one_line, request_document, request_text, signed, signed_money};
+
+/// Options of `usage list`.
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    /// Show one request: its reservation's id, or the id that the provider gave it
+    #[arg(conflicts_with_all = ["after", "oldest_first"])]
+    id: Option<String>,
+    /// Most rows to show
+    #[arg(long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..=100_000))]
+    most: u32,
+    /// Begin with the oldest row
+    #[arg(long)]
+    oldest_first: bool,
+    /// Continue a list, with the cursor at its end
+    #[arg(long, value_name = "CURSOR")]
+    after: Option<Cursor>,
+    #[command(flatten)]
+    selection: Selection,
+}
+
+/// Shows a table of rows, or one request.
+pub async fn run(settings: &Settings, args: Args) -> Outcome {
+    let client = calls::client(settings)?;
+    let selection = args.selection.read(&client).await?;
+    let warnings = unknown_names(&client, &selection, &[]).await;
+    if let Some(id) = &args.id {
+        return show_request(settings, &client, selection, id, args.most, warnings).await;
+    }
+    let request = v1::ListUsageRequest {
+        selection: Some(selection),
+        after: args.after.map(|cursor| cursor.0),
+        newest_first: !args.oldest_first,
+        rows_max: args.most,
+        ..Default::default()
+    };
+    let titles = ["row", "time", "kind", "who", "model", "tokens", "cost", "id or detail"];
+    let mut list = Listing::new(settings.output, "rows", titles);
+    let (rows, next) = read(&client, request).await?;
+    rows.iter().for_each(|row| list.add(|| usage::row_json(row), once_with(|| cells(row))));
+    if !list.end_page()? {
+        return Ok(());
+    }
+    let mut about = Map::from_iter([("next".to_owned(), json!(next.map(|next| next.to_string())))]);
+    warnings::put(&mut about, &warnings);
+    let more = next.map(|next| format!("there may be more rows: continue with --after {next}\n"));
+    list.end(about, "no rows found\n", &more.unwrap_or_default())?;
+    warnings::write(settings, &warnings);
+    Ok(())
+}
+
+/// Reads pages until there are `rows_max` rows. Returns them, and a cursor if the record goes on.
+async fn read(
+    client: &Client,
+    mut request: v1::ListUsageRequest,
+) -> Outcome<(Vec<v1::UsageRow>, Option<Cursor>)> {
+    let (bar, mut rows) = (super::progress("searching"), Vec::new());
+    loop {
+        let page = client.usage_page(request.clone()).await.map_err(|error| failure("usage list", error))?;
+        request.rows_max = request.rows_max.saturating_sub(page.rows.len() as u32);
+        request.after = page.next;
+        rows.extend(page.rows);
+        if !page.more || request.rows_max == 0 {
+            return Ok((rows, page.next.filter(|_| page.more).map(Cursor)));
+        }
+        let at = page.next.map_or(0, |next| next.number);
+        super::advance(&bar, if request.newest_first { page.last.saturating_sub(at) } else { at }, page.last);
+    }
+}
+
+fn cells(row: &v1::UsageRow) -> [String; 8] {
+    let shown = |amount: i128, text: String| if amount == 0 { String::new() } else { text };
+    let (tokens, micros) = (amount(row, v1::Unit::Tokens), amount(row, v1::Unit::Micros));
+    let who = match row.user.as_str() {
+        "" => name(&row.tenant),
+        user => format!("{}/{}", name(&row.tenant), name(user)),
+    };
+    let detail = match (&row.event, &row.statement) {
+        (Some(event), _) => format!("{} {}", event.kind, event.text),
+        (_, Some(statement)) => statement.subject.as_ref().map(|of| of.limit.clone()).unwrap_or_default(),
+        _ if row.refused > 0 => format!("refused {}: {} {}", grouped(row.refused), row.reason, row.limit),
+        _ => row.id.clone(),
+    };
+    [
+        grouped(row.number),
+        instant(row.at_ms / 1_000 * 1_000),
+        usage::kind_name(row.kind()).to_owned(),
+        who,
+        name(&row.model),
+        shown(tokens, signed(tokens)),
+        shown(micros, signed_money(micros, &row.currency)),
+        one_line(&detail),
+    ]
+}
+
+/// Shows every request that has this id. Callers name the provider's id, so several requests may have the same.
+async fn show_request(
+    settings: &Settings,
+    client: &Client,
+    selection: v1::UsageSelection,
+    id: &str,
+    most: u32,
+    mut warnings: Vec<String>,
+) -> Outcome {
+    if id.is_empty() {
+        return Err(Failure::usage("the id is empty"));
+    }
+    let mut is_cut = false;
+    let mut find = async |mut selection: v1::UsageSelection, filter, most| {
+        selection.filters.push(filter);
+        let selection = Some(selection);
+        let request = v1::ListUsageRequest { selection, rows_max: most, whole: true, ..Default::default() };
+        let (rows, next) = read(client, request).await?;
+        is_cut |= next.is_some();
+        Outcome::Ok(rows)
+    };
+    let mut rows = match id.parse::<ReservationId>() {
+        Ok(id) => find(selection.clone(), usage::is("id", [id.to_string()]), most).await?,
+        Err(_) => Vec::new(),
+    };
+    if rows.is_empty() {
+        // An estimate may lack the provider's id that its correction has.
+        let named = find(selection, usage::is("provider_id", [id]), most).await?;
+        if !named.is_empty() {
+            let ids = usage::is("id", named.iter().map(|row| &row.id));
+            rows = find(v1::UsageSelection::default(), ids, most.saturating_mul(4)).await?;
+        }
+    }
+    if rows.is_empty() {
+        return Err(Failure::failed(format!(
+            "the usage record has no request with the id {}",
+            one_line(&name(id))
+        ))
+        .advise("A request gets its row when it ends; `holdfast get ID` shows one that is still open."));
+    }
+    if is_cut {
+        warnings.push("more rows may have this id: raise --most, or name the --tenant".to_owned());
+    }
+    let mut requests: BTreeMap<String, Vec<v1::UsageRow>> = BTreeMap::new();
+    rows.into_iter().for_each(|row| requests.entry(row.id.clone()).or_default().push(row));
+    let documents = requests.values().map(|rows| request_document(rows)).collect();
+    warnings::show(settings, Map::from_iter([("requests".to_owned(), documents)]), &warnings, || {
+        requests.values().map(|rows| request_text(rows)).collect::<Vec<_>>().join("\n")
+    })
+}

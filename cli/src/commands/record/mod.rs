@@ -1,0 +1,51 @@
+//! `holdfast usage`: commands on the usage record.
+
+mod export;
+mod list;
+mod report;
+mod selection;
+mod verify;
+
+use indicatif::{ProgressBar, ProgressStyle};
+
+use crate::failure::Outcome;
+use crate::settings::Settings;
+
+/// Commands on the usage record.
+#[derive(Debug, clap::Subcommand)]
+pub enum Command {
+    /// List rows, newest first; or show one request, with the arithmetic of its price
+    List(list::Args),
+    /// Add up rows, for example those of a month by tenant and model
+    Report(report::Args),
+    /// Write rows as JSON lines, CSV or FOCUS, or into PostgreSQL
+    Export(export::Args),
+    /// Check that every member has the same rows, and that they add up to the accounts
+    Verify,
+}
+
+/// Runs the command.
+pub async fn run(settings: &Settings, command: Command) -> Outcome {
+    match command {
+        Command::List(args) => list::run(settings, args).await,
+        Command::Report(args) => report::run(settings, args).await,
+        Command::Export(args) => export::run(settings, args).await,
+        Command::Verify => verify::run(settings).await,
+    }
+}
+
+/// A bar of rows on standard error, which goes away when it is dropped. It is hidden if that is not a terminal.
+fn progress(what: &'static str) -> ProgressBar {
+    let bar = ProgressBar::new(0).with_message(what);
+    if let Ok(style) =
+        ProgressStyle::with_template("{msg} {wide_bar} {human_pos} of {human_len} rows, {elapsed}")
+    {
+        bar.set_style(style);
+    }
+    bar
+}
+
+fn advance(bar: &ProgressBar, done: u64, rows: u64) {
+    bar.set_length(rows);
+    bar.set_position(done);
+}

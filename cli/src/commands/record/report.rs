@@ -1,0 +1,103 @@
+//! `holdfast usage report`: sums of rows.
+
+use std::collections::BTreeMap;
+
+use holdfast_client::{usage, v1};
+use serde_json::{Map, json};
+
+use super::selection::{Selection, unknown_names};
+use crate::calls;
+use crate::commands::warnings;
+use crate::export::failure;
+use crate::failure::{Failure, Outcome};
+use crate::output::{self, Rows, put_u64};
+use crate::settings::Settings;
+use crate::show::{instant, one_line, signed, signed_money};
+
+/// Options of `usage report`.
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    /// One line for each combination of these columns and labels, for example tenant,model,cost-centre; also hour, day and month
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    by: Vec<String>,
+    /// Write CSV, with each class of tokens
+    #[arg(long, conflicts_with = "json")]
+    csv: bool,
+    #[command(flatten)]
+    selection: Selection,
+}
+
+/// Shows one line for each combination that has usage or refusals.
+pub async fn run(settings: &Settings, args: Args) -> Outcome {
+    let Args { by, csv, selection: options } = args;
+    if let Some(twice) = by.iter().enumerate().find_map(|(at, name)| by[..at].contains(name).then_some(name))
+    {
+        return Err(Failure::usage(format!("--by names {twice:?} twice")));
+    }
+    let client = calls::client(settings)?;
+    let selection = options.read(&client).await?;
+    let mut warnings = unknown_names(&client, &selection, &by).await;
+    let (from_ms, until_ms) = (selection.from_ms, selection.until_ms);
+    let zone = options.zone.iana_name().unwrap_or_default().to_owned();
+    let request = v1::UsageReportRequest {
+        selection: Some(selection),
+        by: by.clone(),
+        zone: zone.clone(),
+        stale: false,
+    };
+    let bar = super::progress("adding up");
+    let report = client.usage_report(request, |done, rows| super::advance(&bar, done, rows)).await;
+    drop(bar);
+    let report = report.map_err(|error| failure("usage report", error))?;
+    if report.began_at_ms != 0 && from_ms != 0 {
+        let began = instant(report.began_at_ms);
+        warnings.push(format!("the record begins at {began}, so the report lacks what was used before"));
+    }
+    if csv {
+        output::write(&usage::lines_csv(&by, &report.lines))?;
+        warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
+        return Ok(());
+    }
+    let bound = |ms| json!((ms != 0).then(|| instant(ms)));
+    let mut document = Map::new();
+    if settings.output.is_json() {
+        document.insert("from".into(), bound(from_ms));
+        document.insert("until".into(), bound(until_ms));
+        document.insert("zone".into(), zone.into());
+        document.insert("by".into(), json!(by));
+        document.insert("record_began_at".into(), bound(report.began_at_ms));
+        put_u64(&mut document, "last", report.last);
+        document
+            .insert("lines".into(), report.lines.iter().map(|line| usage::line_json(&by, line)).collect());
+    }
+    warnings::show(settings, document, &warnings, || as_table(&by, &report.lines))
+}
+
+fn as_table(by: &[String], lines: &[v1::UsageLine]) -> String {
+    const SHOWN: [&str; 4] = ["requests", "refused", "tokens", "micros"];
+    if lines.is_empty() {
+        return "no usage found\n".to_owned();
+    }
+    let mut table = Rows::new(by.iter().map(String::as_str).chain(["requests", "refused", "tokens", "cost"]));
+    let mut add = |values: Vec<String>, currency: &str, [requests, refused, tokens, micros]: [i128; 4]| {
+        let cost =
+            if micros == 0 && currency.is_empty() { String::new() } else { signed_money(micros, currency) };
+        table.add(values.into_iter().chain([signed(requests), signed(refused), signed(tokens), cost]));
+    };
+    let mut totals: BTreeMap<&str, [i128; 4]> = BTreeMap::new();
+    for line in lines {
+        let sums = SHOWN.map(|name| usage::line_sum(line, name));
+        let total = totals.entry(&line.currency).or_default();
+        total.iter_mut().zip(sums).for_each(|(total, sum)| *total = total.saturating_add(sum));
+        let value = |value: &String| if value.is_empty() { "-".to_owned() } else { one_line(value) };
+        add(line.values.iter().map(value).collect(), &line.currency, sums);
+    }
+    if lines.len() > totals.len() {
+        for (currency, sums) in totals {
+            let mut values = vec!["(in all)".to_owned()];
+            values.resize(by.len(), String::new());
+            add(values, currency, sums);
+        }
+    }
+    table.text()
+}

@@ -1,0 +1,261 @@
+//! The options that choose rows: conditions on columns, and a range of time.
+
+use holdfast_client::{Client, usage, v1};
+use holdfast_ledger::plan::{Plan, did_you_mean};
+use jiff::civil::Date;
+use jiff::tz::TimeZone;
+use jiff::{Timestamp, ToSpan};
+
+use crate::export::failure;
+use crate::failure::{Failure, Outcome};
+use crate::parse;
+use crate::show::{instant, name};
+
+/// Which rows a command is about.
+#[derive(Debug, clap::Args)]
+#[command(next_help_heading = "Rows")]
+pub struct Selection {
+    /// A condition on a column or a label, for example status=200, 'model!=small,large' or 'cost>=0.5'; may be repeated
+    #[arg(long = "where", value_name = "COLUMN=VALUE", value_parser = filter)]
+    filters: Vec<v1::UsageFilter>,
+    /// Only this tenant; may be repeated
+    #[arg(long)]
+    tenant: Vec<String>,
+    /// Only this user; may be repeated
+    #[arg(long)]
+    user: Vec<String>,
+    /// Only the key with this name; may be repeated
+    #[arg(long)]
+    key: Vec<String>,
+    /// Only requests that name this model; may be repeated
+    #[arg(long)]
+    model: Vec<String>,
+    /// Only rows with this label, for example department=research; may be repeated
+    #[arg(long, value_name = "NAME=VALUE", value_parser = parse::label)]
+    label: Vec<(String, String)>,
+    /// Only rows that were booked in this month: 2026-11, this or last
+    #[arg(long, value_parser = month, conflicts_with_all = ["from", "until", "since"])]
+    month: Option<Month>,
+    /// Only rows from this day or instant on, for example 2026-11-01 or 2026-11-01T12:00:00Z
+    #[arg(long, value_name = "TIME", value_parser = time)]
+    from: Option<Time>,
+    /// Only rows before this day or instant
+    #[arg(long, value_name = "TIME", value_parser = time)]
+    until: Option<Time>,
+    /// Only rows of the last DURATION, for example 2h
+    #[arg(long, value_name = "DURATION", value_parser = parse::duration_ms, conflicts_with = "from")]
+    since: Option<u64>,
+    /// The time zone of days and months, for example Europe/Berlin
+    #[arg(long, default_value = "UTC", value_parser = zone)]
+    pub zone: TimeZone,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Month {
+    /// The month that begins with this day.
+    Of(Date),
+    /// So many months before the running one.
+    Back(i8),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Time {
+    Day(Date),
+    Instant(u64),
+}
+
+impl Selection {
+    /// The selection as the cluster takes it. "Now" is the ledger's time, since this machine's clock may be wrong.
+    pub async fn read(&self, client: &Client) -> Outcome<v1::UsageSelection> {
+        let now_ms = match self.since.is_some() || matches!(self.month, Some(Month::Back(_))) {
+            true => client.record_status().await.map_err(|error| failure("usage", error))?.now_ms,
+            false => 0,
+        };
+        let (from_ms, until_ms) = self.range(now_ms)?;
+        let flags =
+            [("tenant", &self.tenant), ("user", &self.user), ("key", &self.key), ("model", &self.model)];
+        let flags = flags.into_iter().filter(|(_, values)| !values.is_empty());
+        let flags = flags.map(|(column, values)| usage::is(column, values));
+        let labels = self.label.iter().map(|(name, value)| usage::is(&format!("label:{name}"), [value]));
+        let filters = self.filters.iter().cloned().chain(flags).chain(labels).collect();
+        Ok(v1::UsageSelection { from_ms, until_ms: until_ms.unwrap_or(0), filters, ..Default::default() })
+    }
+
+    fn range(&self, now_ms: u64) -> Outcome<(u64, Option<u64>)> {
+        let wrong = |error: jiff::Error| Failure::usage(format!("the time is out of range: {error}"));
+        let (from, until) = match self.month {
+            None => (self.from, self.until),
+            Some(month) => {
+                let first = first_day(month, now_ms, &self.zone).map_err(wrong)?;
+                (Some(Time::Day(first)), Some(Time::Day(first.checked_add(1.month()).map_err(wrong)?)))
+            }
+        };
+        let ms = |time| match time {
+            Time::Instant(ms) => Ok(ms),
+            Time::Day(day) => {
+                let start = day.to_zoned_datetime(self.zone.clone()).map_err(wrong)?;
+                Ok(u64::try_from(start.timestamp().as_millisecond()).unwrap_or(0))
+            }
+        };
+        let from_ms =
+            from.map(ms).transpose()?.or(self.since.map(|ms| now_ms.saturating_sub(ms))).unwrap_or(0);
+        match until.map(ms).transpose()? {
+            Some(until_ms) if until_ms <= from_ms => {
+                let (from, until) = (instant(from_ms), instant(until_ms));
+                Err(Failure::usage(format!("the range from {from} until {until} is empty"))
+                    .advise("--until names the first day or instant that is left out."))
+            }
+            until_ms => Ok((from_ms, until_ms)),
+        }
+    }
+}
+
+fn first_day(month: Month, now_ms: u64, zone: &TimeZone) -> Result<Date, jiff::Error> {
+    match month {
+        Month::Of(day) => Ok(day),
+        Month::Back(months) => {
+            let now = Timestamp::from_millisecond(now_ms.try_into().unwrap_or(i64::MAX))?;
+            zone.to_datetime(now).date().first_of_month().checked_sub(months.months())
+        }
+    }
+}
+
+/// A warning for each name in the conditions and in `by` that is probably misspelt. It is no error: rows may have the labels of
+/// earlier plans. Who may not read the plan gets no warning.
+pub async fn unknown_names(client: &Client, selection: &v1::UsageSelection, by: &[String]) -> Vec<String> {
+    let columns = || usage::COLUMNS.iter().map(|column| column.name);
+    let by = by.iter().filter(|name| !matches!(name.as_str(), "hour" | "day" | "month"));
+    let mut labels: Vec<&str> = (selection.filters.iter().map(|filter| &filter.column).chain(by))
+        .filter(|name| columns().all(|column| column != *name))
+        .map(|name| name.strip_prefix("label:").unwrap_or(name))
+        .filter(|name| *name != holdfast_ledger::labels::KEY)
+        .collect();
+    labels.sort_unstable();
+    labels.dedup();
+    if labels.is_empty() {
+        return Vec::new();
+    }
+    let Some(plan) = client.plan(None).await.ok().and_then(|plan| Plan::parse(&plan.document).ok()) else {
+        return Vec::new();
+    };
+    let warning = |label: &str| {
+        let hint = did_you_mean(
+            label,
+            plan.labels.keys().map(String::as_str).chain(columns().map(|name| name as &str)),
+        );
+        format!("{} is neither a column nor a label of the plan in force{hint}", name(label))
+    };
+    labels.into_iter().filter(|label| !plan.labels.contains_key(*label)).map(warning).collect()
+}
+
+fn filter(text: &str) -> Result<v1::UsageFilter, String> {
+    usage::parse_filter(text).map_err(|error| error.to_string())
+}
+
+fn month(text: &str) -> Result<Month, String> {
+    match text {
+        "this" => Ok(Month::Back(0)),
+        "last" => Ok(Month::Back(1)),
+        _ => day(&format!("{text}-01"))
+            .map(Month::Of)
+            .ok_or_else(|| format!("{text:?} is not a month such as 2026-11, this or last")),
+    }
+}
+
+fn time(text: &str) -> Result<Time, String> {
+    let time = day(text).map(Time::Day).or_else(|| parse::instant_ms(text).ok().map(Time::Instant));
+    time.ok_or_else(|| {
+        format!("{text:?} is not a day such as 2026-11-01 or an instant such as 2026-11-01T12:00:00Z")
+    })
+}
+
+/// The library would also take a text with a time of day, and drop the time.
+fn day(text: &str) -> Option<Date> {
+    text.parse().ok().filter(|day: &Date| day.to_string() == text)
+}
+
+fn zone(text: &str) -> Result<TimeZone, String> {
+    let zone = TimeZone::get(text).ok().filter(|zone| zone.iana_name().is_some());
+    zone.ok_or_else(|| format!("{text:?} is not a time zone such as UTC or Europe/Berlin"))
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use clap::Parser;
+    use rand::{RngExt, SeedableRng};
+
+    use super::*;
+
+    #[derive(Parser)]
+    struct Line {
+        #[command(flatten)]
+        selection: Selection,
+    }
+
+    /// The range of these options, half an hour after New Year in Berlin.
+    fn range(options: &str) -> Result<String, String> {
+        let line = Line::try_parse_from(["usage"].into_iter().chain(options.split(' ')));
+        let now_ms = parse::instant_ms("2026-12-31T23:30:00Z").unwrap();
+        let range = line.map_err(|error| error.to_string())?.selection.range(now_ms);
+        let (from, until) = range.map_err(|failure| failure.problem)?;
+        Ok(format!("{} {}", instant(from), until.map_or("-".into(), instant)))
+    }
+
+    #[test]
+    fn days_and_months_are_those_of_the_zone() {
+        for (options, wanted) in [
+            ("--month 2026-11", "2026-11-01T00:00:00Z 2026-12-01T00:00:00Z"),
+            ("--month last", "2026-11-01T00:00:00Z 2026-12-01T00:00:00Z"),
+            ("--month last --zone Europe/Berlin", "2026-11-30T23:00:00Z 2026-12-31T23:00:00Z"),
+            ("--month this --zone Europe/Berlin", "2026-12-31T23:00:00Z 2027-01-31T23:00:00Z"),
+            ("--month 2026-10 --zone Europe/Berlin", "2026-09-30T22:00:00Z 2026-10-31T23:00:00Z"),
+            (
+                "--from 2026-11-02 --until 2026-11-02T12:00:00Z --zone Asia/Tokyo",
+                "2026-11-01T15:00:00Z 2026-11-02T12:00:00Z",
+            ),
+            ("--since 90m", "2026-12-31T22:00:00Z -"),
+        ] {
+            assert_eq!(range(options).as_deref(), Ok(wanted), "{options}");
+        }
+    }
+
+    #[test]
+    fn a_wrong_time_is_refused() {
+        for (options, part) in [
+            ("--month 2026-13", "not a month"),
+            ("--month 2026-11-05", "not a month"),
+            ("--month 9999-12", "out of range"),
+            // To the cluster, an end at 0 is no end.
+            ("--month 1969-12", "is empty"),
+            ("--until 1970-01-01", "is empty"),
+            ("--from 2026-11-02 --until 2026-11-02", "is empty"),
+            ("--from 2026-11-02T12:00:00", "not a day"),
+            ("--month last --since 2h", "cannot be used with"),
+            ("--zone Mars/Olympus", "not a time zone"),
+        ] {
+            let problem = range(options).unwrap_err();
+            assert!(problem.contains(part), "{options}: {problem}");
+        }
+    }
+
+    #[test]
+    fn random_times_are_read_or_refused() {
+        let mut random = rand::rngs::StdRng::seed_from_u64(217);
+        let parts =
+            ["2026", "9999", "0000", "-", "-11", "-02", "-31", "T", "T00:00:00", "Z", "+01:00", "é", "last"];
+        let mut read = 0;
+        for _ in 0..20_000 {
+            let text: String =
+                (0..random.random_range(1..5)).map(|_| parts[random.random_range(0..parts.len())]).collect();
+            if let Ok(Month::Of(first)) = month(&text) {
+                assert_eq!(first.to_string(), format!("{text}-01"));
+                read += 1;
+            }
+            if let Ok(Time::Day(day)) = time(&text) {
+                assert_eq!(day.to_string(), text);
+            }
+        }
+        assert!(read > 0);
+    }
+}

@@ -1,0 +1,119 @@
+//! `holdfast usage verify`: every member reads its whole record and compares it with its book.
+
+use std::collections::BTreeMap;
+
+use holdfast_client::{CallError, v1};
+use serde_json::{Map, Value, json};
+
+use crate::calls;
+use crate::export::failure;
+use crate::failure::{Failure, Outcome};
+use crate::output::{Rows, grouped, put_u64};
+use crate::settings::Settings;
+use crate::show::one_line;
+
+type Checked = (u64, Result<v1::UsageCheck, CallError>);
+
+/// Fails if a member lacks rows, finds a problem or does not answer, or if members have different rows.
+pub async fn run(settings: &Settings) -> Outcome {
+    let client = calls::client(settings)?;
+    let (bar, mut of_members) = (super::progress("verifying"), BTreeMap::new());
+    let verified = client.verify_usage(|node, done, rows| {
+        of_members.insert(node, (done, rows));
+        let (done, rows) = of_members.values().fold((0, 0), |sum, one| (sum.0 + one.0, sum.1 + one.1));
+        super::advance(&bar, done, rows);
+    });
+    let verified = verified.await.map_err(|error| failure("usage verify", error))?;
+    drop(bar);
+    let problems: Vec<String> =
+        verified.members.iter().flat_map(problems).chain(verified.differences.iter().cloned()).collect();
+    let is_clean = verified.is_clean() && problems.is_empty();
+    let document = json!({
+        "ok": is_clean,
+        "nodes": verified.members.iter().map(node_document).collect::<Vec<_>>(),
+        "differences": verified.differences,
+        "problems": problems,
+    });
+    let verdict = if is_clean {
+        "clean: the members have the same rows, and the rows add up to the accounts\n"
+    } else {
+        ""
+    };
+    settings.output.show(&document, || table(&verified.members) + verdict)?;
+    if is_clean {
+        return Ok(());
+    }
+    let lines: String = problems.iter().map(|problem| format!("\n  {}", one_line(problem))).collect();
+    let failure = Failure::failed(format!("the usage record is not clean:{lines}"));
+    let lacks_rows = verified
+        .members
+        .iter()
+        .any(|(_, check)| check.as_ref().is_ok_and(|check| !missing(check).is_empty()));
+    Err(match lacks_rows {
+        true => {
+            failure.advise("A member copies the rows that it lacks from another one. Verify again later.")
+        }
+        false => failure,
+    })
+}
+
+fn missing(check: &v1::UsageCheck) -> &[v1::RowRange] {
+    check.status.as_ref().map_or(&[], |status| &status.missing)
+}
+
+fn range_text(first: u64, last: u64) -> String {
+    if last < first.max(1) { "none".to_owned() } else { format!("{} to {}", grouped(first), grouped(last)) }
+}
+
+fn problems((node, check): &Checked) -> Vec<String> {
+    let check = match check {
+        Ok(check) => check,
+        Err(error) => return vec![failure(&format!("node {node}"), error.clone()).problem],
+    };
+    let gaps = missing(check).iter().map(|gap| format!("lacks the rows {}", range_text(gap.first, gap.last)));
+    let unnamed = check.problems_found.saturating_sub(check.problems.len() as u64);
+    let more = (unnamed > 0).then(|| format!("{} more problems", grouped(unnamed)));
+    gaps.chain(check.problems.iter().cloned())
+        .chain(more)
+        .map(|text| format!("node {node}: {text}"))
+        .collect()
+}
+
+fn node_document(checked @ (node, check): &Checked) -> Value {
+    let problems = problems(checked);
+    let mut object = Map::from_iter([("ok".to_owned(), problems.is_empty().into())]);
+    put_u64(&mut object, "node", *node);
+    object.insert("problems".into(), json!(problems));
+    if let Ok(check) = check {
+        let status = check.status.clone().unwrap_or_default();
+        for (name, value) in [
+            ("first", status.first_kept),
+            ("last", status.last),
+            ("bytes", status.bytes),
+            ("accounts", check.accounts),
+            ("opened", check.opened),
+            ("problems_found", check.problems_found),
+        ] {
+            put_u64(&mut object, name, value);
+        }
+        let gaps = status.missing.iter().map(|gap| json!({"first": gap.first, "last": gap.last}));
+        object.insert("missing".into(), gaps.collect());
+    }
+    object.into()
+}
+
+fn table(members: &[Checked]) -> String {
+    let mut table = Rows::new(["node", "rows", "gaps", "bytes", "accounts", "with opening sum", "problems"]);
+    for (node, check) in members {
+        let Ok(check) = check else {
+            table.add([node.to_string(), "not checked".to_owned()]);
+            continue;
+        };
+        let status = check.status.clone().unwrap_or_default();
+        let figures =
+            [status.missing.len() as u64, status.bytes, check.accounts, check.opened, check.problems_found];
+        let first = [node.to_string(), range_text(status.first_kept, status.last)];
+        table.add(first.into_iter().chain(figures.map(grouped)));
+    }
+    table.text()
+}

@@ -1,0 +1,207 @@
+//! Bookings in the columns of FOCUS 1.2, the FinOps Foundation's format for costs. docs/reference/usage-record.md has the mapping.
+
+use std::ops::Range;
+
+use holdfast_client::usage::{self, Column};
+use holdfast_client::v1;
+use jiff::tz::TimeZone;
+use jiff::{Timestamp, ToSpan};
+
+use super::{amount, csv, decimal};
+
+/// The columns of the specification, in the order in which [`Focus::add`] writes them.
+const TITLES: [&str; 30] = [
+    "BillingPeriodStart",
+    "BillingPeriodEnd",
+    "ChargePeriodStart",
+    "ChargePeriodEnd",
+    "BilledCost",
+    "EffectiveCost",
+    "ContractedCost",
+    "ListCost",
+    "BillingCurrency",
+    "ChargeCategory",
+    "ChargeClass",
+    "ChargeFrequency",
+    "ChargeDescription",
+    "PricingQuantity",
+    "PricingUnit",
+    "ConsumedQuantity",
+    "ConsumedUnit",
+    "ProviderName",
+    "InvoiceIssuerName",
+    "BillingAccountId",
+    "BillingAccountName",
+    "PublisherName",
+    "SubAccountId",
+    "SubAccountName",
+    "RegionId",
+    "RegionName",
+    "ServiceName",
+    "ServiceCategory",
+    "ServiceSubcategory",
+    "InvoiceId",
+];
+
+/// Titles for columns of the record that follow as they are. The specification wants `x_` before those that it does not have.
+const COPIED: [(&str, &str); 16] = [
+    ("Tags", "labels"),
+    ("x_Record", "record"),
+    ("x_Number", "number"),
+    ("x_Kind", "kind"),
+    ("x_Id", "id"),
+    ("x_User", "user"),
+    ("x_Key", "key"),
+    ("x_Route", "route"),
+    ("x_Model", "model"),
+    ("x_ProviderId", "provider_id"),
+    ("x_Source", "source"),
+    ("x_Requests", "requests"),
+    ("x_InputTokens", "input_tokens"),
+    ("x_OutputTokens", "output_tokens"),
+    ("x_CachedTokens", "cached_tokens"),
+    ("x_ReasoningTokens", "reasoning_tokens"),
+];
+
+/// The code of ISO 4217 for "no currency".
+const NO_CURRENCY: &str = "XXX";
+
+/// Writes rows as charges.
+pub struct Focus {
+    provider: String,
+    zone: TimeZone,
+    copied: Vec<(&'static str, &'static Column)>,
+    /// The month of the last row.
+    month: Range<Timestamp>,
+}
+
+impl Focus {
+    /// The billing periods are the months of `zone`.
+    pub fn new(provider: &str, zone: TimeZone) -> Focus {
+        let column = |name| usage::COLUMNS.iter().find(|column| column.name == name);
+        let copied = COPIED.into_iter().filter_map(|(title, name)| Some((title, column(name)?))).collect();
+        Focus { provider: provider.to_owned(), zone, copied, month: Timestamp::MIN..Timestamp::MIN }
+    }
+
+    /// Writes the titles.
+    pub fn header(&self, bytes: &mut Vec<u8>) {
+        csv::header(bytes, TITLES.into_iter().chain(self.copied.iter().map(|(title, _)| *title)));
+    }
+
+    /// Writes a row. False: it is no booking.
+    pub fn add(&mut self, bytes: &mut Vec<u8>, row: &v1::UsageRow) -> bool {
+        let kind = row.kind();
+        if !usage::BOOKINGS.contains(&kind) {
+            return false;
+        }
+        let booked = second(row.at_ms).unwrap_or(Timestamp::UNIX_EPOCH);
+        if !self.month.contains(&booked) {
+            self.month = month_of(booked, &self.zone).unwrap_or(booked..Timestamp::MAX);
+        }
+        // A gateway names the times of its runs, and its clock may be wrong.
+        let known = |ms, latest: Timestamp| second(ms).map_or(latest, |time| time.min(latest));
+        let ended = known(row.ended_at_ms, booked);
+        let started = known(row.started_at_ms, ended);
+        let mut line = csv::Line::new(bytes);
+        for time in
+            [self.month.start, self.month.end, started, ended.saturating_add(1.second()).unwrap_or(ended)]
+        {
+            line.plain(time);
+        }
+        (0..4).for_each(|_| line.plain(decimal(amount(row, v1::Unit::Micros))));
+        line.text(or(&row.currency, NO_CURRENCY));
+
+        let is_usage = kind != v1::UsageKind::Adjustment;
+        let corrects_earlier_month = kind == v1::UsageKind::Correction && ended < self.month.start;
+        line.plain(if is_usage { "Usage" } else { "Adjustment" });
+        line.plain(if corrects_earlier_month { "Correction" } else { "" });
+        line.plain(if is_usage { "Usage-Based" } else { "One-Time" });
+        line.text(format!("{} {}", usage::kind_name(kind), row.id).trim_end());
+        let (quantity, unit) = match amount(row, v1::Unit::Tokens) {
+            0 => (amount(row, v1::Unit::Requests), "Requests"),
+            tokens => (tokens, "Tokens"),
+        };
+        line.plain(format_args!("{quantity}.0,{unit}"));
+        if is_usage {
+            line.plain(format_args!("{quantity}.0,{unit}"))
+        } else {
+            line.plain(",")
+        }
+
+        let (answered, upstream) =
+            row.details.as_ref().map_or(("", ""), |known| (&known.model, &known.upstream));
+        (0..4).for_each(|_| line.text(&self.provider));
+        line.text(or(upstream, &self.provider));
+        [&row.tenant, &row.tenant, &row.region, &row.region].into_iter().for_each(|text| line.text(text));
+        match or(answered, &row.model) {
+            "" => line.plain("Other,Other,Other (Other)"),
+            model => {
+                line.text(model);
+                line.plain("AI and Machine Learning,Generative AI");
+            }
+        }
+        line.plain("");
+        self.copied.iter().for_each(|(_, column)| line.column(column, row));
+        line.end();
+        true
+    }
+}
+
+fn or<'a>(text: &'a str, otherwise: &'a str) -> &'a str {
+    if text.is_empty() { otherwise } else { text }
+}
+
+/// The start of an instant's second. `None`: the row has no such time.
+fn second(ms: u64) -> Option<Timestamp> {
+    Timestamp::from_second(i64::try_from(ms / 1_000).ok()?).ok().filter(|_| ms != 0)
+}
+
+fn month_of(instant: Timestamp, zone: &TimeZone) -> Result<Range<Timestamp>, jiff::Error> {
+    let first = zone.to_datetime(instant).date().first_of_month();
+    let start = |day: jiff::civil::Date| day.to_zoned_datetime(zone.clone()).map(|start| start.timestamp());
+    Ok(start(first)?..start(first.checked_add(1.month())?)?)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use std::collections::BTreeMap;
+
+    use super::*;
+    use crate::parse::instant_ms;
+
+    #[test]
+    fn a_correction_of_last_month_is_a_charge_of_this_one() {
+        let micros = v1::UnitAmount { unit: v1::Unit::Micros as i32, amount: 1_500 };
+        let row = v1::UsageRow {
+            kind: v1::UsageKind::Correction as i32,
+            returned: Some(v1::Amounts { amounts: vec![micros] }),
+            started_at_ms: u64::MAX,
+            ended_at_ms: instant_ms("2026-10-31T22:59:59.5Z").unwrap(),
+            at_ms: instant_ms("2026-10-31T23:00:01Z").unwrap(),
+            ..Default::default()
+        };
+        let (mut focus, mut bytes) =
+            (Focus::new("platform", TimeZone::get("Europe/Berlin").unwrap()), Vec::new());
+        focus.header(&mut bytes);
+        assert!(focus.add(&mut bytes, &row));
+        assert!(!focus.add(&mut bytes, &v1::UsageRow { kind: v1::UsageKind::Expiry as i32, ..row }));
+        let text = String::from_utf8(bytes).unwrap();
+        let lines: Vec<Vec<&str>> = text.lines().map(|line| line.split(',').collect()).collect();
+        assert_eq!(lines.iter().map(Vec::len).collect::<Vec<_>>(), [TITLES.len() + COPIED.len(); 2]);
+        let cells: BTreeMap<_, _> = lines[0].iter().copied().zip(lines[1].iter().copied()).collect();
+        for (title, wanted) in [
+            ("BillingPeriodStart", "2026-10-31T23:00:00Z"),
+            ("BillingPeriodEnd", "2026-11-30T23:00:00Z"),
+            ("ChargePeriodStart", "2026-10-31T22:59:59Z"),
+            ("ChargePeriodEnd", "2026-10-31T23:00:00Z"),
+            ("ChargeClass", "Correction"),
+            ("BilledCost", "-0.001500"),
+            ("BillingCurrency", "\"XXX\""),
+            ("InvoiceIssuerName", "\"platform\""),
+            ("ServiceSubcategory", "Other (Other)"),
+        ] {
+            assert_eq!(cells[title], wanted, "{title}");
+        }
+    }
+}

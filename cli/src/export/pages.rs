@@ -1,0 +1,85 @@
+//! The pages of an export. A task reads the next ones while the last ones are written.
+
+use holdfast_client::{Client, v1};
+use indicatif::ProgressBar;
+use tokio::sync::mpsc;
+use tokio::task::JoinHandle;
+
+use super::{Cursor, failure};
+use crate::failure::Outcome;
+use crate::task::task;
+
+/// How many pages are read ahead.
+const AHEAD: usize = 8;
+
+/// Pages in the order of their rows.
+pub struct Pages {
+    read: mpsc::Receiver<Outcome<v1::UsagePage>>,
+    reader: JoinHandle<()>,
+}
+
+impl Pages {
+    /// Begins to read. Without `follow`, the pages end with the row that is the last one now.
+    pub fn read(client: &Client, request: v1::ListUsageRequest, follow: bool) -> Pages {
+        let mut rows = client.usage_rows(request, follow);
+        let (sender, read) = mpsc::channel(AHEAD);
+        let reader = tokio::spawn(task(async move {
+            while let Some(page) = rows.next().await.transpose() {
+                let is_last = page.is_err();
+                if sender.send(page.map_err(|error| failure("usage export", error))).await.is_err() || is_last
+                {
+                    return;
+                }
+            }
+        }));
+        Pages { read, reader }
+    }
+
+    /// Waits for the next page. `None`: there is no other.
+    pub async fn next(&mut self) -> Outcome<Option<v1::UsagePage>> {
+        self.read.recv().await.transpose()
+    }
+
+    /// Waits for the next page, and returns it with all that are ready. Empty: there is no other.
+    pub async fn ready(&mut self) -> Outcome<Vec<v1::UsagePage>> {
+        let mut pages = Vec::new();
+        self.read.recv_many(&mut pages, AHEAD).await;
+        pages.into_iter().collect()
+    }
+}
+
+impl Drop for Pages {
+    fn drop(&mut self) {
+        self.reader.abort();
+    }
+}
+
+/// How far an export has come.
+pub struct Exported {
+    /// The rows that it has written.
+    pub rows: u64,
+    /// Where the next export continues.
+    pub cursor: Option<Cursor>,
+    /// Shows how many rows of the record it has passed.
+    pub bar: ProgressBar,
+}
+
+impl Exported {
+    /// An export that begins after this row.
+    pub fn new(cursor: Option<Cursor>, bar: ProgressBar) -> Exported {
+        Exported { rows: 0, cursor, bar }
+    }
+
+    /// Notes that all is written up to the end of this page, with so many new rows.
+    pub fn add(&mut self, rows: u64, page: &v1::UsagePage) {
+        self.rows += rows;
+        self.cursor = page.next.map(Cursor).or(self.cursor);
+        self.bar.set_length(page.last);
+        self.bar.set_position(page.next.map_or(0, |next| next.number));
+    }
+
+    /// Removes the bar. Returns the rows and the cursor.
+    pub fn finish(self) -> (u64, Option<Cursor>) {
+        (self.rows, self.cursor)
+    }
+}

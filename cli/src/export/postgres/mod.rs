@@ -1,0 +1,320 @@
+//! The export into PostgreSQL.
+//!
+//! Each transaction moves the cursor from where this export has last seen it, and adds the rows in between. If another export has
+//! moved it meanwhile, or if a commit has no answer, this one reads the cursor again. So each row arrives once, whatever is killed.
+
+mod address;
+mod table;
+mod tls;
+
+use std::collections::HashSet;
+use std::io;
+use std::pin::pin;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::SinkExt;
+use holdfast_client::{Client, ErrorReason, v1};
+use tokio_postgres::{Client as Database, Error, IsolationLevel, Transaction};
+
+pub use address::Address;
+pub use table::Table;
+
+use super::{Cursor, Exported, Pages};
+use crate::failure::{Failure, Kind, Outcome};
+use crate::show::{hours_minutes, instant, one_line};
+use crate::task::task;
+
+/// The longest wait for a connection, unless the URL has `connect_timeout`.
+const CONNECT_MAX: Duration = Duration::from_secs(10);
+/// The longest transaction. After it, the database counts as gone.
+const TRANSACTION_MAX: Duration = Duration::from_secs(60);
+/// The pauses before another attempt: each is twice the one before, from the first up to the second.
+const PAUSES: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(8));
+
+/// An export into one table.
+pub struct Export<'a> {
+    /// The cluster.
+    pub client: &'a Client,
+    /// The rows. The table's cursor says where they begin.
+    pub request: v1::ListUsageRequest,
+    /// The database.
+    pub address: &'a Address,
+    /// The table.
+    pub table: &'a Table,
+    /// Wait for new rows, and for a database or a cluster that is away.
+    pub follow: bool,
+}
+
+/// Why an attempt has ended.
+enum Fault {
+    /// Another attempt may succeed.
+    Passing(Failure),
+    /// Somebody must change something first.
+    Lasting(Failure),
+}
+
+impl Export<'_> {
+    /// Exports until the last row is in the table. With `follow`, it ends only at a fault that does not pass.
+    pub async fn run(mut self, exported: &mut Exported, as_json: bool) -> Outcome {
+        let mut pause = PAUSES.0;
+        loop {
+            let before = exported.cursor;
+            match self.attempt(exported).await {
+                Ok(()) => return Ok(()),
+                Err(Fault::Passing(failure)) if self.follow => {
+                    pause = if exported.cursor == before { pause } else { PAUSES.0 };
+                    let advice =
+                        format!("The export tries again in {}.", hours_minutes(pause.as_millis() as u64));
+                    exported.bar.suspend(|| failure.advise(advice).write(as_json));
+                    tokio::time::sleep(pause).await;
+                    pause = PAUSES.1.min(2 * pause);
+                }
+                Err(Fault::Passing(failure) | Fault::Lasting(failure)) => return Err(failure),
+            }
+        }
+    }
+
+    /// Exports over one connection.
+    async fn attempt(&mut self, exported: &mut Exported) -> Result<(), Fault> {
+        let mut database = self.connect().await?;
+        'seek: loop {
+            let mut cursor = self.prepare(&mut database).await?;
+            let request =
+                v1::ListUsageRequest { after: cursor.map(|cursor| cursor.0), ..self.request.clone() };
+            let end = request.until_number;
+            if end != 0 && request.after.is_some_and(|after| after.number >= end) {
+                return Ok(());
+            }
+            let mut pages = Pages::read(self.client, request, self.follow);
+            loop {
+                let batch = pages.ready().await.map_err(|failure| self.of_cluster(failure))?;
+                let Some(last) = batch.last() else { return Ok(()) };
+                if !self.follow && self.request.until_number == 0 {
+                    // The end stays, however often another export makes this one begin again.
+                    self.request.until_number = last.last;
+                }
+                let next = last.next.map(Cursor).or(cursor);
+                let added = match next == cursor {
+                    true => Some(0),
+                    false => {
+                        self.within(TRANSACTION_MAX, self.add(&mut database, cursor, next, &batch)).await?
+                    }
+                };
+                let Some(added) = added else { continue 'seek };
+                exported.add(added, last);
+                cursor = next;
+            }
+        }
+    }
+
+    async fn connect(&self) -> Result<Database, Fault> {
+        let Address { config, .. } = self.address;
+        let tls = tls::Tls(self.address.handshaker().map_err(Fault::Lasting)?);
+        let mut config = config.clone();
+        let each = config.get_connect_timeout().copied().unwrap_or(CONNECT_MAX);
+        config.connect_timeout(each);
+        // The driver's limit is for each host, and covers neither the handshake nor the login.
+        let all = each.saturating_mul(config.get_hosts().len() as u32).saturating_add(Duration::from_secs(1));
+        let (database, connection) = self.within(all, config.connect(tls)).await?;
+        // The calls on `database` report the end of the connection.
+        tokio::spawn(task(async move { drop(connection.await) }));
+        Ok(database)
+    }
+
+    /// Makes the tables if they are missing, and returns the cursor.
+    async fn prepare(&self, database: &mut Database) -> Result<Option<Cursor>, Fault> {
+        let refuse = |problem: String, advice: String| {
+            let problem = format!("table {} at {}: {problem}", self.table, self.address);
+            Fault::Lasting(Failure::failed(problem).advise(advice))
+        };
+        let encoding =
+            self.within(TRANSACTION_MAX, database.query_typed_one("SHOW server_encoding", &[])).await?;
+        let encoding: String = encoding.try_get(0).unwrap_or_default();
+        if !matches!(encoding.as_str(), "UTF8" | "SQL_ASCII") {
+            let advice = "Use a database with the encoding UTF8.".to_owned();
+            return Err(refuse(format!("the encoding {encoding} cannot hold every name"), advice));
+        }
+        let (cursor, selection) = self.within(TRANSACTION_MAX, self.create(database)).await?;
+        if selection != self.selection() {
+            let problem = format!("it has {selection}, but this export has {}", self.selection());
+            return Err(refuse(problem, format!("Name another --table. {}", self.how_to_begin_again())));
+        }
+        cursor
+            .map(|cursor| cursor.parse())
+            .transpose()
+            .map_err(|problem| refuse(problem, self.how_to_begin_again()))
+    }
+
+    /// Returns the cursor and the selection that it belongs to.
+    async fn create(&self, database: &mut Database) -> Result<(Option<String>, String), Error> {
+        let (rows, cursor) = (self.table.rows(), self.table.cursor());
+        let transaction = begin(database).await?;
+        // Two exports that both find no table would both make it.
+        transaction.batch_execute("SELECT pg_advisory_xact_lock(hashtext('holdfast usage export'))").await?;
+        // `IF NOT EXISTS` needs the right to create, also if the table exists.
+        let lacks = "SELECT to_regclass($1) IS NULL, to_regclass($2) IS NULL";
+        let lacks = transaction.query_one(lacks, &[&rows, &cursor]).await?;
+        if lacks.try_get(1)? {
+            transaction.batch_execute(&self.table.create_cursor()).await?;
+        }
+        if lacks.try_get(0)? {
+            // The cursor of a table that was dropped would skip rows.
+            transaction.batch_execute(&format!("{}; DELETE FROM {cursor}", self.table.create_rows())).await?;
+        }
+        let first = format!(
+            "INSERT INTO {cursor} AS kept (selection) VALUES ($1) ON CONFLICT (one) DO UPDATE \
+             SET selection = CASE WHEN kept.cursor IS NULL THEN $1 ELSE kept.selection END RETURNING cursor, selection"
+        );
+        let kept = transaction.query_one(&first, &[&self.selection()]).await?;
+        transaction.commit().await?;
+        Ok((kept.try_get(0)?, kept.try_get(1)?))
+    }
+
+    /// Adds the rows of `pages`, which lie between the two cursors. Returns how many were new; `None`: the cursor is elsewhere.
+    async fn add(
+        &self,
+        database: &mut Database,
+        from: Option<Cursor>,
+        to: Option<Cursor>,
+        pages: &[v1::UsagePage],
+    ) -> Result<Option<u64>, Error> {
+        let transaction = begin(database).await?;
+        let [from, to] = [from, to].map(|cursor| cursor.map(|cursor| cursor.to_string()));
+        let update = format!(
+            "UPDATE {} SET cursor = $2, updated_at = now() WHERE cursor IS NOT DISTINCT FROM $1 AND selection = $3",
+            self.table.cursor()
+        );
+        if transaction.execute(&update, &[&from, &to, &self.selection()]).await? == 0 {
+            return Ok(None);
+        }
+        let present = self.present(&transaction, pages).await?;
+        let mut copy = pin!(transaction.copy_in::<_, Bytes>(&self.table.copy()).await?);
+        for page in pages {
+            let mut bytes = Vec::new();
+            let new = page.rows.iter().filter(|row| !present.contains(&(row.record, row.number)));
+            new.for_each(|row| table::put_row(&mut bytes, row));
+            copy.send(bytes.into()).await?;
+        }
+        let added = copy.finish().await?;
+        transaction.commit().await?;
+        Ok(Some(added))
+    }
+
+    /// The rows of `pages` that the table has already. There are some only after its cursor was deleted.
+    async fn present(
+        &self,
+        transaction: &Transaction<'_>,
+        pages: &[v1::UsagePage],
+    ) -> Result<HashSet<(u64, u64)>, Error> {
+        let mut ranges: Vec<(u64, i64, i64)> = Vec::new();
+        for row in pages.iter().flat_map(|page| &page.rows) {
+            match ranges.last_mut() {
+                Some((record, _, last)) if *record == row.record => *last = row.number as i64,
+                _ => ranges.push((row.record, row.number as i64, row.number as i64)),
+            }
+        }
+        let query = format!(
+            "SELECT number FROM {} WHERE record = $1 AND number BETWEEN $2 AND $3",
+            self.table.rows()
+        );
+        let mut present = HashSet::new();
+        for (record, first, last) in ranges {
+            for found in transaction.query(&query, &[&format!("{record:016x}"), &first, &last]).await? {
+                present.insert((record, found.try_get::<_, i64>(0)? as u64));
+            }
+        }
+        Ok(present)
+    }
+
+    /// The selection in words. A cursor has passed the rows that it leaves out, so it is good for no other one.
+    fn selection(&self) -> String {
+        let selection = self.request.selection.clone().unwrap_or_default();
+        let filter = |filter: &v1::UsageFilter| {
+            let test = ["=", "!=", ">=", "<="].get(filter.test as usize).unwrap_or(&"?");
+            format!("{}{test}{}", one_line(&filter.column), serde_json::json!(filter.values))
+        };
+        let mut parts: Vec<String> = selection.filters.iter().map(filter).collect();
+        parts.sort();
+        for (word, ms) in [("from", selection.from_ms), ("until", selection.until_ms)] {
+            parts.extend((ms != 0).then(|| format!("{word} {}", instant(ms))));
+        }
+        if parts.is_empty() { "all rows".to_owned() } else { format!("the rows {}", parts.join(" ")) }
+    }
+
+    fn how_to_begin_again(&self) -> String {
+        format!(
+            "After `DELETE FROM {}_cursor`, an export reads all rows again, and adds those that the table lacks.",
+            self.table
+        )
+    }
+
+    fn of_cluster(&self, failure: Failure) -> Fault {
+        let advise = |failure: Failure, why: &str| {
+            Fault::Lasting(failure.advise(format!("{why} {}", self.how_to_begin_again())))
+        };
+        match (failure.kind, failure.reason) {
+            (Kind::Unavailable | Kind::Unknown, _) => Fault::Passing(failure),
+            (_, Some(ErrorReason::EventsGone)) => {
+                advise(failure, "Retention has removed rows that the table lacks.")
+            }
+            (_, Some(ErrorReason::Conflict)) => advise(
+                failure,
+                "The table's cursor is from another cluster, or from this one before a restore.",
+            ),
+            _ => Fault::Lasting(failure),
+        }
+    }
+
+    /// Waits for calls on the database, and says what their error means.
+    async fn within<T>(
+        &self,
+        limit: Duration,
+        calls: impl Future<Output = Result<T, Error>>,
+    ) -> Result<T, Fault> {
+        let (problem, passes) = match tokio::time::timeout(limit, calls).await {
+            Ok(Ok(done)) => return Ok(done),
+            Ok(Err(error)) => (words(&error), passes(&error)),
+            Err(_) => (format!("no answer in {}", hours_minutes(limit.as_millis() as u64)), true),
+        };
+        let failure = Failure::failed(format!("PostgreSQL at {}: {}", self.address, one_line(&problem)));
+        Err(match passes {
+            true => {
+                Fault::Passing(failure.advise(
+                    "Repeat the command when the database answers: it goes on at the table's cursor.",
+                ))
+            }
+            false => Fault::Lasting(failure),
+        })
+    }
+}
+
+/// Begins a transaction. If this machine vanishes, the database ends it, and so lets the next export have the cursor.
+async fn begin(database: &mut Database) -> Result<Transaction<'_>, Error> {
+    let transaction =
+        database.build_transaction().isolation_level(IsolationLevel::ReadCommitted).start().await?;
+    let ms = TRANSACTION_MAX.as_millis();
+    let limits =
+        format!("SET LOCAL statement_timeout = {ms}; SET LOCAL idle_in_transaction_session_timeout = {ms}");
+    transaction.batch_execute(&limits).await?;
+    Ok(transaction)
+}
+
+fn words(error: &Error) -> String {
+    match (error.as_db_error(), holdfast_tls::first_cause(error)) {
+        (Some(refusal), _) => format!("{} (SQLSTATE {})", refusal.message(), refusal.code().code()),
+        (None, Some(cause)) => format!("{error}: {cause}"),
+        (None, None) => error.to_string(),
+    }
+}
+
+/// Whether the same call may succeed later.
+fn passes(error: &Error) -> bool {
+    // Connections, rolled-back transactions, resources, shutdowns and time limits, faults of the system; a standby; a lock.
+    const PASSING: [&str; 8] = ["08", "40", "53", "57", "58", "25006", "25P03", "55P03"];
+    if let Some(code) = error.code() {
+        return PASSING.iter().any(|start| code.code().starts_with(start));
+    }
+    let cause = std::error::Error::source(error).and_then(|cause| cause.downcast_ref::<io::Error>());
+    error.is_closed() || cause.is_some_and(|cause| cause.kind() != io::ErrorKind::InvalidData)
+}

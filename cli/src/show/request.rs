@@ -1,0 +1,200 @@
+//! One request of the usage record: who and what, its rows, their legs, and the arithmetic of its price.
+
+use holdfast_client::{usage, v1};
+use serde_json::{Value, json};
+
+use super::money::fraction;
+use super::{amounts_text, instant, labels_text, name, one_line, signed, signed_money, unit, whose_text};
+use crate::export::amount;
+use crate::output::{Rows, grouped};
+
+/// A quantity times the price of a million, which is in millionths, has so many digits after the point.
+const PRODUCT_DIGITS: u32 = 12;
+
+/// The columns that are the same in all rows of a request, or that a later row knows better.
+const FACTS: [&str; 17] = [
+    "id",
+    "tenant",
+    "user",
+    "key",
+    "route",
+    "region",
+    "model",
+    "answered_model",
+    "upstream",
+    "provider_id",
+    "status",
+    "trace_id",
+    "gateway",
+    "shard",
+    "lane",
+    "generation",
+    "actor",
+];
+
+/// How the sender of a row came to its cost.
+struct Arithmetic<'a> {
+    details: &'a v1::UsageDetails,
+    /// Tokens and fees, each with its amount if its price is known.
+    lines: Vec<(&'a v1::UsageItem, Option<u128>)>,
+    sum: Option<u128>,
+    cost: Option<u64>,
+}
+
+impl<'a> Arithmetic<'a> {
+    /// `None`: the row names neither tokens nor fees.
+    fn of(row: &'a v1::UsageRow) -> Option<Arithmetic<'a>> {
+        let details = row.details.as_ref()?;
+        let product = |item: &v1::UsageItem| Some(u128::from(item.quantity) * u128::from(item.price?));
+        let lines: Vec<_> =
+            details.tokens.iter().chain(&details.fees).map(|item| (item, product(item))).collect();
+        let sum = lines.iter().try_fold(0_u128, |sum, (_, amount)| sum.checked_add((*amount)?));
+        (!lines.is_empty()).then(|| Arithmetic { details, lines, sum, cost: usage::cost_of(details) })
+    }
+
+    fn document(&self) -> Value {
+        let plain = |parts: u128, digits| fraction(parts, digits).replace(' ', "");
+        let line = |(item, amount): &(&v1::UsageItem, Option<u128>)| {
+            json!({
+                "name": item.name,
+                "quantity": item.quantity,
+                "per_million": item.price.map(|price| plain(price.into(), 6)),
+                "amount": amount.map(|amount| plain(amount, PRODUCT_DIGITS)),
+            })
+        };
+        let factor = |factor: &v1::UsageFactor| json!({"name": factor.name, "percent": factor.percent});
+        json!({
+            "lines": self.lines.iter().map(line).collect::<Vec<_>>(),
+            "sum": self.sum.map(|sum| plain(sum, PRODUCT_DIGITS)),
+            "factors": self.details.factors.iter().map(factor).collect::<Vec<_>>(),
+            "cost": self.cost.map(|cost| plain(cost.into(), 6)),
+        })
+    }
+
+    /// `booked` is the cost of the request after this row.
+    fn text(&self, row: &v1::UsageRow, booked: i128) -> String {
+        let currency = &row.currency;
+        let money = |parts: Option<u128>, digits| match parts {
+            Some(parts) => format!("{} {currency}", fraction(parts, digits)).trim_end().to_owned(),
+            None => "not known".to_owned(),
+        };
+        let title = format!("price of row {}", grouped(row.number));
+        let mut table = Rows::new([title.as_str(), "quantity", "a million cost", "amount"]);
+        for (item, amount) in &self.lines {
+            let price = money(item.price.map(u128::from), 6);
+            table.add([name(&item.name), grouped(item.quantity), price, money(*amount, PRODUCT_DIGITS)]);
+        }
+        let mut add = |what: String, amount| table.add([what, String::new(), String::new(), amount]);
+        add("sum".into(), money(self.sum, PRODUCT_DIGITS));
+        for factor in &self.details.factors {
+            add(format!("times, for {}", name(&factor.name)), format!("{} %", factor.percent));
+        }
+        add("cost, rounded up".into(), money(self.cost.map(u128::from), 6));
+        let earlier = booked - amount(row, v1::Unit::Micros);
+        if earlier != 0 {
+            add("booked before".into(), signed_money(earlier, currency));
+            add("booked by this row".into(), signed_money(booked - earlier, currency));
+        }
+        let mut text = table.text();
+        if self.details.price_generation != 0 {
+            text += &format!("The prices are those of generation {}.\n", self.details.price_generation);
+        }
+        if self.cost.is_some_and(|cost| i128::from(cost) != booked) {
+            text += &format!("The ledger has booked {} instead.\n", signed_money(booked, currency));
+        }
+        text
+    }
+}
+
+/// `rows` are those of one request, oldest first.
+pub fn request_document(rows: &[v1::UsageRow]) -> Value {
+    let document = |row| {
+        let mut document = usage::row_json(row);
+        if let Some(arithmetic) = Arithmetic::of(row) {
+            document["arithmetic"] = arithmetic.document();
+        }
+        document
+    };
+    json!({"id": rows.first().map(|row| &row.id), "rows": rows.iter().map(document).collect::<Vec<_>>()})
+}
+
+/// The same for people.
+pub fn request_text(rows: &[v1::UsageRow]) -> String {
+    let mut parts = vec![facts(rows), bookings(rows)];
+    let mut booked = 0;
+    for row in rows {
+        booked += amount(row, v1::Unit::Micros);
+        parts.extend(Arithmetic::of(row).map(|arithmetic| arithmetic.text(row, booked)));
+    }
+    parts.push(legs(rows));
+    parts.retain(|part| !part.is_empty());
+    parts.join("\n")
+}
+
+fn facts(rows: &[v1::UsageRow]) -> String {
+    let mut facts = Rows::new(["request", ""]);
+    let mut add = |name: &str, of: &dyn Fn(&v1::UsageRow) -> String| {
+        if let Some(text) = rows.iter().rev().map(of).find(|text| !text.is_empty()) {
+            facts.add_fact(&name.replace('_', " "), one_line(&text));
+        }
+    };
+    for column in FACTS.iter().filter_map(|fact| usage::COLUMNS.iter().find(|column| column.name == *fact)) {
+        add(column.name, &|row| match column.value(row) {
+            usage::Value::None => String::new(),
+            usage::Value::Text(text) => text.into_owned(),
+            usage::Value::Number(number) => number.to_string(),
+        });
+    }
+    add("labels", &|row| {
+        let others = row.labels.iter().filter(|label| label.name != holdfast_ledger::labels::KEY);
+        labels_text(&others.cloned().collect::<Vec<_>>())
+    });
+    let time = |ms| if ms == 0 { String::new() } else { instant(ms) };
+    add("started", &|row| time(row.started_at_ms));
+    add("ended", &|row| time(row.ended_at_ms));
+    facts.text()
+}
+
+fn bookings(rows: &[v1::UsageRow]) -> String {
+    let mut table = Rows::new(["row", "time", "kind", "requests", "tokens", "cost"]);
+    let mut add = |first: [String; 3], rows: &[v1::UsageRow]| {
+        let sum = |unit| rows.iter().map(|row| amount(row, unit)).sum::<i128>();
+        let currency = rows.iter().map(|row| row.currency.as_str()).max().unwrap_or_default();
+        let cost = signed_money(sum(v1::Unit::Micros), currency);
+        table.add(first.into_iter().chain([
+            signed(sum(v1::Unit::Requests)),
+            signed(sum(v1::Unit::Tokens)),
+            cost,
+        ]));
+    };
+    for row in rows {
+        let kind = usage::kind_name(row.kind()).to_owned();
+        add([grouped(row.number), instant(row.at_ms), kind], std::slice::from_ref(row));
+    }
+    if rows.len() > 1 {
+        add([String::new(), String::new(), "in all".into()], rows);
+    }
+    let disputed = rows.iter().filter(|row| row.disputed.as_ref().is_some_and(|all| !all.amounts.is_empty()));
+    let note = |row: &v1::UsageRow| {
+        let amounts = amounts_text(row.disputed.as_ref(), &super::Money::default());
+        format!("Of row {}, limits have disputed {amounts}.\n", grouped(row.number))
+    };
+    table.text() + &disputed.map(note).collect::<String>()
+}
+
+fn legs(rows: &[v1::UsageRow]) -> String {
+    let mut table = Rows::new(["row", "limit", "for", "epoch", "booked"]);
+    for (row, leg) in rows.iter().flat_map(|row| row.legs.iter().map(move |leg| (row, leg))) {
+        let subject = leg.subject.clone().unwrap_or_default();
+        let change = i128::from(leg.used) + i128::from(leg.to_shard)
+            - i128::from(leg.returned)
+            - i128::from(leg.from_shard);
+        let booked = match leg.unit() {
+            v1::Unit::Micros => signed_money(change, &row.currency),
+            _ => format!("{} {}", signed(change), unit(leg.unit)),
+        };
+        let whose = whose_text(&subject);
+        table.add([grouped(row.number), subject.limit, whose, instant(leg.epoch_start_ms), booked]);
+    }
+    table.take_text()
+}
