@@ -145,7 +145,9 @@ impl Client {
     /// many rows it has read, and how many there are.
     pub async fn verify_usage(&self, progress: impl FnMut(u64, u64, u64)) -> Result<Verified, CallError> {
         let (last, members) = (self.record_status().await?.last, self.each_member().await?);
-        let statuses = join_all(members.iter().map(|(_, client)| client.record_status())).await;
+        let statuses =
+            join_all(members.iter().map(async |(_, client)| client.with_stale_reads().record_status().await))
+                .await;
         let first = statuses.iter().flatten().map(|status| status.first_kept).max().unwrap_or(1);
         let request = &v1::VerifyUsageRequest { compared: Some(v1::RowRange { first, last }) };
         let progress = &Mutex::new(progress);

@@ -13,10 +13,12 @@ use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
 use holdfast_ledger::usage::AddRuns;
 use holdfast_ledger::{Answer, Command};
-use holdfast_proto::{Failure, v1};
+use holdfast_proto::{ErrorReason, Failure, v1};
+use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
 use crate::api::{Context, deadline, failures};
+use crate::limits::USAGE_FOLLOW_POLL;
 pub(crate) use reading::Readers;
 
 pub(crate) struct RecordService {
@@ -80,7 +82,17 @@ impl v1::usage_record_server::UsageRecord for RecordService {
         request: Request<v1::VerifyUsageRequest>,
     ) -> Result<Response<Self::VerifyStream>, Status> {
         let check = async {
-            self.point_of_record(&request, false).await?;
+            // Each member checks its own rows, so it does not ask the leader. A follower may not have applied the last one yet.
+            let at = deadline::of_call(request.metadata(), self.cx.bounds.deadline)?;
+            let last = request.get_ref().compared.map_or(0, |compared| compared.last);
+            while self.cx.node.record().kept().end <= last {
+                if Instant::now() + USAGE_FOLLOW_POLL >= at {
+                    let behind = format!("this member has not applied row {last} yet; try again");
+                    return Err(Failure::new(ErrorReason::Overloaded, behind));
+                }
+                tokio::time::sleep(USAGE_FOLLOW_POLL).await;
+            }
+            self.cx.check_recording()?;
             long::verify(&self.cx, request.get_ref())
         };
         self.cx.answer(check.await)
