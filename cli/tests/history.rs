@@ -1,4 +1,5 @@
-//! The history index of a real node: its answers, and how it is rebuilt after its files are lost.
+//! The history index of a real node: its answers, and how it is rebuilt after its files are lost. A node writes it only until the
+//! usage record begins.
 
 use std::os::unix::process::ExitStatusExt;
 
@@ -24,6 +25,9 @@ limits:
     unit: tokens
     period: { limit: 1000000, every: 1s }
 ";
+
+/// The last rules version without a usage record.
+const BEFORE_THE_RECORD: &str = "--rules-version=9";
 
 fn reserved(node: &Node, tenant: &str) -> String {
     let held = node.ask(&["reserve", tenant, "--amount", "tokens=7", "--route", "chat.generate"]).document();
@@ -95,7 +99,7 @@ fn a_lost_index_is_rebuilt_from_what_the_book_remembers_and_says_from_where() {
     let folder = tempfile::tempdir().unwrap();
     let site =
         Site::new(folder.path(), "snapshot = { log_bytes = 65536, commands = 100, entries_kept = 0 }\n");
-    let mut node = site.start(&["--bootstrap"]);
+    let mut node = site.start(&["--bootstrap", BEFORE_THE_RECORD]);
     node.publish(folder.path(), PLAN);
     let (acme, ended) = settled(&node, "acme");
     let (beta, _) = settled(&node, "beta");
@@ -114,7 +118,7 @@ fn a_lost_index_is_rebuilt_from_what_the_book_remembers_and_says_from_where() {
             "removed" => std::fs::remove_dir_all(&db).unwrap(),
             _ => std::fs::write(db.join("db"), vec![0xa5; 8_192]).unwrap(),
         }
-        node = site.start(&[]);
+        node = site.start(&[BEFORE_THE_RECORD]);
         let found = history(&node, &[&acme], harm, ended_at(&acme));
         assert_eq!(found["entries"][0], receipt, "{harm}");
         let found = history(&node, &["--tenant", "beta"], harm, |found| from(found) > 0);
@@ -144,7 +148,7 @@ fn a_lost_index_is_rebuilt_from_what_the_book_remembers_and_says_from_where() {
     crowd(&node);
     node.kill();
     std::fs::remove_dir_all(&db).unwrap();
-    node = site.start(&[]);
+    node = site.start(&[BEFORE_THE_RECORD]);
     let found = history(&node, &[&acme], "it is begun anew", |found| from(found) > 0);
     assert!(ids(&found).is_empty() && from(&found) > ended, "{found}");
     let (status, said) = node.stop();
@@ -158,7 +162,9 @@ fn an_abort_inside_sled_costs_the_index_and_nothing_else() {
     let folder = tempfile::tempdir().unwrap();
     let site = Site::new(folder.path(), "");
     let mut command = program();
-    command.args(site.args(&["--bootstrap"])).env("HOLDFAST_TEST_SLED_PANICS_AT_TENANT", "poison");
+    command
+        .args(site.args(&["--bootstrap", BEFORE_THE_RECORD]))
+        .env("HOLDFAST_TEST_SLED_PANICS_AT_TENANT", "poison");
     let node = Node::start(command);
     node.publish(folder.path(), PLAN);
     let (acme, ended) = settled(&node, "acme");
@@ -171,7 +177,7 @@ fn an_abort_inside_sled_costs_the_index_and_nothing_else() {
     assert_eq!(status.signal(), Some(6), "a panic aborts: {said}");
     assert!(site.data.join("history").join("suspect").exists(), "{said}");
 
-    let node = site.start(&[]);
+    let node = site.start(&[BEFORE_THE_RECORD]);
     for id in [&poison, &acme] {
         let found = history(&node, &[id], "the index is rebuilt", ended_at(id));
         assert_eq!(from(&found), 1, "the log still has everything");

@@ -19,7 +19,7 @@ pub use focus::Focus;
 pub use pages::{Exported, Pages};
 
 use crate::calls;
-use crate::failure::{Failure, Kind};
+use crate::failure::Failure;
 
 /// How rows are written to a file.
 pub enum Layout {
@@ -100,7 +100,7 @@ pub fn failure(what: &str, error: CallError) -> Failure {
     let failure = calls::failure(what, error);
     match failure.reason {
         _ if needs_rules => failure.advise("The usage record begins with `holdfast upgrade finish`."),
-        _ if lacks_rows => Failure { kind: Kind::Unavailable, ..failure }
+        _ if lacks_rows => failure
             .advise("No member that answers has these rows. `holdfast usage verify` shows who lacks what."),
         Some(ErrorReason::EventsGone) => {
             failure.advise("Retention has removed rows that you ask for. Leave out --after, or begin later with --from.")

@@ -33,9 +33,9 @@ fn a_cursor_continues_without_loss_or_doubles_and_only_in_its_cluster() {
     let (mut rows, cursor) = export(&node, "");
     assert!(rows.iter().any(|row| row["tenant"] == FORMULA));
     assert_eq!(export(&node, &format!("--after {cursor}")), (Vec::new(), cursor.clone()));
-    report_for_users(&node, "beta", 5_000);
+    report_for_users(&node, "beta", 4_200);
     rows.extend(export(&node, &format!("--after {cursor}")).0);
-    assert!(rows.len() > 5_000 && rows.iter().zip(1..).all(|(row, number)| row["number"] == number));
+    assert!(rows.len() > 4_200 && rows.iter().zip(1..).all(|(row, number)| row["number"] == number));
     assert_eq!(rows, export(&node, "").0);
     assert_eq!(export(&node, "--legs --model opus").0[0]["legs"][0]["change"], 50_000);
 

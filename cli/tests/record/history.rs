@@ -39,10 +39,12 @@ fn case_217_every_statement_of_an_idle_node_can_be_read() {
     let (_folder, node) = start(&format!(
         "schema: admissionBudget.v1\nid_window: 10s\nroutes:\n  - name: chat\nlimits:\n{limits}"
     ));
-    report_for_users(&node, "acme", USERS as u32);
+    // With such a name, they are also more than one answer of a member holds.
+    let tenant = "a".repeat(128);
+    report_for_users(&node, &tenant, USERS as u32);
     wait_for_rows(&node, "statement", 6);
     eventually("every account is archived", || {
-        let entries = history(&node, "--tenant acme --most 10000");
+        let entries = history(&node, &format!("--tenant {tenant} --most 10000"));
         let statements = entries.iter().filter(|entry| entry["kind"] == "STATEMENT");
         let found: Vec<_> =
             statements.map(|entry| (entry["user"].to_string(), entry["limit"].to_string())).collect();
@@ -50,7 +52,7 @@ fn case_217_every_statement_of_an_idle_node_can_be_read() {
         if found.len() == 6 * USERS { Ok(()) } else { Err(format!("{} statements", found.len())) }
     });
     for user in [0, USERS - 1] {
-        let found = ask(&node, &format!("statements acme --user u{user}"));
+        let found = ask(&node, &format!("statements {tenant} --user u{user}"));
         let own =
             found["statements"].as_array().unwrap().iter().filter(|line| line["user"] == format!("u{user}"));
         assert_eq!(own.map(|line| line["used"].as_u64().unwrap()).collect::<Vec<_>>(), [1; 6], "{found}");
@@ -93,7 +95,7 @@ fn case_219_a_member_that_has_lost_rows_gives_no_shorter_answer() {
     let node = site.start(&[]);
     ask(&node, "quota acme");
     for command in ["usage list --tenant acme", "usage report", "usage export"] {
-        assert_fails(&node, command, 4, "usage verify");
+        assert_fails(&node, command, 1, "usage verify");
     }
     assert_fails(&node, "history --tenant acme", 1, "lacks");
     assert_fails(&node, "usage verify", 1, "node 1: lacks the rows 1 to ");

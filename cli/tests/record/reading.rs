@@ -3,6 +3,8 @@
 use serde_json::{Value, json};
 
 use super::{FORMULA, PLAN, ask, assert_fails, assert_lines, book, run, start};
+use crate::common::Dev;
+use crate::common::node::{Site, eventually};
 
 fn column(list: &Value, name: &str) -> Vec<Value> {
     list["rows"].as_array().unwrap().iter().map(|row| row[name].clone()).collect()
@@ -99,21 +101,33 @@ fn a_report_has_the_same_sums_as_a_table_as_csv_and_as_json() {
         "USD"
     );
 
-    let early = ask(&node, "usage report --month last --by cost-center");
-    let warnings = early["warnings"].to_string();
-    assert!(
-        warnings.contains("cost-centre") && early["warnings"].as_array().unwrap().len() == 2,
-        "{warnings}"
-    );
-    assert!(warnings.contains("the record begins at"), "{warnings}");
+    let warnings = ask(&node, "usage report --month last --by cost-center")["warnings"].clone();
+    assert!(warnings.to_string().contains("cost-centre") && warnings[1].is_null(), "{warnings}");
     assert_fails(&node, "usage report --by id", 2, "id");
     assert_fails(&node, "usage report --by user,user", 2, "twice");
 }
 
 #[test]
+fn a_report_says_that_the_record_begins_with_the_upgrade() {
+    let folder = tempfile::tempdir().unwrap();
+    let site = Site::new(folder.path(), "");
+    let node = site.start(&["--bootstrap", "--rules-version", "9"]);
+    node.publish(folder.path(), include_str!("../../plans/bench.yaml"));
+    node.stop();
+    let node = site.start(&[]);
+    for (command, code) in [("list", 3), ("report", 3), ("export", 3), ("verify", 1)] {
+        assert_fails(&node, &format!("usage {command}"), code, "holdfast upgrade finish");
+    }
+    ask(&node, "upgrade finish");
+    let early = run(&node, "usage report --from 2020-01-01 --csv");
+    assert!(early.code == 0 && early.stderr.contains("the record begins at"), "{}", early.stderr);
+    assert_eq!(run(&node, "usage report --from 2200-01-01").stderr, "");
+}
+
+#[test]
 fn verify_passes_only_if_every_member_answers() {
     let folder = tempfile::tempdir().unwrap();
-    let dev = crate::common::Dev::start(&folder.path().join("data"));
+    let dev = Dev::start(&folder.path().join("data"));
     dev.ask(&super::words("report acme --route chat.generate --amount tokens=5")).document();
     let verified = dev.ask(&["usage", "verify"]).document();
     let nodes = verified["nodes"].as_array().unwrap();
@@ -121,7 +135,7 @@ fn verify_passes_only_if_every_member_answers() {
     assert!(nodes.iter().all(|node| node["first"] == 1 && node["accounts"].as_u64() > Some(0)), "{verified}");
 
     dev.kill_node(2);
-    let answer = crate::common::node::eventually("the others have a leader", || {
+    let answer = eventually("the others have a leader", || {
         let answer = dev.ask(&["usage", "verify", "--deadline", "2s"]);
         if answer.stdout.is_empty() { Err(answer.stderr) } else { Ok(answer) }
     });

@@ -49,7 +49,7 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
     let report = client.usage_report(request, |done, rows| super::advance(&bar, done, rows)).await;
     drop(bar);
     let report = report.map_err(|error| failure("usage report", error))?;
-    if report.began_at_ms != 0 && from_ms != 0 {
+    if report.began_at_ms != 0 {
         let began = instant(report.began_at_ms);
         warnings.push(format!("the record begins at {began}, so the report lacks what was used before"));
     }

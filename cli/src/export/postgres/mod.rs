@@ -254,7 +254,10 @@ impl Export<'_> {
             Fault::Lasting(failure.advise(format!("{why} {}", self.how_to_begin_again())))
         };
         match (failure.kind, failure.reason) {
-            (Kind::Unavailable | Kind::Unknown, _) => Fault::Passing(failure),
+            // UNSUPPORTED: no member that answers has the rows now.
+            (Kind::Unavailable | Kind::Unknown, _) | (Kind::Failed, Some(ErrorReason::Unsupported)) => {
+                Fault::Passing(failure)
+            }
             (_, Some(ErrorReason::EventsGone)) => {
                 advise(failure, "Retention has removed rows that the table lacks.")
             }
