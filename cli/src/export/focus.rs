@@ -10,7 +10,7 @@ use jiff::{Timestamp, ToSpan};
 use super::{amount, csv, decimal};
 
 /// The columns of the specification, in the order in which [`Focus::add`] writes them.
-const TITLES: [&str; 30] = [
+const TITLES: [&str; 31] = [
     "BillingPeriodStart",
     "BillingPeriodEnd",
     "ChargePeriodStart",
@@ -41,6 +41,8 @@ const TITLES: [&str; 30] = [
     "ServiceCategory",
     "ServiceSubcategory",
     "InvoiceId",
+    // Always empty. The rules for `ConsumedQuantity` refer to it.
+    "CommitmentDiscountStatus",
 ];
 
 /// Titles for columns of the record that follow as they are. The specification wants `x_` before those that it does not have.
@@ -140,7 +142,7 @@ impl Focus {
                 line.plain("AI and Machine Learning,Generative AI");
             }
         }
-        line.plain("");
+        line.plain(",");
         self.copied.iter().for_each(|(_, column)| line.column(column, row));
         line.end();
         true

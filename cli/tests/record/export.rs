@@ -5,8 +5,8 @@ use std::process::Stdio;
 
 use serde_json::{Value, json};
 
-use super::{FORMULA, PLAN, ask, assert_fails, book, report_for_users, run, start, words};
-use crate::common::node::{Node, eventually};
+use super::{FORMULA, PLAN, ask, assert_fails, book, report_for_users, restart, run, start, words};
+use crate::common::node::{Node, Site, eventually};
 use crate::common::program;
 
 /// The rows of an export to standard output, and its cursor.
@@ -21,7 +21,8 @@ fn export(node: &Node, options: &str) -> (Vec<Value>, String) {
 
 fn names(folder: &Path) -> Vec<String> {
     std::fs::read_dir(folder)
-        .unwrap()
+        .into_iter()
+        .flatten()
         .map(|entry| entry.unwrap().file_name().into_string().unwrap())
         .collect()
 }
@@ -43,6 +44,34 @@ fn a_cursor_continues_without_loss_or_doubles_and_only_in_its_cluster() {
     book(&other);
     assert_fails(&other, &format!("usage export --after {cursor}"), 3, "another cluster");
     assert_fails(&node, "usage export --after 17", 2, "not a cursor");
+}
+
+#[test]
+fn a_cursor_that_retention_has_passed_is_refused() {
+    let folder = tempfile::tempdir().unwrap();
+    let site = Site::new(folder.path(), "usage = { retention_ms = 60000 }\n");
+    let node = site.start(&["--bootstrap"]);
+    node.publish(folder.path(), PLAN);
+    let (_, cursor) = export(&node, "");
+    book(&node);
+    // The ledger's clock moves with the next entry.
+    let later = |node: Node, minutes: u64| {
+        node.stop();
+        let node = restart(&site, &[&format!("--clock-ahead-ms={}", minutes * 60_000)]);
+        node.publish(folder.path(), &format!("{PLAN}tenants: {{ t{minutes}: {{}} }}\n"));
+        node
+    };
+    let after = format!("usage export --after {cursor}");
+    let is_refused = |node: &Node| run(node, &after).code != 0;
+    let node = later(node, 10);
+    eventually("the rows are in a segment", || match names(&site.data.join("usage")).is_empty() {
+        true => Err("no file".to_owned()),
+        false => Ok(()),
+    });
+    let node = later(node, 20);
+    eventually("the old rows are removed", || is_refused(&node).then_some(()).ok_or(String::new()));
+    assert_fails(&node, &after, 3, "Retention has removed");
+    assert!(export(&node, "").0[0]["number"].as_u64() > Some(1));
 }
 
 #[test]

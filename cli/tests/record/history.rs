@@ -6,7 +6,7 @@ use std::time::Duration;
 use holdfast_client::Request;
 use serde_json::Value;
 
-use super::{PLAN, ask, assert_fails, book, report_for_users, run, start};
+use super::{PLAN, ask, assert_fails, book, report_for_users, restart, run, start};
 use crate::common::node::{Node, Site, eventually};
 
 /// Follows the pages of a tenant's history to their end.
@@ -92,8 +92,7 @@ fn case_219_a_member_that_has_lost_rows_gives_no_shorter_answer() {
     });
     node.stop();
     std::fs::remove_dir_all(site.data.join("usage")).unwrap();
-    let node = site.start(&[]);
-    ask(&node, "quota acme");
+    let node = restart(&site, &[]);
     for command in ["usage list --tenant acme", "usage report", "usage export"] {
         assert_fails(&node, command, 1, "usage verify");
     }

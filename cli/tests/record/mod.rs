@@ -10,7 +10,7 @@ use holdfast_ledger::command::{self, Report};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::common::node::{Node, Site};
+use crate::common::node::{Node, Site, eventually};
 use crate::common::{Answer, program};
 
 const PLAN: &str = "schema: admissionBudget.v1
@@ -36,6 +36,16 @@ fn start(plan: &str) -> (TempDir, Node) {
     let node = Site::new(folder.path(), "").start(&["--bootstrap"]);
     node.publish(folder.path(), plan);
     (folder, node)
+}
+
+/// Starts a node again, and waits until its cluster knows its new port.
+fn restart(site: &Site, options: &[&str]) -> Node {
+    let node = site.start(options);
+    eventually("the new address is known", || {
+        let members = node.ask(&["member", "list"]).stdout;
+        if members.contains(node.address()) { Ok(()) } else { Err(members) }
+    });
+    node
 }
 
 fn words(command: &str) -> Vec<&str> {

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{FORMULA, PLAN, ask, assert_fails, assert_lines, book, run, start};
+use super::{FORMULA, PLAN, ask, assert_fails, assert_lines, book, restart, run, start};
 use crate::common::Dev;
 use crate::common::node::{Site, eventually};
 
@@ -114,7 +114,7 @@ fn a_report_says_that_the_record_begins_with_the_upgrade() {
     let node = site.start(&["--bootstrap", "--rules-version", "9"]);
     node.publish(folder.path(), include_str!("../../plans/bench.yaml"));
     node.stop();
-    let node = site.start(&[]);
+    let node = restart(&site, &[]);
     for (command, code) in [("list", 3), ("report", 3), ("export", 3), ("verify", 1)] {
         assert_fails(&node, &format!("usage {command}"), code, "holdfast upgrade finish");
     }

@@ -8,7 +8,7 @@ import pytest
 from conftest import BACKSLASHES, FORMULA, LARGEST, holdfast, reported
 
 SUMS = ["requests", "tokens", "input_tokens", "output_tokens"]
-# The types of docs/guides/billing.md: DuckDB would guess floats, which round.
+# Without the types, DuckDB would guess floats, which round.
 READERS = {
     "jsonl": "read_json(?, sample_size = -1)",
     "csv": "read_csv(?, types = {'cost': 'DECIMAL(38, 6)', 'tokens': 'HUGEINT'})",

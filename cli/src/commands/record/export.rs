@@ -102,6 +102,11 @@ impl Args {
             (self.table.is_some() && url.is_none(), "--table", "a database"),
             (self.format.is_some() && url.is_some(), "--format", "files"),
             (self.after.is_some() && url.is_some(), "--after", "files: a database keeps its own cursor"),
+            (
+                self.selection.since.is_some() && url.is_some(),
+                "--since",
+                "files: give a database a fixed start with --from",
+            ),
             (self.legs && format != Some(Format::Jsonl), "--legs", "the format jsonl"),
             (self.provider.is_some() && format != Some(Format::Focus), "--provider", "the format focus"),
         ] {

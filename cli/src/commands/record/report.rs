@@ -12,7 +12,7 @@ use crate::export::failure;
 use crate::failure::{Failure, Outcome};
 use crate::output::{self, Rows, put_u64};
 use crate::settings::Settings;
-use crate::show::{instant, one_line, signed, signed_money};
+use crate::show::{instant, name, one_line, signed, signed_money};
 
 /// Options of `usage report`.
 #[derive(Debug, clap::Args)]
@@ -89,7 +89,7 @@ fn as_table(by: &[String], lines: &[v1::UsageLine]) -> String {
         let sums = SHOWN.map(|name| usage::line_sum(line, name));
         let total = totals.entry(&line.currency).or_default();
         total.iter_mut().zip(sums).for_each(|(total, sum)| *total = total.saturating_add(sum));
-        let value = |value: &String| if value.is_empty() { "-".to_owned() } else { one_line(value) };
+        let value = |value: &String| if value.is_empty() { "-".to_owned() } else { one_line(&name(value)) };
         add(line.values.iter().map(value).collect(), &line.currency, sums);
     }
     if lines.len() > totals.len() {

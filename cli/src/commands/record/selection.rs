@@ -44,7 +44,7 @@ pub struct Selection {
     until: Option<Time>,
     /// Only rows of the last DURATION, for example 2h
     #[arg(long, value_name = "DURATION", value_parser = parse::duration_ms, conflicts_with = "from")]
-    since: Option<u64>,
+    pub since: Option<u64>,
     /// The time zone of days and months, for example Europe/Berlin
     #[arg(long, default_value = "UTC", value_parser = zone)]
     pub zone: TimeZone,
