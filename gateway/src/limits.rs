@@ -246,6 +246,13 @@ pub const REPORTS_PER_TURN: usize = 64;
 /// How long the waiting reports of a tenant pause after one of them has failed.
 pub const REPORT_PAUSE: Duration = Duration::from_secs(1);
 
+/// Requests that ran without the ledger and wait for their rows: an hour at 50 a second. With usual names one has about 500 bytes on
+/// disk, and twice that in memory.
+pub(crate) const RUNS_WAITING_MAX: u64 = 200_000;
+
+/// A page of such requests ends with the one that brings it to so many bytes.
+pub(crate) const RUNS_PAGE_BYTES: usize = 64 << 10;
+
 /// Before rules version 10: the same report has the same adjustment ids at all gateways for this long, so that a retry by Envoy charges nothing twice. Must
 /// be less than the shortest time for which the ledger remembers ids.
 pub const ENVOY_REPORT_WINDOW_MS: u64 = 5_000;
@@ -287,8 +294,8 @@ pub const TRAFFIC_REPORT_ROWS: usize = 1_000;
 /// Parts of the counted traffic, each with its own lock.
 pub const TRAFFIC_PARTS: usize = 8;
 
-/// The maximum number of rows that name a model or a limit. The same number of further rows may name only a tenant. A row has
-/// about 150 bytes, and up to 700 with the longest names.
+/// The maximum number of rows that name a model or a limit. The same number of further rows may also name a user and a key, and
+/// as many only a tenant. A row has about 200 bytes, and up to 1 200 with the longest names.
 pub const TRAFFIC_ROWS_MAX: u64 = 4_000;
 
 /// How long the gateway waits for the ledger to take the last traffic report when it stops.
@@ -298,11 +305,17 @@ pub const TRAFFIC_LAST_TIMEOUT: Duration = Duration::from_secs(2);
 /// at most this long after `holdfast upgrade finish`.
 pub const TRAFFIC_UNSUPPORTED_PAUSE: Duration = Duration::from_secs(5 * 60);
 
-/// Hours of traffic that `/api/usage` can show. The ledger keeps no more.
+/// Hours of traffic in one answer of `/api/usage`. `/api/usage/report` takes any time range.
 pub const USAGE_HOURS_MAX: u64 = 48;
 
 /// The maximum number of lines of an answer of `/api/usage`.
 pub const USAGE_LINES_MAX: u64 = 1_000;
+
+/// Reads of the usage record at the same time. A page of rows has up to some megabytes.
+pub(crate) const RECORD_READS_MAX: u64 = 32;
+
+/// How long the gateway asks for further rows to fill a page. A page with a rare filter is shorter after that.
+pub(crate) const RECORD_PAGE_TIME: Duration = Duration::from_secs(2);
 
 /// Models that have a label of their own in metrics because they have answered. Each takes some 70 series.
 pub const METRIC_MODELS_MAX: usize = 100;

@@ -178,6 +178,7 @@ impl Gateway {
         begin(Arc::clone(&accounting.shards).keep(stop.clone()).boxed());
         begin(api::hand_over(Arc::clone(&api), stop.clone()).boxed());
         begin(Arc::clone(&accounting.reports).run(stop.clone()).boxed());
+        begin(Arc::clone(&accounting.runs).run(stop.clone()).boxed());
         let reporting = traffic::report(
             Arc::clone(&accounting.traffic),
             client.clone(),

@@ -13,6 +13,7 @@ mod floors;
 mod http;
 mod labels;
 mod proxy;
+mod record;
 mod relay;
 mod shares;
 mod stand_in;

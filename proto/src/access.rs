@@ -267,6 +267,8 @@ const GATEWAY_ROUTES: &[(&str, May)] = &[
     ("/openapi.json", ANYBODY),
     ("/usage", Only(&[Observer])),
     ("/api/usage", Only(&[Observer])),
+    ("/api/usage/rows", Only(&[Caller, Observer])),
+    ("/api/usage/report", Only(&[Caller, Observer])),
     ("/api/quota/{tenant}", Only(&[Caller, Observer])),
     ("/admin/quota/set", Only(&[Operator])),
     ("/v1/reservations/{id}", Only(&[Caller])),

@@ -26,6 +26,17 @@ impl Client {
         answer
     }
 
+    /// The rules version in force in the asked member's applied state. It asks no other member.
+    ///
+    /// # Errors
+    /// *Invalid* with UNSUPPORTED if the member runs the first release.
+    pub async fn rules_in_force(&self) -> Result<u32, CallError> {
+        let request = v1::UpgradeStatusRequest { only_this: true };
+        let status: v1::UpgradeStatusResponse =
+            self.later_unary(Kind::Read, request, methods::UPGRADES_STATUS).await?;
+        Ok(status.rules_version)
+    }
+
     async fn ask_upgrade_status(&self) -> Result<v1::UpgradeStatusResponse, CallError> {
         let request = v1::UpgradeStatusRequest { only_this: false };
         self.later_unary(Kind::Read, request, methods::UPGRADES_STATUS).await

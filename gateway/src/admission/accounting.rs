@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use holdfast_ceiling::Ceilings;
-use holdfast_client::Client;
+use holdfast_client::{Client, usage, v1};
 use tokio_util::task::TaskTracker;
 
 use super::journal::{Journal, JournalError};
@@ -11,6 +11,7 @@ use super::operations::{OperationReceipts, Operations};
 use super::policy::Latest;
 use super::reach::Reach;
 use super::reports::Reports;
+use super::runs::Runs;
 use super::shards::{ShardJournal, Shards};
 use super::traffic::Traffic;
 use crate::config::GatewayConfig;
@@ -31,7 +32,9 @@ pub(crate) struct Accounting {
     pub(crate) shards: Arc<Shards>,
     /// Usage that happened without a hold.
     pub(crate) reports: Arc<Reports>,
-    /// What was answered and refused, for the ledger.
+    /// Requests that ran without the ledger, for the usage record.
+    pub(crate) runs: Arc<Runs>,
+    /// What was refused, for the ledger.
     pub(crate) traffic: Arc<Traffic>,
     pub(crate) metrics: Arc<Metrics>,
     /// Running exchanges and settlements. The gateway waits for them when it stops.
@@ -51,13 +54,24 @@ impl Accounting {
         let reach = Reach::probing(&config.ledger, &client, Arc::clone(&metrics));
         let (journal, left) = Journal::open(&config.data_dir.join("journal"))?;
         let journal = Arc::new(journal);
+        // For operations of which the gateway knows no more, such as those that ran when it was killed.
+        let own = v1::UsageDetails { gateway: config.name.clone(), ..Default::default() };
         let operations = Operations::new(
             Arc::clone(&journal),
             &left,
-            &client,
+            &client.with_details(usage::details(own)),
             reach.deadline,
             receipts,
             tasks.clone(),
+            Arc::clone(&metrics),
+        );
+        let runs = Runs::new(
+            &config.name,
+            &journal,
+            &left,
+            &client,
+            policy.clone(),
+            Arc::clone(&reach),
             Arc::clone(&metrics),
         );
         let shards = Shards::new(
@@ -66,10 +80,10 @@ impl Accounting {
             policy.clone(),
             Arc::clone(&reach),
             Arc::clone(&metrics),
-            ShardJournal::new(Arc::clone(&journal)),
+            ShardJournal::new(Arc::clone(&journal), Arc::clone(&runs)),
             &left,
         );
-        let traffic = Arc::new(Traffic::new(&metrics.ceilings));
+        let traffic = Arc::new(Traffic::new(&metrics.ceilings, policy.clone()));
         let reports = Reports::new(
             &journal,
             &left,
@@ -89,6 +103,7 @@ impl Accounting {
             operations,
             shards,
             reports,
+            runs,
             traffic,
             metrics,
             tasks,

@@ -2,17 +2,19 @@
 //! how many requests wait for the ledger.
 //!
 //! The modules here are all that the doors share about the ledger: the plan ([`policy`]), whether the ledger answers ([`reach`]),
-//! what runs ([`operations`]) and its record on disk ([`journal`]), emergency [`shards`], usage without a hold ([`reports`]) and
-//! the counts for operators ([`traffic`]).
+//! what runs ([`operations`]) and its record on disk ([`journal`]), emergency [`shards`], usage without a hold ([`reports`]), and
+//! for the usage record: [`details`], requests that ran without the ledger ([`runs`]) and the counts of refusals ([`traffic`]).
 
 mod accounting;
 mod at_once;
+pub(crate) mod details;
 pub(crate) mod journal;
 pub(crate) mod names;
 pub(crate) mod operations;
 pub(crate) mod policy;
 pub(crate) mod reach;
 pub(crate) mod reports;
+pub(crate) mod runs;
 pub(crate) mod shards;
 pub(crate) mod traffic;
 
@@ -241,9 +243,15 @@ impl Admission {
         }
     }
 
-    fn note_refusal(&self, no: &Failure, request: &command::Request, policy: &Arc<Policy>) {
+    fn note_refusal(
+        &self,
+        no: &Failure,
+        request: &command::Request,
+        labels: &SentLabels,
+        policy: &Arc<Policy>,
+    ) {
         if let Some(rejection) = &no.facts.rejection {
-            self.traffic.refused(&request.tenant, rejection);
+            self.traffic.refused(request, labels, rejection);
             self.shards.refused(request, rejection, policy);
         }
         let user = request.user.as_ref().map_or("", |user| user.as_str());
@@ -272,7 +280,7 @@ impl Admission {
             }
             Asked::Refused(failure) if failure.reason == ErrorReason::Conflict => Refusal::KeyConflict,
             Asked::Refused(failure) if failure.facts.rejection.is_some() => {
-                self.note_refusal(&failure, request, policy);
+                self.note_refusal(&failure, request, labels, policy);
                 Refusal::Limit(failure)
             }
             Asked::Refused(failure) | Asked::Invalid(failure) => Refusal::Invalid(failure),

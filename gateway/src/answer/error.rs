@@ -58,6 +58,10 @@ struct LimitRefusal {
 }
 
 impl ErrorAnswer {
+    pub(crate) fn status(&self) -> StatusCode {
+        self.status
+    }
+
     /// Makes an error answer.
     pub fn new(status: StatusCode, code: &'static str, detail: impl Into<String>) -> Self {
         ErrorAnswer {

@@ -27,24 +27,10 @@ fn cell(value: &Value) -> String {
     }
 }
 
-/// Quotes a text. A spreadsheet would treat some texts as formulas, even in quotes, so these get a leading `'`. In locales with a
-/// decimal comma, spreadsheets also begin a cell after each `;`.
 fn quoted(text: &str) -> String {
-    let mut cell = "\"".to_owned();
-    let mut is_beginning = true;
-    for char in text.chars() {
-        if is_beginning && matches!(char, '=' | '+' | '-' | '@' | '\t' | '\r' | '＝' | '＋' | '－' | '＠')
-        {
-            cell.push('\'');
-        }
-        is_beginning = char == ';' || (is_beginning && matches!(char, ' ' | '"'));
-        cell.push(char);
-        if char == '"' {
-            cell.push(char);
-        }
-    }
-    cell.push('"');
-    cell
+    let mut cell = Vec::new();
+    holdfast_proto::csv::put_text(&mut cell, text);
+    String::from_utf8_lossy(&cell).into_owned()
 }
 
 #[cfg(test)]

@@ -36,6 +36,8 @@ pub(crate) fn routes(forwarded: &[PathRule]) -> Router<Arc<JsonApi>> {
     let mut own = Router::new()
         .route("/api/quota/{tenant}", get(quota::get))
         .route("/api/usage", get(usage::get))
+        .route("/api/usage/rows", get(usage::rows))
+        .route("/api/usage/report", get(usage::report))
         .route("/usage", get(page::get))
         .route("/admin/quota/set", post(set_quota::post))
         .route("/metrics", get(probes::metrics))

@@ -15,7 +15,7 @@ use crate::admission::{Accounting, Admission};
 use crate::config::GatewayConfig;
 use crate::identity::Credentials;
 use crate::identity::OwnCertificates;
-use crate::limits::QUOTA_READS_MAX;
+use crate::limits::{QUOTA_READS_MAX, RECORD_READS_MAX};
 use crate::metrics::Metrics;
 
 /// The state of the JSON API.
@@ -40,6 +40,8 @@ pub(crate) struct JsonApi {
     pub(super) on_shards: OnShards,
     /// Calls of `/api/quota` that are being answered.
     pub(super) quota_reads: Ceiling,
+    /// The same for rows and reports of the usage record.
+    pub(super) record_reads: Ceiling,
 }
 
 impl JsonApi {
@@ -66,6 +68,7 @@ impl JsonApi {
             owners: Owners::new(),
             on_shards: OnShards::new(ceilings),
             quota_reads: ceilings.add("quota_reads", QUOTA_READS_MAX),
+            record_reads: ceilings.add("record_reads", RECORD_READS_MAX),
         }
     }
 }

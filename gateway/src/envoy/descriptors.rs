@@ -4,6 +4,7 @@ use std::fmt::Display;
 use std::hash::{BuildHasher, RandomState};
 use std::str::FromStr;
 
+use holdfast_client::usage::Details;
 use holdfast_client::{Amounts, ErrorReason, Failure, Labels, SentLabels, Unit};
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::RegionName;
@@ -34,6 +35,8 @@ pub(super) struct DescribedRequest {
     pub(super) request_id: Option<[u8; 32]>,
     /// What each descriptor is about, in their order.
     pub(super) shown: Vec<Shown>,
+    /// For its row in the usage record.
+    pub(super) details: Details,
 }
 
 /// Why the ledger cannot count a request.
@@ -105,8 +108,13 @@ impl DescribedRequest {
         let route = route.map_or_else(|| parse(&names.route, &names.default_route), Ok)?;
         let (user, model) = (value(descriptors, &names.user)?, value(descriptors, &names.model)?);
         let plan = plan.filter(|plan| plan.has_labels);
-        let labels = plan.map_or(Ok(SentLabels::NONE), |plan| labels(names, plan, descriptors))?;
+        let mut labels = plan.map_or(Ok(SentLabels::NONE), |plan| labels(names, plan, descriptors))?;
         let all = labels.all();
+        if plan.is_none() && names.credential_labels {
+            // No limit counts the key, but the usage record names it. So a wrong value refuses nothing.
+            let key = value::<String>(descriptors, KEY).ok().flatten();
+            labels.of_credential = Labels::new(key.map(|key| (KEY, key))).unwrap_or_default();
+        }
         let (used, reported) = hits(names, questions, request);
         let mut amounts = Amounts::NONE;
         for (unit, hits) in used.iter() {
@@ -126,6 +134,7 @@ impl DescribedRequest {
                 .map(|id| Sha256::digest(id).into()),
             shown: descriptors.iter().map(|descriptor| shown(names, &all, widest, descriptor)).collect(),
             labels,
+            details: Details::NONE,
         })
     }
 

@@ -67,7 +67,7 @@ fn set_aside(door: &EnvoyDoor, asked: &DescribedRequest) {
 
 fn usage(door: &EnvoyDoor, asked: &DescribedRequest) -> Usage {
     let request = Request { amounts: asked.used, ..asked.request.clone() };
-    door.reports.usage(request, asked.labels.clone(), key(asked), Origin::Envoy)
+    door.reports.usage(request, asked.labels.clone(), key(asked), Origin::Envoy, asked.details.clone())
 }
 
 /// The same for each repetition of a report, also in earlier releases. `None` if Envoy sends no request id.

@@ -7,7 +7,8 @@ use std::sync::Arc;
 
 use holdfast_ceiling::{Ceiling, Full, Permit};
 use holdfast_client::core::OperationEnd;
-use holdfast_client::{Amounts, ErrorReason, Failure, Reservation};
+use holdfast_client::usage::Details;
+use holdfast_client::{ErrorReason, Failure, Reservation, v1};
 use holdfast_proto::ledger::command;
 use holdfast_proto::ledger::plan::OnUnavailable;
 use holdfast_proto::ledger::record::Lane;
@@ -25,6 +26,7 @@ use super::api::service::ratelimit::v3::{RateLimitRequest, RateLimitResponse};
 use super::deadline::answer_timeout;
 use super::descriptors::{DescribedRequest, Invalid, Questions};
 use super::reports;
+use crate::admission::details::trace_id;
 use crate::admission::policy::Policy;
 use crate::admission::shards::{NotStarted, ShardRun};
 use crate::admission::{Admitted, AtOnce, Refusal};
@@ -62,6 +64,7 @@ impl Decisions {
     async fn decide(
         &self,
         request: &RateLimitRequest,
+        trace_id: String,
         until: Instant,
     ) -> Result<RateLimitResponse, Undecided> {
         let (region, policy) = (self.door.region.clone(), self.door.admission.policy());
@@ -69,6 +72,7 @@ impl Decisions {
         let mut asked =
             DescribedRequest::read(&self.door.config.envoy, plan, region, &self.questions, request)
                 .map_err(Undecided::Invalid)?;
+        asked.details = self.door.admission.details(v1::UsageDetails { trace_id, ..Default::default() });
         let permit = match self.booking.take(Some(&asked.request.tenant), 1) {
             Ok(permit) => permit,
             Err(full) => {
@@ -92,11 +96,11 @@ impl Decisions {
                 let answer = admitted(&asked, &admission);
                 self.door.traffic.counted(&asked.request, asked.used);
                 if let Some(reservation) = admission.reservation {
-                    self.book(reservation, (!asked.is_question()).then_some(asked.used), permit)?;
+                    self.book(reservation, &asked, permit)?;
                 } else if let Some(at_once) = admission.at_once {
-                    let (AtOnce { answer, operation }, used) = (*at_once, asked.used);
+                    let (AtOnce { answer, operation }, used, details) = (*at_once, asked.used, asked.details);
                     self.door.tasks.spawn(async move {
-                        operation.book(answer.state, used).await;
+                        operation.book(answer.state, used, details).await;
                         drop(permit);
                     });
                 }
@@ -161,11 +165,20 @@ impl Decisions {
             };
         let answer = admitted(asked, &admission);
         // A request with 0 hits uses nothing. Dropping its run returns the amounts to the shard.
-        if let Some(run) = admission.shard.take().filter(|_| !asked.is_question()) {
-            self.spend(run, asked.used, until, permit).await?;
+        match admission.shard.take() {
+            Some(run) if !asked.is_question() => self.spend(run, asked, until, permit).await?,
+            Some(_) => {}
+            None => self.note_open(asked),
         }
         self.door.traffic.counted(&asked.request, asked.used);
         Ok(answer)
+    }
+
+    /// Keeps the row of a request that has passed uncounted. A report gets its row when it is booked.
+    fn note_open(&self, asked: &DescribedRequest) {
+        if !asked.is_question() && asked.reported.is_empty() {
+            self.door.runs.passed(&asked.request, &asked.labels, asked.used, &asked.details);
+        }
     }
 
     /// The answer if a ceiling of this gateway has refused. In an outage, the plan decides.
@@ -207,6 +220,7 @@ impl Decisions {
                 Err(_) => return Err(Undecided::Unavailable(why)),
             },
         };
+        self.note_open(asked);
         // A report counts when it is booked.
         if asked.reported.is_empty() {
             self.door.traffic.counted(&asked.request, asked.used);
@@ -214,20 +228,21 @@ impl Decisions {
         Ok(answer)
     }
 
-    /// Settles the reservation in the background. Envoy does not wait for it. `used`: `None` releases it.
+    /// Settles the reservation in the background. Envoy does not wait for it. A question is released.
     fn book(
         &self,
         mut reservation: Reservation,
-        used: Option<Amounts>,
+        asked: &DescribedRequest,
         permit: Permit,
     ) -> Result<(), Undecided> {
+        let (used, details) = ((!asked.is_question()).then_some(asked.used), asked.details.clone());
         // On an error, dropping the reservation releases it.
         let operation = operation_id(&self.door.config.name, reservation.id())
             .map_err(|error| Undecided::Unavailable(format!("the operation id {error}")))?;
         let operations = Arc::clone(&self.door.operations);
         self.door.tasks.spawn(async move {
             match used {
-                Some(used) => operations.book(reservation, operation, used).await,
+                Some(used) => operations.book(reservation, operation, used, details).await,
                 // If this fails, dropping the reservation releases it later.
                 None => {
                     let _ = reservation.release().await;
@@ -243,17 +258,18 @@ impl Decisions {
     async fn spend(
         &self,
         mut run: ShardRun,
-        used: Amounts,
+        asked: &DescribedRequest,
         until: Instant,
         permit: Permit,
     ) -> Result<(), Undecided> {
+        let (used, details) = (asked.used, asked.details.clone());
         let (tell, mut started) = oneshot::channel();
         self.door.tasks.spawn(async move {
             match run.start(None).await {
-                Ok(()) => {
-                    let is_admitted = tell.send(Ok(())).is_ok();
-                    run.end(if is_admitted { OperationEnd::used(used) } else { OperationEnd::unused() });
-                }
+                Ok(()) => match tell.send(Ok(())) {
+                    Ok(()) => run.end(OperationEnd::used(used), &details),
+                    Err(_) => run.end(OperationEnd::unused(), &Details::NONE),
+                },
                 Err(why) => drop(tell.send(Err(why))),
             }
             drop(permit);
@@ -376,8 +392,9 @@ impl RateLimitService for Decisions {
             self.door.metrics.decisions.get_or_create(&Outcome { outcome: "denied" }).inc();
             return Err(refused);
         }
+        let trace_id = trace_id(request.metadata().as_ref()).unwrap_or_default().to_owned();
         let request = request.get_ref();
-        let (outcome, answer) = match self.decide(request, until).await {
+        let (outcome, answer) = match self.decide(request, trace_id, until).await {
             Ok(answer) if answer.overall_code() == Code::Ok => ("ok", Ok(answer)),
             Ok(answer) => ("over_limit", Ok(answer)),
             Err(Undecided::Invalid(wrong)) => ("invalid", Ok(self.answer_invalid(request, &wrong))),

@@ -18,7 +18,7 @@ pub(super) async fn share(State(origins): State<Arc<[String]>>, request: Request
         origins.iter().any(is_origin)
     };
     let path = request.uri().path();
-    let is_for_operators = path.starts_with("/admin/") || matches!(path, "/usage" | "/api/usage");
+    let is_for_operators = path.starts_with("/admin/") || path.starts_with("/api/usage") || path == "/usage";
     let Some(origin) = origin.filter(is_shared).filter(|_| !is_for_operators) else {
         return next.run(request).await;
     };

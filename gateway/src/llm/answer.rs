@@ -9,6 +9,7 @@ use serde_json::value::RawValue;
 
 use super::apis::Form;
 use super::size::{Name, Size, Written};
+use super::stream::read_as;
 use super::usage::{Usage, UsageObject};
 
 /// The size of a message, or of the part of one that an event has.
@@ -79,7 +80,32 @@ pub struct Answer {
 
 /// Reads an answer that is not a stream.
 pub fn read_answer(form: Form, body: &[u8]) -> Answer {
+    read_named_answer(form, body).0
+}
+
+/// As [`read_answer`], with what the answer calls itself.
+pub(crate) fn read_named_answer(form: Form, body: &[u8]) -> (Answer, AnswerNames) {
     (form.spec().read_answer)(body)
+}
+
+/// What an answer calls itself. Empty text: it does not say.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct AnswerNames {
+    /// The provider's id of the answer.
+    pub(crate) id: String,
+    /// The model that has written it.
+    pub(crate) model: String,
+}
+
+impl AnswerNames {
+    /// Takes the names that are not known yet.
+    pub(super) fn note(&mut self, id: Option<&RawValue>, model: Option<&RawValue>) {
+        for (known, told) in [(&mut self.id, id), (&mut self.model, model)] {
+            if known.is_empty() {
+                *known = read_as(told);
+            }
+        }
+    }
 }
 
 impl Answer {
@@ -88,12 +114,14 @@ impl Answer {
         body: &[u8],
         usage_of: fn(&UsageObject) -> Option<Usage>,
         completion_of: fn(&[u8]) -> Option<u64>,
-    ) -> Answer {
+    ) -> (Answer, AnswerNames) {
         let told = serde_json::from_slice::<Told<'_>>(body).unwrap_or_default();
         let usage = told.usage.as_ref().and_then(usage_of);
         let is_known = usage.is_some_and(|usage| usage.classes.completion() > 0);
         let completion = if is_known { None } else { completion_of(body) };
-        Answer { usage, completion, service_tier: told.service_tier().map(str::to_owned) }
+        let mut names = AnswerNames::default();
+        names.note(told.id, told.model);
+        (Answer { usage, completion, service_tier: told.service_tier().map(str::to_owned) }, names)
     }
 }
 
@@ -106,6 +134,8 @@ pub(super) struct Told<'a> {
     pub(super) service_tier: Option<&'a RawValue>,
     #[serde(borrow)]
     pub(super) id: Option<&'a RawValue>,
+    #[serde(borrow)]
+    pub(super) model: Option<&'a RawValue>,
 }
 
 impl Told<'_> {

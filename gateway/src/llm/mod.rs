@@ -33,6 +33,7 @@ mod usage;
 mod usage_tests;
 
 pub use answer::{Answer, is_error, read_answer};
+pub(crate) use answer::{AnswerNames, read_named_answer};
 pub(crate) use apis::{APIS, BACKGROUND_FORM, DEFAULT_API};
 pub use apis::{Dialect, Form};
 pub use body::{Body, BodyError};

@@ -9,7 +9,7 @@ use holdfast_proto::ledger::Unit;
 use holdfast_proto::v1;
 use serde_json::{Map, Value};
 
-use super::answer::Answer;
+use super::answer::{Answer, AnswerNames};
 use super::apis::{APIS, DEFAULT_API, Form};
 use super::body::Body;
 use super::stream::ReadEvent;
@@ -114,7 +114,7 @@ pub(crate) struct FormSpec {
     /// Adapts other fields after the limit on the completion was lowered from the first number to the second.
     pub(super) after_shortening: fn(&mut Body, u64, u64),
     /// Reads an answer that is not a stream.
-    pub(super) read_answer: fn(&[u8]) -> Answer,
+    pub(super) read_answer: fn(&[u8]) -> (Answer, AnswerNames),
 }
 
 impl Api {
@@ -164,7 +164,7 @@ impl BuiltInPath {
 
 impl FormSpec {
     /// A form without any fields that the gateway reads. The forms of an API override what they have.
-    pub(super) const fn of(api: &'static Api, read_answer: fn(&[u8]) -> Answer) -> Self {
+    pub(super) const fn of(api: &'static Api, read_answer: fn(&[u8]) -> (Answer, AnswerNames)) -> Self {
         FormSpec {
             api,
             operation: None,

@@ -3,7 +3,7 @@
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use super::answer::{Message, Told};
+use super::answer::{AnswerNames, Message, Told};
 use super::apis::APIS;
 use super::events::data_of;
 use super::size::{Name, Size, Written};
@@ -31,6 +31,7 @@ pub struct Seen {
     /// `/v1/messages`: the reasoning that the running block has shown.
     pub(super) shown: Size,
     service_tier: Option<String>,
+    pub(crate) names: AnswerNames,
 }
 
 /// An event of a stream, with the members that the APIs read. It is parsed once, whatever API it belongs to.
@@ -52,6 +53,10 @@ pub(super) struct Event<'a> {
     usage: Option<UsageObject>,
     #[serde(borrow)]
     service_tier: Option<&'a RawValue>,
+    #[serde(borrow)]
+    id: Option<&'a RawValue>,
+    #[serde(borrow)]
+    model: Option<&'a RawValue>,
     /// `/v1/responses`: the answer.
     #[serde(borrow)]
     pub(super) response: Option<Told<'a>>,
@@ -140,8 +145,9 @@ impl Seen {
         let told = Told {
             usage: chunk.usage.or(answer.usage),
             service_tier: chunk.service_tier.or(answer.service_tier),
-            id: None,
+            ..Told::default()
         };
+        self.names.note(answer.id.or(chunk.id), answer.model.or(chunk.model));
         if let Some(tier) = told.service_tier().filter(|tier| self.service_tier() != Some(*tier)) {
             self.service_tier = Some(tier.to_owned());
         }

@@ -33,6 +33,8 @@ pub(crate) struct Metrics {
     pub(crate) envoy_lost: Counter,
     /// The same for all usage whose sender could not be told.
     pub(crate) reports_lost: Counter,
+    /// Requests that ran without the ledger and get no row in the usage record.
+    pub(crate) runs_lost: Counter,
     /// Time from asking the ledger for an admission to its answer.
     pub(crate) admission_seconds: Histogram,
     /// Time from asking the upstream to the first byte of its answer.
@@ -128,6 +130,7 @@ impl Metrics {
             envoy_invalid: Family::default(),
             envoy_lost: Counter::default(),
             reports_lost: Counter::default(),
+            runs_lost: Counter::default(),
             admission_seconds: fast(),
             first_byte_seconds: slow(),
             ledger_unavailable: Counter::default(),
@@ -168,6 +171,8 @@ impl Metrics {
         r.register("envoy_lost", lost, self.envoy_lost.clone());
         let lost = "Reports of Envoy and overruns on emergency shards that were not booked";
         r.register("reports_lost", lost, self.reports_lost.clone());
+        let lost = "Requests that ran without the ledger and get no row in the usage record";
+        r.register("runs_lost", lost, self.runs_lost.clone());
         let admission = "Time from asking the ledger for an admission to its answer";
         r.register_with_unit("admission", admission, Unit::Seconds, self.admission_seconds.clone());
         let first_byte = "Time from asking the upstream to the first byte of its answer";

@@ -143,7 +143,7 @@ impl Answering {
         ids: Option<TenantIds>,
     ) -> Self {
         let (reservation, shard) = match counted {
-            Counted::Not => (None, None),
+            Counted::Not(_) => (None, None),
             Counted::ByLedger(running) => (Some(running.id()), None),
             Counted::ByShard(run) => (None, Some(run.shard())),
         };

@@ -8,8 +8,10 @@ use axum::http::StatusCode;
 use axum::http::request::Parts;
 use axum::response::Response;
 use holdfast_ceiling::Permit;
+use holdfast_client::core::OperationEnd;
 use holdfast_client::core::wallet::NamedRun;
-use holdfast_client::{CallError, Reservation, SentLabels, Turn};
+use holdfast_client::usage::Details;
+use holdfast_client::{CallError, Reservation, SentLabels, Turn, v1};
 use holdfast_proto::ledger::command;
 use holdfast_proto::ledger::ids::OperationId;
 use holdfast_proto::ledger::plan::{Price, Route};
@@ -24,8 +26,10 @@ use super::request::{self, Key, ParsedRequest};
 use super::stored::TenantIds;
 use super::tally::UsageTally;
 use crate::admission::Admitted;
+use crate::admission::details::trace_id;
 use crate::admission::journal::JournalError;
 use crate::admission::operations::{NotBegun, Running};
+use crate::admission::runs::OpenRun;
 use crate::admission::shards::{NotStarted, ShardRun};
 use crate::answer::{ErrorAnswer, Standing, Style};
 use crate::limits::RENEW_PAUSE_MIN;
@@ -95,8 +99,11 @@ impl Exchange {
         let running = self.begin(route).await?;
         let Exchange { proxy, head, parsed, request, api, price, key, fingerprint, ids, memory, .. } = *self;
         let of_model = || policy.price(parsed.model.as_ref().map_or("", |model| model.as_str()));
+        let mut tally = UsageTally::new(request.tenant.clone(), &parsed, price, of_model);
+        tally.facts.trace_id = trace_id(&head.headers).unwrap_or_default().to_owned();
+        tally.facts.price_generation = policy.generation();
         let job = Box::new(Job {
-            tally: UsageTally::new(request.tenant.clone(), &parsed, price, of_model),
+            tally,
             proxy,
             head,
             parsed,
@@ -189,7 +196,7 @@ impl Exchange {
         } else if let Some(run) = self.admitted.shard.take() {
             return Box::pin(self.begin_on_shard(run)).await;
         } else {
-            return Ok(Counted::Not);
+            return Ok(self.begin_uncounted());
         };
         match begun {
             Ok(running) => Ok(Counted::ByLedger(running)),
@@ -203,13 +210,19 @@ impl Exchange {
                 );
                 match other {
                     Ok(Admitted { shard: Some(run), .. }) => Box::pin(self.begin_on_shard(run)).await,
-                    Ok(_) => Ok(Counted::Not),
+                    Ok(_) => Ok(self.begin_uncounted()),
                     Err(_) => Err(ErrorAnswer::ledger_unavailable(&error.to_string())),
                 }
             }
             Err(NotBegun::Refused(error)) => Err(ErrorAnswer::ledger_unavailable(&error.to_string())),
             Err(NotBegun::Journal(error)) => Err(journal_failed(&error)),
         }
+    }
+
+    fn begin_uncounted(&self) -> Counted {
+        let trace_id = trace_id(&self.head.headers).unwrap_or_default().to_owned();
+        let details = self.proxy.admission.details(v1::UsageDetails { trace_id, ..Default::default() });
+        Counted::Not(self.proxy.runs.begin(&self.request, &self.labels, &details).map(Box::new))
     }
 
     async fn begin_on_shard(&self, mut run: ShardRun) -> Result<Counted, ErrorAnswer> {
@@ -235,12 +248,31 @@ impl Exchange {
 
 /// What counts the usage of a running request.
 pub(super) enum Counted {
-    /// Nothing. The plan admits requests of this route uncounted while the ledger does not answer.
-    Not,
+    /// Nothing. The plan admits requests of this route uncounted while the ledger does not answer. It has what
+    /// becomes the request's row, if there is room for one.
+    Not(Option<Box<OpenRun>>),
     /// Its reservation in the ledger.
     ByLedger(Box<Running>),
     /// An emergency shard.
     ByShard(Box<ShardRun>),
+}
+
+impl Counted {
+    /// Books the usage. Returns the new quota lines, if the ledger has confirmed it.
+    pub(super) async fn end(
+        self,
+        proxy: &Proxy,
+        end: OperationEnd,
+        details: Details,
+    ) -> Option<Vec<v1::QuotaLine>> {
+        match self {
+            Counted::ByLedger(running) => return proxy.operations.end(running, end, details).await,
+            Counted::ByShard(run) => Box::pin(proxy.reports.end_on_shard(*run, end, &details)).await,
+            Counted::Not(Some(run)) => run.end(end, &details),
+            Counted::Not(None) => {}
+        }
+        None
+    }
 }
 
 /// Renews a hold until the future is dropped. Returns if the ledger refuses a renewal.

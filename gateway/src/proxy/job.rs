@@ -66,7 +66,7 @@ impl Job {
         let began = Instant::now();
         proxy.metrics.running.inc();
         let (mut ending, last) = match &counted {
-            Counted::Not | Counted::ByShard(_) => self.forward(slot, caller).await,
+            Counted::Not(_) | Counted::ByShard(_) => self.forward(slot, caller).await,
             Counted::ByLedger(running) => tokio::select! {
                 ended = self.forward(slot, caller) => ended,
                 never = proxy.operations.renew(running.id(), running.usage_deadline_ms()) => match never {},
@@ -93,16 +93,12 @@ impl Job {
             // This request was already charged with the amounts that an earlier attempt held.
             ending = OperationEnd::guessed(self.tally.zero_tokens());
         }
-        self.tally.end(&proxy, &ending, last.error());
+        if let (Last::Problem(_, problem), 0) = (&last, self.tally.facts.status) {
+            self.tally.facts.status = problem.status().as_u16();
+        }
+        let details = self.tally.end(&proxy, &ending, last.error());
         // Settles before the last part goes to the caller, so that a quota call right after the answer includes this request.
-        let quota = match counted {
-            Counted::ByLedger(running) => proxy.operations.end(running, ending).await,
-            Counted::ByShard(run) => {
-                Box::pin(proxy.reports.end_on_shard(*run, ending)).await;
-                None
-            }
-            Counted::Not => None,
-        };
+        let quota = counted.end(&proxy, ending, details).await;
         self.answering.renew(&quota.unwrap_or_default());
         last.deliver(&self.answering, &proxy.replays, &self.tenant).await;
     }
@@ -132,6 +128,7 @@ impl Job {
         let began = Instant::now();
         let first_byte = Duration::from_millis(upstream.config.first_byte_ms);
         self.tally.provider = upstream.provider.unwrap_or(self.parsed.form.spec().api.name);
+        self.tally.facts.asks(&upstream.config.name);
         let sent = tokio::select! {
             biased;
             sent = timeout(first_byte, upstream.send(&self.head, body, &self.tenant, self.api)) => sent,
@@ -164,6 +161,7 @@ impl Job {
         };
         proxy.metrics.first_byte_seconds.observe(began.elapsed().as_secs_f64());
         let status = answer.status();
+        self.tally.facts.answered(status, answer.headers());
         if is_ours(status) {
             upstream.log_refused_key(&self.tenant, status);
         }

@@ -6,6 +6,7 @@ mod azure;
 mod background;
 mod coalesce;
 mod exchange;
+mod facts;
 mod job;
 mod models;
 mod named;
@@ -16,7 +17,6 @@ mod request;
 mod state;
 mod stored;
 mod tally;
-mod trace;
 mod upstream_errors;
 
 use std::sync::Arc;
@@ -37,9 +37,10 @@ use http_body_util::BodyExt;
 use hyper::body::Body as _;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
-use tracing::Instrument;
+use tracing::{Instrument, Span};
 
 use crate::admission::Admitted;
+use crate::admission::details::trace_id;
 use crate::admission::policy::{Cost, Policy};
 use crate::answer::{ErrorAnswer, Style, shown};
 use crate::config::{PathRule, Requests};
@@ -59,7 +60,9 @@ pub(crate) use state::Proxy;
 
 /// Answers a request to a forwarded path.
 pub(crate) async fn forward(proxy: Arc<Proxy>, rule: &PathRule, request: Request) -> Response {
-    let span = trace::span(request.headers());
+    // All log lines about the request get its trace id. The span has the error level, so it is active at every log level.
+    let span = trace_id(request.headers())
+        .map_or_else(Span::none, |trace_id| tracing::error_span!("request", %trace_id));
     let api = rule.api().unwrap_or_else(|| Api::of_headers(request.headers()));
     match Box::pin(handle(&proxy, rule, api, request)).instrument(span).await {
         Ok(response) => response,
@@ -145,7 +148,8 @@ async fn handle(
         hold_ttl_ms: None,
     };
     check_estimator(proxy, &policy, &request)?;
-    let price = price_of(&policy, &request, rule.form != Form::Plain)?;
+    let price = price_of(&policy, &request, rule.form != Form::Plain);
+    let price = price.inspect_err(|_| proxy.traffic.unpriced(&request, &labels))?;
     (request.amounts, request.minimum) = (parsed.amounts(price.as_deref()), parsed.minimum(price.as_deref()));
     let in_progress = match key.map(|key| proxy.replays.begin(key)).transpose()? {
         None => None,

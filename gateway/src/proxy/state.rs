@@ -13,6 +13,7 @@ use super::replay::Replays;
 use super::stored::StoredIds;
 use crate::admission::operations::Operations;
 use crate::admission::reports::Reports;
+use crate::admission::runs::Runs;
 use crate::admission::shards::Shards;
 use crate::admission::traffic::Traffic;
 use crate::admission::{Accounting, Admission};
@@ -33,6 +34,7 @@ pub(crate) struct Proxy {
     pub(super) operations: Arc<Operations>,
     pub(super) shards: Arc<Shards>,
     pub(super) reports: Arc<Reports>,
+    pub(super) runs: Arc<Runs>,
     pub(super) traffic: Arc<Traffic>,
     pub(super) metrics: Arc<Metrics>,
     /// The gateway waits for these tasks when it stops.
@@ -68,6 +70,7 @@ impl Proxy {
             operations: Arc::clone(&accounting.operations),
             shards: Arc::clone(&accounting.shards),
             reports: Arc::clone(&accounting.reports),
+            runs: Arc::clone(&accounting.runs),
             traffic: Arc::clone(&accounting.traffic),
             metrics: Arc::clone(&accounting.metrics),
             tasks: accounting.tasks.clone(),

@@ -1,18 +1,21 @@
 //! Computes the usage of a request from the provider's reports or the model's output. Adds the usage to the traffic and the
-//! metrics.
+//! metrics, and gives the details for the usage record.
 
 use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Instant;
 
 use holdfast_client::core::OperationEnd;
+use holdfast_client::usage::{Details, priced};
+use holdfast_client::v1;
 use holdfast_proto::ledger::ids::{ModelName, TenantId};
 use holdfast_proto::ledger::plan::{Price, TokenClasses};
 use holdfast_proto::ledger::{Amounts, Unit};
 
 use super::Proxy;
+use super::facts::Facts;
 use super::request::ParsedRequest;
-use crate::llm::{Answer, Estimate, Form, Seen, Usage, read_answer};
+use crate::llm::{Answer, Estimate, Form, Seen, Usage, read_named_answer};
 use crate::metrics::gen_ai::{Measured, Operation};
 
 /// What is known of a request while it runs.
@@ -36,6 +39,9 @@ pub(super) struct UsageTally {
     pub(super) first_token: Option<Instant>,
     /// The tokens and their cost, as reported or as seen.
     pub(super) used: Option<(TokenClasses, u64)>,
+    /// The service tier of that cost.
+    pub(super) service_tier: Option<String>,
+    pub(super) facts: Facts,
 }
 
 impl UsageTally {
@@ -58,12 +64,15 @@ impl UsageTally {
             began: Instant::now(),
             first_token: None,
             used: None,
+            service_tier: None,
+            facts: Facts::default(),
         }
     }
 
     /// How the operation ended, by its whole answer.
     pub(super) fn ending_of(&mut self, body: &[u8]) -> OperationEnd {
-        let Answer { usage, completion, service_tier } = read_answer(self.form, body);
+        let (Answer { usage, completion, service_tier }, names) = read_named_answer(self.form, body);
+        self.facts.named(&names);
         let tier = service_tier.as_deref();
         match (usage, completion) {
             // A completion of 0 is right if the model has written nothing.
@@ -77,6 +86,7 @@ impl UsageTally {
 
     /// How the operation ended, by the events of a stream. `is_unread`: the gateway could not read the whole stream.
     pub(super) fn ending_of_stream(&mut self, seen: &Seen, is_unread: bool) -> OperationEnd {
+        self.facts.named(&seen.names);
         let (unreported, tier) = (seen.completion_estimate(), seen.service_tier());
         match seen.usage {
             Some(usage) if unreported == 0 => OperationEnd::used(self.spent(usage, tier)),
@@ -104,7 +114,7 @@ impl UsageTally {
     /// Notes a usage, and returns it with its cost. `tier`: the service tier that the provider names.
     fn spent(&mut self, usage: Usage, tier: Option<&str>) -> Amounts {
         let cost = self.cost(usage.classes, tier);
-        self.used = Some((usage.classes, cost));
+        (self.used, self.service_tier) = (Some((usage.classes, cost)), tier.map(str::to_owned));
         let mut amounts = Amounts::NONE.with(Unit::Tokens, usage.total);
         amounts.set(Unit::Micros, self.counts_money.then_some(cost));
         amounts
@@ -133,9 +143,31 @@ impl UsageTally {
         self.price.as_ref().map_or(0, |price| price.cost(tokens, service_tier))
     }
 
-    /// Counts the request when it has ended. `error`: the gateway's code or the provider's status, if it has failed.
-    pub(super) fn end(&self, proxy: &Proxy, end: &OperationEnd, error: Option<Cow<'static, str>>) {
+    /// Counts the request when it has ended, and returns its details. `error`: the gateway's code or the provider's status, if it
+    /// has failed.
+    pub(super) fn end(&self, proxy: &Proxy, end: &OperationEnd, error: Option<Cow<'static, str>>) -> Details {
         self.measure(proxy, error);
+        self.count(proxy, end);
+        proxy.admission.details(self.details(end))
+    }
+
+    fn details(&self, end: &OperationEnd) -> v1::UsageDetails {
+        let Facts { upstream, status, provider_id, model, trace_id, price_generation } = self.facts.clone();
+        // If the held amounts count, no tokens by class have led to the cost.
+        let items = match self.used.filter(|_| end.actual.get(Unit::Tokens).is_some_and(|tokens| tokens > 0))
+        {
+            Some((tokens, _)) => v1::UsageDetails {
+                price_generation: if self.price.is_some() { price_generation } else { 0 },
+                ..priced(self.price.as_deref(), tokens, self.service_tier.as_deref())
+            },
+            None => v1::UsageDetails::default(),
+        };
+        let asked = self.model.as_ref().filter(|_| model.is_empty());
+        let model = asked.map_or(model, ToString::to_string);
+        v1::UsageDetails { model, upstream, status: status.into(), provider_id, trace_id, ..items }
+    }
+
+    fn count(&self, proxy: &Proxy, end: &OperationEnd) {
         if end.actual.get(Unit::Requests) == Some(0) {
             // The request did not run.
             return;

@@ -130,6 +130,20 @@ def test_parallel_callers_get_exactly_the_limit(cluster: Cluster) -> None:
     assert cluster.used("narrow")["requests"] == 100
 
 
+def test_details_come_back_from_the_usage_record(cluster: Cluster) -> None:
+    details = {"model": "large-2", "provider_id": "req 7&", "tokens": {"output": 5}}
+    with holdfast.Client(cluster.url, deadline=DEADLINE_S) as client:
+        client.reserve("reader", "chat.generate", tokens=9).settle(tokens=7, details=details)
+        page = client.usage_rows(
+            ["tokens>=7", "tokens<=7"], provider_id="req 7&", from_="2020-01-01", legs=True
+        )
+        assert [row["answered_model"] for row in page["rows"]] == ["large-2"]
+        (line,) = client.usage_report(["tenant"], tenant="reader")["lines"]
+        assert (line["by"], line["output_tokens"]) == ({"tenant": "reader"}, 5)
+        with pytest.raises(holdfast.Invalid, match="tenent"):
+            client.usage_rows(tenent="reader")
+
+
 def test_bad_input_changes_nothing(cluster: Cluster) -> None:
     with holdfast.Client(cluster.url, deadline=DEADLINE_S) as client:
         for amounts in ({"tokns": 5}, {"tokens": 0}):

@@ -71,6 +71,10 @@ def test_a_request_is_settled_with_its_usage(
     assert receipt["actual"] == {"requests": 1, "tokens": 15, "micros": 20_000}
     assert (receipt["tenant"], receipt["model"], receipt["estimated"]) == ("no-team", model, False)
     assert gateway.steps == ["reserve", "settle"]
+    details = gateway.got[-1].document["details"]
+    assert (details["upstream"], details["tokens"]) == ("openai", {"input": 10, "output": 5})
+    assert details["model"]
+    assert details["provider_id"]
 
 
 @pytest.mark.parametrize(("model", "requests"), [("invalid", 1), ("broken", 0), ("unknown", 0)])

@@ -29,7 +29,7 @@ export function parseExact(text) {
         const object = value;
         for (const [name, exact] of Object.entries(object)) {
             const bare = name.slice(0, -4);
-            if (name.endsWith("_str") && typeof object[bare] === "number" && typeof exact === "string" && /^\d+$/.test(exact)) {
+            if (name.endsWith("_str") && typeof object[bare] === "number" && typeof exact === "string" && /^-?\d+$/.test(exact)) {
                 object[bare] = BigInt(exact);
                 delete object[name];
             }

@@ -4,6 +4,8 @@ export interface Call extends Request {
     id: string;
     /** A `reserve` that is refused gives up its id first if an earlier attempt has no answer. A `read` has no effect. */
     kind: "reserve" | "change" | "read";
+    /** The body without `details`, if it has some. A gateway of an earlier release gets this one. */
+    plainBody?: string | undefined;
 }
 export declare function hasEnded(state: unknown): boolean;
 /** How long a call may take. */

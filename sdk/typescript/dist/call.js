@@ -14,6 +14,8 @@ const FINAL = {
     change: ["CONFLICT", "WRONG_STATE", "ID_TOO_OLD", "NOT_FOUND", "INVALID"],
     read: [],
 };
+/** How a gateway of an earlier release begins its refusal of details. */
+const NO_DETAILS = '"details" is an unknown field';
 export function hasEnded(state) {
     return ENDED.includes(state);
 }
@@ -39,6 +41,10 @@ export async function submit(http, call, deadline) {
         const reply = await attempt(http, call, Math.max(Math.min(deadline.attemptMs, deadline.leftMs), 1));
         if (reply.kind === "done")
             return reply.answer;
+        if (call.plainBody !== undefined && reply.why.startsWith(NO_DETAILS)) {
+            call = { ...call, body: call.plainBody, plainBody: undefined };
+            continue;
+        }
         const facts = factsOf(call.id, reply);
         if (reply.kind === "refused") {
             const refusal = isRejection(reply.answer) ? new Rejected(reply.why, facts) : new Invalid(reply.why, facts);

@@ -2,6 +2,7 @@ import { type Amounts } from "./amounts.js";
 import { type Labels } from "./labels.js";
 import type { Receipt } from "./receipt.js";
 import { Reservation } from "./reservation.js";
+import { type Details, type UsageQuery, type UsageReport, type UsageRows } from "./usage.js";
 export interface ClientOptions {
     /** From `holdfast key create`. The variable HOLDFAST_API_KEY unless set. */
     key?: string | undefined;
@@ -70,7 +71,12 @@ export declare class Client {
     /** Reports what was used already. It counts whatever the limits say, and once for each `id` (a ULID). */
     report(tenant: string | null, route: string, used: Amounts, options?: Subject & {
         id?: string;
+        details?: Details;
     }): Promise<Receipt>;
+    /** A page of the usage record. A key of a tenant or a user reads only its own rows. */
+    usageRows(query?: UsageQuery): Promise<UsageRows>;
+    /** Sums of the usage record, by columns and labels. */
+    usageReport(by?: readonly string[], query?: UsageQuery): Promise<UsageReport>;
     /** Waits for reservations that the client still ends in the background. Call this before the program ends. */
     close(): Promise<void>;
 }

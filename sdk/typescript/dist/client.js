@@ -5,6 +5,7 @@ import { Invalid, Unknown } from "./errors.js";
 import { labelsDocument } from "./labels.js";
 import { Reservation, startOf } from "./reservation.js";
 import { isUlid, ulid } from "./ulid.js";
+import { detailsDocument, queryOf } from "./usage.js";
 /** Refusals of an id that the client has made. Nothing is held under it, so the client makes another one. */
 const NEW_ID_HELPS = ["ID_IN_FUTURE", "ID_TOO_OLD", "WRONG_STATE"];
 const NEW_ID_TRIES = 3;
@@ -72,8 +73,15 @@ export class Client {
     async report(tenant, route, used, options = {}) {
         const id = checked(options.id ?? this.#newId());
         const document = { id, route, used: amountsDocument("used", used), ...subjectOf(tenant, options) };
-        const body = JSON.stringify(document);
-        return this.#submit({ kind: "change", id, method: "POST", path: "/v1/usage", body });
+        return this.#post(id, "/v1/usage", { ...document, details: detailsDocument(options.details) });
+    }
+    /** A page of the usage record. A key of a tenant or a user reads only its own rows. */
+    async usageRows(query = {}) {
+        return this.#read(`/api/usage/rows?${queryOf(query)}`, "rows");
+    }
+    /** Sums of the usage record, by columns and labels. */
+    async usageReport(by = [], query = {}) {
+        return this.#read(`/api/usage/report?${queryOf({ by: by.join(","), ...query })}`, "lines");
     }
     /** Waits for reservations that the client still ends in the background. Call this before the program ends. */
     async close() {
@@ -81,8 +89,7 @@ export class Client {
     }
     /** @internal */
     async change(id, step, document) {
-        const path = `/v1/reservations/${checked(id)}/${step}`;
-        return this.#submit({ kind: "change", id, method: "POST", path, body: JSON.stringify(document) });
+        return this.#post(id, `/v1/reservations/${checked(id)}/${step}`, document);
     }
     /** The ledger's time, as far as this client knows it. @internal */
     ledgerMs() {
@@ -140,6 +147,13 @@ export class Client {
         if (receipt.operation !== operation || hasEnded(receipt.state))
             return;
         await this.change(id, "settle", { used: { requests: 0, tokens: 0, micros: 0 } });
+    }
+    async #post(id, path, document) {
+        const plainBody = document.details && JSON.stringify({ ...document, details: undefined });
+        return this.#submit({ kind: "change", id, method: "POST", path, body: JSON.stringify(document), plainBody });
+    }
+    async #read(path, answerHas) {
+        return (await this.#submit({ kind: "read", id: "", method: "GET", path, answerHas }));
     }
     async #submit(call, deadline = new Deadline(this.#deadlineMs)) {
         const answer = await submit(this.#http, call, deadline);

@@ -21,7 +21,8 @@ export async function attempt(http, request, timeoutMs) {
     }
     const answer = { status, document: objectOf(text), headers };
     if (status >= 200 && status < 300) {
-        const isReceipt = typeof answer.document["id"] === "string";
+        const { answerHas } = request;
+        const isReceipt = answerHas ? Array.isArray(answer.document[answerHas]) : typeof answer.document["id"] === "string";
         return isReceipt ? { kind: "done", answer } : { kind: "lost", answer, why: `the answer of ${http.url} is not a receipt` };
     }
     const detail = answer.document["detail"];

@@ -2,6 +2,7 @@
 import { type Amounts } from "./amounts.js";
 import type { StartOptions } from "./client.js";
 import type { Receipt, State, Tier } from "./receipt.js";
+import { type Details } from "./usage.js";
 /** A reservation. Each call may be repeated after an error: the same content gets the same receipt. */
 export declare class Reservation {
     #private;
@@ -19,17 +20,18 @@ export declare class Reservation {
     start(options?: StartOptions): Promise<Receipt>;
     /**
      * Ends the reservation with what was used. Unused amounts are given back, and an overrun is booked in full. If `estimated`, units
-     * that are not named count as held, and `correct` can correct them once.
+     * that are not named count as held, and `correct` can correct them once. `details` are for the usage record.
      */
-    settle(used: Amounts, { estimated }?: {
+    settle(used: Amounts, { estimated, details }?: {
         estimated?: boolean;
+        details?: Details;
     }): Promise<Receipt>;
     /** Ends the reservation, since its work did not run. Nothing is used. */
     release(): Promise<Receipt>;
     /** Sets the end of the hold, or of the time to report the usage, to so many ms from now. */
     renew(ms?: number): Promise<Receipt>;
     /** Corrects an estimated settlement, once, to what was really used. */
-    correct(used: Amounts, reason?: string): Promise<Receipt>;
+    correct(used: Amounts, reason?: string, details?: Details): Promise<Receipt>;
     /** Leaves the reservation to another program, which ends it by its id. */
     detach(): Receipt;
     /**

@@ -3,6 +3,7 @@ import { amountsDocument } from "./amounts.js";
 import { unref } from "./background.js";
 import { hasEnded } from "./call.js";
 import { isUndecided, Unavailable, Unknown } from "./errors.js";
+import { detailsDocument } from "./usage.js";
 /** After a failed renewal. */
 const RENEW_AGAIN_MS = 1_000;
 /** However short the hold is. */
@@ -66,10 +67,10 @@ export class Reservation {
     }
     /**
      * Ends the reservation with what was used. Unused amounts are given back, and an overrun is booked in full. If `estimated`, units
-     * that are not named count as held, and `correct` can correct them once.
+     * that are not named count as held, and `correct` can correct them once. `details` are for the usage record.
      */
-    async settle(used, { estimated } = {}) {
-        return this.#end("settle", { used: amountsDocument("used", used), estimated });
+    async settle(used, { estimated, details } = {}) {
+        return this.#end("settle", { used: amountsDocument("used", used), estimated, details: detailsDocument(details) });
     }
     /** Ends the reservation, since its work did not run. Nothing is used. */
     async release() {
@@ -82,8 +83,8 @@ export class Reservation {
         return this.#change("renew", { hold_ttl_ms: ms });
     }
     /** Corrects an estimated settlement, once, to what was really used. */
-    async correct(used, reason) {
-        return this.#change("correct", { used: amountsDocument("used", used), reason });
+    async correct(used, reason, details) {
+        return this.#change("correct", { used: amountsDocument("used", used), reason, details: detailsDocument(details) });
     }
     /** Leaves the reservation to another program, which ends it by its id. */
     detach() {

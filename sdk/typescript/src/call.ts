@@ -19,11 +19,16 @@ const FINAL: Record<Call["kind"], readonly string[]> = {
   read: [],
 };
 
+/** How a gateway of an earlier release begins its refusal of details. */
+const NO_DETAILS = '"details" is an unknown field';
+
 export interface Call extends Request {
   /** The id of the reservation or the report. */
   id: string;
   /** A `reserve` that is refused gives up its id first if an earlier attempt has no answer. A `read` has no effect. */
   kind: "reserve" | "change" | "read";
+  /** The body without `details`, if it has some. A gateway of an earlier release gets this one. */
+  plainBody?: string | undefined;
 }
 
 export function hasEnded(state: unknown): boolean {
@@ -54,6 +59,10 @@ export async function submit(http: Http, call: Call, deadline: Deadline): Promis
   for (let failures = 0; ; failures++) {
     const reply = await attempt(http, call, Math.max(Math.min(deadline.attemptMs, deadline.leftMs), 1));
     if (reply.kind === "done") return reply.answer;
+    if (call.plainBody !== undefined && reply.why.startsWith(NO_DETAILS)) {
+      call = { ...call, body: call.plainBody, plainBody: undefined };
+      continue;
+    }
     const facts = factsOf(call.id, reply);
     if (reply.kind === "refused") {
       const refusal = isRejection(reply.answer) ? new Rejected(reply.why, facts) : new Invalid(reply.why, facts);

@@ -7,6 +7,7 @@ import { labelsDocument, type Labels } from "./labels.js";
 import type { Receipt } from "./receipt.js";
 import { Reservation, startOf } from "./reservation.js";
 import { isUlid, ulid } from "./ulid.js";
+import { detailsDocument, queryOf, type Details, type UsageQuery, type UsageReport, type UsageRows } from "./usage.js";
 
 export interface ClientOptions {
   /** From `holdfast key create`. The variable HOLDFAST_API_KEY unless set. */
@@ -142,12 +143,21 @@ export class Client {
     tenant: string | null,
     route: string,
     used: Amounts,
-    options: Subject & { id?: string } = {},
+    options: Subject & { id?: string; details?: Details } = {},
   ): Promise<Receipt> {
     const id = checked(options.id ?? this.#newId());
     const document = { id, route, used: amountsDocument("used", used), ...subjectOf(tenant, options) };
-    const body = JSON.stringify(document);
-    return this.#submit({ kind: "change", id, method: "POST", path: "/v1/usage", body });
+    return this.#post(id, "/v1/usage", { ...document, details: detailsDocument(options.details) });
+  }
+
+  /** A page of the usage record. A key of a tenant or a user reads only its own rows. */
+  async usageRows(query: UsageQuery = {}): Promise<UsageRows> {
+    return this.#read(`/api/usage/rows?${queryOf(query)}`, "rows");
+  }
+
+  /** Sums of the usage record, by columns and labels. */
+  async usageReport(by: readonly string[] = [], query: UsageQuery = {}): Promise<UsageReport> {
+    return this.#read(`/api/usage/report?${queryOf({ by: by.join(","), ...query })}`, "lines");
   }
 
   /** Waits for reservations that the client still ends in the background. Call this before the program ends. */
@@ -157,8 +167,7 @@ export class Client {
 
   /** @internal */
   async change(id: string, step: string, document: object): Promise<Receipt> {
-    const path = `/v1/reservations/${checked(id)}/${step}`;
-    return this.#submit({ kind: "change", id, method: "POST", path, body: JSON.stringify(document) });
+    return this.#post(id, `/v1/reservations/${checked(id)}/${step}`, document);
   }
 
   /** The ledger's time, as far as this client knows it. @internal */
@@ -214,6 +223,15 @@ export class Client {
     const receipt = await this.#submit({ kind: "read", id, method: "GET", path: `/v1/reservations/${id}` });
     if (receipt.operation !== operation || hasEnded(receipt.state)) return;
     await this.change(id, "settle", { used: { requests: 0, tokens: 0, micros: 0 } });
+  }
+
+  async #post(id: string, path: string, document: { details?: object | undefined }): Promise<Receipt> {
+    const plainBody = document.details && JSON.stringify({ ...document, details: undefined });
+    return this.#submit({ kind: "change", id, method: "POST", path, body: JSON.stringify(document), plainBody });
+  }
+
+  async #read<T>(path: string, answerHas: string): Promise<T> {
+    return (await this.#submit({ kind: "read", id: "", method: "GET", path, answerHas })) as T;
   }
 
   async #submit(call: Call, deadline = new Deadline(this.#deadlineMs)): Promise<Receipt> {

@@ -12,6 +12,8 @@ export interface Request {
   path: string;
   /** The same text for every attempt, so that the ledger recognizes a repeated one. */
   body?: string;
+  /** A member by which the gateway's answer differs from the page of a proxy: a list of this name, or else the text `id`. */
+  answerHas?: string;
 }
 
 /** An answer of the gateway. */
@@ -52,7 +54,8 @@ export async function attempt(http: Http, request: Request, timeoutMs: number): 
   }
   const answer = { status, document: objectOf(text), headers };
   if (status >= 200 && status < 300) {
-    const isReceipt = typeof answer.document["id"] === "string";
+    const { answerHas } = request;
+    const isReceipt = answerHas ? Array.isArray(answer.document[answerHas]) : typeof answer.document["id"] === "string";
     return isReceipt ? { kind: "done", answer } : { kind: "lost", answer, why: `the answer of ${http.url} is not a receipt` };
   }
   const detail = answer.document["detail"];

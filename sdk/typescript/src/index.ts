@@ -6,3 +6,4 @@ export type { Labels } from "./labels.js";
 export type { Leg, QuotaLine, Receipt, State, Tier } from "./receipt.js";
 export type { Reservation } from "./reservation.js";
 export { ulid } from "./ulid.js";
+export type { Details, TokenClass, UsageQuery, UsageReport, UsageRows } from "./usage.js";

@@ -5,6 +5,7 @@ import { hasEnded } from "./call.js";
 import type { Client, StartOptions } from "./client.js";
 import { isUndecided, Unavailable, Unknown } from "./errors.js";
 import type { Receipt, State, Tier } from "./receipt.js";
+import { detailsDocument, type Details } from "./usage.js";
 
 /** After a failed renewal. */
 const RENEW_AGAIN_MS = 1_000;
@@ -77,10 +78,10 @@ export class Reservation {
 
   /**
    * Ends the reservation with what was used. Unused amounts are given back, and an overrun is booked in full. If `estimated`, units
-   * that are not named count as held, and `correct` can correct them once.
+   * that are not named count as held, and `correct` can correct them once. `details` are for the usage record.
    */
-  async settle(used: Amounts, { estimated }: { estimated?: boolean } = {}): Promise<Receipt> {
-    return this.#end("settle", { used: amountsDocument("used", used), estimated });
+  async settle(used: Amounts, { estimated, details }: { estimated?: boolean; details?: Details } = {}): Promise<Receipt> {
+    return this.#end("settle", { used: amountsDocument("used", used), estimated, details: detailsDocument(details) });
   }
 
   /** Ends the reservation, since its work did not run. Nothing is used. */
@@ -95,8 +96,8 @@ export class Reservation {
   }
 
   /** Corrects an estimated settlement, once, to what was really used. */
-  async correct(used: Amounts, reason?: string): Promise<Receipt> {
-    return this.#change("correct", { used: amountsDocument("used", used), reason });
+  async correct(used: Amounts, reason?: string, details?: Details): Promise<Receipt> {
+    return this.#change("correct", { used: amountsDocument("used", used), reason, details: detailsDocument(details) });
   }
 
   /** Leaves the reservation to another program, which ends it by its id. */

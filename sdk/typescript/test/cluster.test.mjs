@@ -29,8 +29,20 @@ test("with a real cluster", async (t) => {
     assert.deepEqual((await found.balances("acme")).tokens, { used: 212, held: 0 });
   });
   await t.test("a run stops at its cap", () => capRun(found));
+  await t.test("details come back from the usage record", () => readRecord(found));
   await t.test("no reservation counts twice, and none is forgotten, when the leader is killed", () => killLeader(found));
 });
+
+async function readRecord(found) {
+  const client = new Client(found.url, { deadlineMs: 600_000 });
+  const details = { model: "large-2", providerId: "req 7&", tokens: { output: 5 } };
+  await client.report("reader", "chat.generate", { tokens: 7 }, { details });
+  const { rows } = await client.usageRows({ provider_id: "req 7&", where: ["tokens>=7", "tokens<=7"] });
+  assert.deepEqual(rows.map((row) => row.answered_model), ["large-2"]);
+  const { lines } = await client.usageReport(["tenant"], { tenant: "reader" });
+  assert.deepEqual(lines.map((line) => [line.by, line.output_tokens]), [[{ tenant: "reader" }, 5]]);
+  await assert.rejects(client.usageRows({ tenent: "reader" }), Invalid);
+}
 
 async function capRun(found) {
   const client = new Client(found.url, { deadlineMs: 600_000 });

@@ -8,7 +8,7 @@ use crate::limits::{JOURNAL_KEY_BYTES_MAX, JOURNAL_VALUE_BYTES_MAX};
 
 /// One change: sets or removes an entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Change {
+pub(crate) struct Change {
     pub(super) space: Space,
     pub(super) key: Vec<u8>,
     /// `None` removes the entry.
@@ -17,12 +17,17 @@ pub(super) struct Change {
 
 impl Change {
     /// Sets an entry. Fails if the key or value is too large.
-    pub(super) fn put(space: Space, key: &[u8], value: Vec<u8>) -> Result<Change, JournalError> {
+    pub(crate) fn put(space: Space, key: &[u8], value: Vec<u8>) -> Result<Change, JournalError> {
         if key.len() > JOURNAL_KEY_BYTES_MAX || value.len() > JOURNAL_VALUE_BYTES_MAX {
             let (key, value) = (key.len(), value.len());
             return Err(JournalError(format!("an entry of {value} bytes with a key of {key} is too large")));
         }
         Ok(Change { space, key: key.to_vec(), value: Some(value) })
+    }
+
+    /// Removes an entry that was set before.
+    pub(crate) fn forget(space: Space, key: &[u8]) -> Change {
+        Change { space, key: key.to_vec(), value: None }
     }
 }
 

@@ -31,10 +31,10 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, oneshot, watch};
 
+pub(crate) use entries::Change;
 pub use error::JournalError;
 
 use crate::limits::{JOURNAL_KEY_BYTES_MAX, JOURNAL_QUEUE_MAX};
-use entries::Change;
 use store::Store;
 use writer::{Queued, WriteTime, Writer};
 
@@ -57,6 +57,10 @@ impl Space {
     pub(crate) const API_CHARGES: Space = Space(6);
     /// Reports that the ledger has not booked yet, by a number.
     pub(crate) const REPORTS: Space = Space(7);
+    /// Requests that ran without the ledger and have no row yet, by boot epoch and sequence number.
+    pub(crate) const RUNS: Space = Space(8);
+    /// Requests that an `open` route let pass and that have not ended, by id.
+    pub(crate) const OPEN_RUNS: Space = Space(9);
 }
 
 /// An entry that an earlier run of the gateway left.
@@ -147,8 +151,24 @@ impl Journal {
         let queue = self.queue.lock();
         // Callers of `put` get all other errors.
         let (Some(queue), Ok(change)) = (queue.as_ref(), Change::put(space, key, value)) else { return true };
-        let queued = Queued { change: Some(change), written: None };
+        let queued = Queued { changes: [Some(change), None], written: None };
         !matches!(queue.try_send(queued), Err(TrySendError::Full(_)))
+    }
+
+    /// Queues changes that are written together: after a crash, the journal has both or neither.
+    pub(crate) async fn change(&self, changes: [Option<Change>; 2]) -> Result<(), JournalError> {
+        self.send(Queued { changes, written: None }).await
+    }
+
+    /// As [`Journal::change`], but the write begins at once, and the caller never waits.
+    ///
+    /// # Errors
+    /// Gives the changes back if too many wait to be written, or the journal is closed.
+    pub(crate) fn change_now(&self, changes: [Option<Change>; 2]) -> Result<(), Box<[Option<Change>; 2]>> {
+        let queue = self.queue.lock();
+        let Some(queue) = queue.as_ref() else { return Err(Box::new(changes)) };
+        let queued = Queued { changes, written: Some(oneshot::channel().0) };
+        queue.try_send(queued).map_err(|refused| Box::new(refused.into_inner().changes))
     }
 
     /// Returns when all changes that were made before are on the device.
@@ -160,8 +180,7 @@ impl Journal {
     pub(crate) async fn forget(&self, space: Space, key: &[u8]) {
         // No entry has a longer key. Callers of `put` get the error.
         if key.len() <= JOURNAL_KEY_BYTES_MAX {
-            let change = Change { space, key: key.to_vec(), value: None };
-            let _ = self.send(Queued { change: Some(change), written: None }).await;
+            let _ = self.change([Some(Change::forget(space, key)), None]).await;
         }
     }
 
@@ -192,7 +211,7 @@ impl Journal {
 
     async fn send_confirmed(&self, change: Option<Change>) -> Result<PendingSync<'_>, JournalError> {
         let (written, confirmed) = oneshot::channel();
-        self.send(Queued { change, written: Some(written) }).await?;
+        self.send(Queued { changes: [change, None], written: Some(written) }).await?;
         Ok(PendingSync { journal: self, confirmed })
     }
 

@@ -13,10 +13,10 @@ use super::entries::Change;
 use super::store::Store;
 use crate::limits::{JOURNAL_BUSY_INTERVAL, JOURNAL_FORGET_DELAY};
 
-/// One change, and the caller that waits for it, if there is one.
+/// Changes for one frame, and the caller that waits for them, if there is one.
 pub(super) struct Queued {
-    /// `None`: the caller only waits for the changes before.
-    pub(super) change: Option<Change>,
+    /// Without any, the caller only waits for the changes before.
+    pub(super) changes: [Option<Change>; 2],
     pub(super) written: Option<oneshot::Sender<()>>,
 }
 
@@ -87,8 +87,8 @@ impl Writer {
         let mut next = self.queue.recv().await;
         let is_open = next.is_some();
         let until = Instant::now() + JOURNAL_FORGET_DELAY;
-        while let Some(Queued { change, written }) = next {
-            if let Some(change) = change {
+        while let Some(Queued { changes, written }) = next {
+            for change in changes.into_iter().flatten() {
                 self.store.add(change);
             }
             self.waiting.extend(written);

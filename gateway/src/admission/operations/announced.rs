@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use holdfast_client::core::{Operation, OperationEnd, OperationStep};
+use holdfast_client::usage::Details;
 use holdfast_client::{Amounts, ReservationId, State};
 use holdfast_proto::ledger::ids::OperationId;
 
@@ -60,8 +61,9 @@ impl Announced {
     }
 
     /// As [`Operations::book`]. `state`: the state in the answer to the reserve.
-    pub(crate) async fn book(mut self, state: State, used: Amounts) {
+    pub(crate) async fn book(mut self, state: State, used: Amounts, details: Details) {
         let (mut kept, used) = (self.kept.take(), OperationEnd::used(used));
+        kept.record.details = details;
         if let (operation, OperationStep::Run) = Operation::reserved(kept.id, self.name.clone(), state) {
             self.operations
                 .end_to_end(Box::new(Running { operation, usage_deadline_ms: 0, kept }), used)

@@ -2,6 +2,7 @@
 //! when it is admitted.
 
 use holdfast_client::core::OperationEnd;
+use holdfast_client::usage::Details;
 use holdfast_client::{Amounts, Reservation};
 use holdfast_proto::ledger::ids::OperationId;
 
@@ -11,10 +12,17 @@ use super::{Journaled, Operations};
 impl Operations {
     /// Settles a reservation with the used amounts, which may be more than it holds. If the ledger does not confirm this in time,
     /// the journal keeps it and the reconciler repeats it.
-    pub(crate) async fn book(&self, reservation: Reservation, operation: OperationId, used: Amounts) {
+    pub(crate) async fn book(
+        &self,
+        reservation: Reservation,
+        operation: OperationId,
+        used: Amounts,
+        details: Details,
+    ) {
         // From here on the journal ensures that the reservation ends, so dropping it must not release it.
         let id = reservation.detach().id;
-        self.write_and_end(self.keep(id, Record::new(&operation, Some(OperationEnd::used(used))))).await;
+        let record = Record { details, ..Record::new(&operation, Some(OperationEnd::used(used))) };
+        self.write_and_end(self.keep(id, record)).await;
     }
 
     /// Writes a record that has its end already, and tells the ledger.

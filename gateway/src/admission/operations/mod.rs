@@ -19,6 +19,7 @@ use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
 use holdfast_client::core::{Operation, OperationEnd, OperationStep};
+use holdfast_client::usage::Details;
 use holdfast_client::{CallError, Client, Command, Reservation};
 use holdfast_proto::ledger::ReservationId;
 use holdfast_proto::ledger::command::Renew;
@@ -170,9 +171,11 @@ impl Operations {
     /// future is dropped, the reconciler settles.
     pub(crate) async fn end(
         self: &Arc<Self>,
-        running: Box<Running>,
+        mut running: Box<Running>,
         end: OperationEnd,
+        details: Details,
     ) -> Option<Vec<QuotaLine>> {
+        running.kept.record.details = details;
         let operations = Arc::clone(self);
         let mut ending = Box::pin(async move { operations.end_to_end(running, end).await });
         let ended = tokio::time::timeout(SETTLE_TIMEOUT, &mut ending).await;
@@ -228,6 +231,11 @@ impl Operations {
         Journaled { id, record, is_over: false, left: Arc::clone(&self.left) }
     }
 
+    /// The client for the end of an operation. Without details, its calls have only the gateway's name.
+    fn client_with(&self, details: &Details) -> Client {
+        if details.is_empty() { self.client.clone() } else { self.client.with_details(details.clone()) }
+    }
+
     /// Writes and submits until the operation needs something else. Returns that step, with the quota lines of the last answer.
     async fn drive(
         &self,
@@ -247,7 +255,7 @@ impl Operations {
                     kept.record.ended = Some(StoredEnd::from(end));
                     let written = self.journal.begin_put(kept.id, &kept.record).await;
                     // The disk is usually faster than the ledger. In this order, the task wakes only once.
-                    let mut answer = self.client.submit_brief(*settle).await;
+                    let mut answer = self.client_with(&kept.record.details).submit_brief(*settle).await;
                     written?.wait().await?;
                     if let Ok(brief) = &mut answer {
                         quota = std::mem::take(&mut brief.quota);

@@ -13,6 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::Operations;
 use super::record::Record;
+use crate::admission::details::without_items;
 use crate::limits::{RECONCILE_AT_ONCE_MAX, RECONCILE_INTERVAL, UNKNOWN_RETRY_MAX};
 use crate::unix_ms;
 
@@ -82,11 +83,13 @@ impl Operations {
         };
         let ended = record.ended.map(Into::into);
         let mut reconcile = Reconcile::new(id, operation, ended, self.receipts.comes_late());
-        let mut step = reconcile.begin();
+        let (mut step, mut client) = (reconcile.begin(), self.client_with(&record.details));
         loop {
             step = match step {
-                ReconcileStep::Submit(command) => reconcile.on_answer(self.client.submit(*command).await),
+                ReconcileStep::Submit(command) => reconcile.on_answer(client.submit(*command).await),
                 ReconcileStep::AskReceipt => {
+                    // The tokens of an estimate are not those of a receipt.
+                    client = self.client_with(&without_items(&record.details));
                     reconcile.on_receipt(self.receipts.receipt(&record.operation).await)
                 }
                 ReconcileStep::Write(ended) => {

@@ -3,6 +3,7 @@
 use bincode::config::{Configuration, Fixint, Limit, LittleEndian};
 use bincode::{Decode, Encode};
 use holdfast_client::core::OperationEnd;
+use holdfast_client::usage::{Details, read_details};
 use holdfast_proto::ledger::ids::OperationId;
 use holdfast_proto::ledger::{Amounts, Unit};
 
@@ -14,6 +15,9 @@ const VERSION: u8 = 1;
 /// The record version for operations that the provider runs in the background. Releases that cannot poll them ignore such
 /// records.
 const BACKGROUND_VERSION: u8 = 2;
+
+/// The record version for ended operations with details. It is written only under rules version 10.
+const DETAILS_VERSION: u8 = 3;
 
 /// Far larger than any record. Without this limit, a damaged length could cause a huge allocation, which aborts the process.
 const BYTES_MAX: usize = 4_096;
@@ -29,6 +33,8 @@ pub(super) struct Record {
     pub(super) ended: Option<StoredEnd>,
     /// The data needed to poll a background operation after a restart. Set only while the operation runs.
     pub(super) background: Option<Vec<u8>>,
+    /// What the usage record gets with the end.
+    pub(super) details: Details,
 }
 
 /// The fields that all versions have.
@@ -38,7 +44,7 @@ impl Record {
     /// The record of an operation that begins now. `ended` is set if it is settled at once.
     pub(super) fn new(operation: &OperationId, ended: Option<OperationEnd>) -> Self {
         let (operation, ended) = (operation.as_str().to_owned(), ended.map(Into::into));
-        Record { operation, began_ms: unix_ms(), ended, background: None }
+        Record { operation, began_ms: unix_ms(), ended, ..Record::default() }
     }
 }
 
@@ -78,31 +84,37 @@ fn config() -> Configuration<LittleEndian, Fixint, Limit<BYTES_MAX>> {
 }
 
 impl Record {
-    /// Encodes the version, then the fields as bincode, then the data needed to resume a background operation.
+    /// Encodes the version, then the fields as bincode, then the data needed to resume a background operation, or the details.
     pub(super) fn encode(&self) -> Result<Vec<u8>, String> {
-        let background = self.background.as_ref().filter(|_| self.ended.is_none());
-        let version = if background.is_some() { BACKGROUND_VERSION } else { VERSION };
+        let (version, rest) = match (self.ended, &self.background) {
+            (None, Some(background)) => (BACKGROUND_VERSION, background.as_slice()),
+            (Some(_), _) if !self.details.is_empty() => (DETAILS_VERSION, self.details.as_bytes()),
+            _ => (VERSION, &[][..]),
+        };
         let fields = (version, &self.operation, self.began_ms, self.ended);
         let mut bytes = bincode::encode_to_vec(fields, config()).map_err(|error| error.to_string())?;
-        bytes.extend(background.into_iter().flatten());
+        bytes.extend(rest);
         Ok(bytes)
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, String> {
         let (version, rest) = bytes.split_first().ok_or("is empty")?;
-        if ![VERSION, BACKGROUND_VERSION].contains(version) {
+        if !(VERSION..=DETAILS_VERSION).contains(version) {
             return Err(format!(
-                "has format {version}; this gateway reads only formats {VERSION} and {BACKGROUND_VERSION}"
+                "has format {version}; this gateway reads only formats {VERSION} to {DETAILS_VERSION}"
             ));
         }
         let read = bincode::decode_from_slice::<Fields, _>(rest, config());
         let ((operation, began_ms, ended), length) = read.map_err(|error| error.to_string())?;
-        let background = match &rest[length..] {
-            after if *version == BACKGROUND_VERSION => Some(after.to_vec()),
-            [] => None,
+        let mut record = Record { operation, began_ms, ended, ..Record::default() };
+        match (*version, &rest[length..]) {
+            (BACKGROUND_VERSION, after) => record.background = Some(after.to_vec()),
+            // The usage must be booked, also without its details.
+            (DETAILS_VERSION, after) => record.details = read_details(after).unwrap_or(Details::NONE),
+            (_, []) => {}
             _ => return Err("has bytes after its end".to_owned()),
-        };
-        Ok(Record { operation, began_ms, ended, background })
+        }
+        Ok(record)
     }
 }
 
@@ -114,12 +126,18 @@ mod tests {
     #[test]
     fn stored_bytes_do_not_change_by_accident() {
         let ended = StoredEnd { requests: None, tokens: Some(7), micros: None, estimated: true };
-        let record = Record { operation: "ab".into(), began_ms: 258, ended: Some(ended), background: None };
+        let record =
+            Record { operation: "ab".into(), began_ms: 258, ended: Some(ended), ..Record::default() };
         let bytes = record.encode().unwrap();
         let mut wanted = vec![1, 2, 0, 0, 0, 0, 0, 0, 0, b'a', b'b', 2, 1, 0, 0, 0, 0, 0, 0];
         wanted.extend([1, 0, 1, 7, 0, 0, 0, 0, 0, 0, 0, 0, 1]);
         assert_eq!(bytes, wanted);
         assert_eq!(Record::decode(&bytes).unwrap(), record);
+
+        let detailed = Record { details: read_details(b"\x0a\x01a").unwrap(), ..record.clone() };
+        let bytes = detailed.encode().unwrap();
+        assert_eq!(bytes, [&[3], &wanted[1..], b"\x0a\x01a"].concat());
+        assert_eq!(Record::decode(&bytes).unwrap(), detailed);
 
         // A background operation. After it has ended, earlier releases can read its record again.
         let running = Record { ended: None, background: Some(b"xyz".to_vec()), ..record.clone() };

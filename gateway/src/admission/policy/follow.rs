@@ -16,6 +16,7 @@ use std::time::Duration;
 use futures_util::future::try_join_all;
 use holdfast_client::{CallError, Client, ErrorReason, v1};
 use holdfast_proto::ledger::plan::Plan;
+use holdfast_proto::ledger::rules::RECORD_NEED;
 use quick_cache::sync::Cache;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -51,7 +52,7 @@ impl Changes {
     /// Adds what an event tells. False: the event is about something else.
     fn add(&mut self, event: &v1::Event) -> bool {
         match (event.kind.as_str(), &event.tenant) {
-            ("PLAN_PUBLISHED" | "ROLLED_BACK", _) => self.plan = true,
+            ("PLAN_PUBLISHED" | "ROLLED_BACK" | "RULES_RAISED", _) => self.plan = true,
             ("TENANT_SET", Some(tenant)) => {
                 self.tenants.insert(tenant.clone());
             }
@@ -176,6 +177,8 @@ async fn renew(
                 if let Ok(plans) = plans {
                     due.everything = generations.check(plans.generation);
                 }
+                let lacks_record = latest.borrow().as_ref().is_some_and(|policy| !policy.has_record);
+                due.plan |= lacks_record && has_record(client).await == Ok(true);
             }
         }
     }
@@ -250,14 +253,17 @@ async fn read_plan(
     before: Option<&Policy>,
     records: Records,
 ) -> Result<Policy, String> {
+    let published = client.plan(None).await.map_err(|error| error.to_string())?;
+    // After the plan: a new cluster gets its rules with its first command.
+    let has_record = has_record(client).await?;
     let of = |generation: u64, plan: Plan, unreadable: Option<Unreadable>, records: Records| Policy {
         generation,
         plan: Arc::new(plan),
         prices: Arc::new(Cache::new(PRICES_CACHED_MAX)),
         unreadable,
         records,
+        has_record,
     };
-    let published = client.plan(None).await.map_err(|error| error.to_string())?;
     let generation = published.head.as_ref().map_or(0, |head| head.generation);
     let problem = match parse(&published.document, supports) {
         Ok(plan) => return Ok(of(generation, plan, None, records)),
@@ -265,7 +271,7 @@ async fn read_plan(
     };
     let unreadable = Some(Unreadable { generation, problem: problem.clone() });
     if let Some(before) = before {
-        return Ok(Policy { unreadable, records, ..before.clone() });
+        return Ok(Policy { unreadable, records, has_record, ..before.clone() });
     }
     let kept = client.plans().await.map_err(|error| error.to_string())?;
     for earlier in kept.plans.iter().filter(|plan| plan.generation < generation) {
@@ -278,6 +284,16 @@ async fn read_plan(
     Err(format!(
         "this gateway can read none of the plans that the ledger keeps; the plan in force: {problem}"
     ))
+}
+
+/// Whether the rules in force have the usage record. The record's own status might wait behind long reports. Members of the first
+/// release do not know the call.
+async fn has_record(client: &Client) -> Result<bool, String> {
+    match client.rules_in_force().await {
+        Ok(in_force) => Ok(in_force >= RECORD_NEED.rules_version),
+        Err(CallError::Rejected(_) | CallError::Invalid(_)) => Ok(false),
+        Err(error) => Err(error.to_string()),
+    }
 }
 
 /// Reads a plan. Fails if it needs a later rules version than `supports`.

@@ -32,6 +32,7 @@ pub(crate) struct Policy {
     /// Set if `plan` is an earlier one, because the plan in force cannot be read.
     unreadable: Option<Unreadable>,
     records: Records,
+    has_record: bool,
 }
 
 /// A limit that counts a request, with its present figures for the tenant or user.
@@ -53,6 +54,23 @@ pub(crate) enum Cost {
 }
 
 impl Policy {
+    #[cfg(test)]
+    #[allow(clippy::unwrap_used)]
+    pub(crate) fn of(plan: &str, has_record: bool) -> Policy {
+        let (plan, prices) = (Arc::new(Plan::parse(plan).unwrap()), Arc::new(Cache::new(1)));
+        Policy { generation: 1, plan, prices, unreadable: None, records: Records::default(), has_record }
+    }
+
+    /// The generation of the plan.
+    pub(crate) fn generation(&self) -> u64 {
+        self.generation
+    }
+
+    /// Whether the cluster keeps a usage record. It does from rules version 10 on.
+    pub(crate) fn has_record(&self) -> bool {
+        self.has_record
+    }
+
     /// The route that decides about a request.
     pub(crate) fn route_for(&self, request: &Request) -> Option<&Route> {
         self.plan.route_for(request)
@@ -225,8 +243,7 @@ limits:
     /// A refusal by a limit takes shards away from all who share the limit.
     #[test]
     fn a_group_or_a_run_at_its_limit_costs_others_no_shards() {
-        let (plan, prices) = (Arc::new(Plan::parse(PLAN).unwrap()), Arc::new(Cache::new(1)));
-        let policy = Policy { generation: 1, plan, prices, unreadable: None, records: Records::default() };
+        let policy = Policy::of(PLAN, true);
         for (id, wanted) in [
             ("company", (true, true)),
             ("department", (true, false)),

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
 use holdfast_ceiling::{Ceiling, Full, Permit};
+use holdfast_client::usage::{Details, read_details};
 use holdfast_client::{CallError, ErrorReason, Failure, TenantId, v1};
 use holdfast_proto::convert::labels::{decode_sent, encode_labels};
 use holdfast_proto::ledger::command::Report;
@@ -55,6 +56,9 @@ struct Stored {
     report: Option<v1::ReportRequest>,
     #[prost(uint32, tag = "2")]
     origin: u32,
+    /// A `UsageDetails`.
+    #[prost(bytes = "vec", tag = "3")]
+    details: Vec<u8>,
 }
 
 impl Backlog {
@@ -155,7 +159,8 @@ fn encode(usage: &Usage) -> Vec<u8> {
         credential_labels: encode_labels(&usage.labels.of_credential),
         ..(&usage.report).into()
     };
-    Stored { report: Some(report), origin: usage.origin as u32 }.encode_to_vec()
+    let details = usage.details.as_bytes().to_vec();
+    Stored { report: Some(report), origin: usage.origin as u32, details }.encode_to_vec()
 }
 
 fn decode(value: &[u8]) -> Result<Usage, String> {
@@ -165,7 +170,9 @@ fn decode(value: &[u8]) -> Result<Usage, String> {
     let labels = decode_sent(&wire.labels, &wire.credential_labels).map_err(|error| error.to_string())?;
     let origins = [Origin::Envoy, Origin::Caller, Origin::MeasuredOverrun, Origin::CallerOverrun];
     let origin = origins.into_iter().find(|origin| *origin as u32 == stored.origin);
-    Ok(Usage { report, labels, origin: origin.ok_or("its origin is unknown")? })
+    // The usage must be booked, also without its details.
+    let details = read_details(&stored.details).unwrap_or(Details::NONE);
+    Ok(Usage { report, labels, origin: origin.ok_or("its origin is unknown")?, details })
 }
 
 #[cfg(test)]
@@ -193,6 +200,7 @@ mod tests {
             report: Report { id: ReservationId(1), request, key: None },
             labels: SentLabels::NONE,
             origin: Origin::Envoy,
+            details: Details::NONE,
         }
     }
 
@@ -235,5 +243,9 @@ mod tests {
         let labels = SentLabels { named: label("run", "r"), of_credential: label("key", "k") };
         let with_labels = Usage { labels, ..usage("a") };
         assert_eq!(decode(&encode(&with_labels)), Ok(with_labels));
+
+        let detailed = Usage { details: read_details(b"\x0a\x01a").unwrap(), ..usage("a") };
+        assert_eq!(encode(&detailed), [&wanted[..], b"\x1a\x03\x0a\x01a"].concat());
+        assert_eq!(decode(&encode(&detailed)), Ok(detailed));
     }
 }

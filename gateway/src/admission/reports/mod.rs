@@ -12,6 +12,7 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 use holdfast_ceiling::Full;
 use holdfast_client::core::OperationEnd;
+use holdfast_client::usage::Details;
 use holdfast_client::{
     Amounts, CallError, Client, Decided, Done, ErrorReason, ReservationId, SentLabels, Unit, v1,
 };
@@ -23,6 +24,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::backlog::{Backlog, Kept};
 use self::legacy::Legacy;
+use crate::admission::details::without_items;
 use crate::admission::journal::{Entry, Journal};
 use crate::admission::policy::Latest;
 use crate::admission::reach::Reach;
@@ -50,6 +52,7 @@ pub(crate) struct Usage {
     pub(crate) report: Report,
     pub(crate) labels: SentLabels,
     pub(crate) origin: Origin,
+    pub(crate) details: Details,
 }
 
 /// How a report was booked.
@@ -118,9 +121,10 @@ impl Reports {
         labels: SentLabels,
         key: Option<IdempotencyKey>,
         origin: Origin,
+        details: Details,
     ) -> Usage {
         let request = Request { minimum: Amounts::NONE, hold_ttl_ms: None, ..request };
-        Usage { report: Report { id: self.new_id(), request, key }, labels, origin }
+        Usage { report: Report { id: self.new_id(), request, key }, labels, origin, details }
     }
 
     fn new_id(&self) -> ReservationId {
@@ -129,12 +133,12 @@ impl Reports {
 
     /// Books a report now, within the deadline of `client`. Repeating the call books nothing twice.
     pub(crate) async fn book(&self, client: &Client, usage: &Usage) -> Result<Booked, CallError> {
-        let Usage { report, labels, origin } = usage;
+        let Usage { report, labels, origin, details } = usage;
         let client = match origin {
             Origin::Envoy | Origin::MeasuredOverrun => client.as_gateway(),
             Origin::Caller | Origin::CallerOverrun => client.for_caller(&report.request.tenant),
         };
-        let client = client.with_labels(labels.clone());
+        let client = client.with_labels(labels.clone()).with_details(details.clone());
         let mut booked = self.send(&client, usage).await;
         if report.key.is_some() && booked.as_ref().is_err_and(|no| no.reason() == Some(ErrorReason::Conflict))
         {
@@ -212,10 +216,11 @@ impl Reports {
         run: &ShardRun,
         end: OperationEnd,
         origin: Origin,
+        details: &Details,
     ) -> Result<OperationEnd, Full> {
         let (within, over) = split(&run.request().amounts_asked(), end);
         if let Some(over) = over {
-            let kept = self.backlog.keep(self.overrun(run, over, origin)).await?;
+            let kept = self.backlog.keep(self.overrun(run, over, origin, details)).await?;
             // Before the run ends: after a crash it counts as held. If the journal fails, the gateway stops.
             let _ = self.journal.flush().await;
             self.backlog.wait(kept);
@@ -225,18 +230,19 @@ impl Reports {
     }
 
     /// Ends a request that this gateway has run on a shard.
-    pub(crate) async fn end_on_shard(&self, run: ShardRun, end: OperationEnd) {
-        let (within, over) = split(&run.request().amounts_asked(), end);
-        if let (Err(full), Some(over)) = (self.split_overrun(&run, end, Origin::MeasuredOverrun).await, over)
-        {
-            self.note_lost(&self.overrun(&run, over, Origin::MeasuredOverrun), &full.to_string());
+    pub(crate) async fn end_on_shard(&self, run: ShardRun, end: OperationEnd, details: &Details) {
+        let (origin, (within, over)) = (Origin::MeasuredOverrun, split(&run.request().amounts_asked(), end));
+        if let (Err(full), Some(over)) = (self.split_overrun(&run, end, origin, details).await, over) {
+            self.note_lost(&self.overrun(&run, over, origin, details), &full.to_string());
             run.set_aside(&over);
         }
-        run.end(within);
+        run.end(within, details);
     }
 
-    fn overrun(&self, run: &ShardRun, amounts: Amounts, origin: Origin) -> Usage {
-        self.usage(Request { amounts, ..run.request().clone() }, run.labels().clone(), None, origin)
+    /// The row of the run has the tokens by class of the whole request, so this report has none.
+    fn overrun(&self, run: &ShardRun, amounts: Amounts, origin: Origin, details: &Details) -> Usage {
+        let request = Request { amounts, ..run.request().clone() };
+        self.usage(request, run.labels().clone(), None, origin, without_items(details))
     }
 
     /// Books the reports that wait, until `stop` is cancelled. Then goes on for a short time; the journal keeps the rest.
@@ -326,7 +332,7 @@ impl Reports {
         found.is_ok_and(|found| !found.entries.is_empty())
     }
 
-    fn note_lost(&self, Usage { report, labels, origin }: &Usage, why: &str) {
+    fn note_lost(&self, Usage { report, labels, origin, .. }: &Usage, why: &str) {
         if *origin == Origin::Caller {
             return;
         }

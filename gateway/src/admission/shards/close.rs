@@ -70,6 +70,10 @@ impl Shards {
             let written = book.untold.iter().filter(|(_, ended)| ended.is_written);
             written.map(|(id, ended)| (*id, ended.request.clone())).collect()
         };
+        if !written.is_empty() {
+            // The row of a shard has what is in no row of its runs. Runs that come later need a further row to take that back.
+            self.journal.runs.send_briefly().await;
+        }
         for (id, request) in written {
             match self.client.close_shard(request.clone()).await.map_err(CallError::without_access) {
                 Ok(_) => {}

@@ -2,16 +2,19 @@
 //!
 //! 1. The certificate of a shard is written, with the secret of this start, before the shard admits anything.
 //! 2. A run is written before it goes upstream, and its end soon afterwards. If the end is missing, its usage is unknown.
+//!    Its row for the usage record is written together with its end.
 //! 3. The report to the ledger is written before it is sent. Then the other entries of the shard are removed.
 
 use std::sync::Arc;
 
+use holdfast_ceiling::Permit;
 use holdfast_client::core::wallet::RunId;
 use holdfast_client::v1;
 use holdfast_proto::ledger::ids::ShardId;
 use prost::Message;
 
-use crate::admission::journal::{Journal, JournalError, Space};
+use crate::admission::journal::{Change, Journal, JournalError, Space};
+use crate::admission::runs::Runs;
 
 /// A shard that is not closed. Has no `Debug` output, so that its secret cannot reach a log.
 #[derive(Clone, PartialEq, Message)]
@@ -39,11 +42,14 @@ pub(super) struct StoredRun {
 }
 
 /// The entries of shards in the journal.
-pub(crate) struct ShardJournal(Arc<Journal>);
+pub(crate) struct ShardJournal {
+    journal: Arc<Journal>,
+    pub(super) runs: Arc<Runs>,
+}
 
 impl ShardJournal {
-    pub(crate) fn new(journal: Arc<Journal>) -> ShardJournal {
-        ShardJournal(journal)
+    pub(crate) fn new(journal: Arc<Journal>, runs: Arc<Runs>) -> ShardJournal {
+        ShardJournal { journal, runs }
     }
 
     /// Writes the newest certificate of a shard.
@@ -54,22 +60,26 @@ impl ShardJournal {
         certificate: &v1::ShardCertificate,
     ) -> Result<(), JournalError> {
         let issued = Issued { secret: secret.to_owned(), certificate: Some(certificate.clone()) };
-        self.0.put(Space::SHARDS, &shard_key(id), issued.encode_to_vec()).await
+        self.journal.put(Space::SHARDS, &shard_key(id), issued.encode_to_vec()).await
     }
 
     /// Writes a run before it goes upstream.
     pub(super) async fn begun(&self, id: RunId, run: &StoredRun) -> Result<(), JournalError> {
-        self.0.put(Space::SHARD_RUNS, &run_key(id), run.encode_to_vec()).await
+        self.journal.put(Space::SHARD_RUNS, &run_key(id), run.encode_to_vec()).await
     }
 
-    /// Writes what a run used, soon.
-    pub(super) fn ended(&self, id: RunId, run: &StoredRun) {
-        self.0.put_soon(Space::SHARD_RUNS, &run_key(id), run.encode_to_vec());
+    /// Writes what a run used, soon, and its row if it gets one.
+    pub(super) fn ended(&self, id: RunId, run: &StoredRun, row: Option<(Permit, v1::UsageRun)>) {
+        let (key, value) = (run_key(id), run.encode_to_vec());
+        match row {
+            Some((room, row)) => self.runs.push(room, row, Change::put(Space::SHARD_RUNS, &key, value).ok()),
+            None => drop(self.journal.put_soon(Space::SHARD_RUNS, &key, value)),
+        }
     }
 
     /// Removes a run that did not go upstream.
     pub(super) async fn not_begun(&self, id: RunId) {
-        self.0.forget(Space::SHARD_RUNS, &run_key(id)).await;
+        self.journal.forget(Space::SHARD_RUNS, &run_key(id)).await;
     }
 
     /// Writes the report about a shard, then removes its other entries.
@@ -79,17 +89,17 @@ impl ShardJournal {
         request: &v1::CloseShardRequest,
         last_run: u64,
     ) -> Result<(), JournalError> {
-        self.0.put(Space::SHARD_CLOSES, &shard_key(id), request.encode_to_vec()).await?;
+        self.journal.put(Space::SHARD_CLOSES, &shard_key(id), request.encode_to_vec()).await?;
         for number in 1..=last_run {
-            self.0.forget(Space::SHARD_RUNS, &run_key(RunId { shard: id, number })).await;
+            self.journal.forget(Space::SHARD_RUNS, &run_key(RunId { shard: id, number })).await;
         }
-        self.0.forget(Space::SHARDS, &shard_key(id)).await;
+        self.journal.forget(Space::SHARDS, &shard_key(id)).await;
         Ok(())
     }
 
     /// Removes the report that the ledger has confirmed.
     pub(super) async fn confirmed(&self, id: ShardId) {
-        self.0.forget(Space::SHARD_CLOSES, &shard_key(id)).await;
+        self.journal.forget(Space::SHARD_CLOSES, &shard_key(id)).await;
     }
 }
 

@@ -2,9 +2,11 @@
 
 use std::sync::Arc;
 
+use holdfast_ceiling::Permit;
 use holdfast_client::core::OperationEnd;
 use holdfast_client::core::wallet::{NamedRun, Run, RunRefusal};
-use holdfast_client::{Amounts, SentLabels, Tier};
+use holdfast_client::usage::Details;
+use holdfast_client::{Amounts, ReservationId, SentLabels, Tier, v1};
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::ShardId;
 use holdfast_proto::ledger::shard::ShardSubject;
@@ -26,6 +28,10 @@ pub(crate) struct ShardRun {
     /// The record that the journal has, or that is being written.
     record: StoredRun,
     stage: RunStage,
+    /// The id of its row in the usage record.
+    row_id: ReservationId,
+    /// The ledger's time, as far as the gateway knows it.
+    started_at_ms: u64,
 }
 
 /// Why a request must not go upstream. It no longer holds anything.
@@ -60,7 +66,14 @@ impl ShardRun {
     ) -> ShardRun {
         let held = request.amounts_asked();
         let record = StoredRun { amounts: Some(held.into()), has_ended: false, named: None };
-        ShardRun { shards, run, request, labels, subject, record, stage: RunStage::Held }
+        let (stage, row_id) = (RunStage::Held, shards.journal.runs.new_id());
+        ShardRun { shards, run, request, labels, subject, record, stage, row_id, started_at_ms: 0 }
+    }
+
+    /// Gives its row the id that the caller has made.
+    pub(crate) fn with_id(mut self, id: ReservationId) -> ShardRun {
+        self.row_id = id;
+        self
     }
 
     pub(crate) fn shard(&self) -> ShardId {
@@ -96,7 +109,7 @@ impl ShardRun {
         let started = self.shards.with_wallet(|wallet, now_ms| wallet.start(id, named, now_ms));
         let why = match started {
             Some(Ok(())) => {
-                self.stage = RunStage::Started;
+                (self.stage, self.started_at_ms) = (RunStage::Started, self.shards.client.ledger_ms());
                 return Ok(());
             }
             Some(Err(refusal)) => refusal.to_string(),
@@ -108,13 +121,13 @@ impl ShardRun {
 
     /// Books the usage of the request on the shard. If it may be more than is held, use
     /// [`Reports::end_on_shard`](crate::admission::reports::Reports::end_on_shard).
-    pub(crate) fn end(mut self, end: OperationEnd) {
+    pub(crate) fn end(mut self, end: OperationEnd, details: &Details) {
         let id = self.run.id;
         let booked = self.shards.with_wallet(|wallet, _| {
             let used = wallet.settle(id, &end.actual, end.estimated)?;
-            (self.record.amounts, self.record.has_ended) = (Some(used.into()), true);
+            let record = StoredRun { amounts: Some(used.into()), has_ended: true, ..self.record.clone() };
             // Write while the wallet is still locked. After the unlock, the shard may be closed and forgotten.
-            self.shards.journal.ended(id, &self.record);
+            self.shards.journal.ended(id, &record, self.row(used, details));
             Ok::<_, RunRefusal>(())
         });
         match booked {
@@ -123,6 +136,18 @@ impl ShardRun {
             }
             Some(Ok(())) | None => self.stage = RunStage::Over,
         }
+    }
+
+    /// Its row in the usage record, with the room for it. A run that has used nothing and has no details gets none.
+    fn row(&self, used: Amounts, details: &Details) -> Option<(Permit, v1::UsageRun)> {
+        if details.is_empty() && used.iter().all(|(_, amount)| amount == 0) {
+            return None;
+        }
+        let runs = &self.shards.journal.runs;
+        let room = runs.room(&self.request)?;
+        let row = runs.describe(self.row_id, &self.request, &self.labels, used, details);
+        let started_at_ms = self.started_at_ms.min(row.ended_at_ms);
+        Some((room, v1::UsageRun { shard: self.shard().to_string(), started_at_ms, ..row }))
     }
 }
 

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use holdfast_client::core::OperationEnd;
 use holdfast_client::core::wallet::{Fence, NamedRun, Run, ShardEnd, ShardSubject, Terms, Wallet};
+use holdfast_client::usage::Details;
 use holdfast_client::{Amounts, Client, Tier, Unit, v1};
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::ShardId;
@@ -18,6 +19,7 @@ use super::close::ClosedShard;
 use super::{NotStarted, ShardJournal, ShardRun, Shards, recovery};
 use crate::admission::journal::{Entry, Journal, Space};
 use crate::admission::reach::Reach;
+use crate::admission::runs::Runs;
 use crate::config::{GatewayConfig, Ledger};
 use crate::limits::SHARD_ROUTES_MAX;
 use crate::metrics::Metrics;
@@ -33,8 +35,9 @@ fn start(dir: &Path) -> (Arc<Shards>, Arc<Journal>, Vec<Entry>) {
     let client = Client::builder(["127.0.0.1:1"]).connect_lazy().unwrap();
     let metrics = Arc::new(Metrics::new());
     let reach = Reach::new(&config.ledger, Arc::clone(&metrics));
-    let records = ShardJournal::new(Arc::clone(&journal));
     let policy = watch::channel(None).1;
+    let runs = Runs::new("a", &journal, &left, &client, policy.clone(), reach.clone(), metrics.clone());
+    let records = ShardJournal::new(Arc::clone(&journal), runs);
     (Shards::new(&config, &client, policy, reach, metrics, records, &left), journal, left)
 }
 
@@ -82,9 +85,9 @@ async fn run(shards: &Arc<Shards>, id: ShardId, random: &mut ChaCha8Rng) -> Opti
     let tokens = Amounts::NONE.with(Unit::Tokens, random.random_range(0..80));
     match how {
         1 => return Some(run),
-        2 => run.end(OperationEnd::unused()),
-        3 => run.end(OperationEnd::guessed(Amounts::NONE)),
-        _ => run.end(OperationEnd::used(tokens)),
+        2 => run.end(OperationEnd::unused(), &Details::NONE),
+        3 => run.end(OperationEnd::guessed(Amounts::NONE), &Details::NONE),
+        _ => run.end(OperationEnd::used(tokens), &Details::NONE),
     }
     None
 }

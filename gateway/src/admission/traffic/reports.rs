@@ -67,7 +67,7 @@ impl Reports {
         loop {
             let is_repeated = self.pending.is_some();
             let Some(report) = self.next(traffic, Instant::now()) else { return };
-            let is_full = report.answered.len() + report.refused.len() >= TRAFFIC_REPORT_ROWS;
+            let is_full = rows_of(&report) >= TRAFFIC_REPORT_ROWS;
             let answer = client.report_traffic(report).await;
             let has_more = is_repeated || is_full;
             if !self.is_over(answer, Instant::now()) || !has_more {
@@ -84,14 +84,13 @@ impl Reports {
             return None;
         }
         if self.pending.is_none() {
-            let (answered, refused) = traffic.take(TRAFFIC_REPORT_ROWS);
-            if answered.is_empty() && refused.is_empty() {
+            let report = traffic.take(TRAFFIC_REPORT_ROWS);
+            if rows_of(&report) == 0 {
                 return None;
             }
             self.last += 1;
             let (gateway, sequence) = (self.reporter.clone(), self.last);
-            self.pending =
-                Some(v1::ReportTrafficRequest { gateway, sequence, answered, refused, named: Vec::new() });
+            self.pending = Some(v1::ReportTrafficRequest { gateway, sequence, ..report });
         }
         self.pending.clone()
     }
@@ -117,6 +116,10 @@ impl Reports {
         self.pending = None;
         true
     }
+}
+
+fn rows_of(report: &v1::ReportTrafficRequest) -> usize {
+    report.answered.len() + report.refused.len() + report.named.len()
 }
 
 #[cfg(test)]

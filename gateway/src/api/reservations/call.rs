@@ -20,6 +20,7 @@ use serde_json::Value;
 use tokio::time::timeout;
 
 use super::problem;
+use crate::admission::details::trace_id;
 use crate::admission::reach::NotAsked;
 use crate::answer::ErrorAnswer;
 use crate::api::{JsonApi, labels};
@@ -46,6 +47,8 @@ pub(super) struct Call {
     pub(super) body: Bytes,
     /// Whether the answer has the quota lines of the subject.
     pub(super) wants_quota: bool,
+    /// From the header `traceparent`.
+    pub(super) trace_id: Option<String>,
 }
 
 impl FromRequest<Arc<JsonApi>> for Call {
@@ -62,7 +65,8 @@ impl FromRequest<Arc<JsonApi>> for Call {
         }
         let wants_quota = wants_quota(head.uri.query())?;
         let body = arrive(Duration::from_millis(api.config.requests.arrival_ms), &head.headers, body).await?;
-        Ok(Call { api: Arc::clone(api), caller, body, wants_quota })
+        let trace_id = trace_id(&head.headers).map(str::to_owned);
+        Ok(Call { api: Arc::clone(api), caller, body, wants_quota, trace_id })
     }
 }
 

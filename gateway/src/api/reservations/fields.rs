@@ -115,6 +115,14 @@ impl<'a> Fields<'a> {
         Ok(Some(amounts))
     }
 
+    /// Whole numbers by name.
+    pub(super) fn numbers(&self, field: &str) -> Result<Vec<(String, u64)>, ErrorAnswer> {
+        let members = self.object(field)?.into_iter().flat_map(|fields| fields.0);
+        members
+            .map(|(name, value)| whole(&format!("{field}.{name}"), value.get()).map(|number| (name, number)))
+            .collect()
+    }
+
     /// Labels by name.
     pub(super) fn labels(&self, field: &str) -> Result<Labels, ErrorAnswer> {
         self.raw(field).map_or(Ok(Labels::NONE), |text| labels::of_json(text).map_err(invalid))

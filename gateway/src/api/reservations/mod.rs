@@ -5,6 +5,7 @@
 //! reservations that an [emergency shard](on_shard) has admitted. docs/reference/http-api.md is the contract.
 
 mod call;
+mod details;
 mod fields;
 mod on_shard;
 mod owners;
@@ -148,13 +149,14 @@ async fn start(Id(id): Id, call: Call) -> Result<Response, ErrorAnswer> {
 
 /// `POST /v1/reservations/{id}/settle`
 async fn settle(Id(id): Id, call: Call) -> Result<Response, ErrorAnswer> {
-    let fields = Fields::read(&call.body, &["used", "estimated"])?;
+    let fields = Fields::read(&call.body, &["used", "estimated", "details"])?;
     let actual = fields.amounts("used")?.ok_or_else(|| missing("used"))?;
     let estimated = fields.get::<bool>("estimated")?.unwrap_or(false);
+    let details = call.details(&fields, &actual)?;
     if let Some(mut found) = call.on_shard(id).await {
         // It goes on if the caller hangs up.
         let settled = call.api.tasks.clone().spawn(async move {
-            let used = found.settle(&call.api.reports, actual, estimated, call.now_ms()).await;
+            let used = found.settle(&call.api.reports, actual, estimated, &details, call.now_ms()).await;
             if let Some(used) = used.map_err(of_call)? {
                 call.api.traffic.counted(found.request(), used);
             }
@@ -162,7 +164,7 @@ async fn settle(Id(id): Id, call: Call) -> Result<Response, ErrorAnswer> {
         });
         return settled.await.unwrap_or_else(|error| Err(problem::unknown(&error.to_string())));
     }
-    let (whose, client) = (call.own(id).await?, call.client());
+    let (whose, client) = (call.own(id).await?, call.client().with_details(details));
     let settled = match whose.operation {
         Some(operation) => {
             let settle = Settle { id, operation, actual, estimated };
@@ -228,8 +230,9 @@ async fn renew(Id(id): Id, call: Call) -> Result<Response, ErrorAnswer> {
 
 /// `POST /v1/reservations/{id}/correct`
 async fn correct(Id(id): Id, call: Call) -> Result<Response, ErrorAnswer> {
-    let fields = Fields::read(&call.body, &["used", "reason"])?;
+    let fields = Fields::read(&call.body, &["used", "reason", "details"])?;
     let actual = fields.amounts("used")?.ok_or_else(|| missing("used"))?;
+    let client = call.client().with_details(call.details(&fields, &actual)?);
     let reason = fields.get::<String>("reason")?;
     let reason = reason.as_deref().map(checked_reason).transpose();
     let reason = reason.map_err(|error| invalid(error.to_string()))?;
@@ -237,7 +240,7 @@ async fn correct(Id(id): Id, call: Call) -> Result<Response, ErrorAnswer> {
         return Err(of_call(found.not_correctable()));
     }
     call.own(id).await?;
-    let decided = call.ask(call.client().correct_by_id(id, actual)).await.map_err(of_call)?;
+    let decided = call.ask(client.correct_by_id(id, actual)).await.map_err(of_call)?;
     tracing::debug!(%id, ?reason, "a caller has corrected its settlement");
     Ok(call.answer(&decided))
 }

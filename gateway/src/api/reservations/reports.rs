@@ -20,12 +20,13 @@ use crate::answer::ErrorAnswer;
 pub(super) async fn report(call: Call) -> Result<Response, ErrorAnswer> {
     let fields = Fields::read(
         &call.body,
-        &["id", "route", "used", "tenant", "user", "model", "region", "labels", "optional_labels"],
+        &["id", "route", "used", "tenant", "user", "model", "region", "labels", "optional_labels", "details"],
     )?;
     let id = fields.name("id")?.ok_or_else(|| missing("id"))?;
     let request = call.request(&fields, fields.amounts("used")?.ok_or_else(|| missing("used"))?)?;
+    let details = call.details(&fields, &request.amounts)?;
     let labels = call.labels(&fields).await?;
-    let usage = Usage { report: Report { id, request, key: None }, labels, origin: Origin::Caller };
+    let usage = Usage { report: Report { id, request, key: None }, labels, origin: Origin::Caller, details };
     let api = Arc::clone(&call.api);
     let booked = api.tasks.spawn(async move { book(&call, usage).await });
     booked.await.unwrap_or_else(|error| Err(problem::unknown(&error.to_string())))

@@ -80,7 +80,7 @@ pub(super) async fn reserve(Id(id): Id, call: Call) -> Result<Response, ErrorAns
             Ok(call.answer(&decided))
         }
         Err(CallError::Rejected(failure)) if failure.facts.rejection.is_some() => {
-            Err(call.refused_by_limit(failure, &asked.request))
+            Err(call.refused_by_limit(failure, &asked.request, &asked.labels))
         }
         Err(CallError::Rejected(failure)) if failure.reason == ErrorReason::Conflict => Err(taken()),
         Err(error) => {
@@ -134,11 +134,11 @@ impl Call {
     }
 
     /// The answer to a request that a limit or a freeze has refused.
-    fn refused_by_limit(&self, failure: Failure, request: &Request) -> ErrorAnswer {
+    fn refused_by_limit(&self, failure: Failure, request: &Request, labels: &SentLabels) -> ErrorAnswer {
         let api = &self.api;
         let (policy, most_ms) = (api.admission.policy(), api.config.retry_after_max_ms);
         if let Some(rejection) = &failure.facts.rejection {
-            api.traffic.refused(&request.tenant, rejection);
+            api.traffic.refused(request, labels, rejection);
             if let Some(policy) = &policy {
                 api.shards.refused(request, rejection, policy);
             }

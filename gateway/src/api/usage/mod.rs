@@ -1,5 +1,9 @@
-//! `GET /api/usage`: who uses most, what each model costs, and who was refused by what. For operators.
+//! `GET /api/usage`: who uses most, what each model costs, and who was refused by what. For operators. Below it are the
+//! [rows](mod@rows) of the usage record and their [sums](mod@report).
 
+mod report;
+mod rows;
+mod selection;
 mod subjects;
 mod traffic;
 
@@ -17,6 +21,8 @@ use holdfast_proto::ledger::plan::Level;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
+pub(super) use self::report::report;
+pub(super) use self::rows::rows;
 use super::JsonApi;
 use super::csv;
 use crate::answer::ErrorAnswer;
@@ -69,7 +75,7 @@ struct Usage {
     about: Map<String, Value>,
     lines: Vec<Map<String, Value>>,
     /// The columns of the lines as CSV.
-    columns: &'static [&'static str],
+    columns: Vec<&'static str>,
 }
 
 /// The parameters that were checked.
@@ -128,7 +134,7 @@ pub(super) async fn get(
     };
     let Usage { mut about, lines, columns } = usage;
     if options.format.unwrap_or_else(|| accepted(&headers)) == Format::Csv {
-        return Ok(([(CONTENT_TYPE, csv::CONTENT_TYPE)], csv::table(columns, &lines)).into_response());
+        return Ok(([(CONTENT_TYPE, csv::CONTENT_TYPE)], csv::table(&columns, &lines)).into_response());
     }
     about.insert("lines".into(), lines.into_iter().map(Value::Object).collect());
     Ok(Json(Value::Object(about)).into_response())

@@ -6,14 +6,14 @@ use axum::http::StatusCode;
 use holdfast_client::v1::{QuotaLine, TopLine};
 use holdfast_proto::figures::{main_limit, used_up_at_ms};
 use holdfast_proto::json::{instant, put_u64, quota_line_document};
-use holdfast_proto::ledger::plan::Level;
+use holdfast_proto::ledger::plan::{Level, Match};
 use serde_json::{Map, Value};
 
 use super::{Usage, UsageQuery, of_read};
 use crate::answer::ErrorAnswer;
 use crate::api::JsonApi;
 
-const TOP: [&str; 15] = [
+const TOP: [&str; 14] = [
     "tenant",
     "user",
     "id",
@@ -28,10 +28,12 @@ const TOP: [&str; 15] = [
     "debt",
     "reset_at",
     "used_up_at",
-    "labels",
 ];
-const GLOBAL: [&str; 11] =
-    ["id", "unit", "used", "held", "limit", "remaining", "ratio", "tier", "reset_at", "used_up_at", "labels"];
+const GLOBAL: [&str; 10] =
+    ["id", "unit", "used", "held", "limit", "remaining", "ratio", "tier", "reset_at", "used_up_at"];
+
+/// What else a limit may be keyed by.
+const KEYS: [&str; 3] = ["route", "model", "region"];
 
 /// The subjects that have used most of a limit.
 pub(super) async fn top(api: &JsonApi, asked: &UsageQuery, level: Level) -> Result<Usage, ErrorAnswer> {
@@ -43,7 +45,8 @@ pub(super) async fn top(api: &JsonApi, asked: &UsageQuery, level: Level) -> Resu
         Some(limit) => limit,
         None => {
             // Without a total, a rate also shows who uses most.
-            let main = main_limit(plan, level).or_else(|| of_level().next());
+            let main = main_limit(plan, level)
+                .or_else(|| of_level().min_by_key(|limit| limit.matches != Match::default()));
             &main.ok_or_else(|| no_limit(level))?.id
         }
     };
@@ -78,7 +81,13 @@ pub(super) async fn top(api: &JsonApi, asked: &UsageQuery, level: Level) -> Resu
         document.insert("share".into(), share(&quota, all).into());
         document
     };
-    Ok(Usage { lines: top.lines.iter().map(line).collect(), about, columns: columns(&TOP, plan.has_labels) })
+    let scope = plan.limit(limit).map(|limit| &limit.scope);
+    let keys = scope.map_or([false; 3], |scope| [scope.route, scope.model, scope.region]);
+    Ok(Usage {
+        lines: top.lines.iter().map(line).collect(),
+        about,
+        columns: columns(&TOP, keys, plan.has_labels),
+    })
 }
 
 /// The limits of the global level, then those of groups.
@@ -93,12 +102,15 @@ pub(super) async fn global(api: &JsonApi, asked: &UsageQuery) -> Result<Usage, E
     quota.lines.sort_by_key(|line| (!line.labels.is_empty()).then_some(Reverse(line.ratio_ppm)));
     let lines = quota.lines.iter().take(asked.most as usize).map(|line| line_of(line, quota.at_ms));
     let has_labels = plan.is_some_and(|plan| plan.has_labels);
-    Ok(Usage { lines: lines.collect(), about, columns: columns(&GLOBAL, has_labels) })
+    let lines: Vec<_> = lines.collect();
+    let keys = KEYS.map(|key| lines.iter().any(|line| line.contains_key(key)));
+    Ok(Usage { lines, about, columns: columns(&GLOBAL, keys, has_labels) })
 }
 
-/// The last column, `labels`, is only for plans that have labels.
-fn columns(all: &'static [&'static str], has_labels: bool) -> &'static [&'static str] {
-    &all[..all.len() - usize::from(!has_labels)]
+/// The usual columns, then those of [`KEYS`] that tell the lines apart, then `labels` if the plan has labels.
+fn columns(usual: &[&'static str], keys: [bool; 3], has_labels: bool) -> Vec<&'static str> {
+    let further = KEYS.into_iter().zip(keys).chain([("labels", has_labels)]);
+    usual.iter().copied().chain(further.filter_map(|(name, is_there)| is_there.then_some(name))).collect()
 }
 
 /// The members that every answer has.

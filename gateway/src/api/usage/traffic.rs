@@ -1,4 +1,4 @@
-//! What gateways have counted: answered requests by model, and refused ones by tenant, limit and reason.
+//! The last hours: answered requests by model, and refused ones by tenant, limit and reason.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -101,7 +101,7 @@ pub(super) async fn models(api: &JsonApi, asked: &UsageQuery) -> Result<Usage, E
     let mut about = about(api, "models", asked, &traffic, from_ms).await;
     about.insert("currency".into(), currency.into());
     all.put(&mut about);
-    Ok(Usage { lines, about, columns: &MODELS })
+    Ok(Usage { lines, about, columns: MODELS.into() })
 }
 
 /// Who was refused most often, by what, and why.
@@ -128,7 +128,7 @@ pub(super) async fn refusals(api: &JsonApi, asked: &UsageQuery) -> Result<Usage,
     put_u64(&mut about, "requests", all);
     // The newest hour comes first.
     about.insert("per_hour".into(), traffic.hours.iter().rev().map(hour).collect());
-    Ok(Usage { lines, about, columns: &REFUSALS })
+    Ok(Usage { lines, about, columns: REFUSALS.into() })
 }
 
 /// The refusals of one hour, by reason.

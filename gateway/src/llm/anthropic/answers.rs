@@ -3,7 +3,7 @@
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
-use crate::llm::answer::Answer;
+use crate::llm::answer::{Answer, AnswerNames};
 use crate::llm::size::{Sealed, Size, Written};
 use crate::llm::stream::{Event, Meaning, Seen, read_as};
 use crate::llm::usage::{Usage, UsageObject};
@@ -47,7 +47,7 @@ struct Blocks {
     error: Option<IgnoredAny>,
 }
 
-pub(super) fn read_answer(body: &[u8]) -> Answer {
+pub(super) fn read_answer(body: &[u8]) -> (Answer, AnswerNames) {
     Answer::read(body, usage_of, completion_of)
 }
 

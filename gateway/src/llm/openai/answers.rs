@@ -3,7 +3,7 @@
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
-use crate::llm::answer::{Answer, Message};
+use crate::llm::answer::{Answer, AnswerNames, Message};
 use crate::llm::size::{Size, Written};
 use crate::llm::stream::{Event, Meaning, Seen, read_as};
 use crate::llm::usage::{Usage, UsageObject};
@@ -26,11 +26,11 @@ struct Choice {
     message: Option<Message>,
 }
 
-pub(in crate::llm) fn read_answer(body: &[u8]) -> Answer {
+pub(in crate::llm) fn read_answer(body: &[u8]) -> (Answer, AnswerNames) {
     Answer::read(body, UsageObject::read, completion_of)
 }
 
-pub(super) fn read_embeddings(body: &[u8]) -> Answer {
+pub(super) fn read_embeddings(body: &[u8]) -> (Answer, AnswerNames) {
     // Some providers write 0 instead of the prompt's tokens.
     Answer::read(body, |usage| usage.read().map(Usage::of_prompt).filter(|usage| usage.total > 0), |_| None)
 }

@@ -211,7 +211,7 @@ fn watch(proxy: &Arc<Proxy>, counted: Counted, tally: UsageTally, runs_at: RunsA
     let RunsAt { upstream: index, id, address } = runs_at;
     let held = match &counted {
         Counted::ByLedger(running) => Some((running.id(), running.usage_deadline_ms())),
-        Counted::ByShard(_) | Counted::Not => None,
+        Counted::ByShard(_) | Counted::Not(_) => None,
     };
     let poll_timeout = match &counted {
         Counted::ByShard(_) => RESPONSE_ON_SHARD_MAX,
@@ -261,12 +261,8 @@ impl Response {
             Ended::Stream(seen) => tally.ending_of_stream(seen, seen.has_unread),
             Ended::Gone => tally.unknown(),
         };
-        tally.end(proxy, &end, None);
-        match counted {
-            Counted::ByLedger(running) => drop(proxy.operations.end(running, end).await),
-            Counted::ByShard(run) => proxy.reports.end_on_shard(*run, end).await,
-            Counted::Not => {}
-        }
+        let details = tally.end(proxy, &end, None);
+        counted.end(proxy, end, details).await;
     }
 }
 

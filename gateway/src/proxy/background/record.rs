@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::RunsAt;
 use crate::llm::{BACKGROUND_FORM, Estimate};
+use crate::proxy::facts::Facts;
 use crate::proxy::tally::UsageTally;
 use crate::unix_ms;
 use crate::upstream::Upstream;
@@ -39,6 +40,8 @@ pub(super) struct Record {
     price: Option<StoredPrice>,
     /// Whether a limit counts money.
     counts_money: bool,
+    #[serde(default, skip_serializing_if = "Facts::is_empty")]
+    facts: Facts,
 }
 
 /// A price. The order of its classes is that of [`Price`].
@@ -65,6 +68,7 @@ impl Record {
             is_bounded: tally.is_bounded,
             price: tally.price.as_deref().map(StoredPrice::of),
             counts_money: tally.counts_money,
+            facts: tally.facts.clone(),
         }
     }
 
@@ -94,6 +98,8 @@ impl Record {
             began: Instant::now().checked_sub(age).unwrap_or_else(Instant::now),
             first_token: None,
             used: None,
+            service_tier: None,
+            facts: self.facts.clone(),
         };
         let address = self.address.parse().map_err(|_| wrong("address"))?;
         Ok((tally, RunsAt { upstream: upstream.index, id: self.id.clone(), address }))
@@ -177,6 +183,7 @@ mod tests {
             is_bounded: false,
             price: Some(price),
             counts_money: true,
+            facts: Facts::default(),
         }
     }
 
@@ -198,6 +205,9 @@ mod tests {
         let (tally, runs_at) = record().resumed(&upstream).unwrap();
         let again = Record::of(&tally, "openai", &runs_at, 900_000);
         assert_eq!(Record { began_ms: 258, ..again }, record());
+        let facts = Facts { trace_id: "ab".into(), price_generation: 7, ..Facts::default() };
+        let stored = Record { facts: facts.clone(), ..record() }.to_bytes();
+        assert_eq!(Record::read(&stored).unwrap().resumed(&upstream).unwrap().0.facts, facts);
         let wrong = Record { tenant: "a\nb".into(), ..record() };
         assert!(wrong.resumed(&upstream).is_err_and(|why| why.contains("invalid tenant")));
     }

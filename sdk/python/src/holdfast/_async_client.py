@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Generator, Mapping
+from collections.abc import Generator, Mapping, Sequence
 from types import TracebackType
 from typing import Any, Callable, TypeVar
 
@@ -13,7 +13,7 @@ from ._calls import Deadline, Pause, Receipt, Reply, Request, Step, Steps, cance
 from ._errors import HoldfastError, Unknown
 from ._held import Held, insist, is_undecided, log
 from ._http import DEADLINE_S, answer_of, arguments, no_answer, settings
-from ._requests import Clock, Labels, Reserving, checked, report
+from ._requests import Clock, Details, Labels, Reserving, checked, read_report, read_rows, report
 
 T = TypeVar("T")
 
@@ -96,6 +96,7 @@ class AsyncClient:
         labels: Labels | None = None,
         optional_labels: Labels | None = None,
         id: str | None = None,
+        details: Details | None = None,
         **used: int,
     ) -> Mapping[str, Any]:
         """Reports what was used already. It counts whatever the limits say, and once for each `id`. Returns the receipt."""
@@ -110,8 +111,22 @@ class AsyncClient:
             region=region,
             labels=labels,
             optional_labels=optional_labels,
+            details=details,
         )
         return await self._submit(request)
+
+    async def usage_rows(self, where: Sequence[str] = (), **parameters: object) -> Mapping[str, Any]:
+        """A page of the usage record: `rows`, `more`, and `next` for the parameter `after`.
+
+        `where` has conditions such as `"tokens>=100"`. `parameters` are those of `GET /api/usage/rows`, with `from_` for `from`.
+        """
+        return await self._submit(read_rows(where, parameters))
+
+    async def usage_report(
+        self, by: Sequence[str] = (), where: Sequence[str] = (), **parameters: object
+    ) -> Mapping[str, Any]:
+        """Sums of the usage record in `lines`, by columns and labels. `parameters` are those of `GET /api/usage/report`."""
+        return await self._submit(read_report(by, where, parameters))
 
     async def close(self) -> None:
         """Waits for reservations that the client still ends in the background, and closes the connections."""
@@ -216,12 +231,13 @@ class AsyncReservation(Held):
             self._renewal.cancel()
             self._renew_from_now()
 
-    async def settle(self, *, estimated: bool = False, **used: int) -> None:
+    async def settle(self, *, estimated: bool = False, details: Details | None = None, **used: int) -> None:
         """Ends the reservation with what was used. Unused amounts are given back, and an overrun is booked in full.
 
-        With `estimated`, units that are not named count as held, and `correct` can correct them once.
+        With `estimated`, units that are not named count as held, and `correct` can correct them once. `details` are for
+        the usage record, such as `{"model": "large", "tokens": {"input": 12, "output": 200}}`.
         """
-        await self._client._run(self._settle(used, estimated))
+        await self._client._run(self._settle(used, estimated, details))
 
     async def release(self) -> None:
         """Ends the reservation, since its work did not run. Nothing is used."""
@@ -231,9 +247,11 @@ class AsyncReservation(Held):
         """Sets the end of the hold, or of the time to report the usage, to so many seconds from now."""
         await self._client._run(self._renew(seconds))
 
-    async def correct(self, *, reason: str | None = None, **used: int) -> None:
+    async def correct(
+        self, *, reason: str | None = None, details: Details | None = None, **used: int
+    ) -> None:
         """Corrects an estimated settlement, once, to what was really used."""
-        await self._client._run(self._correct(used, reason))
+        await self._client._run(self._correct(used, reason, details))
 
     async def __aenter__(self) -> AsyncReservation:
         if not self.is_repeated:

@@ -11,7 +11,7 @@ import json
 import random
 import time
 from collections.abc import Generator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Literal, TypeVar, Union
 
 from ._errors import HoldfastError, Invalid, Rejected, Unavailable, Unknown, is_outage
@@ -34,6 +34,9 @@ FINAL = {
 }
 """Refusals that also hold for every earlier attempt of the call."""
 
+NO_DETAILS = '"details" is an unknown field'
+"""How a gateway of an earlier release begins its refusal of details."""
+
 PROXY_STATUSES = frozenset({408, 425, 429})
 """Besides 5xx, what proxies send by themselves. Then nobody knows what the gateway did."""
 
@@ -47,6 +50,10 @@ class Request:
     method: str
     path: str
     body: bytes | None = None
+    plain_body: bytes | None = None
+    """The body without `details`, if it has some. A gateway of an earlier release gets this one."""
+    answer_has: str = "id"
+    """A member by which the gateway's answer differs from the page of a proxy."""
 
 
 @dataclass(frozen=True)
@@ -109,9 +116,12 @@ def submit(request: Request, deadline: Deadline) -> Steps[Receipt]:
     pause = PAUSE_FIRST_S
     while True:
         reply = yield Send(request, max(min(deadline.attempt, deadline.left), 0.001))
-        outcome = _judge(request.id, reply)
+        outcome = _judge(request, reply)
         if not isinstance(outcome, HoldfastError):
             return outcome
+        if request.plain_body is not None and str(outcome).startswith(NO_DETAILS):
+            request = replace(request, body=request.plain_body, plain_body=None)
+            continue
         wait = 0.0
         if isinstance(outcome, (Rejected, Invalid)):
             if not unanswered or outcome.reason in FINAL[request.kind]:
@@ -171,7 +181,13 @@ NOTHING = {"requests": 0, "tokens": 0, "micros": 0}
 
 def post(id: str, step: str, document: Mapping[str, object]) -> Request:
     """A change of the reservation with this id."""
-    return Request("change", id, "POST", f"/v1/reservations/{id}/{step}", encode(document))
+    return change(id, f"/v1/reservations/{id}/{step}", document)
+
+
+def change(id: str, path: str, document: Mapping[str, object]) -> Request:
+    """A POST of this document."""
+    plain_body = None if document.get("details") is None else encode({**document, "details": None})
+    return Request("change", id, "POST", path, encode(document), plain_body)
 
 
 def encode(document: Mapping[str, object]) -> bytes:
@@ -180,8 +196,9 @@ def encode(document: Mapping[str, object]) -> bytes:
     return json.dumps(given, ensure_ascii=False, separators=(",", ":")).encode()
 
 
-def _judge(id: str, reply: Reply) -> Receipt | HoldfastError:
+def _judge(request: Request, reply: Reply) -> Receipt | HoldfastError:
     """What a reply says about its own attempt."""
+    id = request.id
     if not isinstance(reply, Answer):
         reply = reply or NoAnswer("nothing was sent", was_sent=False)
         if reply.was_sent:
@@ -192,7 +209,7 @@ def _judge(id: str, reply: Reply) -> Receipt | HoldfastError:
         # A proxy may answer with a page of its own.
         return (
             document
-            if "id" in document
+            if request.answer_has in document
             else Unknown("the answer is not a receipt", id=id, status=reply.status)
         )
     reason, effect = document.get("reason"), document.get("effect")

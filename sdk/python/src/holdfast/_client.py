@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from types import TracebackType
 from typing import Any, Callable, TypeVar
 
@@ -14,7 +14,7 @@ from ._calls import Deadline, Pause, Receipt, Reply, Request, Step, Steps, cance
 from ._errors import HoldfastError, Unknown
 from ._held import Held, insist, is_undecided, log
 from ._http import DEADLINE_S, answer_of, arguments, no_answer, settings
-from ._requests import Clock, Labels, Reserving, checked, report
+from ._requests import Clock, Details, Labels, Reserving, checked, read_report, read_rows, report
 
 T = TypeVar("T")
 
@@ -124,6 +124,7 @@ class Client:
         labels: Labels | None = None,
         optional_labels: Labels | None = None,
         id: str | None = None,
+        details: Details | None = None,
         **used: int,
     ) -> Mapping[str, Any]:
         """Reports what was used already. It counts whatever the limits say, and once for each `id`. Returns the receipt."""
@@ -138,8 +139,22 @@ class Client:
             region=region,
             labels=labels,
             optional_labels=optional_labels,
+            details=details,
         )
         return self._submit(request)
+
+    def usage_rows(self, where: Sequence[str] = (), **parameters: object) -> Mapping[str, Any]:
+        """A page of the usage record: `rows`, `more`, and `next` for the parameter `after`.
+
+        `where` has conditions such as `"tokens>=100"`. `parameters` are those of `GET /api/usage/rows`, with `from_` for `from`.
+        """
+        return self._submit(read_rows(where, parameters))
+
+    def usage_report(
+        self, by: Sequence[str] = (), where: Sequence[str] = (), **parameters: object
+    ) -> Mapping[str, Any]:
+        """Sums of the usage record in `lines`, by columns and labels. `parameters` are those of `GET /api/usage/report`."""
+        return self._submit(read_report(by, where, parameters))
 
     def close(self) -> None:
         """Waits for reservations that the client still ends in the background, and closes the connections."""
@@ -194,12 +209,13 @@ class Reservation(Held):
         if self._is_renewed:
             self._renew_from_now()
 
-    def settle(self, *, estimated: bool = False, **used: int) -> None:
+    def settle(self, *, estimated: bool = False, details: Details | None = None, **used: int) -> None:
         """Ends the reservation with what was used. Unused amounts are given back, and an overrun is booked in full.
 
-        With `estimated`, units that are not named count as held, and `correct` can correct them once.
+        With `estimated`, units that are not named count as held, and `correct` can correct them once. `details` are for
+        the usage record, such as `{"model": "large", "tokens": {"input": 12, "output": 200}}`.
         """
-        self._client._run(self._settle(used, estimated))
+        self._client._run(self._settle(used, estimated, details))
 
     def release(self) -> None:
         """Ends the reservation, since its work did not run. Nothing is used."""
@@ -209,9 +225,9 @@ class Reservation(Held):
         """Sets the end of the hold, or of the time to report the usage, to so many seconds from now."""
         self._client._run(self._renew(seconds))
 
-    def correct(self, *, reason: str | None = None, **used: int) -> None:
+    def correct(self, *, reason: str | None = None, details: Details | None = None, **used: int) -> None:
         """Corrects an estimated settlement, once, to what was really used."""
-        self._client._run(self._correct(used, reason))
+        self._client._run(self._correct(used, reason, details))
 
     def __enter__(self) -> Reservation:
         if not self.is_repeated:

@@ -9,7 +9,7 @@ from typing import Any, Callable
 
 from ._calls import ENDED, NOTHING, Deadline, Pause, Receipt, Request, Steps, cancel, post, submit
 from ._errors import HoldfastError, Invalid, Unavailable, Unknown
-from ._requests import Clock, amounts_of, milliseconds, start_of
+from ._requests import Clock, Details, amounts_of, details_of, milliseconds, start_of
 
 log = logging.getLogger("holdfast")
 
@@ -33,6 +33,7 @@ class Held:
         self._seconds = seconds
         self._end: Request | None = None
         self._used: dict[str, int] | None = None
+        self._details: Details | None = None
         self._may_be_started = False
         self.is_repeated = is_repeated
         """Whether an earlier request with the same idempotency key has it, and does the work. Leaving `with` does not end it."""
@@ -78,6 +79,10 @@ class Held:
         """Notes what the work has used, without a call. Leaving `with` settles it."""
         self._used = amounts_of("used", used)
 
+    def describe(self, details: Details) -> None:
+        """Notes details for the usage record, without a call. They go with a later end that has none of its own."""
+        self._details = details_of(details)
+
     def __repr__(self) -> str:
         return f"<{type(self).__name__} {self.id} {self.state}>"
 
@@ -94,9 +99,29 @@ class Held:
             self._may_be_started = had_no_outcome or isinstance(error, Unknown)
             raise
 
-    def _settle(self, used: Mapping[str, object], estimated: bool) -> Steps[None]:
-        amounts = amounts_of("used", used)
-        return self._finish(post(self.id, "settle", {"used": amounts, "estimated": estimated or None}))
+    def _settle(
+        self, used: Mapping[str, object], estimated: bool, details: Details | None = None
+    ) -> Steps[None]:
+        document = {"used": amounts_of("used", used), "estimated": estimated or None}
+        return self._described(self._finish, "settle", document, details)
+
+    def _described(
+        self,
+        send: Callable[[Request], Steps[None]],
+        step: str,
+        document: Mapping[str, object],
+        details: Details | None,
+    ) -> Steps[None]:
+        """Sends a step with its own details, or with the noted ones. Those must not keep the usage from being booked."""
+        own = details_of(details)
+        try:
+            yield from send(post(self.id, step, {**document, "details": own or self._details}))
+        except Invalid as error:
+            if own or not str(error).startswith("details"):
+                raise
+            log.warning("the reservation %s is booked without its details: %s", self.id, error)
+            self._details = None
+            yield from send(post(self.id, step, document))
 
     def _release(self) -> Steps[None]:
         if self.state == "RESERVED":
@@ -106,9 +131,11 @@ class Held:
     def _renew(self, seconds: float | None) -> Steps[None]:
         return self._submit(post(self.id, "renew", {"hold_ttl_ms": milliseconds(seconds)}))
 
-    def _correct(self, used: Mapping[str, object], reason: str | None) -> Steps[None]:
+    def _correct(
+        self, used: Mapping[str, object], reason: str | None, details: Details | None
+    ) -> Steps[None]:
         document = {"used": amounts_of("used", used), "reason": reason}
-        return self._submit(post(self.id, "correct", document))
+        return self._described(self._submit, "correct", document, details)
 
     def _finish(self, end: Request) -> Steps[None]:
         # If its outcome stays unknown, only the same end may be repeated.

@@ -2,15 +2,29 @@
 
 from __future__ import annotations
 
+import json
 import operator
 import os
 import re
 import time
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any, Optional
-from urllib.parse import urlsplit
+from urllib.parse import urlencode, urlsplit
 
-from ._calls import ENDED, NOTHING, Deadline, Receipt, Request, Steps, cancel, date, encode, post, submit
+from ._calls import (
+    ENDED,
+    NOTHING,
+    Deadline,
+    Receipt,
+    Request,
+    Steps,
+    cancel,
+    change,
+    date,
+    encode,
+    post,
+    submit,
+)
 from ._errors import Invalid
 
 AMOUNT_MAX = 2**64 - 1
@@ -20,6 +34,9 @@ NEW_ID_TRIES = 3
 
 Labels = Mapping[str, Optional[str]]
 """Labels with their values. None: the request does not have the label."""
+
+Details = Mapping[str, Any]
+"""For the usage record: `model`, `upstream`, `status`, `provider_id`, `trace_id`, `tokens`, `fees`, `prices`, `factors`."""
 
 
 def ulid(at: float) -> str:
@@ -62,6 +79,21 @@ def labels_of(field: str, labels: object) -> dict[str, str] | None:
         if not isinstance(name, str) or not isinstance(value, str):
             raise Invalid(f"{field}: the label {name!r} and its value must be text", reason="INVALID")
     return given or None
+
+
+def details_of(details: Details | None) -> dict[str, Any] | None:
+    """A copy, since a call that is repeated must not change. The gateway checks the members."""
+    if details is None:
+        return None
+    try:
+        copy: dict[str, Any] = json.loads(
+            json.dumps({**details}, ensure_ascii=False, allow_nan=False).encode()
+        )
+    except (TypeError, ValueError):
+        raise Invalid(
+            'details must be a mapping of texts and numbers, such as {"model": "large"}', reason="INVALID"
+        ) from None
+    return copy or None
 
 
 def milliseconds(seconds: float | None) -> int | None:
@@ -207,6 +239,7 @@ def report(
     *,
     labels: Labels | None,
     optional_labels: Labels | None,
+    details: Details | None,
     **names: str | None,
 ) -> Request:
     """A report of usage that nobody has reserved."""
@@ -218,5 +251,27 @@ def report(
         **names,
         "labels": labels_of("labels", labels),
         "optional_labels": labels_of("optional_labels", optional_labels),
+        "details": details_of(details),
     }
-    return Request("change", id, "POST", "/v1/usage", encode(document))
+    return change(id, "/v1/usage", document)
+
+
+def read_rows(where: Sequence[str], parameters: Mapping[str, object]) -> Request:
+    """A read of a page of the usage record."""
+    return Request("read", "", "GET", f"/api/usage/rows?{_query(where, parameters)}", answer_has="rows")
+
+
+def read_report(by: Sequence[str], where: Sequence[str], parameters: Mapping[str, object]) -> Request:
+    """A read of sums of the usage record."""
+    query = _query(where, {"by": by if isinstance(by, str) else ",".join(by), **parameters})
+    return Request("read", "", "GET", f"/api/usage/report?{query}", answer_has="lines")
+
+
+def _query(where: Sequence[str], parameters: Mapping[str, object]) -> str:
+    """`from` is a word of Python, so callers write `from_`."""
+    given = {
+        name.rstrip("_"): str(value).lower() if isinstance(value, bool) else value
+        for name, value in parameters.items()
+        if value is not None
+    }
+    return urlencode({**given, "where": where}, doseq=True)

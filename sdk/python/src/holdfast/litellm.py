@@ -24,6 +24,7 @@ from ._async_client import AsyncClient, AsyncReservation, Reserve
 from ._calls import NOTHING
 from ._errors import HoldfastError, Invalid, Rejected, Unavailable, Unknown, is_outage
 from ._held import log
+from ._litellm_details import details_of_failure, details_of_success
 from ._litellm_names import labels_of as labels_of  # noqa: PLC0414
 from ._litellm_names import tenant_of as tenant_of  # noqa: PLC0414
 from ._litellm_names import user_of as user_of  # noqa: PLC0414
@@ -168,6 +169,7 @@ class Callback(CustomLogger):
             self._forget(id, call)
             report: Mapping[str, Any] = kwargs.get("standard_logging_object") or {}
             tokens, micros = report.get("total_tokens") or 0, self._micros(report.get("response_cost"))
+            call.reservation.describe(details_of_success(report, response_obj))
             if report.get("cache_hit"):
                 await self._end(call, {"tokens": 0, "micros": 0})
             else:
@@ -184,6 +186,7 @@ class Callback(CustomLogger):
         id = str(request_data.get("litellm_call_id"))
         for call in self._calls.get(id, [])[:1]:
             used = used_by_failure(original_exception) if call.has_reached_provider else NOTHING
+            call.reservation.describe(details_of_failure(original_exception))
             if used:
                 self._forget(id, call)
             else:

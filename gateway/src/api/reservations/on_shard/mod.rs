@@ -155,7 +155,7 @@ impl Call {
         }
         let permit = api.on_shards.ceiling.take(Some(&request.tenant), 1).ok()?;
         let run = match api.shards.admit(request, labels, &policy) {
-            Ok(run) => run,
+            Ok(run) => run.with_id(*id),
             Err(why) => {
                 tracing::debug!(%id, why, "no emergency shard could admit a reservation");
                 return None;

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use holdfast_client::core::OperationEnd;
 use holdfast_client::core::wallet::{NamedRun, RunRefusal, used_amounts};
 use holdfast_client::limits::SHARD_HOLD_MS;
+use holdfast_client::usage::Details;
 use holdfast_client::{
     Amounts, CallError, ErrorReason, Failure, FieldError, Labels, ReservationId, SentLabels, State, Tier, v1,
 };
@@ -196,6 +197,7 @@ impl OnShard {
         reports: &Reports,
         said: Amounts,
         estimated: bool,
+        details: &Details,
         now_ms: u64,
     ) -> Result<Option<Amounts>, CallError> {
         let state = self.state;
@@ -206,11 +208,12 @@ impl OnShard {
         }
         let run = self.run.as_ref().filter(|_| state == State::Started);
         let run = run.ok_or_else(|| refused(Refusal::WrongState { state }))?;
-        let within =
-            reports.split_overrun(run, OperationEnd { actual: said, estimated }, Origin::CallerOverrun).await;
+        let within = reports
+            .split_overrun(run, OperationEnd { actual: said, estimated }, Origin::CallerOverrun, details)
+            .await;
         let within = within.map_err(|full| CallError::Unavailable(full.into()))?;
         if let Some(run) = self.run.take() {
-            run.end(within);
+            run.end(within, details);
         }
         (self.actual, self.estimated) = (Some(used), estimated);
         self.end(State::Settled, now_ms);
@@ -255,7 +258,7 @@ impl OnShard {
     pub(super) fn leave(&mut self) {
         let is_started = self.state == State::Started;
         if let Some(run) = self.run.take().filter(|_| is_started) {
-            run.end(OperationEnd::unused());
+            run.end(OperationEnd::unused(), &Details::NONE);
         }
         self.has_moved = true;
     }

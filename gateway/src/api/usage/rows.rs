@@ -1,0 +1,101 @@
+//! `GET /api/usage/rows`: a page of the usage record.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use axum::extract::rejection::QueryRejection;
+use axum::extract::{Query, State};
+use axum::{Extension, Json};
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use holdfast_client::usage::row_json;
+use holdfast_client::v1;
+use serde_json::{Value, json};
+
+use super::selection::{Parameters, of_record};
+use crate::answer::{ErrorAnswer, shown};
+use crate::api::JsonApi;
+use crate::identity::Caller;
+use crate::limits::{RECORD_PAGE_TIME, USAGE_LINES_MAX};
+
+const ROWS_DEFAULT: u32 = 100;
+
+/// Answers with the rows that the caller may read.
+pub(in crate::api) async fn rows(
+    State(api): State<Arc<JsonApi>>,
+    query: Result<Query<Vec<(String, String)>>, QueryRejection>,
+    Extension(caller): Extension<Arc<Caller>>,
+) -> Result<Json<Value>, ErrorAnswer> {
+    let Query(query) = query.map_err(|error| ErrorAnswer::invalid(&error.body_text()))?;
+    let mut asked = read(query, &caller).map_err(|problem| ErrorAnswer::invalid(&problem))?;
+    let _permit = api.record_reads.take(caller.tenant(), 1).map_err(ErrorAnswer::gateway_busy)?;
+    let (mut rows, began) = (Vec::new(), Instant::now());
+    // A member looks at a bounded number of rows for a page, so its page may be short.
+    let more = loop {
+        let page = api.client.usage_page(asked.clone()).await.map_err(of_record)?;
+        rows.extend(page.rows.iter().map(row_json));
+        asked.after = page.next.or(asked.after);
+        asked.rows_max = asked.rows_max.saturating_sub(page.rows.len() as u32);
+        if !page.more || asked.rows_max == 0 || began.elapsed() >= RECORD_PAGE_TIME {
+            break page.more;
+        }
+    };
+    let next = asked.after.map(|cursor| encode_cursor(cursor, asked.newest_first));
+    Ok(Json(json!({ "rows": rows, "more": more, "next": next })))
+}
+
+fn read(query: Vec<(String, String)>, caller: &Caller) -> Result<v1::ListUsageRequest, String> {
+    let parameters = Parameters::new(query, &["order", "most", "after", "legs"])?;
+    let newest_first = parameters.word("order", ["newest", "oldest"])? != Some("oldest");
+    let most = |text: &str| {
+        let most = text.parse::<u32>().ok().filter(|most| (1..=USAGE_LINES_MAX).contains(&u64::from(*most)));
+        most.ok_or_else(|| format!("most is {:?}; must be from 1 to {USAGE_LINES_MAX}", shown(text)))
+    };
+    Ok(v1::ListUsageRequest {
+        selection: Some(parameters.selection(caller)?),
+        after: parameters.get("after").map(|text| decode_cursor(text, newest_first)).transpose()?,
+        newest_first,
+        rows_max: parameters.get("most").map_or(Ok(ROWS_DEFAULT), most)?,
+        whole: parameters.word("legs", ["true", "false"])? == Some("true"),
+        ..v1::ListUsageRequest::default()
+    })
+}
+
+/// The cursor has the order, since in the other order it would give the same rows again.
+fn encode_cursor(cursor: v1::UsageCursor, newest_first: bool) -> String {
+    let place = u128::from(cursor.record) << 64 | u128::from(cursor.number);
+    URL_SAFE_NO_PAD.encode([&[u8::from(newest_first)][..], &place.to_be_bytes()].concat())
+}
+
+fn decode_cursor(text: &str, newest_first: bool) -> Result<v1::UsageCursor, String> {
+    let bytes = URL_SAFE_NO_PAD.decode(text).ok().and_then(|bytes| <[u8; 17]>::try_from(bytes).ok());
+    let Some([order @ 0..=1, place @ ..]) = bytes else {
+        return Err("after is no cursor; it must be `next` of the page before".to_owned());
+    };
+    if order != u8::from(newest_first) {
+        return Err("after is from a page in the other order; send the same order as before".to_owned());
+    }
+    let place = u128::from_be_bytes(place);
+    Ok(v1::UsageCursor { record: (place >> 64) as u64, number: place as u64 })
+}
+
+#[cfg(test)]
+mod tests {
+    use rand::{RngExt, SeedableRng};
+    use rand_chacha::ChaCha8Rng;
+
+    use super::*;
+
+    #[test]
+    fn a_cursor_is_read_back_only_whole_and_in_its_order() {
+        let mut random = ChaCha8Rng::seed_from_u64(218);
+        for _ in 0..2_000 {
+            let cursor = v1::UsageCursor { record: random.random(), number: random.random() };
+            let order = random.random();
+            let text = encode_cursor(cursor, order);
+            assert_eq!(decode_cursor(&text, order), Ok(cursor));
+            assert!(decode_cursor(&text, !order).is_err());
+            assert!(decode_cursor(&text[..random.random_range(0..text.len())], order).is_err());
+        }
+    }
+}

@@ -1,0 +1,212 @@
+//! The parameters that choose rows of the usage record, and who may read which rows.
+
+use axum::http::StatusCode;
+use holdfast_client::usage::{COLUMNS, is, parse_filter};
+use holdfast_client::{CallError, ErrorReason, v1};
+use jiff::civil::Date;
+use jiff::tz::TimeZone;
+use jiff::{Timestamp, ToSpan};
+use serde_json::Map;
+
+use super::of_read;
+use crate::answer::{ErrorAnswer, shown};
+use crate::identity::Caller;
+
+/// The parameters of the time range.
+const RANGE: [&str; 4] = ["from", "until", "month", "zone"];
+
+/// The query of an address. Only `where` and the names of columns may come several times.
+pub(super) struct Parameters(Vec<(String, String)>);
+
+impl Parameters {
+    /// `own`: the parameters of the route, besides those that choose rows.
+    pub(super) fn new(query: Vec<(String, String)>, own: &[&str]) -> Result<Parameters, String> {
+        for (at, (name, _)) in query.iter().enumerate() {
+            if RANGE.contains(&name.as_str()) || own.contains(&name.as_str()) {
+                if query[..at].iter().any(|(earlier, _)| earlier == name) {
+                    return Err(format!("the parameter {name} comes twice"));
+                }
+            } else if name != "where" && !COLUMNS.iter().any(|column| column.name == name) {
+                let (name, known) = (shown(name), [own, &RANGE].concat().join(", "));
+                return Err(format!(
+                    "{name:?} is an unknown parameter; use {known}, the name of a column, or for a label where=NAME=VALUE"
+                ));
+            }
+        }
+        Ok(Parameters(query))
+    }
+
+    pub(super) fn get(&self, name: &str) -> Option<&str> {
+        self.all(name).next()
+    }
+
+    /// The value of a parameter that takes one of these words.
+    pub(super) fn word(&self, name: &str, words: [&str; 2]) -> Result<Option<&str>, String> {
+        match self.get(name) {
+            Some(word) if !words.contains(&word) => {
+                Err(format!("{name} is {:?}; must be {}", shown(word), words.join(" or ")))
+            }
+            word => Ok(word),
+        }
+    }
+
+    fn all<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a str> {
+        self.0.iter().filter(move |(own, _)| own == name).map(|(_, value)| value.as_str())
+    }
+
+    /// The rows that the parameters choose, as far as the caller may read them.
+    pub(super) fn selection(&self, caller: &Caller) -> Result<v1::UsageSelection, String> {
+        let (from_ms, until_ms) = self.range()?;
+        let filter =
+            |text| parse_filter(text).map_err(|error| format!("where={}: {}", shown(text), error.problem));
+        let mut filters = self.all("where").map(filter).collect::<Result<Vec<_>, _>>()?;
+        for column in COLUMNS.iter().filter(|column| self.get(column.name).is_some()) {
+            filters.push(is(column.name, self.all(column.name)));
+        }
+        let (as_tenant, as_user) = match caller {
+            Caller::Tenant { tenant, user, .. } => {
+                (Some(tenant.to_string()), user.as_ref().map(ToString::to_string))
+            }
+            Caller::Operator(_) | Caller::Gateway(_) | Caller::Observer(_) => (None, None),
+        };
+        Ok(v1::UsageSelection { from_ms, until_ms, filters, as_tenant, as_user })
+    }
+
+    /// 0 stands for an open end.
+    fn range(&self) -> Result<(u64, u64), String> {
+        let zone = self.get("zone").unwrap_or("UTC");
+        let zone = TimeZone::get(zone)
+            .map_err(|_| format!("zone is {:?}; must be a time zone such as Europe/Berlin", shown(zone)))?;
+        let ms = |at: Timestamp| u64::try_from(at.as_millisecond()).ok();
+        let start = |day: Date| ms(day.to_zoned_datetime(zone.clone()).ok()?.timestamp());
+        if let Some(month) = self.get("month") {
+            if self.get("from").or(self.get("until")).is_some() {
+                return Err("month does not go with from and until; leave one out".to_owned());
+            }
+            let first = day_of(&format!("{month}-01"));
+            let range =
+                first.and_then(|first| Some((start(first)?, start(first.checked_add(1.month()).ok()?)?)));
+            return range
+                .ok_or_else(|| format!("month is {:?}; must be a month such as 2026-11", shown(month)));
+        }
+        let end = |name: &str| {
+            let read = |text: &str| {
+                let at_ms = day_of(text).map_or_else(|| ms(text.parse().ok()?), start);
+                at_ms.ok_or_else(|| {
+                    let text = shown(text);
+                    format!("{name} is {text:?}; must be a day such as 2026-11-01 or an instant such as 2026-11-01T08:00:00Z")
+                })
+            };
+            self.get(name).map(read).transpose()
+        };
+        match (end("from")?.unwrap_or(0), end("until")?) {
+            (from_ms, Some(until_ms)) if until_ms <= from_ms => {
+                Err("until must be later than from".to_owned())
+            }
+            (from_ms, until_ms) => Ok((from_ms, until_ms.unwrap_or(0))),
+        }
+    }
+}
+
+/// Only a day by itself. A time without an offset must not be cut to its day.
+fn day_of(text: &str) -> Option<Date> {
+    text.parse().ok().filter(|day: &Date| day.to_string() == text)
+}
+
+/// The answer if the record could not be read.
+pub(super) fn of_record(error: CallError) -> ErrorAnswer {
+    let fact = |name: &str| error.failure()?.facts.metadata.get(name)?.parse::<u64>().ok();
+    match error.reason() {
+        Some(ErrorReason::EventsGone) => {
+            let detail =
+                "retention has removed some of these rows; begin without a cursor, or with a later time";
+            let members = fact("first_kept").map(|number| ("first_kept".to_owned(), number.into()));
+            ErrorAnswer::new(StatusCode::GONE, "rows_gone", detail).with_members(Map::from_iter(members))
+        }
+        Some(ErrorReason::Conflict) => {
+            let detail =
+                "the cursor is of another cluster, or of rows that a restore has lost; begin without it";
+            ErrorAnswer::new(StatusCode::CONFLICT, "other_record", detail)
+        }
+        Some(ErrorReason::Unsupported) if fact("lacks_from").is_some() => {
+            let detail = "no member that answers has all of these rows now; try again later";
+            ErrorAnswer::new(StatusCode::SERVICE_UNAVAILABLE, "rows_missing", detail).with_retry_after(1_000)
+        }
+        // The ledger's message names members, which is not for tenants.
+        Some(ErrorReason::Unsupported) => {
+            let detail = "the cluster keeps a usage record only after its upgrade is finished";
+            ErrorAnswer::new(StatusCode::NOT_IMPLEMENTED, "unsupported", detail)
+        }
+        _ => of_read(error),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use holdfast_client::Failure;
+    use rand::{RngExt, SeedableRng};
+    use rand_chacha::ChaCha8Rng;
+
+    use super::*;
+
+    fn read(query: &str) -> Result<v1::UsageSelection, String> {
+        let pairs = query.split('&').filter_map(|pair| pair.split_once('='));
+        let query = pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+        let caller = Caller::without_key("acme".parse().unwrap(), "ada".parse().ok());
+        Parameters::new(query, &["most"])?.selection(&caller)
+    }
+
+    #[test]
+    fn days_and_months_begin_in_their_zone() {
+        let range = |query| read(query).map(|chosen| (chosen.from_ms, chosen.until_ms)).unwrap();
+        // The clocks go back in this month.
+        let october = range("from=2026-09-30T22:00:00Z&until=2026-10-31T23:00:00Z");
+        assert_eq!(range("month=2026-10&zone=Europe/Berlin"), october);
+        assert_eq!(range("from=2026-10-01&until=2026-11-01&zone=Europe/Berlin"), october);
+        assert_eq!(range("from=1970-01-02"), (86_400_000, 0));
+    }
+
+    #[test]
+    fn wrong_parameters_are_named() {
+        for (query, wanted) in [
+            ("month=2026-13", "month is"),
+            ("month=2026-11&until=2026-11-05", "does not go with"),
+            ("from=2026-11-01T08:00", "from is"),
+            ("until=1970-01-01", "later than from"),
+            ("zone=Mars", "zone is"),
+            ("most=1&most=2", "comes twice"),
+            ("as_tenant=beta", "unknown parameter"),
+            ("where=tenant", "where=tenant"),
+        ] {
+            let problem = read(query).unwrap_err();
+            assert!(problem.contains(wanted), "{query}: {problem}");
+        }
+    }
+
+    #[test]
+    fn no_query_widens_what_a_caller_reads() {
+        const NAMES: [&str; 8] = ["from", "until", "month", "zone", "where", "tenant", "user", "as_user"];
+        const VALUES: [&str; 8] =
+            ["", "2026-11", "2026-11-01", "9999-12", "-000001-01-01", "UTC", "tenant!=acme", "é"];
+        let (mut random, mut accepted) = (ChaCha8Rng::seed_from_u64(219), 0);
+        for _ in 0..5_000 {
+            let mut any = |parts: [&'static str; 8]| parts[random.random_range(0..parts.len())];
+            let query = [(); 2].map(|()| format!("{}={}", any(NAMES), any(VALUES))).join("&");
+            let Ok(chosen) = read(&query) else { continue };
+            assert_eq!((chosen.as_tenant(), chosen.as_user()), ("acme", "ada"), "{query}");
+            assert!(chosen.until_ms == 0 || chosen.from_ms < chosen.until_ms, "{query}");
+            accepted += 1;
+        }
+        assert!(accepted > 100, "{accepted}");
+    }
+
+    #[test]
+    fn rows_that_are_gone_are_no_shorter_answer() {
+        let mut failure = Failure::new(ErrorReason::EventsGone, "gone");
+        failure.facts.metadata.insert("first_kept".into(), "70".into());
+        let answer = of_record(CallError::Rejected(failure));
+        assert_eq!(answer.status(), StatusCode::GONE);
+        assert!(answer.told(crate::answer::Style::Problem).1.contains(r#""first_kept":70"#));
+    }
+}
