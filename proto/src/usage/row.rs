@@ -13,7 +13,7 @@ use holdfast_ledger::{Amounts, Unit};
 use prost::Message;
 use prost::encoding::{fixed64, message};
 
-use super::NO_PRICE;
+use super::{NO_PRICE, cost_of};
 use crate::convert::events::encode_event;
 use crate::convert::labels::put_labels;
 use crate::fast::{Detail, put_receipt};
@@ -107,7 +107,8 @@ pub fn put_row(out: &mut Vec<u8>, row: &Row, of: &RowContext<'_>) {
         }
         Content::Statement(statement) => put_statement(out, statement),
     }
-    put_any(out, field::USED, &change.used);
+    let cost = uncounted_cost(row).filter(|cost| *cost > 0);
+    put_any(out, field::USED, &cost.map_or(change.used, |cost| change.used.with(Unit::Micros, cost)));
     put_any(out, field::RETURNED, &change.returned);
     if !details.is_empty() {
         put_bytes(out, field::DETAILS, details.as_bytes());
@@ -118,6 +119,21 @@ pub fn put_row(out: &mut Vec<u8>, row: &Row, of: &RowContext<'_>) {
     if let Content::Ended(receipt) = content {
         put_message(out, field::RECEIPT, |out| put_receipt(out, receipt, Detail::Whole));
     }
+}
+
+/// The cost of a request for which no limit counts money, if a gateway has priced it by the plan.
+fn uncounted_cost(Row { content, change, details, .. }: &Row) -> Option<u64> {
+    let is_uncounted = match content {
+        Content::Ended(receipt) => {
+            receipt.reserved.get(Unit::Micros).is_none() && receipt.correction().is_none()
+        }
+        Content::Booking(booking) => matches!(booking.kind, BookingKind::Run { .. }),
+        Content::Beginning { .. } | Content::Event(_) | Content::Statement(_) => false,
+    };
+    if !is_uncounted || change.used.get(Unit::Micros).is_some() {
+        return None;
+    }
+    cost_of(&v1::UsageDetails::of(details).filter(|details| details.price_generation > 0)?)
 }
 
 fn kind_of(receipt: &Receipt) -> UsageKind {
