@@ -150,7 +150,7 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
     let mut exported = Exported::new(args.after, bar);
     let place = match target {
         Target::Stream(None, layout) => {
-            let copied = copy(&client, request, layout, &mut exported, |bytes| output::write(bytes)).await;
+            let copied = copy(&client, request, layout, &mut exported, output::write).await;
             // Nobody knows how much a reader that has closed its end has read, so it gets no cursor.
             if !copied.map_err(|failure| with_cursor(failure, &exported))? {
                 return Ok(());
