@@ -479,18 +479,13 @@ fn what_the_plan_has_not_comes_with_the_next_step() {
     assert_eq!(sources, ["FROM", "record", "record", "record", "record", "record"]);
     assert!(table.lines().skip(1).all(|line| line.find("record") == Some(8)), "{table}");
 
-    // What gateways have counted.
+    // What was booked, and the refusals that gateways have counted.
+    node.ask(&["report", "acme", "--route", "chat.generate", "--model", "large", "--amount", "tokens=300"])
+        .document();
     let report = v1::ReportTrafficRequest {
         gateway: "gw".into(),
         sequence: 1,
-        answered: vec![v1::AnsweredTraffic {
-            tenant: "acme".into(),
-            model: "large".into(),
-            requests: 2,
-            tokens: 300,
-            output_tokens: 30,
-            micros: 0,
-        }],
+        answered: Vec::new(),
         refused: vec![v1::RefusedTraffic {
             tenant: "acme".into(),
             limit: "tokens-of-a-month".into(),
