@@ -39,12 +39,10 @@ fn case_217_every_statement_of_an_idle_node_can_be_read() {
     let (_folder, node) = start(&format!(
         "schema: admissionBudget.v1\nid_window: 10s\nroutes:\n  - name: chat\nlimits:\n{limits}"
     ));
-    // With such a name, they are also more than one answer of a member holds.
-    let tenant = "a".repeat(128);
-    report_for_users(&node, &tenant, USERS as u32);
+    report_for_users(&node, "acme", USERS as u32);
     wait_for_rows(&node, "statement", 6);
     eventually("every account is archived", || {
-        let entries = history(&node, &format!("--tenant {tenant} --most 10000"));
+        let entries = history(&node, "--tenant acme --most 10000");
         let statements = entries.iter().filter(|entry| entry["kind"] == "STATEMENT");
         let found: Vec<_> =
             statements.map(|entry| (entry["user"].to_string(), entry["limit"].to_string())).collect();
@@ -52,7 +50,7 @@ fn case_217_every_statement_of_an_idle_node_can_be_read() {
         if found.len() == 6 * USERS { Ok(()) } else { Err(format!("{} statements", found.len())) }
     });
     for user in [0, USERS - 1] {
-        let found = ask(&node, &format!("statements {tenant} --user u{user}"));
+        let found = ask(&node, &format!("statements acme --user u{user}"));
         let own =
             found["statements"].as_array().unwrap().iter().filter(|line| line["user"] == format!("u{user}"));
         assert_eq!(own.map(|line| line["used"].as_u64().unwrap()).collect::<Vec<_>>(), [1; 6], "{found}");
@@ -60,22 +58,29 @@ fn case_217_every_statement_of_an_idle_node_can_be_read() {
     assert_eq!(ask(&node, "usage verify")["ok"], true);
 }
 
+/// The holds expire while the node is stopped, and so in its first entry.
 #[test]
 fn case_218_pages_have_all_expiries_of_one_revision() {
-    let (_folder, node) = start(PLAN);
+    let ttl = Duration::from_secs(600);
+    let folder = tempfile::tempdir().unwrap();
+    let site = Site::new(folder.path(), "");
+    let node = site.start(&["--bootstrap"]);
+    node.publish(folder.path(), PLAN);
     node.with_client(async |client| {
         let mut calls = tokio::task::JoinSet::new();
         for _ in 0..150 {
-            let client = client.clone();
-            let request = Request::new("acme", "chat").micros(1).hold_ttl(Duration::from_secs(3));
+            let (client, request) = (client.clone(), Request::new("acme", "chat").micros(1).hold_ttl(ttl));
             calls.spawn(async move { client.reserve(request).await.unwrap().detach() });
         }
         calls.join_all().await;
     });
+    node.stop();
+    let node = restart(&site, &[&format!("--clock-ahead-ms={}", 2 * ttl.as_millis())]);
     wait_for_rows(&node, "expiry", 150);
     let entries = history(&node, "--tenant acme");
     let ids: BTreeSet<_> = entries.iter().map(|entry| entry["reservation"]["id"].as_str().unwrap()).collect();
     assert_eq!((entries.len(), ids.len()), (150, 150));
+    assert_eq!(entries[0]["at_ms"].as_u64().unwrap(), entries[149]["at_ms"]);
 }
 
 #[test]

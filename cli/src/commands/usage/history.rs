@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 
-use holdfast_client::{CallError, Client, usage};
 use holdfast_ledger::ids::ReservationId;
 use holdfast_proto::json::put_labels;
 use holdfast_proto::v1;
@@ -11,7 +10,7 @@ use holdfast_proto::v1::history_entry::What;
 use serde_json::{Map, Value, json};
 
 use crate::calls;
-use crate::commands::labels::{LabelArgs, has_all, if_there};
+use crate::commands::labels::{LabelArgs, has_all};
 use crate::commands::money;
 use crate::failure::{Failure, Outcome};
 use crate::output::{Rows, grouped, put_u64};
@@ -66,11 +65,6 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
     let labels = args.labels.on_the_wire()?;
     let client = calls::client(settings)?;
     let mut answer = client.history(request).await.map_err(|error| calls::failure("history", error))?;
-    if let Some(tenant) = &args.tenant {
-        complete_revision(&client, tenant, &mut answer)
-            .await
-            .map_err(|error| calls::failure("history", error))?;
-    }
     let next = answer.entries.last().map_or(0, |entry| entry.revision + 1);
     answer.entries.retain(|entry| has_all(labels_of(entry), &labels));
     let mut document = Map::new();
@@ -85,51 +79,6 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
     document.insert("entries".into(), answer.entries.iter().map(entry_document).collect());
     let money = money::shown(settings, &client, answer.entries.iter().map(unit_of)).await;
     settings.output.show(&document.into(), || text(&answer, next, &money))
-}
-
-/// The next page begins with the next revision. But a member cuts a revision that is larger than a message, such as the statements
-/// of many users. So a page that has only one revision is read again from the usage record, whose pages end anywhere.
-async fn complete_revision(
-    client: &Client,
-    tenant: &str,
-    page: &mut v1::ReadHistoryResponse,
-) -> Result<(), CallError> {
-    let Some(&v1::HistoryEntry { revision, at_ms, .. }) = page.entries.first() else { return Ok(()) };
-    if !page.more || page.entries.iter().any(|entry| entry.revision != revision) {
-        return Ok(());
-    }
-    // As the page itself, this needs no quorum.
-    let client = client.with_stale_reads();
-    let Some(status) = if_there(client.record_status().await)?.filter(|status| status.record != 0) else {
-        return Ok(());
-    };
-    let from_ms = if at_ms > status.first_at_ms { at_ms } else { 0 };
-    let selection =
-        v1::UsageSelection { from_ms, filters: vec![usage::is("tenant", [tenant])], ..Default::default() };
-    let request = v1::ListUsageRequest { selection: Some(selection), whole: true, ..Default::default() };
-    let (mut pages, mut entries) = (client.usage_rows(request, false), Vec::new());
-    while let Some(v1::UsagePage { rows, .. }) = pages.next().await? {
-        let is_last = rows.last().is_some_and(|row| row.revision > revision);
-        for row in rows.into_iter().filter(|row| row.revision == revision) {
-            let what = row
-                .receipt
-                .map(What::Ended)
-                .or(row.event.map(What::Event))
-                .or(row.statement.map(What::Statement));
-            entries.extend(what.map(|what| v1::HistoryEntry {
-                revision,
-                at_ms: row.at_ms,
-                what: Some(what),
-            }));
-        }
-        if is_last {
-            break;
-        }
-    }
-    if entries.len() > page.entries.len() {
-        page.entries = entries;
-    }
-    Ok(())
 }
 
 fn labels_of(entry: &v1::HistoryEntry) -> &[v1::Label] {
