@@ -8,3 +8,4 @@ mod golden_records;
 mod hot_commands;
 mod round_trip;
 mod support;
+mod usage;

@@ -73,6 +73,19 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} accepts no commands because of its clock"
           description: "See `Wrong clock` in docs/operate/runbook.md."
+      - alert: HoldfastUsageRecordFull
+        expr: increase(holdfast_usage_removed_early_total[1d]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} removes rows of the usage record before their time"
+          description: "Raise `usage.bytes_max`, or export the rows (docs/concepts/usage-record.md)."
+      - alert: HoldfastUsageRowsMissing
+        expr: holdfast_usage_rows_missing > 0 unless increase(holdfast_usage_rows_copied_total[5m]) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} lacks {{ $value }} rows of the usage record, and no member gives them"
+          description: "Start the members that are down, then run `holdfast usage verify`."
       - alert: HoldfastDiskLow
         expr: holdfast_disk_low == 1
         for: 1m

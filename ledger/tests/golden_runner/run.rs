@@ -40,6 +40,8 @@ pub struct Run {
     adjustment_ids: BTreeMap<String, AdjustmentId>,
     shard_ids: shards::Ids,
     bounds: Vec<EpochBounds>,
+    /// The statements in the rows of the usage record.
+    statements: Vec<std::sync::Arc<holdfast_ledger::event::Statement>>,
     states: BTreeMap<ReservationId, String>,
     pub transitions: BTreeSet<Transition>,
 }
@@ -56,6 +58,7 @@ impl Run {
             adjustment_ids: BTreeMap::new(),
             shard_ids: shards::Ids::default(),
             bounds: Vec::new(),
+            statements: Vec::new(),
             states: BTreeMap::new(),
             transitions: BTreeSet::new(),
         }
@@ -158,10 +161,13 @@ impl Run {
                 let user = words.plain.get(1).map(|user| user.parse().unwrap());
                 let (tenant, named) =
                     (Some(&tenant).filter(|_| words.plain[0] != "global"), labels::named(&words));
-                let found = self
-                    .book
-                    .statements_of(QuerySubject { tenant, user: user.as_ref(), labels: &named }, self.now_ms);
-                let mut lines: Vec<String> = found.iter().map(show::statement).collect();
+                let mut draft = self.book.draft_statements(
+                    QuerySubject { tenant, user: user.as_ref(), labels: &named },
+                    self.now_ms,
+                );
+                self.statements.iter().for_each(|statement| draft.add(statement));
+                let mut lines: Vec<String> =
+                    self.book.finish_statements(draft).iter().map(show::statement).collect();
                 if self.book.statements_from_ms() > 0 {
                     let from = time::show(self.book.statements_from_ms());
                     lines.push(format!("complete of epochs that began at {from} or later"));
@@ -315,6 +321,11 @@ impl Run {
         let gone = before.keys().filter(|key| !after.contains_key(key));
         lines.extend(gone.map(|(lineage, number)| format!("  {lineage} #{number} gone")));
         self.twin.drain_effects();
+        for row in &self.book.rows().rows {
+            if let holdfast_ledger::usage::Content::Statement(statement) = &row.content {
+                self.statements.push(statement.clone());
+            }
+        }
         for effect in self.book.drain_effects() {
             match effect {
                 Effect::Event(event) => lines.push(format!("  event: {}", show::event(&event.kind))),

@@ -7,7 +7,10 @@ use xxhash_rust::xxh3::xxh3_128;
 
 /// Fields that came with a later rules version than that of the log, so they are always empty. Each is replaced by the text that
 /// the earlier ledger had in its place.
-const LATER: [(&str, &str); 11] = [
+const LATER: [(&str, &str); 14] = [
+    (", last_row: 0, record_began_ms: 0", ""),
+    (", named: Named({})", ""),
+    (", in_runs: {}", ""),
     (
         ", by_gateway: false, reported: false, slots_returned: false, settled_as_held: false, disputed: None",
         "",

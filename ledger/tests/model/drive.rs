@@ -22,6 +22,7 @@ use crate::naive::Model;
 use crate::script::{Act, Script, Step};
 use crate::subject::Key;
 use crate::traffic::compare_traffic;
+use crate::usage_record::UsageRecord;
 
 /// A difference between book and model.
 #[derive(Clone, Debug)]
@@ -88,6 +89,7 @@ struct Run<'s> {
     answers: Vec<Answer>,
     /// All effects for a history index, each with its revision.
     told: Vec<(u64, Effect)>,
+    record: UsageRecord,
     index: u64,
     stamp_ms: u64,
 }
@@ -97,7 +99,20 @@ impl<'s> Run<'s> {
         let (book, twin, follower) = (Book::new(), Book::new(), Book::new());
         let (model, answers, told) = (Model::default(), Vec::new(), Vec::new());
         let (left_out, index, stamp_ms) = (BTreeSet::new(), 0, BEGIN_MS);
-        Run { script, tamper, left_out, book, twin, follower, model, answers, told, index, stamp_ms }
+        Run {
+            script,
+            tamper,
+            left_out,
+            book,
+            twin,
+            follower,
+            model,
+            answers,
+            told,
+            record: UsageRecord::default(),
+            index,
+            stamp_ms,
+        }
     }
 
     fn entry(&mut self, steps: &[Step], first: usize) -> Result<(), Difference> {
@@ -158,6 +173,10 @@ impl<'s> Run<'s> {
         if self.follower.drain_effects() != effects {
             return Err(difference(0, "a book that builds no answers has other effects".to_owned()));
         }
+        if self.follower.rows() != self.book.rows() || self.twin.rows() != self.book.rows() {
+            return Err(difference(0, "a follower or a restored book has other rows".to_owned()));
+        }
+        self.record.take(&mut self.book).map_err(|text| difference(0, text))?;
         self.told.extend(effects.into_iter().filter_map(with_revision));
         self.check_retained().map_err(|text| difference(0, text))?;
         if steps.iter().any(|step| step.restores) {
@@ -258,7 +277,7 @@ impl<'s> Run<'s> {
         }
         self.model.check_equation()?;
         compare_shadow(&self.book, &self.model)?;
-        compare_traffic(&self.book, &self.model)?;
+        compare_traffic(&self.record, &self.model)?;
         let now = self.book.clock_ms();
         for at_ms in [now, now + 9_000] {
             compare_drains(&self.book, &self.model, at_ms)?;
@@ -268,7 +287,7 @@ impl<'s> Run<'s> {
             compare_quotas(&self.book, &self.model, at_ms)?;
         }
         for at_ms in [now, now + 150_000] {
-            compare_statements(&self.book, &mut self.model, at_ms)?;
+            compare_statements(&self.book, &self.record, &mut self.model, at_ms)?;
         }
         for step in steps {
             if let Act::Reserve { id, .. }

@@ -24,6 +24,7 @@ mod script;
 mod shrink;
 mod subject;
 mod traffic;
+mod usage_record;
 mod verdict;
 mod windows;
 

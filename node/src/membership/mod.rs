@@ -57,6 +57,8 @@ pub struct MemberChange {
     pub done: bool,
     /// Log entries that the new member lacks, if that is known.
     pub lag: Option<u64>,
+    /// Rows of the usage record that the new member lacks, if that is known.
+    pub rows_missing: Option<u64>,
 }
 
 /// The name, in messages, of the feature that needs a later rules version.
@@ -151,7 +153,13 @@ impl<R: AsyncRuntime> NodeHandle<R> {
         let seats = self.seats();
         let Some(seat) = seats.get(node_id) else {
             return match self.removed(node_id) {
-                Some(_) => Ok(MemberChange { member: None, changed: false, done: true, lag: None }),
+                Some(_) => Ok(MemberChange {
+                    member: None,
+                    changed: false,
+                    done: true,
+                    lag: None,
+                    rows_missing: None,
+                }),
                 None => Err(self.no_member(node_id)),
             };
         };
@@ -175,10 +183,10 @@ impl<R: AsyncRuntime> NodeHandle<R> {
         }
         let done = self.seats().get(node_id).is_none();
         let member = Some((seat.member.clone(), seat.is_voter));
-        Ok(MemberChange { member, changed: !seat.is_retired, done, lag: None })
+        Ok(MemberChange { member, changed: !seat.is_retired, done, lag: None, rows_missing: None })
     }
 
-    /// Adds a member. When it votes, the leader removes the member `old`.
+    /// Adds a member. When it votes and has the usage record, the leader removes the member `old`.
     ///
     /// # Errors
     /// As [`NodeHandle::admit_member`].
@@ -250,6 +258,7 @@ impl<R: AsyncRuntime> NodeHandle<R> {
             changed,
             done: seat.is_some_and(is_complete),
             lag: seat.filter(|seat| seat.answers).and_then(|seat| seat.lag),
+            rows_missing: seat.map(|seat| seat.rows_missing).filter(|missing| *missing < u64::MAX),
         }
     }
 

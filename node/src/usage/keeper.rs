@@ -33,6 +33,7 @@ impl<R: AsyncRuntime> Keeper<R> {
         let error = loop {
             let (record, now_ms) = (Arc::clone(&self.record), self.shared.replica.clock_ms());
             let tidy = move || {
+                record.segments.close_left()?;
                 record.write_old(now_ms)?;
                 record.remove_old(now_ms)?;
                 Ok((record.check_next(checked), record.count_missing()))

@@ -13,3 +13,5 @@ mod log_thread;
 mod log_world;
 mod snapshot;
 mod test_disk;
+mod usage;
+mod usage_reading;

@@ -8401,6 +8401,9 @@ pub struct MemberChange {
     /// Log entries that a new member still lacks. Absent: not known, or it does not answer.
     #[prost(uint64, optional, tag = "4")]
     pub lag: ::core::option::Option<u64>,
+    /// Rows of the usage record that a new member still lacks. Absent: not known.
+    #[prost(uint64, optional, tag = "5")]
+    pub rows_missing: ::core::option::Option<u64>,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]

@@ -14,6 +14,9 @@ tests:
       - { series: 'holdfast_clock_off_seconds{job="holdfast", instance="a"}', values: "0.01x300" }
       - { series: 'holdfast_disk_free_bytes{job="holdfast", instance="a"}', values: "50000000000-1000x300" }
       - { series: 'holdfast_disk_low{job="holdfast", instance="a"}', values: "0x300" }
+      - { series: 'holdfast_usage_removed_early_total{job="holdfast", instance="a"}', values: "0x300" }
+      - { series: 'holdfast_usage_rows_missing{job="holdfast", instance="a"}', values: "900-1x300" }
+      - { series: 'holdfast_usage_rows_copied_total{job="holdfast", instance="a"}', values: "0+1x300" }
       - { series: 'holdfast_certificate_expires_seconds{job="holdfast", instance="a"}', values: "7000000-15x300" }
       - { series: 'holdfast_revocation_list_outdated{job="holdfast", instance="a"}', values: "0x300" }
       - { series: 'holdfast_commands_total{job="holdfast", instance="a", command="reserve", outcome="done"}', values: "0+1500x300" }
@@ -62,6 +65,9 @@ tests:
       - { series: 'holdfast_clock_off_seconds{job="holdfast", instance="b"}', values: "-0.3x300" }
       - { series: 'holdfast_clock_faults_total{job="holdfast", instance="b"}', values: "0+1x300" }
       - { series: 'holdfast_disk_low{job="holdfast", instance="b"}', values: "1x300" }
+      - { series: 'holdfast_usage_removed_early_total{job="holdfast", instance="b"}', values: "0+1x300" }
+      - { series: 'holdfast_usage_rows_missing{job="holdfast", instance="b"}', values: "900x300" }
+      - { series: 'holdfast_usage_rows_copied_total{job="holdfast", instance="b"}', values: "0x300" }
       - { series: 'holdfast_disk_free_bytes{job="holdfast", instance="b"}', values: "5000000000-15000000x300" }
       - { series: 'holdfast_log_sync_seconds_bucket{job="holdfast", instance="b", le="0.1"}', values: "0+10x300" }
       - { series: 'holdfast_log_sync_seconds_bucket{job="holdfast", instance="b", le="1"}', values: "0+20x300" }
@@ -121,5 +127,7 @@ tests:
           - { labels: '{alertname="HoldfastRejections"}', value: 1 }
           - { labels: '{alertname="HoldfastRevocationList"}', value: 1 }
           - { labels: '{alertname="HoldfastSlowDisk"}', value: 1 }
+          - { labels: '{alertname="HoldfastUsageRecordFull"}', value: 1 }
+          - { labels: '{alertname="HoldfastUsageRowsMissing"}', value: 1 }
           - { labels: '{alertname="HoldfastUsageUnknown"}', value: 1 }
           - { labels: '{alertname="HoldfastWebhooksLate"}', value: 1 }

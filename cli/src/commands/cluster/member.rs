@@ -158,6 +158,12 @@ fn join_progress(change: &v1::MemberChange) -> String {
     match (change.lag, has_vote(change)) {
         (None, _) => "waiting until the new member answers".to_owned(),
         (Some(lag), false) => format!("the new member lacks {} log entries", grouped(lag)),
+        (Some(_), true) if change.rows_missing() > 0 => {
+            format!(
+                "the new member votes, and lacks {} rows of the usage record",
+                grouped(change.rows_missing())
+            )
+        }
         (Some(_), true) => format!("the new member votes; {LEAVING}"),
     }
 }
@@ -174,6 +180,7 @@ fn change_document(id: u64, change: &v1::MemberChange) -> serde_json::Value {
         "changed": change.changed,
         "done": change.done,
         "lag": change.lag,
+        "rows_missing": change.rows_missing,
     })
 }
 

@@ -140,7 +140,7 @@ mod tests {
     #[test]
     fn tenants_keep_their_statements_however_many_users_there_are() {
         let too_many = 1_000;
-        let mut crowd = Crowd::new(STATEMENTS_KEPT_MAX as u64 + too_many);
+        let mut crowd = Crowd::under(crate::rules::PACED_ENTRIES, STATEMENTS_KEPT_MAX as u64 + too_many);
         crowd.now_ms += 2 * 3_600_000;
         crowd.settle_down();
         assert_eq!((crowd.book.counts().lineages, crowd.book.statements_from_ms()), (0, 0));

@@ -9,21 +9,28 @@ use holdfast_ledger::{Book, Labels};
 use super::{check_reader, reader_of, readers};
 use crate::naive::Model;
 use crate::subject::{Dimension, Key};
+use crate::usage_record::UsageRecord;
 
 /// Used and held amounts by lineage and start of the epoch.
 type EpochFigures = BTreeMap<(Key, u64), (i128, i128)>;
 
 /// Compares every ended epoch of all tenants and users at an instant, but not those of values that have ended.
-pub fn compare_statements(book: &Book, model: &mut Model, at_ms: u64) -> Result<(), String> {
+pub fn compare_statements(
+    book: &Book,
+    record: &UsageRecord,
+    model: &mut Model,
+    at_ms: u64,
+) -> Result<(), String> {
     let mut shown = EpochFigures::new();
     let labelled: BTreeSet<_> = model.units.keys().filter_map(reader_of).collect();
     for (tenant, user, labels) in readers().map(|(tenant, user)| (tenant, user, Labels::NONE)).chain(labelled)
     {
-        let statements = book.statements_of(
+        let mut draft = book.draft_statements(
             QuerySubject { tenant: Some(&tenant), user: user.as_ref(), labels: &labels },
             at_ms,
         );
-        for of in statements.iter().filter(|of| (of.used, of.held) != (0, 0)) {
+        record.statements.iter().for_each(|statement| draft.add(statement));
+        for of in book.finish_statements(draft).iter().filter(|of| (of.used, of.held) != (0, 0)) {
             let (key, figures) = (Key::from(&*of.lineage), (i128::from(of.used), i128::from(of.held)));
             check_reader(&key, &tenant, user.as_ref())?;
             if key.subject.labels() != labels || model.has_ended(&key) {

@@ -187,17 +187,18 @@ impl MembersService {
         id: u64,
         change: Result<MemberChange, MembershipError>,
     ) -> Result<v1::MemberChange, Failure> {
-        let MemberChange { member, changed, done, lag } = change.map_err(|error| match error {
-            MembershipError::NotLeader(leader) => Failure::not_leader(leader.map(failures::leader_hint)),
-            MembershipError::Unreachable(why) => FieldError::new("peer_address", why).into(),
-            MembershipError::WrongIdentity(why) => Failure::new(ErrorReason::WrongIdentity, why),
-            MembershipError::NotFound(why) => Failure::new(ErrorReason::NotFound, why),
-            MembershipError::Refused(why) => Failure::new(ErrorReason::WrongState, why),
-            MembershipError::Propose(ProposeError::Refused(refused)) => self.cx.refused(&refused),
-            MembershipError::Propose(error) => failures::of_propose(error),
-        })?;
+        let MemberChange { member, changed, done, lag, rows_missing } =
+            change.map_err(|error| match error {
+                MembershipError::NotLeader(leader) => Failure::not_leader(leader.map(failures::leader_hint)),
+                MembershipError::Unreachable(why) => FieldError::new("peer_address", why).into(),
+                MembershipError::WrongIdentity(why) => Failure::new(ErrorReason::WrongIdentity, why),
+                MembershipError::NotFound(why) => Failure::new(ErrorReason::NotFound, why),
+                MembershipError::Refused(why) => Failure::new(ErrorReason::WrongState, why),
+                MembershipError::Propose(ProposeError::Refused(refused)) => self.cx.refused(&refused),
+                MembershipError::Propose(error) => failures::of_propose(error),
+            })?;
         let member = member.map(|(member, is_voter)| encode_entry(id, &member, is_voter));
-        Ok(v1::MemberChange { member, changed, done, lag })
+        Ok(v1::MemberChange { member, changed, done, lag, rows_missing })
     }
 
     async fn propose_transfer(

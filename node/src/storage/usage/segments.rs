@@ -32,6 +32,8 @@ struct State {
     first_kept: u64,
     next_serial: u64,
     all: Vec<Segment>,
+    /// The serials of segments that an earlier process has left open.
+    left_open: Vec<u64>,
 }
 
 impl State {
@@ -47,36 +49,54 @@ fn is_damage(error: &io::Error) -> bool {
 }
 
 impl Segments {
-    /// Finds the segments, and closes those that were open. Creates nothing.
+    /// Finds the segments. Changes nothing, since the node may yet refuse to start.
     pub fn open(disk: Arc<dyn Disk>) -> io::Result<Segments> {
         let names = if disk.list("")?.iter().any(|name| name == DIR) { disk.list(DIR)? } else { Vec::new() };
         let first_kept =
             names.iter().filter_map(|name| name.strip_prefix(FIRST)?.parse().ok()).max().unwrap_or(1);
-        let mut state = State { first_kept, next_serial: 1, all: Vec::new() };
+        let mut state = State { first_kept, next_serial: 1, all: Vec::new(), left_open: Vec::new() };
         for mut segment in names.iter().filter_map(|name| Segment::named(name)) {
             state.next_serial = state.next_serial.max(segment.serial.saturating_add(1));
-            let (path, file) = (segment.path(), disk.open(&segment.path())?);
+            let file = disk.open(&segment.path())?;
             if segment.is_open {
                 // Any of its blocks may be torn. The log still has their rows, but only until the next snapshot.
                 let mut blocks = Vec::new();
                 for (offset, head) in find_blocks(file.as_ref())? {
                     blocks.extend(read_block(file.as_ref(), offset, &head)?.map(|_| (offset, head)));
                 }
-                segment.numbers.end = blocks.last().map_or(0, |(_, head)| head.numbers.end);
-                if segment.numbers.is_empty() {
-                    disk.remove(&path)?;
-                    continue;
-                }
+                segment.numbers.end =
+                    blocks.last().map_or(segment.numbers.start, |(_, head)| head.numbers.end);
                 file.sync()?;
-                segment.is_open = false;
                 segment.set_blocks(blocks);
-                disk.rename(&path, &segment.path())?;
-                disk.sync_dir(DIR)?;
+                state.left_open.push(segment.serial);
             }
             segment.bytes = file.size()?;
             state.all.push(segment);
         }
         Ok(Segments { disk, state: Mutex::new(state) })
+    }
+
+    /// Closes the segments that an earlier process has left open.
+    pub fn close_left(&self) -> io::Result<()> {
+        let left = std::mem::take(&mut self.state.lock().left_open);
+        left.into_iter().try_for_each(|serial| self.close(serial))
+    }
+
+    /// Gives a synced segment its last name. After a crash it may have the old one again, and is closed once more.
+    fn close(&self, serial: u64) -> io::Result<()> {
+        let mut state = self.state.lock();
+        let Some(segment) = state.get(serial) else { return Ok(()) };
+        let path = segment.path();
+        if segment.numbers.is_empty() {
+            state.all.retain(|segment| segment.serial != serial);
+            return self.disk.remove(&path);
+        }
+        segment.is_open = false;
+        match self.disk.rename(&path, &segment.path()) {
+            // The next read finds that its rows are missing.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            renamed => renamed,
+        }
     }
 
     /// Retention has removed the rows before this one.
@@ -289,18 +309,6 @@ impl Appender {
     /// Syncs and closes its segment.
     pub fn close(&mut self) -> io::Result<()> {
         self.sync()?;
-        let Some(open) = self.open.take() else { return Ok(()) };
-        if let Some(segment) = self.segments.state.lock().get(open.serial) {
-            let path = segment.path();
-            segment.is_open = false;
-            match self.segments.disk.rename(&path, &segment.path()) {
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                    segment.note_damage(segment.numbers.clone())
-                }
-                renamed => renamed?,
-            }
-        }
-        // After a crash the file may have its old name again. The next start closes it then.
-        Ok(())
+        self.open.take().map_or(Ok(()), |open| self.segments.close(open.serial))
     }
 }

@@ -1,4 +1,4 @@
-//! The history index finds ended reservations and events, also after a restart.
+//! `History` finds ended reservations and events: in the usage record, and before it in the history index.
 
 use holdfast_proto::v1::read_history_request::Of;
 use holdfast_proto::{ErrorReason, v1};
@@ -14,7 +14,40 @@ fn ask(of: Of) -> v1::ReadHistoryRequest {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn ended_reservations_and_events_are_found() {
-    let mut cluster = Cluster::found(1, |config| config.history.enabled = true);
+    found_under(9).await;
+    let cluster = found_under(10).await;
+    assert!(!cluster.configs[0].data_dir.join("history").exists());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_index_stays_readable_after_the_upgrade() {
+    let mut cluster = found_under(9).await;
+    cluster.stop(0);
+    cluster.configs[0].rules_version = 10;
+    cluster.start(0);
+    let channel = cluster.channel(cluster.leader().await);
+    let finish = v1::FinishUpgradeRequest { actor: "ops".into(), ..Default::default() };
+    v1::upgrades_client::UpgradesClient::new(channel.clone()).finish(finish).await.unwrap();
+    let (mut ledger, id) = (Ledger::new(channel.clone()), id());
+    ledger.reserve(reserve(&id, "acme", 600)).await.unwrap();
+    ledger.release(v1::ReleaseRequest { id }).await.unwrap();
+    let read = async || History::new(channel.clone()).read(ask(Of::Tenant("acme".into()))).await.ok();
+    let page = eventually("the index is open", read).await.into_inner();
+    let state = |entry: &v1::HistoryEntry| match &entry.what {
+        Some(v1::history_entry::What::Ended(receipt)) => Some(receipt.state()),
+        _ => None,
+    };
+    let states: Vec<_> = page.entries.iter().filter_map(state).collect();
+    assert_eq!(
+        (states, page.complete_from_revision),
+        (vec![v1::ReservationState::Settled, v1::ReservationState::Released], 1)
+    );
+}
+
+/// Settles a reservation under a rules version, and finds it before and after a restart.
+async fn found_under(rules_version: u32) -> Cluster {
+    let mut cluster =
+        Cluster::found(1, |config| (config.history.enabled, config.rules_version) = (true, rules_version));
     let channel = cluster.channel(cluster.leader().await);
     publish(channel.clone(), PLAN).await;
     let mut ledger = Ledger::new(channel.clone());
@@ -44,12 +77,14 @@ async fn ended_reservations_and_events_are_found() {
         cluster.start(0);
         cluster.leader().await;
     }
+    cluster
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_without_an_index_says_so() {
-    let cluster = Cluster::found(1, |_| {});
+    let cluster = Cluster::found(1, |config| config.rules_version = 9);
     let channel = cluster.channel(cluster.leader().await);
+    publish(channel.clone(), PLAN).await;
     let said = History::new(channel).read(ask(Of::Tenant("acme".into()))).await.unwrap_err();
     assert_eq!(failure(&said).reason, ErrorReason::Unsupported);
 }

@@ -8,6 +8,7 @@ mod every_service;
 mod history;
 mod lists;
 mod members;
+mod record;
 mod reservations;
 mod usage;
 mod webhooks;

@@ -1,0 +1,102 @@
+//! Segments of the usage record: whatever happens to their files, a row is read as it was written or is known to be missing.
+
+use std::sync::Arc;
+
+use holdfast_node::storage::usage::{Appender, Block, Numbers, SegmentBounds, Segments};
+use holdfast_node::storage::{Disk, RealDisk};
+
+const BOUNDS: SegmentBounds = SegmentBounds { bytes: 150, age_ms: u64::MAX };
+const ALL: Numbers = 1..61;
+
+fn block(numbers: Numbers) -> Block {
+    let mut block = Block::at(numbers.start);
+    numbers.for_each(|number| {
+        block.push(number, |out| out.extend_from_slice(format!("row {number}").as_bytes()))
+    });
+    block
+}
+
+/// Six blocks of ten rows. The last segment is open.
+fn written() -> (tempfile::TempDir, Arc<dyn Disk>) {
+    let dir = tempfile::tempdir().unwrap();
+    let disk: Arc<dyn Disk> = Arc::new(RealDisk::new(dir.path()).unwrap());
+    let mut appender = Appender::new(open(&disk), BOUNDS);
+    ALL.step_by(10).for_each(|first| assert!(appender.append(&block(first..first + 10)).unwrap()));
+    (dir, disk)
+}
+
+fn open(disk: &Arc<dyn Disk>) -> Arc<Segments> {
+    Arc::new(Segments::open(disk.clone()).unwrap())
+}
+
+/// Reads every row. Returns those that are missing.
+fn unreadable(segments: &Segments) -> Vec<u64> {
+    let is_missing = |number: &u64| {
+        let Some(block) = segments.read(*number).unwrap() else { return true };
+        assert_eq!(
+            block.rows(*number..number + 1).next(),
+            Some((*number, format!("row {number}").as_bytes()))
+        );
+        false
+    };
+    let missing: Vec<u64> = (segments.first_kept()..ALL.end).filter(is_missing).collect();
+    assert!(segments.missing(ALL).into_iter().flatten().eq(missing.iter().copied()));
+    missing
+}
+
+#[test]
+fn a_damaged_byte_costs_one_block_and_a_copy_repairs_it() {
+    for file in 0..3 {
+        for offset in (0..170).step_by(7) {
+            let (_dir, disk) = written();
+            let file = disk.open(&format!("usage/{}", disk.list("usage").unwrap()[file])).unwrap();
+            let mut byte = [0];
+            assert_eq!(file.read_at(offset, &mut byte).unwrap(), 1);
+            file.write_at(offset, &[!byte[0]]).unwrap();
+            let segments = open(&disk);
+            assert_eq!(unreadable(&segments).len(), 10, "at {offset}");
+            // The other member has other blocks.
+            let mut copier = Appender::new(segments.clone(), BOUNDS);
+            [1..25, 25..61].into_iter().for_each(|numbers| drop(copier.append(&block(numbers)).unwrap()));
+            assert_eq!((unreadable(&segments), unreadable(&open(&disk))), (vec![], vec![]));
+        }
+    }
+}
+
+#[test]
+fn a_torn_tail_and_a_lost_file_are_missing_rows() {
+    let (_dir, disk) = written();
+    let names = disk.list("usage").unwrap();
+    assert_eq!(
+        names[1..],
+        ["00000000000000000021-00000000000000000040.2.rows", "00000000000000000041.3.open"]
+    );
+    let last = disk.open(&format!("usage/{}", names[2])).unwrap();
+    last.truncate(last.size().unwrap() - 1).unwrap();
+    let segments = open(&disk);
+    disk.remove(&format!("usage/{}", names[1])).unwrap();
+    assert!(unreadable(&segments).into_iter().eq((21..41).chain(51..61)));
+    assert_eq!(open(&disk).missing(ALL), [21..41, 51..61]);
+}
+
+#[test]
+fn removed_rows_are_not_missing_and_do_not_come_back() {
+    let (_dir, disk) = written();
+    let segments = open(&disk);
+    for _ in 0..2 {
+        segments.remove_before(segments.oldest().unwrap().end).unwrap();
+    }
+    let segments = open(&disk);
+    assert_eq!(
+        (segments.first_kept(), unreadable(&segments), disk.list("usage").unwrap().len()),
+        (41, vec![], 2)
+    );
+    assert!(!Appender::new(segments, BOUNDS).append(&block(ALL)).unwrap());
+}
+
+#[test]
+fn the_head_of_a_block_stays() {
+    let stored = block(5..7).encode().unwrap();
+    assert_eq!(stored[..28], *b"HFU\x01\x05\0\0\0\0\0\0\0\x06\0\0\0\0\0\0\0\x02\0\0\0\x12\0\0\0");
+    assert_eq!(zstd::bulk::decompress(&stored[40..], 100).unwrap(), b"\x05\0\0\0row 5\x05\0\0\0row 6");
+}

@@ -1,0 +1,99 @@
+//! Reports, searches and checks on a month of rows, with and without the index.
+
+use std::sync::Arc;
+
+use holdfast_ledger::{Book, Record};
+use holdfast_node::storage::usage::{Tree, UsageIndex};
+use holdfast_node::usage::{
+    Grouping, Indexer, Lines, Needle, Reader, RowsError, Scan, UsageRecord, Verifier,
+};
+use holdfast_proto::usage::{Selector, Sums, is, parse_filter, read_row};
+use holdfast_proto::v1;
+
+#[path = "../../examples/usage_figures/month.rs"]
+mod month;
+use month::{DAY_MS, START_MS, month};
+
+const REQUESTS: u64 = 3_000;
+
+fn indexed(dir: &std::path::Path, record: &Arc<UsageRecord>) -> Arc<UsageIndex> {
+    let index = Arc::new(UsageIndex::new(&dir.join("usage-index")));
+    let mut indexer = Indexer::new(record.clone(), index.clone());
+    while indexer.step() {}
+    index
+}
+
+type Report = Result<Vec<(Vec<String>, String, Sums)>, RowsError>;
+
+fn report(
+    mut reader: Reader<'_>,
+    (from_ms, until_ms): (u64, u64),
+    by: &[&str],
+    zone: &str,
+    filter: &str,
+) -> Report {
+    let selector = Selector::new(&[parse_filter(filter).unwrap()]).unwrap();
+    let mut lines =
+        Lines::new(reader.between(from_ms, until_ms)?, selector, Grouping::new(by, zone).unwrap());
+    while lines.step(&mut reader)? {}
+    Ok(lines.finish())
+}
+
+#[test]
+fn the_index_changes_no_answer() {
+    let dir = tempfile::tempdir().unwrap();
+    let (_, record) = month(dir.path(), REQUESTS, 30).unwrap();
+    let index = indexed(dir.path(), &record);
+    assert!(index.range_from(Tree::Days, 1_000).is_some_and(|day| day.end - day.start > 100));
+    let part = (START_MS + DAY_MS + 1_234_567, START_MS + 9 * DAY_MS + 7_654_321);
+    for (times, by, zone, filter) in [
+        ((0, 0), &["tenant", "model", "cost-centre"][..], "", "tenant!=nobody"),
+        (part, &["user", "day"], "Asia/Kolkata", "model=model-1"),
+        (part, &["hour"], "America/St_Johns", "key=key-3"),
+        ((0, 0), &["month", "status"], "America/New_York", "tokens>=30000"),
+    ] {
+        let found = report(Reader::new(&record, Some(&index)), times, by, zone, filter).unwrap();
+        assert!(!found.is_empty());
+        assert_eq!(found, report(Reader::new(&record, None), times, by, zone, filter).unwrap());
+    }
+    let days = report(Reader::new(&record, Some(&index)), (0, 0), &["day"], "", "kind=settlement").unwrap();
+    assert_eq!((days.len(), &days[29].0[0], &days[29].1), (30, &"2026-11-30".to_owned(), &"USD".to_owned()));
+    assert!(days.iter().all(|(.., sums)| sums[1] == 100 && sums[2] == sums[5..].iter().sum()), "{days:?}");
+
+    let mut reader = Reader::new(&record, Some(&index));
+    let row = (2_000..).map(|number| reader.row(number).unwrap()).find(|row| row.details.is_some()).unwrap();
+    let selector = Selector::new(&[is("provider_id", [row.details.clone().unwrap().provider_id])]).unwrap();
+    let (mut scan, mut read) = (Scan::of(reader.kept.clone(), Needle::of(&selector)), Vec::new());
+    let mut take = |number, bytes: &[u8]| {
+        read_row(bytes, number, false).map(|row| (read.push(row), true).1).map_err(Into::into)
+    };
+    while reader.step(&mut scan, &mut take).unwrap() {}
+    assert!(read.contains(&row) && read.len() < 1_000, "{} rows were read", read.len());
+}
+
+fn verify(mut book: Book, record: &UsageRecord, first: u64) -> v1::UsageCheck {
+    let (mut verifier, mut reader) =
+        (Verifier::new(book.snapshot(), first, 1..100), Reader::new(record, None));
+    while verifier.step(&mut reader).unwrap() {}
+    verifier.finish().0
+}
+
+#[test]
+fn a_check_passes_from_any_row_on_and_finds_rows_of_another_book() {
+    let (dir, other_dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (replica, record) = month(dir.path(), 600, 30).unwrap();
+    let records: Vec<Record> = replica.begin_snapshot().records().collect();
+    let book = || Book::restore(records.iter().cloned()).unwrap();
+    let whole = verify(book(), &record, 1);
+    assert_eq!((whole.problems, whole.opened, whole.accounts > 400), (vec![], 0, true));
+    let cut = verify(book(), &record, 500);
+    assert_eq!((cut.problems, cut.opened > 0), (vec![], true));
+
+    let (_, other) = month(other_dir.path(), 900, 30).unwrap();
+    let wrong = verify(book(), &other, 1);
+    assert!(
+        wrong.problems.iter().any(|problem| problem.starts_with("the rows of team-month tenant=team-0")),
+        "{wrong:?}"
+    );
+    assert_ne!(wrong.digests, whole.digests);
+}
