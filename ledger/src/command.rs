@@ -221,7 +221,7 @@ impl Command {
             Command::AddRuns(add) => add.runs.len(),
             _ => 1,
         };
-        plain.plus(self.labels().bytes() / LABEL_BYTES_PER_COST)
+        plain.plus(self.labels().bytes().plus(self.details().len()) / LABEL_BYTES_PER_COST)
     }
 
     /// The reservation that the command refers to; `None` if it does not refer to a single reservation.

@@ -168,7 +168,9 @@ impl ErrorReason {
             RejectedDebt => "The limit is in debt and admits nothing until the debt is repaid.",
             RejectedHeld => "Open reservations use up the limit. Some of their units will return.",
             RejectedSpent => "The limit is used up.",
-            Conflict => "The same id or operation was used before with different content.",
+            Conflict => {
+                "The same id or operation was used before with different content. Or a cursor of the usage record is from another cluster."
+            }
             WrongState => {
                 "The state of the reservation, or of the cluster's members, does not allow the call. The facts contain that of a reservation."
             }
@@ -183,7 +185,7 @@ impl ErrorReason {
             }
             EpochClosed => "The given accounting epoch is not the current one. Its accounts are final.",
             EventsGone => {
-                "The requested events are no longer stored. The facts contain the number of the oldest stored event."
+                "The requested events, or rows of the usage record, are no longer stored. The facts contain the number of the oldest stored one."
             }
             Overloaded => "A queue is full or a configured maximum is reached. The facts name it.",
             NotLeader => "Another member is the leader. The facts contain its address if it is known.",
@@ -202,7 +204,9 @@ impl ErrorReason {
             TimedOut => "The deadline passed after the command was proposed. It may still take effect.",
             OutcomeUnknown => "The command was proposed, but the member does not know its outcome.",
             WrongIdentity => "The cluster, node or disk identity is not the expected one.",
-            Unsupported => "The member does not support the call, or not under the rules version in force.",
+            Unsupported => {
+                "The member does not support the call, or not under the rules version in force. Or it lacks rows of the usage record: ask another member."
+            }
             NodeFailed => "The member is stopping after a fatal error.",
         }
     }

@@ -32,7 +32,7 @@ fn any_details(random: &mut ChaCha8Rng) -> v1::UsageDetails {
         };
         (0..count).map(item).collect()
     };
-    let (tokens, fees) = (items(most % 7), items(most / 4));
+    let (tokens, fees) = (items(most % 2 * 3), items(most / 4));
     let [gateway, model, upstream, provider_id, trace_id] = [(); 5].map(|()| text(random, most));
     let status = random.random_range(0..1_100);
     v1::UsageDetails {

@@ -96,7 +96,15 @@ impl<'a> Reader<'a> {
 
     /// The first number whose row may pass a test that all later rows pass too. That row may be missing.
     pub fn search(&mut self, passes: impl Fn(&v1::UsageRow) -> bool) -> Result<u64, RowsError> {
-        let Numbers { start: mut low, end: mut high } = self.kept.clone();
+        self.search_in(self.kept.clone(), passes)
+    }
+
+    fn search_in(
+        &mut self,
+        numbers: Numbers,
+        passes: impl Fn(&v1::UsageRow) -> bool,
+    ) -> Result<u64, RowsError> {
+        let Numbers { start: mut low, end: mut high } = numbers;
         while low < high {
             let middle = low + (high - low) / 2;
             match self.first_from(middle)? {
@@ -107,16 +115,38 @@ impl<'a> Reader<'a> {
         Ok(low)
     }
 
+    /// The first number whose row may have been booked at an instant or later. Each page of an export asks this, so the heads of
+    /// the blocks narrow the search first.
+    pub fn search_time(&mut self, at_ms: u64) -> Result<u64, RowsError> {
+        let Numbers { start: mut low, end: mut high } = self.kept.clone();
+        while low < high {
+            let middle = low + (high - low) / 2;
+            if self.record.segments.time_of(middle).is_some_and(|last_ms| last_ms < at_ms) {
+                low = middle + 1
+            } else {
+                high = middle
+            }
+        }
+        let (near, passes) = (
+            self.block(low).map_or(low, |block| block.numbers().end).min(self.kept.end),
+            |row: &v1::UsageRow| row.at_ms >= at_ms,
+        );
+        match self.search_in(low..near, passes)? {
+            found if found < near => Ok(found),
+            found => self.search_in(found..self.kept.end, passes),
+        }
+    }
+
     /// The rows that may have been booked in a time range. 0 stands for an open end.
     ///
     /// # Errors
     /// Also if retention may have removed some of them.
     pub fn between(&mut self, from_ms: u64, until_ms: u64) -> Result<Numbers, RowsError> {
-        let start = if from_ms == 0 { self.kept.start } else { self.search(|row| row.at_ms >= from_ms)? };
+        let start = if from_ms == 0 { self.kept.start } else { self.search_time(from_ms)? };
         if from_ms > 0 && start == self.kept.start && start > 1 {
             return Err(RowsError::Gone(start));
         }
-        let later = if until_ms == 0 { self.kept.end } else { self.search(|row| row.at_ms >= until_ms)? };
+        let later = if until_ms == 0 { self.kept.end } else { self.search_time(until_ms)? };
         let end = self.first_from(later)?.map_or(self.kept.end, |row| row.number);
         Ok(start..end.max(start))
     }

@@ -57,7 +57,7 @@ fn a_damaged_byte_costs_one_block_and_a_copy_repairs_it() {
             assert_eq!(unreadable(&segments).len(), 10, "at {offset}");
             // The other member has other blocks.
             let mut copier = Appender::new(segments.clone(), BOUNDS);
-            [1..25, 25..61].into_iter().for_each(|numbers| drop(copier.append(&block(numbers)).unwrap()));
+            [1..25, 25..61].into_iter().for_each(|numbers| _ = copier.append(&block(numbers)).unwrap());
             assert_eq!((unreadable(&segments), unreadable(&open(&disk))), (vec![], vec![]));
         }
     }

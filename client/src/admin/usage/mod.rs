@@ -65,7 +65,7 @@ impl Client {
             let tenant = tenant.map(ToOwned::to_owned);
             let request = v1::ListTrafficRequest { from_ms, tenant, stale: self.options.stale };
             self.of_any_member(move |client| {
-                let request = request.clone();
+                let request = v1::ListTrafficRequest { stale: client.options.stale, ..request.clone() };
                 async move { client.later_unary(Kind::Read, request, methods::USAGE_LIST_TRAFFIC).await }
             })
         };

@@ -103,10 +103,10 @@ impl Client {
     ///   that is left.
     /// - *Rejected* with CONFLICT if the cursor is of another cluster.
     /// - *Invalid* with UNSUPPORTED before rules version 10, and if no member has the rows.
-    pub async fn usage_page(&self, mut request: v1::ListUsageRequest) -> Result<v1::UsagePage, CallError> {
-        request.stale |= self.options.stale;
+    pub async fn usage_page(&self, request: v1::ListUsageRequest) -> Result<v1::UsagePage, CallError> {
         self.of_any_member(|client| {
-            let request = request.clone();
+            let request =
+                v1::ListUsageRequest { stale: request.stale || client.options.stale, ..request.clone() };
             async move { client.later_unary(Kind::Read, request, methods::USAGE_RECORD_LIST).await }
         })
         .await
@@ -122,12 +122,13 @@ impl Client {
     /// [`Client::usage_page`].
     pub async fn usage_report(
         &self,
-        mut request: v1::UsageReportRequest,
+        request: v1::UsageReportRequest,
         progress: impl FnMut(u64, u64),
     ) -> Result<v1::UsageReport, CallError> {
-        request.stale |= self.options.stale;
         let (request, progress) = (&request, &Mutex::new(progress));
         self.of_any_member(|client| async move {
+            let request =
+                v1::UsageReportRequest { stale: request.stale || client.options.stale, ..request.clone() };
             let (mut stream, mut lines) = (open!(client, report, request).await?, Vec::new());
             loop {
                 let mut part: v1::UsageReport = next_message(&mut stream).await?;
@@ -177,7 +178,7 @@ impl Client {
         Ok(members.iter().map(|member| (member.id, self.at(&member.client_address))).collect())
     }
 
-    /// Makes a call, and repeats it at each member if the asked one lacks rows.
+    /// Makes a call. If the asked member lacks rows, repeats it as a stale read at each member that has applied as much.
     pub(crate) async fn of_any_member<T, F: Future<Output = Result<T, CallError>>>(
         &self,
         call: impl Fn(Client) -> F,
@@ -194,8 +195,16 @@ impl Client {
             }
             answered => return answered,
         };
+        let Ok(v1::RecordStatus { last, .. }) = self.record_status().await else { return Err(first) };
         for (_, member) in self.each_member().await.unwrap_or_default() {
-            if let Ok(answer) = call(member.with_one_attempt()).await {
+            let member = member.with_stale_reads().with_one_attempt();
+            let has_applied = async || member.record_status().await.map(|status| status.last >= last);
+            if has_applied().await == Ok(false) {
+                tokio::time::sleep(USAGE_POLL).await;
+            }
+            if has_applied().await == Ok(true)
+                && let Ok(answer) = call(member).await
+            {
                 return Ok(answer);
             }
         }

@@ -159,25 +159,20 @@ async fn a_member_copies_what_a_snapshot_skipped_and_what_is_damaged() {
     settle_many(&client, 1_500, 0).await;
     cluster.start(behind);
     clean(&client).await;
+    let (address, before) =
+        (cluster.configs[behind].client.listen.clone(), rows(&client, filtered(Vec::new())).await.unwrap());
 
-    let (address, file) =
-        (cluster.configs[behind].client.listen.clone(), segments(&cluster, behind).remove(0));
-    let before = rows(&client.at(&address), filtered(Vec::new())).await.unwrap();
+    // The reader begins at the leader, which finds the damage. So it goes to another member.
+    let file = segments(&cluster, cluster.leader().await).remove(0);
     let mut bytes = std::fs::read(&file).unwrap();
     bytes[100] ^= 1;
     std::fs::write(&file, bytes).unwrap();
-    // The reader may begin at the damaged member, and goes to another one.
-    assert_eq!(
-        rows(&Client::builder([address.clone()]).connect_lazy().unwrap(), filtered(Vec::new()))
-            .await
-            .unwrap(),
-        before
-    );
+    assert_eq!(rows(&client, filtered(Vec::new())).await.unwrap(), before);
     clean(&client).await;
 
     segments(&cluster, behind).iter().for_each(|file| std::fs::remove_file(file).unwrap());
     clean(&client).await;
-    assert_eq!(rows(&client.at(&address), filtered(Vec::new())).await.unwrap(), before);
+    assert_eq!(rows(&client.at(&address).with_stale_reads(), filtered(Vec::new())).await.unwrap(), before);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -11,7 +11,13 @@ type Usage = v1::usage_client::UsageClient<Channel>;
 /// One cluster for all of it, since each call is quick.
 #[tokio::test(flavor = "multi_thread")]
 async fn who_uses_how_much_and_what_gateways_have_counted() {
-    let cluster = Cluster::found(1, |_| {});
+    for rules_version in [9, 10] {
+        counts_under(rules_version).await;
+    }
+}
+
+async fn counts_under(rules_version: u32) {
+    let cluster = Cluster::found(1, |config| config.rules_version = rules_version);
     let channel = cluster.channel(cluster.leader().await);
     publish(channel.clone(), PLAN).await;
     let mut ledger = Ledger::new(channel.clone());
@@ -20,6 +26,13 @@ async fn who_uses_how_much_and_what_gateways_have_counted() {
     }
     lists_top(Usage::new(channel.clone())).await;
     shows_global_limits(Quotas::new(channel.clone())).await;
+    // The usage record counts these, and earlier rules count the reports of gateways.
+    for _ in 0..5 {
+        let (id, details) = (id(), Some(v1::UsageDetails { model: "large".into(), ..Default::default() }));
+        ledger.reserve(reserve(&id, "acme", 1)).await.unwrap();
+        ledger.start(start(&id, "op")).await.unwrap();
+        ledger.settle(v1::SettleRequest { details, ..settle(&id, "op", 1) }).await.unwrap();
+    }
     adds_traffic(Usage::new(channel)).await;
 }
 

@@ -48,7 +48,7 @@ impl Context {
                 .read(|book| book.traffic().filter(|hour| hour.start_ms >= from_ms).cloned().collect());
             let mut hours: BTreeMap<u64, Hour> = BTreeMap::new();
             let is_meant = |of: &str| tenant.as_ref().is_none_or(|tenant| tenant.as_str() == of);
-            let mut start = reader.search(|row| row.at_ms >= from_ms)?;
+            let mut start = reader.search_time(from_ms)?;
             while hours.is_empty() && start < reader.kept.end {
                 start = add_rows(reader, start, tenant.as_ref(), &mut hours)?;
             }
