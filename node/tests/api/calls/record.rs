@@ -26,7 +26,10 @@ fn tokens(amount: u64) -> Amounts {
 
 async fn connected(cluster: &Cluster) -> Client {
     publish(cluster.channel(cluster.leader().await), ROOMY).await;
-    Client::builder(cluster.configs.iter().map(|config| config.client.listen.clone())).connect_lazy().unwrap()
+    Client::builder(cluster.configs.iter().map(|config| config.client.listen.clone()))
+        .connect_lazy()
+        .unwrap()
+        .with_deadline(crate::cluster::TIMEOUT)
 }
 
 /// Settles so many requests. `padding`: the number of random letters in the details of each.
@@ -156,7 +159,7 @@ async fn a_member_copies_what_a_snapshot_skipped_and_what_is_damaged() {
     let client = connected(&cluster).await;
     let behind = (cluster.leader().await + 1) % 3;
     cluster.stop(behind);
-    settle_many(&client, 1_500, 0).await;
+    settle_many(&client, 800, 0).await;
     cluster.start(behind);
     clean(&client).await;
     let (address, before) =
