@@ -217,3 +217,40 @@ impl UsageRecord {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+    use crate::testing::SimDisk;
+    use crate::usage::Retention;
+
+    const DAY_MS: u64 = 24 * 3_600_000;
+
+    /// One row a day, for 20 days.
+    fn record(retention: Retention) -> UsageRecord {
+        let record = UsageRecord::open(Arc::new(SimDisk::new()), "test", retention).unwrap();
+        let mut appender = Appender::new(Arc::clone(&record.segments), record.bounds);
+        for day in 1..=20 {
+            let mut block = Block::at(day);
+            block.push(day * DAY_MS, |out| out.push(7));
+            appender.append(&block).unwrap();
+        }
+        record
+    }
+
+    #[test]
+    fn age_or_size_ends_rows_and_only_size_is_counted() {
+        let by_age = record(Retention { age_ms: 16 * DAY_MS, bytes_max: 1 << 20 });
+        for (today, first_kept) in [(17, 1), (18, 2), (25, 9), (100, 20)] {
+            by_age.remove_old(today * DAY_MS).unwrap();
+            assert_eq!(by_age.segments.first_kept(), first_kept, "on day {today}");
+        }
+        assert_eq!(by_age.removed_early.load(Ordering::Relaxed), 0);
+
+        let by_size = record(Retention { age_ms: 400 * DAY_MS, bytes_max: 5 * by_age.bytes() });
+        by_size.remove_old(20 * DAY_MS).unwrap();
+        assert_eq!((by_size.segments.first_kept(), by_size.removed_early.load(Ordering::Relaxed)), (16, 15));
+    }
+}
