@@ -198,11 +198,15 @@ impl Caller {
                 self.count(client.submit_brief(Command::Start(start)).await, &mut at)?;
             }
             let settle = Settle { id, operation: operation(), actual, estimated: false };
-            self.count(client.submit_brief(Command::Settle(settle)).await, &mut at)?;
+            let answer = client.submit_brief(Command::Settle(settle)).await;
+            if matches!(answer, Err(CallError::Unknown(_))) {
+                self.tally.lock().settled_unknown += 1;
+            }
+            self.count(answer, &mut at)?;
         }
-        if self.load.counts(begun) && at <= self.load.until {
-            self.tally.lock().rounds += 1;
-        }
+        let mut tally = self.tally.lock();
+        tally.settled += u64::from(!matches!(self.load.mix, Mix::Reserve | Mix::ReserveRelease));
+        tally.rounds += u64::from(self.load.counts(begun) && at <= self.load.until);
         Ok(())
     }
 

@@ -64,6 +64,8 @@ impl Report {
             "max_ms": self.tally.latency_ms(1.0),
             "added_p50_ms": self.added_ms(0.5),
             "added_p99_ms": self.added_ms(0.99),
+            "settled": self.tally.settled,
+            "settled_unknown": self.tally.settled_unknown,
             "errors": self.tally.errors,
             "cpu_us_per_op": self.cpu_us_per_op.iter().map(|(name, us)| (name.clone(), json!(rounded(*us))))
                 .collect::<serde_json::Map<_, _>>(),

@@ -18,6 +18,10 @@ pub struct Tally {
     pub rounds: u64,
     /// Requests of the storm that were refused, as intended.
     pub refused: u64,
+    /// Settlements that were acknowledged, also outside the measured time.
+    pub settled: u64,
+    /// Settlements with an unknown outcome, also outside the measured time.
+    pub settled_unknown: u64,
     /// Errors, by kind.
     pub errors: BTreeMap<&'static str, u64>,
     /// Microseconds from the call to its answer or error, for each command that began in the measured time.
@@ -26,7 +30,15 @@ pub struct Tally {
 
 impl Default for Tally {
     fn default() -> Self {
-        Tally { operations: 0, rounds: 0, refused: 0, errors: BTreeMap::new(), latency_us: new_histogram() }
+        Tally {
+            operations: 0,
+            rounds: 0,
+            refused: 0,
+            settled: 0,
+            settled_unknown: 0,
+            errors: BTreeMap::new(),
+            latency_us: new_histogram(),
+        }
     }
 }
 
@@ -46,6 +58,8 @@ impl Tally {
         self.operations += other.operations;
         self.rounds += other.rounds;
         self.refused += other.refused;
+        self.settled += other.settled;
+        self.settled_unknown += other.settled_unknown;
         for (kind, count) in &other.errors {
             *self.errors.entry(kind).or_default() += count;
         }
