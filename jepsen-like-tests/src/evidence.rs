@@ -2,6 +2,7 @@
 
 use crate::applied::NodeApplied;
 use crate::history::Operation;
+use crate::record::NodeRecord;
 
 /// A node that acted as leader in a term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -55,6 +56,8 @@ pub struct Evidence {
     pub audits: Vec<NodeAudit>,
     /// The quotas at the end.
     pub usage: Vec<FinalUsage>,
+    /// The usage record of each node; empty if the cluster has none.
+    pub records: Vec<NodeRecord>,
     /// Other problems: a panic in a log, a node that did not restart, nodes that did not reach the same state.
     pub mishaps: Vec<String>,
 }

@@ -2,13 +2,18 @@
 
 use std::sync::Arc;
 
-use holdfast_ledger::command::{Command, EntryHeader, PublishPlan, Release, Request, Reserve, Start};
+use holdfast_ledger::command::{
+    Command, Correct, EntryHeader, PublishPlan, Release, Request, Reserve, Settle, Start,
+};
 use holdfast_ledger::ids::{ActorName, OperationId, RouteName, TenantId};
+use holdfast_ledger::rules::RULES_VERSION_MAX;
 use holdfast_ledger::{Amounts, Book, Plan, ReservationId, Unit};
+use holdfast_proto::usage::{RowContext, put_row, read_row};
 
 use crate::applied::{AppliedEntry, NodeApplied};
 use crate::evidence::NodeAudit;
 use crate::history::{Answered, Call, Operation, Outcome, ReceiptFacts, amounts_to_words};
+use crate::record::{NodeRecord, RowFacts};
 use crate::workload::{PlanShape, document};
 
 /// Tokens of every reservation here.
@@ -158,6 +163,40 @@ impl Story {
         story
     }
 
+    /// The reservation is also settled with an estimate of 20 tokens, which is corrected to 12.
+    pub(crate) fn of_a_corrected_estimate() -> Story {
+        let (mut story, id) = (Story::of_one_reservation(), id(7));
+        let operation = || OperationId::new("op").expect(WELL_FORMED);
+        let actual = Amounts::NONE.with(Unit::Tokens, 20);
+        let call =
+            Call::Settle { operation: "op".into(), actual: amounts_to_words(&actual), estimated: true };
+        story.tell(
+            &id.to_string(),
+            call,
+            Command::Settle(Settle { id, operation: operation(), actual, estimated: true }),
+        );
+        let actual = Amounts::NONE.with(Unit::Tokens, 12);
+        let call = Call::Correct { operation: "op".into(), actual: amounts_to_words(&actual) };
+        story.tell(&id.to_string(), call, Command::Correct(Correct { id, operation: operation(), actual }));
+        story
+    }
+
+    /// The usage record of a node that has applied the entries.
+    pub(crate) fn record(&self, node: u64) -> NodeRecord {
+        let (mut book, mut rows) = (Book::new(), Vec::new());
+        for entry in &self.entries {
+            book.apply_entry(&entry.header, &entry.commands);
+            let context =
+                RowContext { record: 1, at_ms: book.clock_ms(), currency: None, legs: &book.rows().legs };
+            for row in &book.rows().rows {
+                let mut bytes = Vec::new();
+                put_row(&mut bytes, row, &context);
+                rows.push(RowFacts::of(read_row(&bytes, row.number, true).expect(WELL_FORMED)));
+            }
+        }
+        NodeRecord { node, last: book.last_row(), rows, problems: Vec::new() }
+    }
+
     fn tell(&mut self, id: &str, call: Call, command: Command) {
         let answered = self.append(vec![command]);
         let at_us = self.operations.len() as u64 * 100;
@@ -188,7 +227,7 @@ impl Story {
             term: 1,
             stamp_ms: AT_MS + self.entries.len() as u64,
             epoch_bounds: vec![],
-            rules_version: None,
+            rules_version: self.entries.is_empty().then_some(RULES_VERSION_MAX),
         };
         let answers = self.book.apply_entry(&header, &commands);
         self.entries.push(AppliedEntry { header, revision_before, commands, digest: self.book.digest() });

@@ -23,6 +23,7 @@ pub mod evidence;
 mod fixture;
 pub mod history;
 pub mod network;
+pub mod record;
 pub mod recovery;
 pub mod report;
 pub mod sim;

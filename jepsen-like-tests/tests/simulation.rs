@@ -3,10 +3,12 @@
 
 use std::time::Duration;
 
+use holdfast_node::storage::Disk;
 use holdfast_node::testing::sim_disk::Loss;
+use jepsen_like_tests::check::Finding;
 use jepsen_like_tests::sim::{
-    Fault, Mutant, Scenario, Sim, SimOptions, SimRun, TRAPS, WorldOptions, one_fault_of_each_kind,
-    one_fault_under_load, serves_again, simulate,
+    Damage, Fault, Mutant, Scenario, Sim, SimOptions, SimRun, TRAPS, WorldOptions, faults_under_load,
+    one_fault_of_each_kind, one_fault_under_load, serves_again, simulate,
 };
 use jepsen_like_tests::summary::Verdict;
 use openraft_rt::AsyncRuntime;
@@ -38,12 +40,7 @@ fn clusters_keep_their_word_under_faults() {
 
 #[test]
 fn clients_go_on_after_all_founding_members_were_replaced() {
-    let run = simulate(&short(467));
-    assert!(
-        run.evidence.audits.iter().all(|audit| audit.node > 3),
-        "this seed no longer replaces all of them"
-    );
-    assert_passes(&run);
+    assert_eq!(faults_under_load(1, [1, 2, 3].map(|node| Fault::LostDisk { node }).to_vec()), vec![]);
 }
 
 #[test]
@@ -78,6 +75,36 @@ fn a_leader_that_cannot_read_its_disk_loses_nothing() {
         let fault = Fault::ReadError { away: 1, down: SECOND, in_snapshot, is_changed };
         assert_eq!(one_fault_under_load(seed, fault), vec![], "in a snapshot: {in_snapshot}");
     }
+}
+
+#[test]
+fn rows_that_one_member_loses_come_back() {
+    for (seed, damage) in (1..).zip([Damage::FlippedBit, Damage::Cut, Damage::Deleted]) {
+        for is_stopped in [false, true] {
+            let fault = Fault::DamagedRows { node: seed, damage, is_stopped, at: 100 << 16 };
+            assert_eq!(one_fault_under_load(seed, fault), vec![], "{damage:?}, stopped: {is_stopped}");
+        }
+    }
+}
+
+#[test]
+fn rows_that_all_members_lose_are_reported() {
+    Sim::with_seed(1).block_on(async {
+        let mut scenario = Scenario::begin(1, WorldOptions::default(), &Scenario::usual_plan()).await;
+        assert_eq!(scenario.judge().await, vec![]);
+        for node in scenario.world.nodes() {
+            let (disk, (_, handle)) =
+                (scenario.world.disk(node), scenario.world.handle(node).expect("it runs"));
+            handle.record().sync().expect("a sound disk");
+            for name in disk.list("usage").expect("a segment") {
+                assert!(disk.cut(&format!("usage/{name}"), 0));
+            }
+        }
+        let findings = scenario.judge().await;
+        let is_it =
+            |finding: &Finding| finding.check == "record" && finding.detail.contains("it lacks rows 1 to");
+        assert!(findings.iter().any(is_it), "{findings:#?}");
+    });
 }
 
 #[test]

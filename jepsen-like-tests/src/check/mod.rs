@@ -14,6 +14,7 @@
 //! | [`frozen`] | an admission for a frozen subject |
 //! | [`linear`] | answers about a few slots that no order of the calls explains |
 //! | [`totals`] | usage that does not match the sum of the clients' answers |
+//! | [`record`] | a usage record that lacks or doubles a booking, or differs from the book or between members |
 //! | [`equation`] | a violation in a node's audit |
 //! | [`error_codes`] | an undocumented error, or one that contradicts the outcome |
 //! | [`no_effect`] | an effect of a call that was reported to have none |
@@ -30,6 +31,7 @@ pub mod no_effect;
 pub mod one_leader;
 pub mod real_time;
 pub mod receipts;
+pub mod record;
 pub mod replay;
 pub mod same_command;
 pub mod stale_read;
@@ -112,6 +114,7 @@ pub fn judge(evidence: &Evidence) -> Vec<Finding> {
     findings.extend(frozen::check(&evidence.operations));
     findings.extend(linear::check(&evidence.operations));
     findings.extend(totals::check(&evidence.operations, &evidence.usage));
+    findings.extend(record::check(&evidence.operations, &evidence.applied, &evidence.records));
     findings.extend(equation::check(&evidence.audits));
     findings.extend(error_codes::check(&evidence.operations));
     let (replayed, found) = replay::check(&evidence.operations, &evidence.applied);
@@ -188,7 +191,11 @@ mod tests {
             applied: story.applied(),
             ..Evidence::default()
         };
+        let booked = Story::of_a_corrected_estimate();
+        let mut record = booked.record(1);
+        record.rows.pop();
         vec![
+            ("record", Evidence { records: vec![record], ..told(&booked) }),
             ("same_command", nodes(8)),
             ("digests", odd),
             ("one_leader", Evidence { leaders, ..Evidence::default() }),

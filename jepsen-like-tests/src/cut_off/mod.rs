@@ -11,8 +11,9 @@ use holdfast_stand_in::StandIn;
 use serde::Serialize;
 use tokio::task::JoinSet;
 
+use crate::check;
 use crate::network::{Network, OUTSIDE};
-use crate::torment::{Cluster, ClusterError, holdfast_binary};
+use crate::torment::{Cluster, ClusterError, collect, holdfast_binary};
 use gateway::{Answered, GatewayProcess, Settings};
 
 /// A limit of 100, of which each gateway may have 10 in shards.
@@ -62,6 +63,8 @@ pub struct Outcome {
     pub upstream: u64,
     /// Usage in the ledger at the end.
     pub used: u64,
+    /// Requests from shards that have a row of their own in the usage record.
+    pub recorded: u64,
     /// Longest time to an answer while the gateways were cut off, ms.
     pub longest_ms: u64,
     /// The violations.
@@ -144,11 +147,12 @@ pub async fn run(options: &Options) -> Result<Outcome, CutOffError> {
     })
     .await?;
     (outcome.used, outcome.upstream) = (line.used, seen.count());
+    let evidence = collect(&cluster, &ledger, &[], Vec::new(), Vec::new()).await;
+    let rows = evidence.records.iter().take(1).flat_map(|record| &record.rows);
+    outcome.recorded = rows.filter(|row| row.kind == v1::UsageKind::ShardRun).count() as u64;
     judge(&mut outcome);
-    for node in cluster.ids() {
-        let audit = client.at(cluster.endpoint(node)).with_stale_reads().audit().await?;
-        outcome.findings.extend(audit.violations.iter().map(|found| format!("node {node}: {found:?}")));
-    }
+    let findings = check::judge(&evidence).into_iter();
+    outcome.findings.extend(findings.map(|finding| format!("{}: {}", finding.check, finding.detail)));
     Ok(outcome)
 }
 
@@ -224,12 +228,13 @@ async fn cut_off(
 }
 
 fn judge(outcome: &mut Outcome) {
-    let Outcome { online, offline, refused, others, upstream, used, .. } = *outcome;
+    let Outcome { online, offline, refused, others, upstream, used, recorded, .. } = *outcome;
     let rules = [
         (offline == 20, "the gateways did not spend exactly the 20 in their shards"),
         (refused > 0, "no request was refused after the shards were spent"),
         (upstream == online + offline, "the provider did not get exactly the admitted number of requests"),
         (used == online + offline + others, "the usage in the ledger differs from the requests that ran"),
+        (recorded <= offline, "the usage record has more runs than the shards admitted"),
     ];
     let broken = rules.iter().filter(|(holds, _)| !holds).map(|(_, what)| (*what).to_owned());
     outcome.findings.extend(broken);

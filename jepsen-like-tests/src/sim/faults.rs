@@ -56,11 +56,13 @@ pub enum Kind {
     OldCopy,
     /// [`Fault::ReadError`].
     ReadError,
+    /// [`Fault::DamagedRows`].
+    DamagedRows,
 }
 
 impl Kind {
     /// Every kind.
-    pub const ALL: [Kind; 22] = [
+    pub const ALL: [Kind; 23] = [
         Kind::KillLeader,
         Kind::CrashInAWrite,
         Kind::CrashAtPoint,
@@ -83,6 +85,7 @@ impl Kind {
         Kind::LostDisk,
         Kind::OldCopy,
         Kind::ReadError,
+        Kind::DamagedRows,
     ];
 
     /// The name in reports.
@@ -110,6 +113,7 @@ impl Kind {
             Kind::LostDisk => "lost_disk",
             Kind::OldCopy => "old_copy",
             Kind::ReadError => "read_error",
+            Kind::DamagedRows => "damaged_rows",
         }
     }
 }
@@ -286,6 +290,28 @@ pub enum Fault {
         /// Whether the read returns a changed bit. Otherwise it fails.
         is_changed: bool,
     },
+    /// A segment of a node's usage record is damaged, if another node has its rows.
+    DamagedRows {
+        /// The node.
+        node: u64,
+        /// What happens to the segment.
+        damage: Damage,
+        /// Whether the node is stopped meanwhile.
+        is_stopped: bool,
+        /// Decides which segment, and where.
+        at: u64,
+    },
+}
+
+/// What happens to a file.
+#[derive(Clone, Copy, Debug)]
+pub enum Damage {
+    /// A bit changes.
+    FlippedBit,
+    /// Its end is lost.
+    Cut,
+    /// It is deleted.
+    Deleted,
 }
 
 impl Fault {
@@ -314,6 +340,7 @@ impl Fault {
             Fault::LostDisk { .. } => Kind::LostDisk,
             Fault::OldCopy { .. } => Kind::OldCopy,
             Fault::ReadError { .. } => Kind::ReadError,
+            Fault::DamagedRows { .. } => Kind::DamagedRows,
         }
     }
 

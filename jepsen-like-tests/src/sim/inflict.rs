@@ -9,7 +9,7 @@ use openraft_rt::AsyncRuntime;
 use super::faults::Fault;
 use super::links::Weather;
 use super::world::World;
-use super::{Sim, disks, members, old_copy};
+use super::{Sim, disks, members, old_copy, record};
 
 /// How long a machine waits for its node to reach a failpoint. Then it loses power anyway.
 const POINT_WAIT: Duration = Duration::from_secs(1);
@@ -116,6 +116,9 @@ pub(super) async fn inflict(world: &World, fault: Fault) {
         }
         Fault::ReadError { away, down, in_snapshot, is_changed } => {
             disks::fail_a_read(world, away, down, in_snapshot, is_changed).await;
+        }
+        Fault::DamagedRows { node, damage, is_stopped, at } => {
+            record::damage(world, node, damage, is_stopped, at).await
         }
     }
 }

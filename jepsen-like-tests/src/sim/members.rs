@@ -60,6 +60,9 @@ impl World {
 
 /// The machine of `lost` is lost with its disk. A new member on a new machine takes its place.
 pub(super) async fn replace(world: &World, lost: u64) {
+    if !world.others_have_rows_of(lost).await {
+        return world.mishap(format!("no other node has copied the usage record of node {lost}"));
+    }
     world.lose(lost).await;
     let new = world.add_machine();
     world.ensure_up(new).await;

@@ -18,6 +18,7 @@ mod mutants;
 mod nemesis;
 mod old_copy;
 mod partition;
+mod record;
 mod recorder;
 mod run;
 mod scenario;
@@ -26,14 +27,14 @@ mod world;
 
 pub use client::{CLIENTS_FROM, SimClient};
 pub use convert::failure_of;
-pub use faults::{Fault, FaultLog, Kind};
+pub use faults::{Damage, Fault, FaultLog, Kind};
 pub use links::SimLinks;
 pub use liveness::{CATCHES_UP_WITHIN, SERVES_WITHIN, serves_again};
 pub use mutants::{TRAPS, Trap};
 pub use nemesis::Strength;
 pub use partition::Partition;
 pub use run::{SimOptions, SimRun, simulate};
-pub use scenario::{Scenario, TIMEOUT, one_fault_of_each_kind, one_fault_under_load};
+pub use scenario::{Scenario, TIMEOUT, faults_under_load, one_fault_of_each_kind, one_fault_under_load};
 pub use world::{Mutant, World, WorldOptions};
 
 /// The runtime of the simulation. The nodes run on the machines of a [`World`], which are on it too.

@@ -10,7 +10,7 @@ use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 
 use super::Sim;
-use super::faults::{Fault, FaultLog, Kind};
+use super::faults::{Damage, Fault, FaultLog, Kind};
 use super::inflict::inflict;
 use super::partition::Partition;
 use super::world::World;
@@ -117,6 +117,12 @@ pub(super) fn draw(rng: &mut ChaCha8Rng, kind: Kind, nodes: &[u64]) -> Fault {
             down: draw_ms(rng, 500..2_500),
             in_snapshot: rng.random_bool(0.5),
             is_changed: rng.random_bool(0.5),
+        },
+        Kind::DamagedRows => Fault::DamagedRows {
+            node: one,
+            damage: [Damage::FlippedBit, Damage::Cut, Damage::Deleted][rng.random_range(0..3)],
+            is_stopped: rng.random_bool(0.5),
+            at: rng.random(),
         },
     }
 }

@@ -113,7 +113,7 @@ async fn run(options: SimOptions) -> (Evidence, FaultLog) {
     }
     if !world.wait_until(TIMEOUT, || world.leader().is_some()).await {
         world.mishap("no leader was elected at the start");
-        return (collect(&world, &Recorder::default()), FaultLog::default());
+        return (collect(&world, &Recorder::default()).await, FaultLog::default());
     }
     let recorder = Recorder::default();
     let shape = PlanShape { hold_ttl_ms: 4_000, usage_deadline_ms: 8_000, slots_per_tenant: 2 };
@@ -166,7 +166,7 @@ async fn run(options: SimOptions) -> (Evidence, FaultLog) {
     }
     over.store(true, Ordering::Relaxed);
     read_everything(&world, &mut operator, &recorder).await;
-    (collect(&world, &recorder), faults)
+    (collect(&world, &recorder).await, faults)
 }
 
 /// Takes `count` nodes out, beginning at a place on the ring of nodes.
@@ -208,7 +208,8 @@ async fn read_everything(world: &World, operator: &mut SimClient, recorder: &Rec
     }
 }
 
-fn collect(world: &World, recorder: &Recorder) -> Evidence {
+async fn collect(world: &World, recorder: &Recorder) -> Evidence {
+    let records = world.records().await;
     let mishaps = world.mishaps();
     Evidence {
         operations: recorder.take(),
@@ -216,6 +217,7 @@ fn collect(world: &World, recorder: &Recorder) -> Evidence {
         leaders: world.leaders_seen(),
         audits: world.audits(),
         usage: usage(world),
+        records,
         mishaps,
     }
 }

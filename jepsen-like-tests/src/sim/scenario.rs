@@ -20,7 +20,7 @@ use super::world::{Mutant, World, WorldOptions};
 use crate::check::{self, Finding};
 use crate::drive::{Recorder, TestClient, call_once};
 use crate::evidence::Evidence;
-use crate::history::{Call, Operation};
+use crate::history::{Call, Operation, Outcome};
 use crate::workload::{PlanShape, Session, document};
 
 /// A cluster with a leader and a plan, and a client for calls.
@@ -83,12 +83,14 @@ impl Scenario {
         if !world.wait_until(TIMEOUT, || world.leader().is_some() && world.has_converged()).await {
             world.mishap("the nodes did not reach the same state");
         }
+        let records = world.records().await;
         check::judge(&Evidence {
             operations: self.recorder.read(<[Operation]>::to_vec),
             applied: world.applied(),
             leaders: world.leaders_seen(),
             audits: world.audits(),
             usage: Vec::new(),
+            records,
             mishaps: world.mishaps(),
         })
     }
@@ -131,6 +133,11 @@ pub fn one_fault_of_each_kind(seed: u64, nodes: u64) -> Vec<Finding> {
 
 /// Causes one fault while a client makes calls. After it the cluster must serve again.
 pub fn one_fault_under_load(seed: u64, fault: Fault) -> Vec<Finding> {
+    faults_under_load(seed, vec![fault])
+}
+
+/// The same with several faults, one after the other. The client that made the calls must be served after them.
+pub fn faults_under_load(seed: u64, faults: Vec<Fault>) -> Vec<Finding> {
     Sim::with_seed(seed).block_on(async move {
         let mut scenario = Scenario::begin(seed, WorldOptions::default(), &Scenario::usual_plan()).await;
         let world = scenario.world.clone();
@@ -146,13 +153,20 @@ pub fn one_fault_under_load(seed: u64, fault: Fault) -> Vec<Finding> {
             }
         };
         let faults = async {
-            inflict(&world, fault).await;
+            for fault in faults {
+                inflict(&world, fault).await;
+            }
             world.heal();
             is_over.set(true);
         };
         join(load, faults).await;
         if let Err(problem) = serves_again(&world, &scenario.recorder, 1, seed).await {
             world.mishap(problem);
+        }
+        let (id, call) = scenario.new_reservation(&mut session);
+        let last = scenario.call(&id, call).await;
+        if !matches!(last.outcome, Outcome::Ok | Outcome::Rejected) {
+            world.mishap(format!("{} failed after all faults had ended", last.describe()));
         }
         scenario.judge().await
     })

@@ -73,7 +73,7 @@ pub(super) struct Launch {
 pub struct Cluster {
     pub(super) program: PathBuf,
     /// The program of another release. Nodes alternate between both.
-    beside: Option<PathBuf>,
+    pub(super) beside: Option<PathBuf>,
     pub(super) directory: PathBuf,
     pub(super) seats: BTreeMap<u64, NodeSetup>,
     /// Nodes that were replaced. Their files are evidence.

@@ -8,6 +8,7 @@ use holdfast_ledger::Unit;
 use super::cluster::{Cluster, tail_of};
 use super::nemesis::TIMEOUT;
 use super::node_setup::NodeSetup;
+use super::record::records;
 use crate::applied::{NodeApplied, read_applied_log};
 use crate::evidence::{Evidence, FinalUsage, NodeAudit};
 use crate::history::Operation;
@@ -16,8 +17,8 @@ use crate::workload::limit_names;
 /// Last lines of a log in an [`Excerpt`], and most warnings and errors before them.
 const EXCERPT_LINES: usize = 30;
 
-/// Collects audits, quotas, applied entries and log messages of all nodes.
-pub(super) async fn collect(
+/// Collects audits, quotas, usage records, applied entries and log messages of all nodes.
+pub(crate) async fn collect(
     cluster: &Cluster,
     client: &Client,
     tenants: &[String],
@@ -49,6 +50,15 @@ pub(super) async fn collect(
             Err(error) => mishaps.push(format!("the quota of {tenant} cannot be read: {error}")),
         }
     }
+    // Beside an earlier release, the rules in force have no record. The rows are read before the entries that made them.
+    let records = match cluster.beside.is_some() {
+        true => Ok(Vec::new()),
+        false => records(cluster).await,
+    };
+    let records = records.unwrap_or_else(|error| {
+        mishaps.push(format!("the usage record cannot be read: {error}"));
+        Vec::new()
+    });
     let mut applied = Vec::new();
     for seat in cluster.all_seats() {
         let node = seat.id;
@@ -62,7 +72,7 @@ pub(super) async fn collect(
         }
     }
     let leaders = cluster.leaders_seen().to_vec();
-    Evidence { operations, applied, leaders, audits, usage, mishaps }
+    Evidence { operations, applied, leaders, audits, usage, records, mishaps }
 }
 
 /// The end of a node's log.
@@ -93,14 +103,18 @@ fn telling(log: &str) -> String {
     bad.join("\n")
 }
 
+/// The audit of a large book takes longer than a usual attempt may.
+pub(super) fn patient_client(cluster: &Cluster) -> Result<Client, String> {
+    let patient = Client::builder(cluster.endpoints()).deadline(TIMEOUT).attempt_timeout(TIMEOUT);
+    let patient = cluster.admin_key.iter().fold(patient, |builder, key| builder.token(key));
+    patient.connect_lazy().map_err(|error| error.to_string())
+}
+
 /// The audits of all nodes, after each has reached the highest revision of the first round. Their revisions may differ: after a long
 /// run, the leader proposes ticks for a whole id window, to forget the reservations.
 async fn final_audits(cluster: &Cluster) -> Result<Vec<NodeAudit>, String> {
     let began = Instant::now();
-    // The audit of a large book takes longer than a usual attempt may.
-    let patient = Client::builder(cluster.endpoints()).deadline(TIMEOUT).attempt_timeout(TIMEOUT);
-    let patient = cluster.admin_key.iter().fold(patient, |builder, key| builder.token(key));
-    let client = patient.connect_lazy().map_err(|error| error.to_string())?;
+    let client = patient_client(cluster)?;
     let mut revision_min = None;
     loop {
         let mut audits = Vec::new();

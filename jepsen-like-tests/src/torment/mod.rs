@@ -16,12 +16,14 @@ mod members;
 mod nemesis;
 mod node_setup;
 mod options;
+mod record;
 mod run;
 mod schedule;
 
 pub use binary::{BinaryError, holdfast_binary};
 pub use cluster::{Cluster, ClusterError};
 pub use collect::Excerpt;
+pub(crate) use collect::collect;
 pub use faults::{Family, Fault, FaultKind};
 pub use gateways::GatewayCounts;
 pub use options::Options;

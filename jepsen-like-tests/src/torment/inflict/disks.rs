@@ -118,10 +118,10 @@ fn remove(directory: &Path) -> io::Result<()> {
     if directory.exists() { fs::remove_dir_all(directory) } else { Ok(()) }
 }
 
-/// Flips a bit of a file of the log or of a snapshot, or cuts off its end. Returns what it did.
+/// Flips a bit of a file of the log, a snapshot or the usage record, or cuts off its end. Returns what it did.
 fn damage(data: &Path, rng: &mut ChaCha8Rng) -> io::Result<String> {
     let mut files: Vec<PathBuf> = Vec::new();
-    for folder in ["log", "snapshots"] {
+    for folder in ["log", "snapshots", "usage"] {
         for entry in fs::read_dir(data.join(folder)).into_iter().flatten().flatten() {
             files.push(entry.path());
         }
