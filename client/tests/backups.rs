@@ -47,13 +47,7 @@ fn block(bytes: &'static str) -> Answer {
 
 /// What a caller gets from a member with these answers, with the error that ends it.
 async fn received(answers: Vec<Answer>) -> (Vec<u8>, Option<CallError>) {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap().to_string();
-    let serving = Server::builder()
-        .add_service(BackupsServer::new(Member(answers)))
-        .serve_with_incoming(TcpListenerStream::new(listener));
-    tokio::spawn(serving);
-    let mut backup = client(&[&address]).backup().await.unwrap();
+    let mut backup = client(&[&member(answers).await]).backup().await.unwrap();
     let mut bytes = Vec::new();
     loop {
         match backup.next().await {
@@ -64,6 +58,28 @@ async fn received(answers: Vec<Answer>) -> (Vec<u8>, Option<CallError>) {
         assert_eq!(backup.received_bytes(), bytes.len() as u64);
         assert_eq!(backup.progress().revision, 7);
     }
+}
+
+/// Starts a member with these answers, and returns its address.
+async fn member(answers: Vec<Answer>) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    let serving = Server::builder()
+        .add_service(BackupsServer::new(Member(answers)))
+        .serve_with_incoming(TcpListenerStream::new(listener));
+    tokio::spawn(serving);
+    address
+}
+
+#[tokio::test]
+async fn a_member_that_leaves_out_the_usage_record_is_noticed() {
+    let address = member(vec![block("HBAK\x01\x00 and the rest")]).await;
+    let mut backup = client(&[&address]).backup_with_usage().await.unwrap();
+    let error = backup.next().await.unwrap_err();
+    assert!(
+        matches!(&error, CallError::Invalid(failure) if failure.message.contains("earlier release")),
+        "{error}"
+    );
 }
 
 #[tokio::test]

@@ -177,6 +177,7 @@ async fn calls(client: Client) -> Result<(), CallError> {
     drop(client.new_events(None).await?);
     let mut backup: Backup = client.backup().await?;
     drop(backup.next().await?);
+    let _: Backup = client.backup_with_usage().await?;
     let _: (&v1::BackupProgress, u64) = (backup.progress(), backup.received_bytes());
     let _: v1::ListTopResponse = client.top("l", Some("t"), 20).await?;
     let _: v1::GetQuotaResponse = client.quota_global().await?;

@@ -197,6 +197,7 @@ fn backup() {
         reservations_open: 0,
         shards: 0,
         shards_open: 0,
+        usage_rows: None,
     };
     assert_eq!(inspect(&path).unwrap(), expected);
 }

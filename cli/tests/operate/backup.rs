@@ -28,14 +28,14 @@ limits:
 const SECRETS: [&str; 2] = ["first-start-first-start-first-start", "second-start-second-start-second"];
 
 /// The configuration file of a node with fixed ports. They stay bound, so that no other test gets them.
-struct Place {
-    config: PathBuf,
-    peer: String,
+pub(super) struct Place {
+    pub(super) config: PathBuf,
+    pub(super) peer: String,
     _ports: [HeldPort; 3],
 }
 
 impl Place {
-    fn new(folder: &Path, node_id: u64) -> Place {
+    pub(super) fn new(folder: &Path, node_id: u64) -> Place {
         let ports = [(); 3].map(|()| HeldPort::any().unwrap());
         let at = |port: usize| ports[port].address();
         let data = folder.join(format!("node-{node_id}"));

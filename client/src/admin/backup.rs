@@ -34,7 +34,11 @@ pub struct Backup {
     stream: Streaming<v1::SaveBackupResponse>,
     progress: v1::BackupProgress,
     received_bytes: u64,
+    with_usage: bool,
 }
+
+/// The first bytes of a file without the usage record: the magic and the version.
+const WITHOUT_USAGE: &[u8] = b"HBAK\x01\x00";
 
 impl Client {
     /// Takes a backup with every command that was acknowledged before this call. The first member that the client asks sends the
@@ -43,17 +47,30 @@ impl Client {
     /// # Errors
     /// *Unavailable* if no member could confirm the point within the deadline, or if the members already send other backups.
     pub async fn backup(&self) -> Result<Backup, CallError> {
-        let stream = self.open(&|channel, metadata| {
-            let request = metadata.map(|()| v1::SaveBackupRequest {});
-            let mut client = bounded!(BackupsClient, channel);
-            async move {
-                let stream = client.save(request).await.map_err(of_earlier_release)?;
-                Ok(Box::new(stream.into_inner()) as Answer)
-            }
-            .boxed()
-        });
-        let stream = stream.await?;
-        Ok(Backup { stream, progress: v1::BackupProgress::default(), received_bytes: 0 })
+        self.begin_backup(false).await
+    }
+
+    /// As [`Client::backup`], and the file also has the usage record. If the asked member lacks rows, another one sends it.
+    ///
+    /// # Errors
+    /// Also *Invalid* with UNSUPPORTED if no member has all rows.
+    pub async fn backup_with_usage(&self) -> Result<Backup, CallError> {
+        self.of_any_member(|client| async move { client.begin_backup(true).await }).await
+    }
+
+    async fn begin_backup(&self, with_usage: bool) -> Result<Backup, CallError> {
+        let stream = self
+            .open(&|channel, metadata| {
+                let request = metadata.map(|()| v1::SaveBackupRequest { with_usage });
+                let mut client = bounded!(BackupsClient, channel);
+                async move {
+                    let stream = client.save(request).await.map_err(of_earlier_release)?;
+                    Ok(Box::new(stream.into_inner()) as Answer)
+                }
+                .boxed()
+            })
+            .await?;
+        Ok(Backup { stream, progress: v1::BackupProgress::default(), received_bytes: 0, with_usage })
     }
 }
 
@@ -62,7 +79,8 @@ impl Backup {
     /// only [`Backup::progress`] has changed.
     ///
     /// # Errors
-    /// *Unavailable* if the transfer broke off. Delete what was received, and take another backup.
+    /// *Unavailable* if the transfer broke off. Delete what was received, and take another backup. *Invalid* if the member
+    /// cannot include the usage record.
     pub async fn next(&mut self) -> Result<Option<Bytes>, CallError> {
         let bytes = match self.stream.message().await {
             Ok(Some(answer)) => match answer.part {
@@ -84,6 +102,10 @@ impl Backup {
                 );
             }
         };
+        if self.with_usage && self.received_bytes == 0 && bytes.starts_with(WITHOUT_USAGE) {
+            let message = "the member runs an earlier release, whose backups have no usage record. Upgrade it, or take the backup without the record";
+            return Err(CallError::Invalid(Failure::new(ErrorReason::Unsupported, message)));
+        }
         self.received_bytes += bytes.len() as u64;
         Ok(Some(bytes))
     }
@@ -101,7 +123,8 @@ impl Backup {
     fn broken(&self, why: &str) -> CallError {
         let received = self.received_bytes;
         let message = match self.progress.bytes {
-            0 => format!("the backup broke off before its first byte: {why}"),
+            0 if received == 0 => format!("the backup broke off before its first byte: {why}"),
+            0 => format!("the backup broke off after {received} bytes: {why}"),
             bytes => format!("the backup broke off after {received} of {bytes} bytes: {why}"),
         };
         CallError::Unavailable(Failure::new(ErrorReason::Unreachable, message))

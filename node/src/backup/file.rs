@@ -13,7 +13,9 @@ use holdfast_proto::v1;
 
 use super::error::BackupError;
 use super::head::read_head;
+use super::rows::Blocks;
 use crate::storage::snapshot::{SnapshotError, SnapshotReader};
+use crate::storage::usage::Numbers;
 use crate::storage::{DiskFile, open_to_read};
 
 /// What is in a backup.
@@ -47,15 +49,23 @@ pub struct Contents {
     pub shards: u64,
     /// Emergency shards whose usage was not reported yet.
     pub shards_open: u64,
+    /// The rows of the usage record. `None`: it was taken without them.
+    pub usage_rows: Option<Numbers>,
 }
 
-/// Checks all checksums of a file, in constant memory.
+/// Checks all checksums of a file, in constant memory. Returns its rows of the usage record, as [`Contents::usage_rows`].
 ///
 /// # Errors
 /// Why it is not a whole backup.
-pub fn verify(path: &Path) -> Result<(), BackupError> {
-    let OpenBackup { name, from, reader, .. } = OpenBackup::open(path)?;
-    reader.verify().map(drop).map_err(|error| BackupError::of_snapshot(&name, from, error))
+pub fn verify(path: &Path) -> Result<Option<Numbers>, BackupError> {
+    let OpenBackup { name, from, reader, blocks, .. } = OpenBackup::open(path)?;
+    reader.verify().map_err(|error| BackupError::of_snapshot(&name, from, error))?;
+    checked_rows(blocks)
+}
+
+fn checked_rows(blocks: Option<Blocks>) -> Result<Option<Numbers>, BackupError> {
+    let numbers = blocks.as_ref().map(|blocks| blocks.numbers.clone());
+    blocks.map_or(Ok(()), Blocks::check).map(|()| numbers)
 }
 
 /// Checks every byte of a file, and that its records are a whole ledger. Needs as much memory as a member.
@@ -75,23 +85,33 @@ pub(super) struct OpenBackup {
     from: u64,
     bytes: u64,
     reader: SnapshotReader,
+    /// The usage record, if the file has it.
+    pub(super) blocks: Option<Blocks>,
 }
 
 impl OpenBackup {
     pub(super) fn open(path: &Path) -> Result<Self, BackupError> {
         let name = path.display().to_string();
         let file = open_to_read(path)?;
-        let (head, from) = read_head(file.as_ref(), &name)?;
+        let (head, usage, from) = read_head(file.as_ref(), &name)?;
         let bytes = file.size()?;
-        let snapshot = Arc::new(Rest { file, from });
+        let until =
+            usage.as_ref().map_or(bytes, |usage| from.saturating_add(usage.snapshot_bytes).min(bytes));
+        let blocks = usage.map(|usage| Blocks {
+            file: Arc::clone(&file),
+            name: name.clone(),
+            offset: until,
+            numbers: usage.numbers,
+        });
+        let snapshot = Arc::new(Stretch { file, from, bytes: until.saturating_sub(from) });
         let reader = SnapshotReader::open(snapshot, name.clone())
             .map_err(|error| BackupError::of_snapshot(&name, from, error))?;
-        Ok(OpenBackup { name, head, from, bytes, reader })
+        Ok(OpenBackup { name, head, from, bytes, reader, blocks })
     }
 
     /// Reads the whole file.
     pub(super) fn read(self) -> Result<(Book, Contents), BackupError> {
-        let OpenBackup { name, head, from, bytes, mut reader } = self;
+        let OpenBackup { name, head, from, bytes, mut reader, blocks } = self;
         let mut counts = Counts::default();
         let mut failure = None;
         let records = std::iter::from_fn(|| match next_record(&mut reader, &name, from)? {
@@ -112,7 +132,15 @@ impl OpenBackup {
         for rest in reader {
             rest.map_err(|error| BackupError::of_snapshot(&name, from, error))?;
         }
-        let book = book.map_err(|error| unusable(name, error))?;
+        let book = book.map_err(|error| unusable(name.clone(), error))?;
+        let usage_rows = checked_rows(blocks)?;
+        if let Some(last) =
+            usage_rows.as_ref().map(|rows| rows.end - 1).filter(|last| *last != book.last_row())
+        {
+            let what =
+                format!("its usage record ends with row {last}, and its book with row {}", book.last_row());
+            return Err(BackupError::Unusable { file: name, what });
+        }
         let (index, term) = book.applied();
         let contents = Contents {
             head,
@@ -129,6 +157,7 @@ impl OpenBackup {
             reservations_open: counts.reservations_open,
             shards: counts.shards,
             shards_open: counts.shards_open,
+            usage_rows,
         };
         Ok((book, contents))
     }
@@ -190,23 +219,25 @@ impl Counts {
     }
 }
 
-/// The part of a file behind its head, for reading.
-struct Rest {
+/// A part of a file, for reading.
+struct Stretch {
     file: Arc<dyn DiskFile>,
     from: u64,
+    bytes: u64,
 }
 
-impl DiskFile for Rest {
+impl DiskFile for Stretch {
     fn write_at(&self, _offset: u64, _bytes: &[u8]) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }
 
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
-        self.file.read_at(self.from.saturating_add(offset), buffer)
+        let length = self.bytes.saturating_sub(offset).min(buffer.len() as u64) as usize;
+        self.file.read_at(self.from.saturating_add(offset), &mut buffer[..length])
     }
 
     fn size(&self) -> io::Result<u64> {
-        Ok(self.file.size()?.saturating_sub(self.from))
+        Ok(self.bytes)
     }
 
     fn truncate(&self, _size: u64) -> io::Result<()> {

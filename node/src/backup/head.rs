@@ -1,13 +1,18 @@
-//! The head of a backup file: magic, version, length, checksum, and a protobuf message.
+//! The head of a backup file: magic, version, length, checksum, and a protobuf message. In version 2, the place of the usage
+//! record is before the message.
 
 use holdfast_proto::v1;
 use prost::Message;
 
 use super::error::BackupError;
+use crate::storage::codec::Cursor;
 use crate::storage::disk::{DiskFile, read_up_to};
+use crate::storage::usage::Numbers;
 
 const MAGIC: [u8; 4] = *b"HBAK";
-const VERSION: u16 = 1;
+/// The version of a file without the usage record, which earlier releases can read.
+const VERSION_PLAIN: u16 = 1;
+const VERSION_WITH_USAGE: u16 = 2;
 /// Magic, version, reserved, length of the message, checksum.
 const PREFIX_BYTES: usize = 16;
 /// Place of the checksum, which covers all other bytes of the head.
@@ -18,22 +23,48 @@ const MESSAGE_BYTES_MAX: usize = 1 << 20;
 /// The magic of a node's own snapshots.
 const SNAPSHOT_MAGIC: [u8; 4] = *b"HSNP";
 
-/// The first bytes of a backup file.
+/// Where a file has the usage record.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct UsagePart {
+    /// The length of the snapshot before it.
+    pub(super) snapshot_bytes: u64,
+    /// Its rows.
+    pub(super) numbers: Numbers,
+}
+
+/// The first bytes of a backup file without the usage record.
 pub fn encode_head(head: &v1::BackupHead) -> Vec<u8> {
-    let message = head.encode_to_vec();
+    frame(VERSION_PLAIN, &head.encode_to_vec())
+}
+
+/// The first bytes of a backup file with the usage record.
+pub(super) fn encode_head_with_usage(head: &v1::BackupHead, usage: &UsagePart) -> Vec<u8> {
+    let part = [usage.snapshot_bytes, usage.numbers.start, usage.numbers.end].map(u64::to_le_bytes);
+    frame(VERSION_WITH_USAGE, &[part.as_flattened(), &head.encode_to_vec()].concat())
+}
+
+fn read_usage_part(cursor: &mut Cursor<'_>) -> Option<UsagePart> {
+    let part = UsagePart { snapshot_bytes: cursor.u64()?, numbers: cursor.u64()?..cursor.u64()? };
+    (1..=part.numbers.end).contains(&part.numbers.start).then_some(part)
+}
+
+fn frame(version: u16, message: &[u8]) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(PREFIX_BYTES + message.len());
     bytes.extend_from_slice(&MAGIC);
-    bytes.extend_from_slice(&VERSION.to_le_bytes());
+    bytes.extend_from_slice(&version.to_le_bytes());
     bytes.extend_from_slice(&[0; 2]);
     bytes.extend_from_slice(&(message.len() as u32).to_le_bytes());
-    let checksum = crc32c::crc32c_append(crc32c::crc32c(&bytes), &message);
+    let checksum = crc32c::crc32c_append(crc32c::crc32c(&bytes), message);
     bytes.extend_from_slice(&checksum.to_le_bytes());
-    bytes.extend_from_slice(&message);
+    bytes.extend_from_slice(message);
     bytes
 }
 
 /// Reads the head of the file `name`. Returns it with its length in the file, bytes.
-pub(super) fn read_head(file: &dyn DiskFile, name: &str) -> Result<(v1::BackupHead, u64), BackupError> {
+pub(super) fn read_head(
+    file: &dyn DiskFile,
+    name: &str,
+) -> Result<(v1::BackupHead, Option<UsagePart>, u64), BackupError> {
     let damaged =
         |what: &str| BackupError::Damaged { file: name.to_owned(), offset: 0, what: what.to_owned() };
     let other = |what| BackupError::NotABackup { file: name.to_owned(), what };
@@ -68,14 +99,17 @@ pub(super) fn read_head(file: &dyn DiskFile, name: &str) -> Result<(v1::BackupHe
         return Err(damaged("the checksum of its head does not match"));
     }
     let version = u16::from_le_bytes([bytes[4], bytes[5]]);
-    if version != VERSION {
+    if !matches!(version, VERSION_PLAIN | VERSION_WITH_USAGE) {
         return Err(BackupError::Newer {
             file: name.to_owned(),
             what: "backup format",
             found: version.into(),
-            supported: VERSION.into(),
+            supported: VERSION_WITH_USAGE.into(),
         });
     }
-    let head = v1::BackupHead::decode(message).map_err(|error| damaged(&error.to_string()))?;
-    Ok((head, bytes.len() as u64))
+    let mut rest = Cursor(message);
+    let usage = (version == VERSION_WITH_USAGE)
+        .then(|| read_usage_part(&mut rest).ok_or_else(|| damaged("its head names no rows")));
+    let head = v1::BackupHead::decode(rest.0).map_err(|error| damaged(&error.to_string()))?;
+    Ok((head, usage.transpose()?, bytes.len() as u64))
 }

@@ -1,11 +1,12 @@
 //! Backups of the whole ledger: a member sends one, and a new cluster begins with it.
 //!
-//! A backup file is a head and a snapshot of the book in the format of the node's own snapshots. Layout:
-//! docs/internals/format.md.
+//! A backup file is a head and a snapshot of the book in the format of the node's own snapshots. The blocks of the usage record may
+//! follow. Layout: docs/internals/format.md.
 //!
 //! # Architecture invariants
 //!
 //! - The book is frozen only until the member has written it to its disk, and never waits for a caller.
+//! - A backup with the usage record has every row from the first one that is kept to the last one of its book, and no other.
 //! - A file is read to its end before anything is done with its content.
 //! - A restored cluster has another cluster id than the backup, and continues nothing of the old cluster.
 
@@ -13,6 +14,7 @@ mod error;
 mod file;
 mod head;
 mod restore;
+mod rows;
 mod send;
 
 pub use error::BackupError;

@@ -7,11 +7,12 @@ use holdfast_ledger::limits::ID_AHEAD_MS;
 
 use super::error::BackupError;
 use super::file::{Contents, OpenBackup};
+use super::rows::Blocks;
 use crate::clock::{Clock, RealClock, span};
 use crate::config::{Address, Listen, NodeConfig};
 use crate::raft::{Member, write_restored};
-use crate::storage::usage::Segments;
 use crate::storage::{DirectoryLock, Disk, DiskId, Identity, RealDisk};
+use crate::usage::{Retention, UsageRecord};
 
 /// Restores the backup at `path` as a new cluster, whose only member has this configuration. The node must not run. Returns what
 /// the backup has.
@@ -38,6 +39,7 @@ pub fn restore(path: &Path, config: &NodeConfig) -> Result<Contents, BackupError
     if config.data_dir.exists() {
         check_empty(config, &open(config)?)?;
     }
+    let blocks = backup.blocks.clone();
     let (mut book, contents) = backup.read()?;
     let now_ms = RealClock.now_ms();
     if contents.book_ms > now_ms.saturating_add(ID_AHEAD_MS) {
@@ -61,13 +63,12 @@ pub fn restore(path: &Path, config: &NodeConfig) -> Result<Contents, BackupError
     };
     let disk = Arc::new(disk);
     let as_dyn: Arc<dyn Disk> = disk.clone();
-    // The new cluster has no member that it could copy the earlier rows from.
-    let begun =
-        Segments::open(as_dyn.clone()).and_then(|segments| segments.remove_before(book.last_row() + 1));
-    if let Err(error) = begun
-        .map_err(Into::into)
-        .and_then(|()| write_restored(&as_dyn, &identity, addresses, &book.snapshot()))
-    {
+    let written = write_rows(&as_dyn, config, blocks, book.last_row())
+        .map_err(|error| error.to_string())
+        .and_then(|()| {
+            write_restored(&as_dyn, &identity, addresses, &book.snapshot()).map_err(|error| error.to_string())
+        });
+    if let Err(error) = written {
         let left = match disk.remove_others(&kept) {
             Ok(()) => "Nothing was changed".to_owned(),
             Err(error) => format!("Empty the directory before you try again: {error}"),
@@ -75,6 +76,31 @@ pub fn restore(path: &Path, config: &NodeConfig) -> Result<Contents, BackupError
         return refused(format!("data directory {}: {error}. {left}", config.data_dir.display()));
     }
     Ok(contents)
+}
+
+/// Writes the backup's rows of the usage record. All others count as removed, since no member has them.
+fn write_rows(
+    disk: &Arc<dyn Disk>,
+    config: &NodeConfig,
+    blocks: Option<Blocks>,
+    last_row: u64,
+) -> Result<(), BackupError> {
+    let retention = Retention { age_ms: config.usage.retention_ms, bytes_max: config.usage.bytes_max };
+    let record = UsageRecord::open(Arc::clone(disk), &config.cluster_id, retention)?;
+    let mut appender =
+        record.begin_at(blocks.as_ref().map_or(last_row + 1, |blocks| blocks.numbers.start))?;
+    let Some(mut blocks) = blocks else { return Ok(()) };
+    while let Some(block) = blocks.next()? {
+        appender.append(&block)?;
+        if record.bytes() > record.bytes_max() {
+            return refused(format!(
+                "the usage record of the backup needs more than the {} bytes that this node keeps, so its oldest rows would be \
+                 removed. Raise usage.bytes_max",
+                record.bytes_max()
+            ));
+        }
+    }
+    Ok(appender.close()?)
 }
 
 fn refused<T>(why: String) -> Result<T, BackupError> {

@@ -1,6 +1,7 @@
 //! Writes a frozen book to the member's disk, and sends it to a caller from there.
 //!
-//! The caller may read as slowly as it wants. A slow caller holds only disk space and one thread, and no row of the book.
+//! The caller may read as slowly as it wants. A slow caller holds only disk space and one thread, and no row of the book. The
+//! blocks of the usage record never change, so they are sent from their segments.
 
 use std::io;
 use std::sync::Arc;
@@ -14,7 +15,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tonic::Status;
 
-use super::head::encode_head;
+use super::head::{UsagePart, encode_head, encode_head_with_usage};
 use crate::limits::{
     BACKUP_BLOCK_BYTES, BACKUP_FREE_BYTES_MIN, BACKUP_IDLE, BACKUP_RECORDS_PER_LOOK, BACKUP_RECORDS_PER_STEP,
     BACKUPS_AT_ONCE_MAX,
@@ -22,7 +23,9 @@ use crate::limits::{
 use crate::storage::disk::read_up_to;
 use crate::storage::log::LogPosition;
 use crate::storage::snapshot::{SnapshotError, SnapshotMeta, SnapshotWriter};
+use crate::storage::usage::Numbers;
 use crate::storage::{Disk, DiskFile};
+use crate::usage::{Reader, RowsError, UsageRecord};
 
 /// The backups that this node sends.
 pub(crate) struct Backups {
@@ -59,6 +62,8 @@ pub(crate) struct Sending {
     /// See [`Backups::free_bytes_min`].
     pub(crate) free_bytes_min: u64,
     pub(crate) head: v1::BackupHead,
+    /// Set if the backup includes the usage record.
+    pub(crate) record: Option<Arc<UsageRecord>>,
     pub(crate) parts: mpsc::Sender<Result<v1::SaveBackupResponse, Status>>,
     /// Becomes true when the node stops.
     pub(crate) stop: watch::Receiver<bool>,
@@ -72,6 +77,8 @@ enum Unsent {
     Ended(&'static str),
     /// The disk failed or is full.
     Disk(String),
+    /// Rows of the usage record cannot be read.
+    Rows(RowsError),
 }
 
 impl From<SnapshotError> for Unsent {
@@ -100,23 +107,38 @@ impl Sending {
                 // The caller may have gone as well.
                 drop(self.push(Err(status)));
             }
+            Err(Unsent::Rows(error)) => {
+                tracing::warn!(revision, why = %error, "a backup was not sent to its end");
+                let mut failure = Failure::from(error);
+                failure.message += ". This happened during the backup: take another one";
+                drop(self.push(Err(failure.to_status())));
+            }
         }
     }
 
     fn send(&mut self, book: BookSnapshot) -> Result<u64, Unsent> {
         let header = book.header();
+        let (record, end) = (self.record.clone(), header.last_row + 1);
+        let rows = || record.as_ref().map(|record| record.kept().start.min(end)..end);
         let mut progress = v1::BackupProgress {
             revision: header.revision,
             // The count includes the header.
-            records: header.records + 1,
+            records: header.records + 1 + rows().map_or(0, |rows| rows.end - rows.start),
             ..Default::default()
         };
         let (file, snapshot_bytes) = self.write(&book, &mut progress)?;
         // From here on only the file is needed. Dropping the snapshot returns its rows to the running book.
         drop(book);
-        let head = encode_head(&self.head);
-        progress.bytes = head.len() as u64 + snapshot_bytes;
-        let bytes = progress.bytes;
+        // Retention may have removed rows meanwhile.
+        let usage = rows().map(|numbers| UsagePart { snapshot_bytes, numbers });
+        let head = usage
+            .as_ref()
+            .map_or_else(|| encode_head(&self.head), |usage| encode_head_with_usage(&self.head, usage));
+        let mut bytes = head.len() as u64 + snapshot_bytes;
+        match &usage {
+            Some(usage) => progress.records = progress.records_written + (end - usage.numbers.start),
+            None => progress.bytes = bytes,
+        }
         self.push(Ok(part(Part::Progress(progress))))?;
         self.push(Ok(part(Part::Block(head.into()))))?;
         let mut offset = 0;
@@ -129,6 +151,31 @@ impl Sending {
             }
             offset += length as u64;
             self.push(Ok(part(Part::Block(block.into()))))?;
+        }
+        if let Some((record, usage)) = record.zip(usage) {
+            bytes += self.send_rows(&record, usage.numbers, &mut progress)?;
+            self.push(Ok(part(Part::Progress(v1::BackupProgress { bytes, ..progress }))))?;
+        }
+        Ok(bytes)
+    }
+
+    /// Sends the blocks with exactly these rows. Returns their length, bytes.
+    fn send_rows(
+        &mut self,
+        record: &UsageRecord,
+        mut numbers: Numbers,
+        progress: &mut v1::BackupProgress,
+    ) -> Result<u64, Unsent> {
+        let (mut reader, mut bytes) = (Reader::new(record, None), 0);
+        while !numbers.is_empty() {
+            let block = reader.block(numbers.start).map_err(Unsent::Rows)?.part(numbers.clone());
+            let stored = block.encode()?;
+            progress.records_written += block.numbers().end - numbers.start;
+            (numbers.start, bytes) = (block.numbers().end, bytes + stored.len() as u64);
+            for piece in stored.chunks(BACKUP_BLOCK_BYTES) {
+                self.push(Ok(part(Part::Block(stored.slice_ref(piece)))))?;
+            }
+            self.push(Ok(part(Part::Progress(*progress))))?;
         }
         Ok(bytes)
     }
@@ -225,7 +272,11 @@ mod tests {
         let place = backups.place().unwrap();
         let (disk, free_bytes_min) = (backups.disk(), backups.free_bytes_min());
         let (head, runtime) = (v1::BackupHead::default(), Handle::current());
-        (Sending { disk, free_bytes_min, head, parts, stop, runtime, _place: place }, received, stopping)
+        (
+            Sending { disk, free_bytes_min, head, record: None, parts, stop, runtime, _place: place },
+            received,
+            stopping,
+        )
     }
 
     #[tokio::test(flavor = "multi_thread")]

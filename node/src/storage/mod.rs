@@ -12,7 +12,7 @@
 pub mod acknowledgements;
 pub mod applied_log;
 pub mod clock_note;
-mod codec;
+pub(crate) mod codec;
 mod directory;
 pub mod disk;
 pub mod history;

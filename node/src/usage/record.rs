@@ -107,6 +107,12 @@ impl UsageRecord {
         })
     }
 
+    /// Lets an empty record begin at a number, for a restore. Returns what takes the rows from there on.
+    pub(crate) fn begin_at(&self, first: u64) -> io::Result<Appender> {
+        self.segments.remove_before(first)?;
+        Ok(Appender::new(Arc::clone(&self.segments), self.bounds))
+    }
+
     /// The id that new rows of a book get; 0: its record has not begun.
     pub fn id_for(&self, book: &Book) -> u64 {
         match book.record_began_ms() {

@@ -10989,7 +10989,12 @@ pub mod emergency_server {
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct SaveBackupRequest {}
+pub struct SaveBackupRequest {
+    /// Include the usage record. A member that lacks rows refuses as `UsageRecord.List` does. One of an earlier release sends a file
+    /// of version 1, which has no rows.
+    #[prost(bool, tag = "1")]
+    pub with_usage: bool,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SaveBackupResponse {
     #[prost(oneof = "save_backup_response::Part", tags = "1, 2")]
@@ -11012,12 +11017,12 @@ pub struct BackupProgress {
     /// The revision that the backup has.
     #[prost(uint64, tag = "1")]
     pub revision: u64,
-    /// How many records the backup has, and how many of them the member has written.
+    /// How many records the backup has, and how many of them the member has written. Rows of the usage record count too.
     #[prost(uint64, tag = "2")]
     pub records: u64,
     #[prost(uint64, tag = "3")]
     pub records_written: u64,
-    /// Length of the file. 0: the member still writes it.
+    /// Length of the file. 0: the member still writes it. With the usage record, it is known only after the last bytes.
     #[prost(uint64, tag = "4")]
     pub bytes: u64,
 }

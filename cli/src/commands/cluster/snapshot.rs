@@ -2,13 +2,15 @@
 
 use std::fs::File;
 use std::io::{self, Write};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use holdfast_client::{Client, v1};
 use holdfast_config::Layer;
 use holdfast_node::backup::{self, Contents};
 use holdfast_node::config::NodeConfig;
-use indicatif::{ProgressBar, ProgressStyle};
+use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use serde_json::{Map, Value, json};
 use tempfile::NamedTempFile;
 
@@ -24,11 +26,21 @@ use crate::stopping::signalled;
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
     /// Take a backup of the whole ledger from a running cluster
-    Save(FileArgs),
+    Save(SaveArgs),
     /// Check every byte of a backup and show what is in it; needs no cluster
     Status(FileArgs),
     /// Begin a new cluster with a backup: fill the data directory of its first node, which must be empty
     Restore(RestoreArgs),
+}
+
+/// Options of `snapshot save`.
+#[derive(Debug, clap::Args)]
+pub struct SaveArgs {
+    /// The backup's file
+    file: PathBuf,
+    /// Include the usage record, which may be much larger than the ledger
+    #[arg(long)]
+    with_usage: bool,
 }
 
 /// The backup.
@@ -54,13 +66,13 @@ pub struct RestoreArgs {
 /// Runs the command.
 pub fn run(settings: &Settings, command: Command) -> Outcome {
     match command {
-        Command::Save(args) => crate::commands::wait(save(settings, &args.file)),
+        Command::Save(args) => crate::commands::wait(save(settings, &args.file, args.with_usage)),
         Command::Status(args) => status(settings, &args.file),
         Command::Restore(args) => restore(settings, args),
     }
 }
 
-async fn save(settings: &Settings, path: &Path) -> Outcome {
+async fn save(settings: &Settings, path: &Path, with_usage: bool) -> Outcome {
     if path.symlink_metadata().is_ok() {
         let exists = Failure::failed(format!("{} exists already, and nothing was changed", path.display()));
         return Err(exists.advise("Give another name, or remove the file first."));
@@ -80,21 +92,46 @@ async fn save(settings: &Settings, path: &Path) -> Outcome {
         .suffix(".partial")
         .tempfile_in(folder)
         .map_err(|error| cannot(&error))?;
+    // Hidden if standard error is not a terminal.
+    let bar = ProgressBar::new(0).with_finish(ProgressFinish::AndClear);
+    if let Ok(style) = ProgressStyle::with_template("{msg} {wide_bar} {elapsed}") {
+        bar.set_style(style);
+    }
     let progress = tokio::select! {
-        received = receive(&client, &mut partial) => received?,
+        received = receive(&client, with_usage, &mut partial, &bar) => received?,
         Ok(signal) = signalled() => return Err(cannot(&format!("stopped by {signal}"))),
     };
+    bar.set_message("checking the file");
+    bar.enable_steady_tick(Duration::from_secs(1));
     partial.as_file().sync_all().map_err(|error| cannot(&error))?;
-    backup::verify(partial.path()).map_err(|error| cannot(&error))?;
+    let rows = backup::verify(partial.path()).map_err(|error| cannot(&error))?;
+    bar.finish_and_clear();
     put_in_place(partial, folder, path).map_err(|error| cannot(&error))?;
     let mut document = Map::new();
     document.insert("file".into(), path.display().to_string().into());
     put_u64(&mut document, "revision", progress.revision);
     put_u64(&mut document, "bytes", progress.bytes);
+    put_rows(&mut document, rows.as_ref());
     settings.output.show(&document.into(), || {
         let (revision, bytes) = (grouped(progress.revision), grouped(progress.bytes));
-        format!("{}: backup at revision {revision}, {bytes} bytes\n", path.display())
+        let rows = rows.as_ref().map_or(String::new(), |rows| format!(", usage record: {}", rows_text(rows)));
+        format!("{}: backup at revision {revision}, {bytes} bytes{rows}\n", path.display())
     })
+}
+
+/// Adds the rows of the usage record, if the backup was taken with them.
+fn put_rows(document: &mut Map<String, Value>, rows: Option<&Range<u64>>) {
+    if let Some(rows) = rows {
+        put_u64(document, "usage_rows", rows.end - rows.start);
+        put_u64(document, "usage_last_row", rows.end - 1);
+    }
+}
+
+fn rows_text(rows: &Range<u64>) -> String {
+    match rows.is_empty() {
+        true => "no rows".to_owned(),
+        false => format!("rows {} to {}", grouped(rows.start), grouped(rows.end - 1)),
+    }
 }
 
 /// Gives a finished file in `folder` its name, durably. Never replaces another file.
@@ -115,20 +152,22 @@ pub fn put_in_place(partial: NamedTempFile, folder: &Path, path: &Path) -> io::R
 }
 
 /// Writes what a member sends to a file. Returns the totals.
-async fn receive(client: &Client, partial: &mut NamedTempFile) -> Outcome<v1::BackupProgress> {
+async fn receive(
+    client: &Client,
+    with_usage: bool,
+    partial: &mut NamedTempFile,
+    bar: &ProgressBar,
+) -> Outcome<v1::BackupProgress> {
     let failed = |error| calls::failure("snapshot save", error);
-    let mut backup = client.backup().await.map_err(failed)?;
-    // Hidden if standard error is not a terminal.
-    let bar = ProgressBar::new(0);
-    if let Ok(style) = ProgressStyle::with_template("{msg} {wide_bar} {elapsed}") {
-        bar.set_style(style);
-    }
+    let backup = if with_usage { client.backup_with_usage().await } else { client.backup().await };
+    let mut backup = backup.map_err(failed)?;
     while let Some(bytes) = backup.next().await.map_err(failed)? {
         partial
             .write_all(&bytes)
             .map_err(|error| Failure::failed(format!("cannot write the backup: {error}")))?;
         let progress = backup.progress();
         let (what, done, all) = match progress.bytes {
+            0 if backup.received_bytes() > 0 => ("receiving", progress.records_written, progress.records),
             0 => ("the member writes", progress.records_written, progress.records),
             bytes => ("receiving", backup.received_bytes(), bytes),
         };
@@ -136,7 +175,6 @@ async fn receive(client: &Client, partial: &mut NamedTempFile) -> Outcome<v1::Ba
         bar.set_length(all);
         bar.set_position(done);
     }
-    bar.finish_and_clear();
     Ok(*backup.progress())
 }
 
@@ -205,6 +243,7 @@ fn contents_document(contents: &Contents) -> Map<String, Value> {
     ] {
         put_u64(&mut document, name, value);
     }
+    put_rows(&mut document, contents.usage_rows.as_ref());
     document
 }
 
@@ -229,6 +268,7 @@ fn contents_text(path: &Path, contents: &Contents) -> String {
         ("tenants", grouped(contents.tenants)),
         ("reservations", open(contents.reservations, contents.reservations_open)),
         ("shards", open(contents.shards, contents.shards_open)),
+        ("usage record", contents.usage_rows.as_ref().map_or("not included".to_owned(), rows_text)),
         ("bytes", grouped(contents.bytes)),
     ] {
         rows.add_fact(name, value);

@@ -15,6 +15,7 @@ use crate::backup::Sending;
 use crate::limits::{BACKUP_MESSAGES_WAITING, BACKUP_POLL};
 use crate::propose::LeaderAt;
 use crate::raft::{MemberStatus, ReadError};
+use crate::usage::RowsError;
 
 pub(crate) struct BackupsService {
     pub(crate) cx: Arc<Context>,
@@ -49,6 +50,11 @@ impl BackupsService {
         self.reach_point(at).await?;
         let members = self.settled_members(at).await?;
         let book = self.cx.replica().begin_snapshot();
+        let record = request.get_ref().with_usage.then(|| Arc::clone(self.cx.node.record()));
+        let missing = record.iter().flat_map(|record| record.missing(1..book.header().last_row + 1)).next();
+        if let Some(numbers) = missing {
+            return Err(RowsError::Lacks(numbers).into());
+        }
         let head = v1::BackupHead {
             cluster_id: self.cx.cluster_id.clone(),
             taken_at_ms: self.cx.now_ms(),
@@ -61,6 +67,7 @@ impl BackupsService {
             disk: backups.disk(),
             free_bytes_min: backups.free_bytes_min(),
             head,
+            record,
             parts,
             stop: self.cx.stop.clone(),
             runtime: Handle::current(),

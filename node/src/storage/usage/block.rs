@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use super::Numbers;
 use crate::storage::codec::Cursor;
+use crate::storage::disk::{DiskFile, read_up_to};
 use crate::storage::limits::USAGE_BLOCK_BYTES_MAX;
 
 /// The first bytes of a stored block. The last one is the version of the format.
@@ -127,6 +128,13 @@ impl Block {
         out.extend_from_slice(&crc32c::crc32c(&out).to_le_bytes());
         out.extend_from_slice(&body);
         Ok(out.into())
+    }
+
+    /// Reads the stored block at an offset. Returns it with its length in the file. `None`: it is damaged.
+    pub fn read_at(file: &dyn DiskFile, offset: u64) -> io::Result<Option<(Block, u64)>> {
+        let Some(head) = Head::read(&read_up_to(file, offset, HEAD_BYTES)?) else { return Ok(None) };
+        Ok(Block::decode(read_up_to(file, offset, head.bytes)?.into())
+            .map(|block| (block, head.bytes as u64)))
     }
 
     /// Reads a stored block. `None`: it is damaged.

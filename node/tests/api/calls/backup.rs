@@ -69,10 +69,10 @@ async fn any_member_gives_a_backup_and_every_flipped_bit_is_found() {
     let snapshot = whole.windows(4).position(|window| window == b"HSNP").unwrap();
     assert!(refused(&path, &whole[snapshot..]).contains("a node's own snapshot"));
     let mut newer = whole.clone();
-    newer[4] = 2;
+    newer[4] = 3;
     let checksum = crc32c::crc32c_append(crc32c::crc32c(&newer[..12]), &newer[16..snapshot]);
     newer[12..16].copy_from_slice(&checksum.to_le_bytes());
-    assert!(refused(&path, &newer).contains("backup format version 2; this program knows up to version 1"));
+    assert!(refused(&path, &newer).contains("backup format version 3; this program knows up to version 2"));
 }
 
 /// A configuration with these ports, which nobody binds here.
