@@ -6,7 +6,7 @@ import re
 import subprocess
 
 HERE = pathlib.Path(__file__).parent
-BYTES_MAX = 30_000_000
+BYTES_MAX = 40_000_000
 GLIBC_MAX = (2, 28)
 
 
