@@ -95,7 +95,11 @@ impl Args {
         }
         let to = self.to.as_ref().map(|to| to.0.as_str());
         let url = to.filter(|to| is_for_a_database(to));
-        let by_name = if to.is_some_and(|to| to.ends_with(".csv")) { Format::Csv } else { Format::Jsonl };
+        let by_name = if to.is_some_and(|to| to.to_lowercase().ends_with(".csv")) {
+            Format::Csv
+        } else {
+            Format::Jsonl
+        };
         let format = url.is_none().then(|| self.format.unwrap_or(by_name));
         for (is_wrong, option, place) in [
             (self.follow && url.is_none(), "--follow", "a database"),

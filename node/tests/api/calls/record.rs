@@ -148,6 +148,9 @@ async fn pages_and_streams_give_each_row_once_and_refuse_a_foreign_cursor() {
     settle_many(&client, 50, 0).await;
     assert_eq!(stream.message().await.unwrap().unwrap().rows[0].number, 103);
     assert_eq!(stranger.usage_page(list).await.unwrap_err().reason(), Some(ErrorReason::Conflict));
+    let after = Some(v1::UsageCursor { record: all[0].record, number: 9_999 });
+    let beyond = client.usage_page(v1::ListUsageRequest { after, ..Default::default() }).await.unwrap_err();
+    assert!(beyond.to_string().contains("is at row 9999, but the last row is"), "{beyond}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

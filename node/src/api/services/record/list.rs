@@ -21,19 +21,13 @@ pub(super) struct Listing {
     /// The end of the numbers.
     end: u64,
     whole: bool,
+    stale: bool,
 }
 
 impl Listing {
     pub(super) fn new(wire: &v1::ListUsageRequest) -> Result<Listing, Failure> {
-        let v1::ListUsageRequest {
-            selection,
-            after: _,
-            newest_first,
-            rows_max,
-            until_number,
-            whole,
-            stale: _,
-        } = wire;
+        let v1::ListUsageRequest { selection, after: _, newest_first, rows_max, until_number, whole, stale } =
+            wire;
         Ok(Listing {
             selection: Selection::new(selection.as_ref())?,
             newest_first: *newest_first,
@@ -42,6 +36,7 @@ impl Listing {
                 .unwrap_or(USAGE_PAGE_ROWS_MAX),
             end: if *until_number == 0 { u64::MAX } else { until_number.saturating_add(1) },
             whole: *whole,
+            stale: *stale,
         })
     }
 
@@ -104,6 +99,15 @@ impl Listing {
     ) -> Result<v1::UsagePage, Failure> {
         let Selection { from_ms, until_ms, selector, tenant } = &self.selection;
         after.iter().try_for_each(|after| check_cursor(cx, reader, after))?;
+        let last = reader.kept.end - 1;
+        // Only a member that is behind may lack the row. Otherwise the reader would miss all rows up to that number.
+        if let Some(after) = after.filter(|after| after.number > last && !self.stale && !self.newest_first) {
+            let problem = format!(
+                "is at row {}, but the last row is {last}; use a cursor as it was given",
+                after.number
+            );
+            return Err(FieldError::new("after", problem).into());
+        }
         // Rows before a cursor need not be kept any more.
         let mut numbers = match (reader.between(*from_ms, *until_ms), after) {
             (Err(RowsError::Gone(_)), Some(_)) if !self.newest_first => reader.between(0, *until_ms)?,
@@ -146,12 +150,7 @@ impl Listing {
             record: reader.row(passed).map_or(0, |row| row.record),
             number: passed,
         });
-        Ok(v1::UsagePage {
-            rows,
-            next: next.or(after),
-            more: !scan.numbers.is_empty(),
-            last: reader.kept.end - 1,
-        })
+        Ok(v1::UsagePage { rows, next: next.or(after), more: !scan.numbers.is_empty(), last })
     }
 }
 
