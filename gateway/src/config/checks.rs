@@ -6,7 +6,7 @@ use axum::http::HeaderName;
 use holdfast_client::limits::SHARDS_MAX;
 use holdfast_config::Findings;
 use holdfast_proto::ledger::ReservationId;
-use holdfast_proto::ledger::ids::{OperationId, RegionName, RouteName, TenantId};
+use holdfast_proto::ledger::ids::{ModelName, OperationId, RegionName, RouteName, TenantId};
 use serde_json::Value;
 use tracing::level_filters::LevelFilter;
 
@@ -210,6 +210,16 @@ impl Upstream {
         for (at, pattern) in self.models.iter().enumerate() {
             if let Some(problem) = wrong_pattern(pattern) {
                 say(&format!("models[{at}]"), problem);
+            }
+        }
+        for (alias, model) in &self.aliases {
+            let name = format!("aliases.{alias}");
+            if let Err(error) = alias.parse::<ModelName>() {
+                say(&name, format!("is an alias whose name {error}"));
+            } else if let Err(error) = model.parse::<ModelName>() {
+                say(&name, error.to_string());
+            } else if alias.ends_with('*') || model.ends_with('*') {
+                say(&name, "has a pattern; an alias and its model are whole names".to_owned());
             }
         }
         if let Err(problem) = self.api_key() {

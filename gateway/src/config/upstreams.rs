@@ -25,6 +25,9 @@ pub struct Upstream {
     pub dialect: Dialect,
     /// Patterns of the models that this upstream serves, written as in a plan; empty: all.
     pub models: Vec<String>,
+    /// Names of one's own, each with the model that this upstream gets instead. It serves them whatever `models` says.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub aliases: BTreeMap<String, String>,
     /// Environment variable with the upstream's API key; empty: none is sent. Callers' own credentials never go upstream.
     pub api_key_env: String,
     /// Environment variables with API keys for the requests of single tenants, by tenant. They replace the one of `api_key_env`.
@@ -79,6 +82,7 @@ impl Default for Upstream {
             url: "http://127.0.0.1:9000".into(),
             dialect: Dialect::default(),
             models: Vec::new(),
+            aliases: BTreeMap::new(),
             api_key_env: String::new(),
             tenant_keys: BTreeMap::new(),
             ids_secret_env: String::new(),
