@@ -143,6 +143,7 @@ impl Configuration for GatewayConfig {
         sample.envoy.counts = vec![EnvoyCount { key, value, unit: EnvoyUnit::Tokens, reported: true }];
         let upstream = Upstream {
             models: vec!["gpt-*".into()],
+            aliases: BTreeMap::from([("*".into(), "gpt-5.2".into())]),
             tenant_keys: BTreeMap::from([("*".into(), "ACME_OPENAI_KEY".into())]),
             stream_options: Some(true),
             completion_bound: Some(CompletionBound::MaxTokens),
