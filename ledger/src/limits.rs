@@ -227,7 +227,19 @@ pub const PRICES_PER_PLAN_MAX: usize = 4_096;
 /// Largest surcharge of a service tier, percent: ten times the price. The fastest tiers cost six times the price.
 pub const SURCHARGE_PERCENT_MAX: u32 = 900;
 
-/// Longest name of a service tier.
+/// Largest factor of a price, percent.
+pub const FACTOR_PERCENT_MAX: u32 = 10_000;
+
+/// Most quantities in one table of a price.
+pub const PRICE_QUANTITIES_MAX: usize = 64;
+
+/// Most entries of `when` in one price. Gateways compare them for each request.
+pub const PRICE_CONDITIONS_MAX: usize = 256;
+
+/// Most lists of allowed models in one plan. Gateways compare them for each request.
+pub const MODEL_LISTS_PER_PLAN_MAX: usize = 4_096;
+
+/// Longest name of a service tier, a quantity, an option or its value.
 pub const SERVICE_TIER_BYTES_MAX: usize = 64;
 
 /// Most models that one rewrite of a route replaces.
@@ -245,7 +257,7 @@ pub const TIERS_PER_PLAN_MAX: usize = 256;
 /// Largest plan or tenant document: 10 000 tenants at 100 bytes each.
 pub const PLAN_BYTES_MAX: usize = 1 << 20;
 
-/// Deepest nesting of a document. The format itself needs 7: `tenants.<t>.users.<u>.limits.<l>.amount`.
+/// Deepest nesting of a document. The format itself needs 9: `prices.models.<m>.when.<c>.above.<n>.each.<q>`.
 pub const PLAN_DEPTH_MAX: usize = 12;
 
 /// Most values of a document, keys included. It bounds the memory for a megabyte of tiny values.

@@ -494,7 +494,7 @@ fn each_fault_of_the_rest_has_its_answer() {
         ("currency: EUR", "currency: appears twice; first on line 2"),
         (
             "<<: {}",
-            "<<: is not a known key here; known keys are schema, currency, prices, id_window, expiring_grace, events_kept, statements_kept, ceilings, routes, labels, limits, tiers, tenants, defaults",
+            "<<: is not a known key here; known keys are schema, currency, prices, allowed_models, id_window, expiring_grace, events_kept, statements_kept, ceilings, routes, labels, limits, tiers, tenants, defaults",
         ),
     ];
     for (rest, problem) in table {
@@ -882,7 +882,7 @@ fn faults_in_prices_and_weights() {
         ),
         (
             "prices: {models: {m: {input: 1, output: 1, above: {5: {above: {}}}}}}\n",
-            "line 10: prices.models.m.above.5.above: is not a known key here; known keys are input, output, cached, reasoning, cache_write, cache_write_hour, audio_input, audio_output",
+            "line 10: prices.models.m.above.5.above: is not a known key here; known keys are input, output, cached, reasoning, cache_write, cache_write_hour, audio_input, audio_output, per_million, each",
         ),
         (
             "prices: {models: {m: {input: 1, output: 1, discount: {flex: 101%}}}}\n",

@@ -5,10 +5,13 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use super::bill::write_conditions;
+use crate::exact::Exact;
 use crate::ids::{Quoted, is_within_id};
 use crate::plan::{
-    Ceilings, Label, LabelSource, Ladder, Limit, Match, Override, Overrides, Plan, Price, PriceBook, Rewrite,
-    Rollout, RolloutBy, Route, Rule, Shape, TenantRecord, UnknownPrice,
+    Audience, Ceilings, Label, LabelSource, Ladder, Limit, Match, ModelList, Override, Overrides, Plan,
+    Price, PriceBook, Rate, Rewrite, Rollout, RolloutBy, Route, Rule, Shape, TOKENS_PER_PRICE, TenantRecord,
+    UnknownPrice,
 };
 use crate::unit::Amounts;
 
@@ -81,6 +84,13 @@ impl Plan {
         things
             .extend(self.routes.iter().map(|route| (format!("routes.{:?}", route.name), route_facts(route))));
         things.extend(self.limits.iter().map(|limit| (format!("limits.{}", limit.id), limit_facts(limit))));
+        for (name, ModelList { audience, users, models }) in &self.allowed_models {
+            let mut facts = Facts::new();
+            put_audience(&mut facts, audience);
+            put_patterns(&mut facts, "match.user", users);
+            put_patterns(&mut facts, "models", models);
+            things.insert(format!("allowed_models.{name}"), facts);
+        }
         for (tier, overrides) in &self.tiers {
             let mut facts = Facts::new();
             put_overrides(&mut facts, "limits", overrides);
@@ -158,6 +168,14 @@ fn put_match(facts: &mut Facts, matches: &Match) {
     }
 }
 
+fn put_audience(facts: &mut Facts, audience: &Audience) {
+    put_patterns(facts, "match.tenant", &audience.tenant);
+    put_patterns(facts, "match.tier", &audience.tier);
+    for (label, patterns) in &audience.labels {
+        put_patterns(facts, &format!("match.labels.{label}"), patterns);
+    }
+}
+
 fn put_patterns(facts: &mut Facts, key: &str, patterns: &[String]) {
     let patterns: Vec<_> = patterns.iter().map(|pattern| show_pattern(pattern)).collect();
     put(facts, key, (!patterns.is_empty()).then(|| patterns.join(", ")));
@@ -209,6 +227,7 @@ fn route_facts(route: &Route) -> Facts {
     put(&mut facts, "rollout", Some(rollout));
     put_rewrite(&mut facts, "degrade.light", &route.degrade.light);
     put_rewrite(&mut facts, "degrade.heavy", &route.degrade.heavy);
+    put(&mut facts, "min_tokens", route.min_tokens);
     put(&mut facts, "on_unavailable", Some(route.on_unavailable.as_str()));
     if let Some(emergency) = &route.emergency {
         put_amounts(&mut facts, "emergency.per_gateway_max", &emergency.per_gateway_max);
@@ -256,11 +275,23 @@ fn write_price(price: &Price) -> String {
             text.push_str(&format!(", {class} {price}"));
         }
     }
+    for (name, Rate { per_million, is_fixed }) in &price.quantities {
+        text.push_str(&match is_fixed {
+            true => format!(", each of {name} {}", per_million.divided_by(TOKENS_PER_PRICE)),
+            false => format!(", {name} {per_million}"),
+        });
+    }
     for (tokens, price) in &price.above {
         text.push_str(&format!(", above {tokens} tokens ({})", write_price(price)));
     }
     for (tier, percent) in &price.service_tiers {
         text.push_str(&format!(", {tier} at {percent}%"));
+    }
+    for (conditions, percent) in &price.factors {
+        text.push_str(&format!(", {} at {percent}%", write_conditions(conditions)));
+    }
+    for (conditions, table) in &price.tables {
+        text.push_str(&format!(", when {} ({})", write_conditions(conditions), write_price(table)));
     }
     text
 }
@@ -270,11 +301,7 @@ fn limit_facts(limit: &Limit) -> Facts {
     put(&mut facts, "unit", Some(limit.unit));
     put(&mut facts, "scope", Some(limit.scope_text()));
     put_match(&mut facts, &limit.matches);
-    put_patterns(&mut facts, "match.tenant", &limit.audience.tenant);
-    put_patterns(&mut facts, "match.tier", &limit.audience.tier);
-    for (label, patterns) in &limit.audience.labels {
-        put_patterns(&mut facts, &format!("match.labels.{label}"), patterns);
-    }
+    put_audience(&mut facts, &limit.audience);
     match &limit.shape {
         Shape::Bucket { per_ms } => put(&mut facts, "bucket.per", Some(format!("{per_ms} ms"))),
         Shape::Period { calendar, carry_over, carry_debt } => {

@@ -8,6 +8,7 @@ use crate::ids::{TenantId, TierId};
 use crate::labels::Labels;
 use crate::rules::Needs;
 
+mod bill;
 mod calendar;
 mod ceilings;
 mod diff;
@@ -17,12 +18,14 @@ mod gateway;
 mod label;
 mod limit;
 mod matching;
+mod model_list;
 mod parse;
 mod price;
 mod rollout;
 mod route;
 mod tenant;
 
+pub use bill::{Bill, BillItem, Metered, TOKEN_PARTS};
 pub use calendar::{Calendar, Period};
 pub use ceilings::Ceilings;
 pub use diff::Change;
@@ -32,8 +35,9 @@ pub use gateway::{Degrade, OnUnavailable, Rewrite};
 pub use label::{Audience, LABELS_HEADER, Label, LabelSource};
 pub use limit::{Ladder, Level, Limit, Rule, Scope, Shape};
 pub use matching::{Match, pattern_matches, pattern_of};
+pub use model_list::ModelList;
 pub use parse::{PLAN_SCHEMA, RECORD_SCHEMA, did_you_mean};
-pub use price::{Price, PriceBook, TOKENS_PER_PRICE, TokenClasses, UnknownPrice};
+pub use price::{CLASSES, Conditions, Price, PriceBook, Rate, TOKENS_PER_PRICE, TokenClasses, UnknownPrice};
 pub use rollout::{Rollout, RolloutBy};
 pub use route::{Emergency, Route};
 pub use tenant::{Override, Overrides, TenantRecord};
@@ -45,6 +49,8 @@ pub struct Plan {
     pub currency: Option<String>,
     /// What models cost; `None`: no price book.
     pub prices: Option<PriceBook>,
+    /// The models that callers may use, by the name of the list.
+    pub allowed_models: BTreeMap<String, ModelList>,
     /// The first route that matches a request admits it.
     pub routes: Vec<Route>,
     /// The labels that it declares, by name.

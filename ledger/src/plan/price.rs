@@ -1,14 +1,39 @@
-//! The price book: what a model's tokens cost.
+//! The price book: what a model's tokens and other quantities cost. `bill.rs` has the arithmetic.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::Metered;
 use super::matching::{pattern_matches, pattern_of};
 use crate::exact::Exact;
 use crate::unit::saturate;
 
 /// The number of tokens that a price is for.
 pub const TOKENS_PER_PRICE: u64 = 1_000_000;
+
+/// The names of the classes of tokens.
+pub const CLASSES: [&str; 8] = [
+    "input",
+    "output",
+    "cached",
+    "reasoning",
+    "cache_write",
+    "cache_write_hour",
+    "audio_input",
+    "audio_output",
+];
+
+/// The values that options of a request must have, by option.
+pub type Conditions = BTreeMap<String, String>;
+
+/// The price of a quantity that is no class of tokens.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Rate {
+    /// What a million cost.
+    pub per_million: u64,
+    /// Whether factors leave it alone. Providers do not change the fee for a search with the service tier.
+    pub is_fixed: bool,
+}
 
 /// What a million tokens of each class cost, in millionths of the plan's currency.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -33,6 +58,12 @@ pub struct Price {
     pub above: BTreeMap<u64, Price>,
     /// What service tiers cost, in percent of the price. Others cost 100.
     pub service_tiers: BTreeMap<String, u32>,
+    /// The prices of other quantities, by name. Those that a price in `above` or `tables` does not name stay the same.
+    pub quantities: BTreeMap<String, Rate>,
+    /// What requests with certain options cost, in percent of the price.
+    pub factors: BTreeMap<Conditions, u32>,
+    /// Prices of requests with certain options. They have no factors and no tables of their own.
+    pub tables: BTreeMap<Conditions, Price>,
 }
 
 /// How many tokens of each class an operation used, each token in one class.
@@ -57,6 +88,21 @@ pub struct TokenClasses {
 }
 
 impl TokenClasses {
+    /// The counts in the order of [`CLASSES`].
+    pub fn counts(self) -> [u64; 8] {
+        let TokenClasses {
+            input,
+            output,
+            cached,
+            reasoning,
+            cache_write,
+            cache_write_hour,
+            audio_input,
+            audio_output,
+        } = self;
+        [input, output, cached, reasoning, cache_write, cache_write_hour, audio_input, audio_output]
+    }
+
     /// All tokens, at most `u64::MAX`.
     pub fn total(self) -> u64 {
         self.prompt().saturating_add(self.completion())
@@ -113,27 +159,36 @@ impl Price {
     /// What an operation costs, rounded up to a whole millionth, at most `u64::MAX`. `service_tier`: the one that the provider
     /// names in its answer.
     pub fn cost(&self, tokens: TokenClasses, service_tier: Option<&str>) -> u64 {
-        let percent = service_tier.and_then(|tier| self.service_tiers.get(tier)).copied().unwrap_or(100);
-        if percent == 0 {
-            return 0;
-        }
-        let price = self.above.range(..tokens.prompt()).next_back().map_or(self, |(_, price)| price);
-        let pairs = [
-            (tokens.input, price.input),
-            (tokens.output, price.output),
-            (tokens.cached, price.cached),
-            (tokens.reasoning, price.reasoning),
-            (tokens.cache_write, price.cache_write),
-            (tokens.cache_write_hour, price.cache_write_hour),
-            (tokens.audio_input, price.audio_input),
-            (tokens.audio_output, price.audio_output),
-        ];
-        // The sum of several products of two u64 may overflow u128. Then the cost is above `u64::MAX` at any percentage.
-        let sum = pairs.into_iter().try_fold(0_u128, |sum, (count, price)| {
-            sum.checked_add(u128::from(count).times(u128::from(price)))
-        });
-        let sum = sum.and_then(|sum| sum.checked_mul(percent.into()));
-        sum.map_or(u64::MAX, |sum| saturate(sum.div_ceil(100 * u128::from(TOKENS_PER_PRICE))))
+        let used = Metered::of(tokens);
+        self.bill(&service_tier.into_iter().fold(used, |used, tier| used.with_option("service_tier", tier)))
+            .cost()
+    }
+
+    /// The prices of tokens in the order of [`CLASSES`].
+    pub fn classes(&self) -> [u64; 8] {
+        let Price {
+            input,
+            output,
+            cached,
+            reasoning,
+            cache_write,
+            cache_write_hour,
+            audio_input,
+            audio_output,
+            ..
+        } = *self;
+        [input, output, cached, reasoning, cache_write, cache_write_hour, audio_input, audio_output]
+    }
+}
+
+/// Scales the price `part` by the ratio of `after` to `before`. Rounds up.
+pub(super) fn in_proportion(part: u64, before: u64, after: u64) -> u64 {
+    if part == before {
+        return after;
+    }
+    match before {
+        0 => part,
+        _ => saturate(u128::from(part).times(u128::from(after)).div_ceil(before.into())),
     }
 }
 

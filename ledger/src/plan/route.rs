@@ -37,6 +37,9 @@ pub struct Route {
     pub rollout: Rollout,
     /// How gateways degrade its requests.
     pub degrade: Degrade,
+    /// If a request asks for more than is left, gateways shorten its completion, to no fewer than these tokens. 0: they refuse it.
+    /// `None`: as the gateway is configured.
+    pub min_tokens: Option<u64>,
     /// What gateways do when the ledger is out of reach.
     pub on_unavailable: OnUnavailable,
     /// Bounds on emergency shards; `None`: the route has none.

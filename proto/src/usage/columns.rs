@@ -170,6 +170,12 @@ fn fees(details: &v1::UsageDetails) -> Value<'_> {
     object(details.fees.iter().map(|fee| (&fee.name, fee.quantity.into())))
 }
 
+/// How many fees have no price, if a plan has priced the row.
+fn unpriced(details: &v1::UsageDetails) -> Value<'_> {
+    let fees = details.fees.iter().filter(|fee| fee.price.is_none() && details.price_generation > 0);
+    number(fees.count() as u64)
+}
+
 fn source(row: &UsageRow) -> Value<'_> {
     match row.kind() {
         UsageKind::Estimate | UsageKind::Shard => text("estimated"),
@@ -235,6 +241,7 @@ pub const COLUMNS: &[Column] = &[
     single("audio_input_tokens", Number, |row| class(row, "audio_input")),
     single("audio_output_tokens", Number, |row| class(row, "audio_output")),
     single("fees", Json, |row| detail(row, fees)),
+    single("unpriced", Number, |row| detail(row, unpriced)),
     single("cost", Money, |row| amount(row, v1::Unit::Micros)),
     group("currency", Text, |row| text(&row.currency)),
     single("generation", Number, |row| number(row.generation)),

@@ -2,23 +2,12 @@
 
 use holdfast_ledger::Details;
 use holdfast_ledger::limits::DETAILS_BYTES_MAX;
-use holdfast_ledger::plan::{Price, TOKENS_PER_PRICE, TokenClasses};
+pub use holdfast_ledger::plan::CLASSES;
+use holdfast_ledger::plan::{Bill, BillItem, Metered, Price, TokenClasses};
 use prost::Message;
 
 use crate::field::FieldError;
 use crate::v1;
-
-/// The classes of tokens.
-pub const CLASSES: [&str; 8] = [
-    "input",
-    "output",
-    "cached",
-    "reasoning",
-    "cache_write",
-    "cache_write_hour",
-    "audio_input",
-    "audio_output",
-];
 
 /// The most bytes of one text.
 const TEXT_BYTES_MAX: usize = 256;
@@ -147,56 +136,43 @@ impl v1::UsageDetails {
 
 /// Details with the tokens of a request. With a price, [`cost_of`] them is [`Price::cost`].
 pub fn priced(price: Option<&Price>, tokens: TokenClasses, service_tier: Option<&str>) -> v1::UsageDetails {
-    let percent =
-        service_tier.zip(price).and_then(|(tier, price)| Some((tier, *price.service_tiers.get(tier)?)));
-    let prices = price.map(|price| {
-        let price = price.above.range(..tokens.prompt()).next_back().map_or(price, |(_, price)| price);
-        let Price {
-            input,
-            output,
-            cached,
-            reasoning,
-            cache_write,
-            cache_write_hour,
-            audio_input,
-            audio_output,
-            ..
-        } = *price;
-        [input, output, cached, reasoning, cache_write, cache_write_hour, audio_input, audio_output]
-    });
-    let TokenClasses {
-        input,
-        output,
-        cached,
-        reasoning,
-        cache_write,
-        cache_write_hour,
-        audio_input,
-        audio_output,
-    } = tokens;
-    let counts = [input, output, cached, reasoning, cache_write, cache_write_hour, audio_input, audio_output];
-    let item = |class: usize| v1::UsageItem {
-        name: CLASSES[class].to_owned(),
-        quantity: counts[class],
-        price: prices.map(|prices| prices[class]),
+    let used = service_tier
+        .into_iter()
+        .fold(Metered::of(tokens), |used, tier| used.with_option("service_tier", tier));
+    let mut bill = price.unwrap_or(&Price::default()).bill(&used);
+    if price.is_none() {
+        bill.items.iter_mut().for_each(|item| item.price = None);
+    }
+    billed(&bill)
+}
+
+/// Details with the arithmetic of a cost.
+pub fn billed(bill: &Bill) -> v1::UsageDetails {
+    let item = |item: &BillItem| v1::UsageItem {
+        name: item.name.to_string(),
+        quantity: item.quantity,
+        price: item.price,
     };
+    let (tokens, fees) = bill.items.iter().map(item).partition(|item| CLASSES.contains(&item.name.as_str()));
+    let factor = |(name, percent): &(String, u32)| v1::UsageFactor { name: name.clone(), percent: *percent };
     v1::UsageDetails {
-        tokens: (0..CLASSES.len()).filter(|class| counts[*class] > 0).map(item).collect(),
-        factors: Vec::from_iter(
-            percent.map(|(tier, percent)| v1::UsageFactor { name: tier.to_owned(), percent }),
-        ),
+        tokens,
+        fees,
+        factors: bill.factors.iter().map(factor).collect(),
         ..Default::default()
     }
 }
 
-/// The cost that follows from the prices in the details, at most `u64::MAX`. `None`: an item has no price.
+/// The cost that follows from the prices in the details, at most `u64::MAX`. A fee without a price costs nothing. `None`: tokens
+/// have no price, or nothing has one.
 pub fn cost_of(details: &v1::UsageDetails) -> Option<u64> {
-    let (mut sum, mut per) = (0_u128, u128::from(TOKENS_PER_PRICE));
-    for item in details.tokens.iter().chain(&details.fees) {
-        sum = sum.saturating_add(u128::from(item.quantity) * u128::from(item.price?));
+    let all = || details.tokens.iter().chain(&details.fees);
+    let is_unpriced = |item: &v1::UsageItem| item.price.is_none();
+    if details.tokens.iter().any(is_unpriced) || (!details.fees.is_empty() && all().all(is_unpriced)) {
+        return None;
     }
-    for factor in &details.factors {
-        (sum, per) = (sum.saturating_mul(factor.percent.into()), per.saturating_mul(100));
-    }
-    Some(u64::try_from(sum.div_ceil(per)).unwrap_or(u64::MAX))
+    let item =
+        |item: &v1::UsageItem| BillItem { name: "".into(), quantity: item.quantity, price: item.price };
+    let factors = details.factors.iter().map(|factor| (String::new(), factor.percent)).collect();
+    Some(Bill { items: all().map(item).collect(), factors }.cost())
 }

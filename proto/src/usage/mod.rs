@@ -11,7 +11,7 @@ mod runs;
 mod sums;
 
 pub use columns::{BOOKINGS, COLUMNS, Column, ColumnType, Field, Value, kind_name};
-pub use details::{CLASSES, check_details, cost_of, details, priced, read_details};
+pub use details::{CLASSES, billed, check_details, cost_of, details, priced, read_details};
 pub(crate) use details::{decode_details, optional_details};
 pub use filter::{Selector, is, parse_filter};
 pub use holdfast_ledger::Details;

@@ -5,6 +5,7 @@
 //! needed to go on after a restart.
 
 mod poll;
+mod price;
 mod record;
 
 use std::collections::BTreeMap;

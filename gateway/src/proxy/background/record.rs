@@ -1,15 +1,14 @@
 //! The journal data that lets the gateway resume a background response after a restart. The data is JSON, and is a part of the
 //! operation's record.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use holdfast_proto::ledger::ids::ModelName;
-use holdfast_proto::ledger::plan::Price;
 use serde::{Deserialize, Serialize};
 
 use super::RunsAt;
+use super::price::StoredPrice;
 use crate::llm::{BACKGROUND_FORM, Estimate};
 use crate::proxy::facts::Facts;
 use crate::proxy::tally::UsageTally;
@@ -42,14 +41,6 @@ pub(super) struct Record {
     counts_money: bool,
     #[serde(default, skip_serializing_if = "Facts::is_empty")]
     facts: Facts,
-}
-
-/// A price. The order of its classes is that of [`Price`].
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct StoredPrice {
-    classes: [u64; 8],
-    above: BTreeMap<u64, [u64; 8]>,
-    service_tiers: BTreeMap<String, u32>,
 }
 
 impl Record {
@@ -106,57 +97,6 @@ impl Record {
     }
 }
 
-impl StoredPrice {
-    fn of(price: &Price) -> StoredPrice {
-        StoredPrice {
-            classes: classes_of(price),
-            above: price.above.iter().map(|(tokens, price)| (*tokens, classes_of(price))).collect(),
-            service_tiers: price.service_tiers.clone(),
-        }
-    }
-
-    fn whole(&self) -> Price {
-        Price {
-            above: self.above.iter().map(|(tokens, classes)| (*tokens, with_classes(*classes))).collect(),
-            service_tiers: self.service_tiers.clone(),
-            ..with_classes(self.classes)
-        }
-    }
-}
-
-fn classes_of(price: &Price) -> [u64; 8] {
-    let Price {
-        input,
-        output,
-        cached,
-        reasoning,
-        cache_write,
-        cache_write_hour,
-        audio_input,
-        audio_output,
-        above: _,
-        service_tiers: _,
-    } = price;
-    [input, output, cached, reasoning, cache_write, cache_write_hour, audio_input, audio_output]
-        .map(|each| *each)
-}
-
-fn with_classes(classes: [u64; 8]) -> Price {
-    let [input, output, cached, reasoning, cache_write, cache_write_hour, audio_input, audio_output] =
-        classes;
-    Price {
-        input,
-        output,
-        cached,
-        reasoning,
-        cache_write,
-        cache_write_hour,
-        audio_input,
-        audio_output,
-        ..Price::default()
-    }
-}
-
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
@@ -164,12 +104,8 @@ mod tests {
     use crate::config;
 
     fn record() -> Record {
-        let classes = [1, 2, 3, 4, 5, 6, 7, 8];
-        let price = StoredPrice {
-            classes,
-            above: [(200_000, classes)].into(),
-            service_tiers: [("flex".to_owned(), 50)].into(),
-        };
+        let price = r#"{"classes":[1,2,3,4,5,6,7,8],"above":{"200000":[1,2,3,4,5,6,7,8]},"service_tiers":{"flex":50}}"#;
+        let price = serde_json::from_str(price).unwrap();
         Record {
             upstream: "openai".into(),
             id: "resp_1".into(),

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::labels::{read_labels, read_tenant_labels};
 use super::limits::read_limits;
+use super::model_lists::read_model_lists;
 use super::prices::read_prices;
 use super::reader::{Fields, Place, Problems, shorten};
 use super::records::{Declarations, read_overrides, read_record};
@@ -20,10 +21,11 @@ use crate::limits::{
 use crate::plan::{Ceilings, Limit, Overrides, Plan};
 use crate::rules::{NEIGHBOURS, STATEMENTS_KEPT};
 
-const KEYS: [&str; 14] = [
+const KEYS: [&str; 15] = [
     "schema",
     "currency",
     "prices",
+    "allowed_models",
     "id_window",
     "expiring_grace",
     "events_kept",
@@ -60,6 +62,10 @@ pub(super) fn read_plan(root: &Place<'_>, problems: &mut Problems, zones: &ZoneD
     let known = Declarations { currency: currency_text, limits: &declared, tiers: tier_names };
 
     let prices = fields.get("prices").and_then(|place| read_prices(place, problems, currency_text));
+    let allowed_models = fields
+        .get_since(problems, "allowed_models", NEIGHBOURS)
+        .map(|place| read_model_lists(place, problems, &labels, &known))
+        .unwrap_or_default();
     let (tiers, weights) = read_tiers(&fields, problems, &known);
     let (default_tier, default_user) = read_defaults(&fields, problems, &known);
     let (mut tenants, mut tenant_labels) = (BTreeMap::new(), BTreeMap::new());
@@ -109,6 +115,7 @@ pub(super) fn read_plan(root: &Place<'_>, problems: &mut Problems, zones: &ZoneD
     Plan {
         currency,
         prices,
+        allowed_models,
         routes,
         labels,
         has_labels,

@@ -20,6 +20,12 @@ pub(super) fn read_limit_match(
     declared: &Declared,
 ) -> (Match, Audience) {
     let fields = place.fields(problems, &["route", "model", "region", "tenant", "tier", "labels"]);
+    let audience = read_audience(&fields, problems, declared);
+    (read_parts(&fields, problems), audience)
+}
+
+/// Reads `tenant`, `tier` and `labels` of a match.
+pub(super) fn read_audience(fields: &Fields<'_>, problems: &mut Problems, declared: &Declared) -> Audience {
     let mut part = |key| {
         fields
             .get_since(problems, key, NEIGHBOURS)
@@ -36,7 +42,7 @@ pub(super) fn read_limit_match(
             audience.labels.insert(entry.key.clone(), read_patterns(&place, problems));
         }
     }
-    (read_parts(&fields, problems), audience)
+    audience
 }
 
 fn read_parts(fields: &Fields<'_>, problems: &mut Problems) -> Match {
@@ -44,7 +50,7 @@ fn read_parts(fields: &Fields<'_>, problems: &mut Problems) -> Match {
     Match { route: part("route"), model: part("model"), region: part("region") }
 }
 
-fn read_patterns(place: &Place<'_>, problems: &mut Problems) -> Vec<String> {
+pub(super) fn read_patterns(place: &Place<'_>, problems: &mut Problems) -> Vec<String> {
     let items = place.items();
     if place.is_list() && items.is_empty() {
         place.complain(
@@ -62,7 +68,7 @@ fn read_patterns(place: &Place<'_>, problems: &mut Problems) -> Vec<String> {
     items.iter().filter_map(|item| read_pattern(item, problems)).collect()
 }
 
-fn read_pattern(place: &Place<'_>, problems: &mut Problems) -> Option<String> {
+pub(super) fn read_pattern(place: &Place<'_>, problems: &mut Problems) -> Option<String> {
     let (text, _) = place.scalar(problems, "a pattern such as chat.* or a list of them")?;
     match check_pattern(text, problems) {
         Ok(()) => Some(text.to_owned()),

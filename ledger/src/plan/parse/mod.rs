@@ -13,6 +13,7 @@ mod gateway;
 mod labels;
 mod limits;
 mod matching;
+mod model_lists;
 mod prices;
 mod reader;
 mod records;

@@ -7,13 +7,17 @@ use super::matching::check_pattern;
 use super::reader::{Fields, Place, Problems, shorten};
 use super::scalars::{parse_digits, read_amount, read_percent_up_to, read_word};
 use crate::exact::Exact;
-use crate::limits::{PRICES_PER_PLAN_MAX, SERVICE_TIER_BYTES_MAX, SURCHARGE_PERCENT_MAX};
-use crate::plan::{Price, PriceBook, UnknownPrice};
-use crate::rules::PRICE_CLASSES;
-use crate::unit::{Unit, saturate};
+use crate::limits::{
+    FACTOR_PERCENT_MAX, PRICE_CONDITIONS_MAX, PRICE_QUANTITIES_MAX, PRICES_PER_PLAN_MAX,
+    SERVICE_TIER_BYTES_MAX, SURCHARGE_PERCENT_MAX,
+};
+use crate::plan::price::in_proportion;
+use crate::plan::{self, Conditions, Price, PriceBook, Rate, TOKENS_PER_PRICE, UnknownPrice};
+use crate::rules::{NEIGHBOURS, PRICE_CLASSES};
+use crate::unit::Unit;
 
 /// The keys of a price: the classes of tokens, then the others.
-const KEYS: [&str; 11] = [
+const KEYS: [&str; 14] = [
     "input",
     "output",
     "cached",
@@ -22,14 +26,21 @@ const KEYS: [&str; 11] = [
     "cache_write_hour",
     "audio_input",
     "audio_output",
+    "per_million",
+    "each",
     "above",
     "discount",
     "surcharge",
+    "when",
 ];
 
 /// The number of classes in [`KEYS`], and of those that the first rules version has.
 const CLASSES: usize = 8;
 const FIRST_CLASSES: usize = 4;
+
+/// How many of [`KEYS`] a price in `above` may have, and one in `when`.
+const KEYS_ABOVE: usize = 10;
+const KEYS_WHEN: usize = 11;
 
 /// Reads `{models: {pattern: price}, unknown: refuse or a price}`.
 pub(super) fn read_prices(
@@ -73,15 +84,117 @@ pub(super) fn read_prices(
 /// Reads a price. The caller may use the result only if there are no problems.
 fn read_price(place: &Place<'_>, problems: &mut Problems, currency: Option<&str>) -> Price {
     let fields = place.fields(problems, &KEYS);
-    for required in ["input", "output"] {
-        fields.require(problems, required);
+    let has_any = |keys: &[&str]| keys.iter().any(|key| fields.get(key).is_some());
+    if has_any(&KEYS[..CLASSES]) || !has_any(&["per_million", "each", "when"]) {
+        for required in ["input", "output"] {
+            fields.require(problems, required);
+        }
     }
-    let mut price = price_of(read_classes(&fields, problems, currency), &Price::default());
+    let mut price = read_table(&fields, problems, currency, &Price::default());
+    price.service_tiers = read_service_tiers(&fields, problems);
+    if let Some(place) = fields.get_since(problems, "when", NEIGHBOURS) {
+        read_when(place, problems, currency, &mut price);
+    }
+    price
+}
+
+/// Reads the prices of classes and quantities, and `above`.
+fn read_table(fields: &Fields<'_>, problems: &mut Problems, currency: Option<&str>, base: &Price) -> Price {
+    let mut price = price_of(read_classes(fields, problems, currency), base);
+    price.quantities = read_quantities(fields, problems, currency);
     if let Some(place) = fields.get_since(problems, "above", PRICE_CLASSES) {
         price.above = read_above(place, problems, currency, &price);
     }
-    price.service_tiers = read_service_tiers(&fields, problems);
     price
+}
+
+/// Reads `per_million` and `each`.
+fn read_quantities(
+    fields: &Fields<'_>,
+    problems: &mut Problems,
+    currency: Option<&str>,
+) -> BTreeMap<String, Rate> {
+    let mut quantities = BTreeMap::new();
+    for (key, pieces) in [("per_million", 1), ("each", TOKENS_PER_PRICE)] {
+        let Some(whole) = fields.get_since(problems, key, NEIGHBOURS) else { continue };
+        for (entry, place) in whole.entries(problems, "a mapping from quantities to prices") {
+            let price = read_amount(&place, problems, Unit::Micros, currency).unwrap_or(0);
+            let name = entry.key.as_str();
+            let problem = match price.checked_mul(pieces) {
+                None => "is too large for the price of one piece".to_owned(),
+                _ if plan::CLASSES.contains(&name) => format!("is a class of tokens; write it beside {key}"),
+                _ if !is_word(name) => format!("is no name of a quantity; {}", word_rule()),
+                _ if quantities.contains_key(name) => {
+                    "is in per_million, too; leave one of them out".to_owned()
+                }
+                Some(per_million) => {
+                    quantities.insert(name.to_owned(), Rate { per_million, is_fixed: key == "each" });
+                    continue;
+                }
+            };
+            problems.add(entry.line, place.path, problem);
+        }
+        if quantities.len() > PRICE_QUANTITIES_MAX {
+            whole.complain(
+                problems,
+                format!("has too many quantities; a price can have {PRICE_QUANTITIES_MAX}"),
+            );
+        }
+    }
+    quantities
+}
+
+/// Reads `{speed=fast: 600%, service_tier=priority: {input: …}}`.
+fn read_when(whole: &Place<'_>, problems: &mut Problems, currency: Option<&str>, price: &mut Price) {
+    let entries = whole.entries(problems, "a mapping from conditions to percentages or prices");
+    if entries.len() > PRICE_CONDITIONS_MAX {
+        let count = entries.len();
+        return whole
+            .complain(problems, format!("has {count} entries; at most {PRICE_CONDITIONS_MAX} are possible"));
+    }
+    for (entry, place) in entries {
+        let Some(conditions) = parse_conditions(&entry.key) else {
+            let form = "write it as speed=fast, or as \"quality=hd,size=1024x1024\"";
+            problems.add(entry.line, place.path, format!("is no condition; {form}; {}", word_rule()));
+            continue;
+        };
+        if price.factors.contains_key(&conditions) || price.tables.contains_key(&conditions) {
+            problems.add(entry.line, place.path, "is the condition of an earlier entry");
+        } else if place.is_map() {
+            let table = read_table(&place.fields(problems, &KEYS[..KEYS_WHEN]), problems, currency, price);
+            price.tables.insert(conditions, table);
+        } else if place
+            .scalar(problems, "a percentage or a price")
+            .is_some_and(|(text, _)| text.ends_with('%'))
+        {
+            let percent = read_percent_up_to(&place, problems, 0, FACTOR_PERCENT_MAX);
+            price.factors.insert(conditions, percent.unwrap_or(100));
+        } else {
+            // A bare 2 would be 2 %, where somebody means twice the price.
+            place.complain(problems, "must be a percentage with its sign, such as 200%, or a price");
+        }
+    }
+}
+
+fn parse_conditions(text: &str) -> Option<Conditions> {
+    let mut conditions = Conditions::new();
+    for part in text.split(',') {
+        let (name, value) = part.split_once('=')?;
+        let (name, value) = (name.trim(), value.trim());
+        if !is_word(name) || !is_word(value) || conditions.insert(name.into(), value.into()).is_some() {
+            return None;
+        }
+    }
+    Some(conditions)
+}
+
+fn is_word(text: &str) -> bool {
+    (1..=SERVICE_TIER_BYTES_MAX).contains(&text.len())
+        && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-.:".contains(&byte))
+}
+
+fn word_rule() -> String {
+    format!("a name has 1 to {SERVICE_TIER_BYTES_MAX} letters, digits, or any of _-.:")
 }
 
 /// The prices of the classes that are named.
@@ -123,17 +236,6 @@ fn price_of(named: [Option<u64>; CLASSES], base: &Price) -> Price {
     }
 }
 
-/// Scales the price `part` by the ratio of `after` to `before`. Rounds up.
-fn in_proportion(part: u64, before: u64, after: u64) -> u64 {
-    if part == before {
-        return after;
-    }
-    match before {
-        0 => part,
-        _ => saturate(u128::from(part).times(u128::from(after)).div_ceil(before.into())),
-    }
-}
-
 /// Reads `{200000: {input: …}}`: prices of requests with a longer prompt.
 fn read_above(
     place: &Place<'_>,
@@ -143,8 +245,7 @@ fn read_above(
 ) -> BTreeMap<u64, Price> {
     let mut above = BTreeMap::new();
     for (entry, place) in place.entries(problems, "a mapping from lengths of the prompt to prices") {
-        let fields = place.fields(problems, &KEYS[..CLASSES]);
-        let price = price_of(read_classes(&fields, problems, currency), base);
+        let price = read_table(&place.fields(problems, &KEYS[..KEYS_ABOVE]), problems, currency, base);
         match parse_digits(&entry.key) {
             Err(problem) => problems.add(entry.line, place.path, problem),
             Ok(tokens) if above.contains_key(&tokens) => {

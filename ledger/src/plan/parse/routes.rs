@@ -15,7 +15,7 @@ use crate::plan::{Emergency, Match, Rollout, RolloutBy, Route};
 use crate::rules::{EMERGENCY_SHARDS, NEIGHBOURS};
 use crate::unit::{Amounts, Unit};
 
-const KEYS: [&str; 17] = [
+const KEYS: [&str; 18] = [
     "name",
     "match",
     "estimator",
@@ -31,6 +31,7 @@ const KEYS: [&str; 17] = [
     "execution_max",
     "rollout",
     "degrade",
+    "min_tokens",
     "on_unavailable",
     "emergency",
 ];
@@ -112,6 +113,9 @@ fn read_route(place: &Place<'_>, problems: &mut Problems, currency: Option<&str>
         fields.get("priority").and_then(|place| read_whole(place, problems, 0, u64::from(u32::MAX)));
     let rollout = fields.get("rollout").and_then(|place| read_rollout(place, problems)).unwrap_or_default();
     let degrade = fields.get("degrade").map(|place| read_degrade(place, problems)).unwrap_or_default();
+    let min_tokens = fields
+        .get_since(problems, "min_tokens", NEIGHBOURS)
+        .and_then(|place| read_whole(place, problems, 0, u64::from(u32::MAX)));
     let on_unavailable = fields
         .get("on_unavailable")
         .and_then(|place| read_on_unavailable(place, problems))
@@ -136,6 +140,7 @@ fn read_route(place: &Place<'_>, problems: &mut Problems, currency: Option<&str>
         execution_max,
         rollout,
         degrade,
+        min_tokens,
         on_unavailable,
         emergency,
     })

@@ -1,0 +1,229 @@
+//! The cost of one request: each quantity times its price, times the factors.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+
+use super::price::{CLASSES, Conditions, Price, Rate, TOKENS_PER_PRICE, TokenClasses, in_proportion};
+use crate::exact::Exact;
+use crate::unit::saturate;
+
+/// Quantities that are tokens of a class, each with that class. If a price does not name one, it has the price of its class.
+pub const TOKEN_PARTS: [(&str, &str); 6] = [
+    ("cached_audio", "cached"),
+    ("cached_image", "cached"),
+    ("image_input", "input"),
+    ("video_input", "input"),
+    ("image_output", "output"),
+    ("video_output", "output"),
+];
+
+/// The quantity that every request has once, unless it says otherwise.
+const REQUESTS: &str = "requests";
+
+/// The options whose values `discount` and `surcharge` name.
+const TIER_OPTIONS: [&str; 2] = ["service_tier", "speed"];
+
+/// With more factors, the divisor of a cost could overflow.
+const FACTORS_MAX: usize = 4;
+
+/// What a request has used, or may use.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Metered {
+    /// Its tokens.
+    pub tokens: TokenClasses,
+    /// All else that may have a price, by name. The [`TOKEN_PARTS`] are also in `tokens`.
+    pub quantities: BTreeMap<String, u64>,
+    /// What prices may depend on, such as `service_tier`.
+    pub options: BTreeMap<String, String>,
+}
+
+/// One line of a [`Bill`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BillItem {
+    /// A class of tokens, or another quantity.
+    pub name: Cow<'static, str>,
+    /// How many were used.
+    pub quantity: u64,
+    /// What a million cost. `None`: the plan does not say, and they cost nothing.
+    pub price: Option<u64>,
+}
+
+/// The arithmetic of a cost.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Bill {
+    /// What was used.
+    pub items: Vec<BillItem>,
+    /// Factors of the sum, in percent. One of 100 only says where the prices are from.
+    pub factors: Vec<(String, u32)>,
+}
+
+impl Metered {
+    /// Only tokens.
+    pub fn of(tokens: TokenClasses) -> Metered {
+        Metered { tokens, ..Metered::default() }
+    }
+
+    /// The same with a quantity.
+    #[must_use]
+    pub fn with(mut self, name: &str, quantity: u64) -> Metered {
+        self.quantities.insert(name.to_owned(), quantity);
+        self
+    }
+
+    /// The same with an option.
+    #[must_use]
+    pub fn with_option(mut self, name: &str, value: &str) -> Metered {
+        self.options.insert(name.to_owned(), value.to_owned());
+        self
+    }
+
+    fn fits(&self, conditions: &Conditions) -> bool {
+        conditions.iter().all(|(name, value)| self.options.get(name) == Some(value))
+    }
+}
+
+/// Conditions as a plan has them: `quality=hd,size=1024x1024`.
+pub(super) fn write_conditions(conditions: &Conditions) -> String {
+    conditions.iter().map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>().join(",")
+}
+
+impl Price {
+    /// Whether a quantity has a price, in any of the tables.
+    pub fn names(&self, quantity: &str) -> bool {
+        self.quantities.contains_key(quantity)
+            || self.above.values().chain(self.tables.values()).any(|table| table.names(quantity))
+    }
+
+    /// Whether the price says what this value of an option costs.
+    pub fn knows(&self, option: &str, value: &str) -> bool {
+        let mut conditions = self.factors.keys().chain(self.tables.keys());
+        (TIER_OPTIONS.contains(&option) && self.service_tiers.contains_key(value))
+            || conditions.any(|conditions| conditions.get(option).is_some_and(|known| known == value))
+    }
+
+    /// The arithmetic of a request's cost. Of the tables that fit, the one with the most conditions counts, and of those the dearest.
+    pub fn bill(&self, used: &Metered) -> Bill {
+        let fitting = || self.tables.iter().filter(|(conditions, _)| used.fits(conditions));
+        let most = fitting().map(|(conditions, _)| conditions.len()).max();
+        let best = fitting().filter(|(conditions, _)| Some(conditions.len()) == most);
+        let bills = best.map(|table| self.bill_by(Some(table), used));
+        bills.max_by_key(Bill::cost).unwrap_or_else(|| self.bill_by(None, used))
+    }
+
+    fn bill_by(&self, table: Option<(&Conditions, &Price)>, used: &Metered) -> Bill {
+        let prompt = used.tokens.prompt();
+        let long = self.for_prompt(prompt);
+        let own_long = table.and_then(|(_, table)| table.for_prompt(prompt));
+        let classes = match (table, own_long, long) {
+            (_, Some(long), _) | (None, _, Some(long)) => long.classes(),
+            (Some((_, table)), _, Some(long)) if table.above.is_empty() => {
+                let [own, base, long] = [table, self, long].map(Price::classes);
+                std::array::from_fn(|class| in_proportion(own[class], base[class], long[class]))
+            }
+            (Some((_, table)), ..) => table.classes(),
+            (None, ..) => self.classes(),
+        };
+        let tables = [own_long, table.map(|(_, table)| table), long, Some(self)];
+        let rate = |name: &str| tables.iter().flatten().find_map(|table| table.quantities.get(name)).copied();
+
+        let mut counts = used.tokens.counts();
+        let (mut others, mut fixed) = (Vec::new(), Vec::new());
+        let once = (!used.quantities.contains_key(REQUESTS)).then_some((REQUESTS, 1));
+        let named = used.quantities.iter().map(|(name, quantity)| (name.as_str(), *quantity));
+        for (name, mut quantity) in named.chain(once) {
+            let rate = rate(name);
+            let part_of = TOKEN_PARTS.iter().find(|(part, _)| *part == name);
+            if rate.is_none() && (part_of.is_some() || name == REQUESTS) {
+                continue;
+            }
+            if let Some(class) = part_of.and_then(|(_, of)| CLASSES.iter().position(|class| class == of)) {
+                quantity = quantity.min(counts[class]);
+                counts[class].decrease(quantity);
+            }
+            let list = if rate.is_some_and(|rate| rate.is_fixed) { &mut fixed } else { &mut others };
+            let price = rate.map(|Rate { per_million, .. }| per_million);
+            list.extend((quantity > 0).then(|| BillItem { name: name.to_owned().into(), quantity, price }));
+        }
+        let tokens = (0..CLASSES.len()).filter(|class| counts[*class] > 0).map(|class| BillItem {
+            name: CLASSES[class].into(),
+            quantity: counts[class],
+            price: Some(classes[class]),
+        });
+        let mut bill = Bill { items: tokens.chain(others).collect(), factors: self.factors_for(used) };
+        if !fixed.is_empty() || bill.factors.len() > FACTORS_MAX {
+            bill.fold_factors();
+        }
+        bill.items.append(&mut fixed);
+        bill.factors.extend(table.map(|(conditions, _)| (write_conditions(conditions), 100)));
+        bill
+    }
+
+    fn for_prompt(&self, tokens: u64) -> Option<&Price> {
+        self.above.range(..tokens).next_back().map(|(_, price)| price)
+    }
+
+    fn factors_for(&self, used: &Metered) -> Vec<(String, u32)> {
+        let tiers = TIER_OPTIONS.iter().filter_map(|option| used.options.get(*option));
+        let mut factors: Vec<_> =
+            tiers.filter_map(|tier| Some((tier.clone(), *self.service_tiers.get(tier)?))).collect();
+        factors.dedup();
+        let fitting = self.factors.iter().filter(|(conditions, _)| used.fits(conditions));
+        factors.extend(fitting.map(|(conditions, percent)| (write_conditions(conditions), *percent)));
+        factors
+    }
+}
+
+impl Bill {
+    /// The cost, rounded up to a whole millionth, at most `u64::MAX`.
+    pub fn cost(&self) -> u64 {
+        let percents = self.factors.iter().map(|(_, percent)| u128::from(*percent));
+        // The sum of several products of two u64 may overflow u128. Then the cost is above `u64::MAX` at any factors.
+        let mut sum = self.items.iter().fold(0_u128, |sum, item| {
+            sum.saturating_add(u128::from(item.quantity).times(item.price.unwrap_or(0).into()))
+        });
+        let mut per = u128::from(TOKENS_PER_PRICE);
+        for percent in percents.filter(|percent| *percent != 100) {
+            (sum, per) = (sum.saturating_mul(percent), per.saturating_mul(100));
+        }
+        saturate(sum.div_ceil(per))
+    }
+
+    /// The names of what was used and has no price.
+    pub fn unpriced(&self) -> impl Iterator<Item = &str> {
+        self.items.iter().filter(|item| item.price.is_none()).map(|item| &*item.name)
+    }
+
+    /// Adds another part of the same request, such as the answer of a second model. An item that this bill has at another price gets
+    /// `label` behind its name.
+    pub fn add(&mut self, mut other: Bill, label: &str) {
+        if self.factors != other.factors {
+            self.fold_factors();
+            other.fold_factors();
+            self.factors.extend(other.factors.into_iter().find(|_| self.factors.is_empty()));
+        }
+        for mut item in other.items {
+            if self.items.iter().any(|own| own.name == item.name && own.price != item.price) {
+                item.name = format!("{} ({label})", item.name).into();
+            }
+            match self.items.iter_mut().find(|own| own.name == item.name && own.price == item.price) {
+                Some(own) => own.quantity = own.quantity.saturating_add(item.quantity),
+                None => self.items.push(item),
+            }
+        }
+    }
+
+    /// Multiplies the prices by the factors, so that items can follow to which the factors do not apply.
+    fn fold_factors(&mut self) {
+        if self.factors.iter().all(|(_, percent)| *percent == 100) {
+            return;
+        }
+        let mut names = Vec::new();
+        for (name, percent) in self.factors.drain(..) {
+            for price in self.items.iter_mut().filter_map(|item| item.price.as_mut()) {
+                *price = saturate(u128::from(*price).times(percent.into()).div_ceil(100));
+            }
+            names.push(if percent == 100 { name } else { format!("{name} at {percent}%") });
+        }
+        self.factors.push((format!("in the prices: {}", names.join(", ")), 100));
+    }
+}

@@ -1,0 +1,83 @@
+//! The `allowed_models` of a plan.
+
+use std::collections::BTreeMap;
+
+use super::labels::Declared;
+use super::matching::{read_audience, read_pattern, read_patterns};
+use super::reader::{Place, Problems};
+use super::records::Declarations;
+use crate::ids::LimitId;
+use crate::limits::{MODEL_LISTS_PER_PLAN_MAX, PRICES_PER_PLAN_MAX};
+use crate::plan::{LabelSource, ModelList, pattern_matches};
+
+/// Reads `{name: {match: …, models: […]}}`.
+pub(super) fn read_model_lists(
+    place: &Place<'_>,
+    problems: &mut Problems,
+    labels: &Declared,
+    known: &Declarations<'_>,
+) -> BTreeMap<String, ModelList> {
+    let entries = place.entries(problems, "a mapping from names to lists of models");
+    if entries.len() > MODEL_LISTS_PER_PLAN_MAX {
+        let count = entries.len();
+        place.complain(
+            problems,
+            format!("has {count} lists; at most {MODEL_LISTS_PER_PLAN_MAX} are possible"),
+        );
+        return BTreeMap::new();
+    }
+    let mut lists = BTreeMap::new();
+    for (entry, place) in entries {
+        if let Err(error) = entry.key.parse::<LimitId>() {
+            problems.add(entry.line, &place.path, format!("is not a valid name of a list: it {error}"));
+        }
+        let fields = place.fields(problems, &["match", "models"]);
+        let mut list = fields.get("match").map(|place| read_callers(place, problems, labels, known));
+        let list = list.get_or_insert_default();
+        if let Some(place) = fields.require(problems, "models") {
+            let items = place.items();
+            if items.len() > PRICES_PER_PLAN_MAX {
+                let count = items.len();
+                place.complain(
+                    problems,
+                    format!("has {count} models; at most {PRICES_PER_PLAN_MAX} are possible"),
+                );
+            }
+            list.models = items.iter().filter_map(|item| read_pattern(item, problems)).collect();
+        }
+        lists.insert(entry.key.clone(), std::mem::take(list));
+    }
+    lists
+}
+
+/// A list that binds nobody allows everything, so a mistyped tier is an error.
+fn read_callers(
+    place: &Place<'_>,
+    problems: &mut Problems,
+    labels: &Declared,
+    known: &Declarations<'_>,
+) -> ModelList {
+    let fields = place.fields(problems, &["tenant", "tier", "user", "labels"]);
+    let audience = read_audience(&fields, problems, labels);
+    for name in audience.labels.keys() {
+        // A caller would leave its own label out, and gateways do not know the labels of tenants.
+        if let Some(label) = labels.get(name).filter(|label| label.source != LabelSource::Credential) {
+            let from = label.source.as_str();
+            place.complain(
+                problems,
+                format!("has the label {name}, which is from the {from}; use labels from credentials"),
+            );
+        }
+    }
+    for pattern in &audience.tier {
+        if !known.tiers.iter().any(|tier| pattern_matches(pattern, tier)) {
+            let hint = problems.hint(pattern, known.tiers.iter().map(String::as_str));
+            place.complain(
+                problems,
+                format!("has the tier {pattern:?}, which is not a tier of the plan{hint}"),
+            );
+        }
+    }
+    let users = fields.get("user").map(|place| read_patterns(place, problems)).unwrap_or_default();
+    ModelList { audience, users, models: Vec::new() }
+}
