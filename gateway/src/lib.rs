@@ -57,7 +57,7 @@ pub use config::{
     Access, AccessMode, CompletionBound, ConfigProblem, Envoy, EnvoyCount, EnvoyUnit, GatewayConfig, Ledger,
     Method, PathRule, Problem, Requests, Upstream,
 };
-pub use llm::{Dialect, estimator_digest};
+pub use llm::{Dialect, estimator_digest, satisfies_estimator};
 #[doc(hidden)]
 pub use moved::{openai, stand_in};
 pub use serve::{Gateway, ServeError};

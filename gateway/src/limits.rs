@@ -355,6 +355,12 @@ pub(crate) const SHARD_TICK_MAX: Duration = Duration::from_secs(1);
 /// Reservations of callers that the gateway keeps because emergency shards have admitted them. Each has less than a kilobyte.
 pub(crate) const ON_SHARDS_MAX: usize = 100_000;
 
+/// Further models that one request may name, such as those to fall back to. Each needs a search of the price book.
+pub(crate) const MODELS_PER_REQUEST_MAX: usize = 32;
+
+/// Kinds of usage without a price that get a line in the log. Further ones are only counted and marked.
+pub(crate) const UNPRICED_LOGGED_MAX: usize = 1_024;
+
 /// Pause between two attempts to move reservations from shards to the ledger.
 pub(crate) const HAND_OVER_PAUSE: Duration = Duration::from_secs(1);
 

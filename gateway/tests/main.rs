@@ -8,6 +8,7 @@ mod client;
 #[allow(dead_code)]
 mod cluster;
 mod config;
+mod cost;
 mod envoy;
 mod floors;
 mod http;

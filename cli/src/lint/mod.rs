@@ -99,7 +99,7 @@ impl Review {
         let own = holdfast_gateway::estimator_digest();
         let problem =
             format!("gateways of this release have {own}, so they refuse every request of the route");
-        (*wanted != own).then(|| self.at_route(at, &["estimator"], problem))
+        (!holdfast_gateway::satisfies_estimator(wanted)).then(|| self.at_route(at, &["estimator"], problem))
     }
 
     fn unused(&self, limit: &Limit) -> Option<PlanError> {

@@ -103,6 +103,9 @@ pub struct Requests {
     pub tenant_share_percent: u64,
     /// The header in which a key that may name users names the user of a forwarded request.
     pub user_header: String,
+    /// Whether a request is refused if it asks for a tier, a speed, a region or a tool that its price does not name. Otherwise it runs,
+    /// and what has no price is counted and marked.
+    pub refuse_unpriced: bool,
 }
 
 impl Default for Ledger {
@@ -138,6 +141,7 @@ impl Default for Requests {
             drain_ms: 30_000,
             tenant_share_percent: SHARE_PERCENT,
             user_header: "x-holdfast-user".into(),
+            refuse_unpriced: false,
         }
     }
 }

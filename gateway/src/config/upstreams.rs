@@ -40,6 +40,8 @@ pub struct Upstream {
     pub stream_options: Option<bool>,
     /// The field that limits a chat completion at this upstream. `None`: the gateway detects the field.
     pub completion_bound: Option<CompletionBound>,
+    /// Whether the cost that an answer reports is booked in place of the plan's prices. Only for a plan in USD.
+    pub use_reported_cost: bool,
     /// Requests that run at the same time; others wait for their turn.
     pub slots: u32,
     /// Requests that may wait for their turn.
@@ -88,6 +90,7 @@ impl Default for Upstream {
             ids_secret_env: String::new(),
             stream_options: None,
             completion_bound: None,
+            use_reported_cost: false,
             slots: 256,
             waiting_max: 4_096,
             turn_ms: 30_000,

@@ -8,6 +8,7 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 
 use super::apis::Form;
+use super::cost::Charges;
 use super::size::{Name, Size, Written};
 use super::stream::read_as;
 use super::usage::{Usage, UsageObject};
@@ -88,13 +89,14 @@ pub(crate) fn read_named_answer(form: Form, body: &[u8]) -> (Answer, AnswerNames
     (form.spec().read_answer)(body)
 }
 
-/// What an answer calls itself. Empty text: it does not say.
+/// What an answer calls itself and its charges. Empty text: it does not say.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct AnswerNames {
     /// The provider's id of the answer.
     pub(crate) id: String,
     /// The model that has written it.
     pub(crate) model: String,
+    pub(crate) charges: Charges,
 }
 
 impl AnswerNames {
@@ -121,7 +123,10 @@ impl Answer {
         let completion = if is_known { None } else { completion_of(body) };
         let mut names = AnswerNames::default();
         names.note(told.id, told.model);
-        (Answer { usage, completion, service_tier: told.service_tier().map(str::to_owned) }, names)
+        told.usage.iter().for_each(|usage| names.charges.note_usage(&usage.0));
+        names.charges.note_answer(&told);
+        let service_tier = names.charges.service_tier().map(str::to_owned);
+        (Answer { usage, completion, service_tier }, names)
     }
 }
 
@@ -136,14 +141,11 @@ pub(super) struct Told<'a> {
     pub(super) id: Option<&'a RawValue>,
     #[serde(borrow)]
     pub(super) model: Option<&'a RawValue>,
-}
-
-impl Told<'_> {
-    /// OpenAI's APIs report the service tier beside the usage object. Anthropic's API reports it inside that object.
-    pub(super) fn service_tier(&self) -> Option<&str> {
-        let beside = self.service_tier.and_then(|tier| serde_json::from_str::<&str>(tier.get()).ok());
-        beside.or_else(|| self.usage.as_ref()?.service_tier())
-    }
+    /// `/v1/responses`: its items, and what the provider's own tools have used.
+    #[serde(borrow)]
+    pub(super) output: Option<&'a RawValue>,
+    #[serde(borrow)]
+    pub(super) tool_usage: Option<&'a RawValue>,
 }
 
 /// Whether a body is a provider's error object, or a list that contains one. Intermediate proxies use other formats.

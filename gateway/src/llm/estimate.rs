@@ -5,13 +5,16 @@
 //! measurements behind these constants.
 
 use std::fmt::Write;
+use std::sync::LazyLock;
 
 use holdfast_proto::ledger::plan::TokenClasses;
 use sha2::{Digest, Sha256};
 
 use super::apis::Form;
 use super::body::{Body, BodyError};
-use super::size::{MEDIA_TOKENS, Size, TEXT_BYTES_PER_TOKEN};
+use super::size::{
+    DOCUMENT_BYTES_PER_TOKEN, MEDIA_TOKENS, SOUND_BYTES_PER_TOKEN, Size, TEXT_BYTES_PER_TOKEN,
+};
 
 /// Tokens around each prompt: roles, separators, the start of the answer.
 const FRAME_TOKENS: u64 = 8;
@@ -83,8 +86,22 @@ pub fn bound_of(form: Form, body: &Body) -> Result<Option<u64>, BodyError> {
 /// The digest that identifies this estimator, so that a plan can require it (`estimator` of a route). Other constants give
 /// another digest. Increase the version if the same constants give other estimates.
 pub fn estimator_digest() -> String {
+    digest_of(
+        "v4",
+        &format!(" document_bytes={DOCUMENT_BYTES_PER_TOKEN} sound_bytes={SOUND_BYTES_PER_TOKEN}"),
+    )
+}
+
+/// Whether a plan that requires this digest accepts this estimator. It never estimates less than the one before, which had a fixed
+/// size for documents and sounds. So a plan for that one keeps working.
+pub fn satisfies_estimator(required: &str) -> bool {
+    static DIGESTS: LazyLock<[String; 2]> = LazyLock::new(|| [estimator_digest(), digest_of("v3", "")]);
+    DIGESTS.iter().any(|digest| digest == required)
+}
+
+fn digest_of(version: &str, more: &str) -> String {
     let rules = format!(
-        "holdfast.estimator.v3 text_bytes_per_token={TEXT_BYTES_PER_TOKEN} media_tokens={MEDIA_TOKENS} frame_tokens={FRAME_TOKENS}"
+        "holdfast.estimator.{version} text_bytes_per_token={TEXT_BYTES_PER_TOKEN} media_tokens={MEDIA_TOKENS} frame_tokens={FRAME_TOKENS}{more}"
     );
     let mut text = "sha256:".to_owned();
     for byte in Sha256::digest(rules) {
@@ -138,7 +155,7 @@ mod tests {
         let image = format!(r#"{{"messages":[{{"image_url":{{"url":"data:image/png;base64,{bytes}"}}}}]}}"#);
         assert!(prompt(&image) < MEDIA_TOKENS + 10);
         let sound = format!(r#"{{"messages":[{{"input_audio":{{"data":"{bytes}"}}}}]}}"#);
-        assert!(prompt(&sound) < MEDIA_TOKENS + 20);
+        assert!((9_300..9_400).contains(&prompt(&sound)), "786 kB are up to 3 minutes");
         let address = r#"{"messages":[{"image_url":{"url":"https://example.com/a.png"}}]}"#;
         assert!(prompt(address) > MEDIA_TOKENS);
         // Ordinary text counts as text, also in fields for media and after a prefix such as `data:`.
@@ -187,7 +204,6 @@ mod tests {
         let bytes = "A".repeat(1 << 20);
         for source in [
             format!(r#"{{"type":"base64","media_type":"image/png","data":"{bytes}"}}"#),
-            format!(r#"{{"type":"base64","media_type":"application/pdf","data":"{bytes}"}}"#),
             r#"{"type":"url","url":"https://example.com/a.png"}"#.to_owned(),
         ] {
             let body = format!(r#"{{"max_tokens":1,"messages":[{{"content":[{{"source":{source}}}]}}]}}"#);
@@ -196,6 +212,28 @@ mod tests {
         // A document may also be plain text.
         let source = format!(r#"{{"type":"text","media_type":"text/plain","data":"{words}"}}"#);
         assert!(prompt(&format!(r#"{{"max_tokens":1,"messages":[{{"source":{source}}}]}}"#)) >= 700);
+    }
+
+    #[test]
+    fn case_227_a_document_counts_by_its_length() {
+        let bytes = "A".repeat(2_000_000);
+        for part in [
+            format!(r#"{{"source":{{"data":"{bytes}","media_type":"application/pdf"}}}}"#),
+            format!(r#"{{"source":{{"data":"JVBERi0x{bytes}","media_type":"image/png"}}}}"#),
+            format!(r#"{{"file":{{"file_data":"{bytes}"}}}}"#),
+            format!(r#"{{"image_url":{{"url":"data:application/pdf;base64,{bytes}"}}}}"#),
+        ] {
+            let prompt = of(Form::Chat, &format!(r#"{{"messages":[{{"content":[{part}]}}]}}"#)).prompt;
+            assert!((376_500..376_600).contains(&prompt), "{prompt}");
+        }
+    }
+
+    #[test]
+    fn a_plan_for_the_released_estimator_keeps_working() {
+        assert!(satisfies_estimator(
+            "sha256:f4ca61960d1fd969e30a227714728004cb54433be54921cdf51512e636da45a4"
+        ));
+        assert!(satisfies_estimator(&estimator_digest()) && !satisfies_estimator("sha256:00"));
     }
 
     #[test]

@@ -5,13 +5,23 @@ use std::fmt;
 
 use serde::Deserialize;
 use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
+use serde_json::Value;
 
 /// Bytes of text that count as one token. Common tokenizers have more bytes per token, in prose of any script and in code. So
 /// most estimates are higher than the real count.
 pub(super) const TEXT_BYTES_PER_TOKEN: u64 = 3;
 
-/// Tokens that an image, a sound or a file counts as, whatever its size: about those of a picture of one megapixel.
+/// Tokens that an image counts as, whatever its size: about those of a picture of one megapixel. A sound or a file counts as more.
 pub(super) const MEDIA_TOKENS: u64 = 1_500;
+
+/// Bytes of a document that count as a further token. Providers read each page as text and as a picture.
+pub(super) const DOCUMENT_BYTES_PER_TOKEN: u64 = 4;
+
+/// The same for sound and video: 32 tokens for a second of 32 kbit/s, and a little more.
+pub(super) const SOUND_BYTES_PER_TOKEN: u64 = 100;
+
+/// The most that a file counts as. Few models take a longer prompt.
+const FILE_TOKENS_MAX: u64 = 1_000_000;
 
 /// Fields that may contain encoded bytes, or an address of them, instead of text.
 const MEDIA_FIELDS: [&str; 5] = ["url", "image_url", "data", "file_data", "b64_json"];
@@ -61,12 +71,15 @@ impl Name<'_> {
 pub(super) struct Size {
     text_bytes: u64,
     media: u64,
+    /// The bytes of an encoded file whose type is not known yet. The object around it may say.
+    untyped_bytes: u64,
 }
 
 impl Size {
     pub(super) fn add(&mut self, other: Size) {
         self.text_bytes = self.text_bytes.saturating_add(other.text_bytes);
         self.media = self.media.saturating_add(other.media);
+        self.untyped_bytes = self.untyped_bytes.saturating_add(other.untyped_bytes);
     }
 
     pub(super) fn tokens(self) -> u64 {
@@ -76,16 +89,39 @@ impl Size {
     /// The amount by which this size exceeds `other`.
     pub(super) fn beyond(self, other: Size) -> Size {
         let text_bytes = self.text_bytes.saturating_sub(other.text_bytes);
-        Size { text_bytes, media: self.media.saturating_sub(other.media) }
+        Size { text_bytes, media: self.media.saturating_sub(other.media), ..self }
     }
 
     /// Only the pictures, sounds and files.
     pub(super) fn without_text(self) -> Size {
-        Size { text_bytes: 0, media: self.media }
+        Size { text_bytes: 0, ..self }
     }
 
     pub(super) fn text(bytes: usize) -> Size {
-        Size { text_bytes: bytes as u64, media: 0 }
+        Size { text_bytes: bytes as u64, ..Size::default() }
+    }
+
+    /// An encoded file, perhaps as a `data:` URL.
+    fn file(text: &str) -> Size {
+        let url = text.strip_prefix("data:").and_then(|rest| rest.split_once(";base64,"));
+        let encoded = url.map_or(text, |(_, encoded)| encoded);
+        let file = Size { text_bytes: 0, media: 1, untyped_bytes: encoded.len() as u64 / 4 * 3 };
+        // "%PDF-" in Base64.
+        let media_type =
+            if encoded.starts_with("JVBERi") { Some("application/pdf") } else { url.map(|(kind, _)| kind) };
+        media_type.map_or(file, |media_type| file.typed(media_type))
+    }
+
+    /// Counts the files whose type was not known by their length, if they are no pictures.
+    fn typed(mut self, media_type: &str) -> Size {
+        let bytes = std::mem::take(&mut self.untyped_bytes);
+        let tokens = match media_type.split('/').next() {
+            Some("image") => 0,
+            Some("audio" | "video") => bytes / SOUND_BYTES_PER_TOKEN,
+            _ => bytes / DOCUMENT_BYTES_PER_TOKEN,
+        };
+        self.add(Size::text((tokens.min(FILE_TOKENS_MAX) * TEXT_BYTES_PER_TOKEN) as usize));
+        self
     }
 }
 
@@ -183,9 +219,10 @@ impl<'de> Visitor<'de> for SizeVisitor {
         // A shorter result takes fewer tokens as text than as a picture.
         let is_long = || tokens_of_text(text.len() as u64) > MEDIA_TOKENS;
         Ok(match self.field {
-            Field::Media if is_media(text) => Size { text_bytes: 0, media: 1 },
-            Field::Media if is_address() => Size { text_bytes: text.len() as u64, media: 1 },
-            Field::Result if is_long() && is_media(text) => Size { text_bytes: 0, media: 1 },
+            Field::Media if is_media(text) && !self.is_answer => Size::file(text),
+            Field::Media if is_media(text) => Size { media: 1, ..Size::default() },
+            Field::Media if is_address() => Size { media: 1, ..Size::text(text.len()) },
+            Field::Result if is_long() && is_media(text) => Size { media: 1, ..Size::default() },
             // Base64 has four characters for three bytes.
             Field::Sealed if is_media(text) => Size::text(text.len().div_ceil(4) * 3),
             _ => Size::text(text.len()),
@@ -221,7 +258,7 @@ impl<'de> Visitor<'de> for SizeVisitor {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<Size, A::Error> {
-        let mut size = Size::default();
+        let (mut size, mut media_type) = (Size::default(), None);
         while let Some(name) = fields.next_key::<Name<'de>>()? {
             let name = name.as_str();
             if self.is_answer && LABELS.contains(&name) {
@@ -231,8 +268,19 @@ impl<'de> Visitor<'de> for SizeVisitor {
             if !self.is_answer {
                 size.add(Size::text(name.len()));
             }
-            size.add(fields.next_value_seed(SizeVisitor { field: Field::named(name), ..self })?);
+            if name == "media_type" && !self.is_answer {
+                let value = fields.next_value::<Value>()?;
+                size.add(Size::deserialize(&value).unwrap_or_default());
+                media_type = value.as_str().map(str::to_owned);
+                continue;
+            }
+            let inner = fields.next_value_seed(SizeVisitor { field: Field::named(name), ..self })?;
+            size.add(match name {
+                "file_data" => inner.typed("application/pdf"),
+                "input_audio" => inner.typed("audio"),
+                _ => inner,
+            });
         }
-        Ok(size)
+        Ok(media_type.map_or(size, |media_type| size.typed(&media_type)))
     }
 }

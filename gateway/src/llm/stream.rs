@@ -30,7 +30,6 @@ pub struct Seen {
     parts: UsageObject,
     /// `/v1/messages`: the reasoning that the running block has shown.
     pub(super) shown: Size,
-    service_tier: Option<String>,
     pub(crate) names: AnswerNames,
 }
 
@@ -49,7 +48,8 @@ pub(super) struct Event<'a> {
     #[serde(borrow)]
     pub(super) content_block: Option<&'a RawValue>,
     /// `/v1/responses`: a part of the answer, such as a message or a picture.
-    pub(super) item: Option<Written>,
+    #[serde(borrow)]
+    pub(super) item: Option<&'a RawValue>,
     usage: Option<UsageObject>,
     #[serde(borrow)]
     service_tier: Option<&'a RawValue>,
@@ -145,12 +145,11 @@ impl Seen {
         let told = Told {
             usage: chunk.usage.or(answer.usage),
             service_tier: chunk.service_tier.or(answer.service_tier),
-            ..Told::default()
+            ..answer
         };
         self.names.note(answer.id.or(chunk.id), answer.model.or(chunk.model));
-        if let Some(tier) = told.service_tier().filter(|tier| self.service_tier() != Some(*tier)) {
-            self.service_tier = Some(tier.to_owned());
-        }
+        told.usage.iter().for_each(|usage| self.names.charges.note_usage(&usage.0));
+        self.names.charges.note_answer(&told);
         let usage = match (told.usage, meaning.read_merged) {
             (Some(part), Some(read)) => {
                 self.parts.update(part);
@@ -182,7 +181,7 @@ impl Seen {
 
     /// The service tier that the provider used, such as `flex` or `priority`. Some prices depend on it.
     pub fn service_tier(&self) -> Option<&str> {
-        self.parts.service_tier().or(self.service_tier.as_deref())
+        self.names.charges.service_tier()
     }
 }
 

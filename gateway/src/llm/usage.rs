@@ -7,10 +7,12 @@ use holdfast_proto::ledger::plan::TokenClasses;
 use serde::Deserialize;
 use serde_json::Value;
 
+use super::cost::Iterations;
+
 /// Members with a part of the prompt, or of the completion.
-const PROMPT_DETAILS: [&str; 4] =
+pub(super) const PROMPT_DETAILS: [&str; 4] =
     ["prompt_tokens_details", "input_tokens_details", "input_token_details", "prompt_token_details"];
-const COMPLETION_DETAILS: [&str; 3] =
+pub(super) const COMPLETION_DETAILS: [&str; 3] =
     ["completion_tokens_details", "output_tokens_details", "output_token_details"];
 
 /// Anthropic's names for tokens that were read from the cache and written to it. The Messages API counts both beside
@@ -32,13 +34,24 @@ const LONG: [&str; 3] = ["ephemeral_1h_input_tokens", "ttl_12h_tokens", "claude_
 const REASONING: [&str; 2] = ["reasoning_tokens", "thinking_tokens"];
 const AUDIO: [&str; 1] = ["audio_tokens"];
 
-/// Kinds of `iterations` whose tokens are not in the other members: a summary of the conversation, and a second model that was
-/// asked for advice. They have the price of the request's model.
-const ITERATIONS_APART: [&str; 2] = ["compaction", "advisor_message"];
+/// Other names of tokens that the sums include.
+const COUNTED: [&str; 11] = [
+    "prompt_tokens",
+    "input_tokens",
+    "completion_tokens",
+    "output_tokens",
+    "total_tokens",
+    "text_tokens",
+    "image_tokens",
+    "prompt_cache_miss_tokens",
+    "accepted_prediction_tokens",
+    "rejected_prediction_tokens",
+    "video_tokens",
+];
 
 /// A `usage` object. Providers leave members out, have their own names for some, and add others.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-pub(super) struct UsageObject(Value);
+pub(super) struct UsageObject(pub(super) Value);
 
 /// Tokens of one request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -53,12 +66,14 @@ impl UsageObject {
     /// The reported tokens. `None` if the object has none.
     pub(super) fn read(&self) -> Option<Usage> {
         let usage = read(&self.0)?;
-        let iterations = self.0.get("iterations").and_then(Value::as_array).into_iter().flatten();
-        let apart = iterations.filter(|of| {
-            let kind = of.get("type").and_then(Value::as_str);
-            kind.is_some_and(|kind| ITERATIONS_APART.contains(&kind))
-        });
-        Some(apart.filter_map(read).fold(usage, Usage::and))
+        let iterations = Iterations::of(&self.0, usage.classes);
+        let first = if iterations.are_all { Usage::default() } else { usage };
+        Some(
+            iterations
+                .tokens()
+                .map(|classes| Usage { total: classes.total(), classes })
+                .fold(first, Usage::and),
+        )
     }
 
     /// Merges the usage from a later event of the same answer. The numbers of that event are cumulative.
@@ -78,15 +93,38 @@ impl UsageObject {
             _ => {}
         }
     }
+}
 
-    /// The service tier that Anthropic's API used: `priority`, or `fast` for its fast mode. Some prices depend on it.
-    pub(super) fn service_tier(&self) -> Option<&str> {
-        let word = |name: &str| self.0.get(name).and_then(Value::as_str);
-        word("speed").filter(|speed| *speed != "standard").or_else(|| word("service_tier"))
+/// Whether a member of a usage counts tokens that [`read`] has in its classes.
+pub(super) fn is_token_field(name: &str) -> bool {
+    [&COUNTED[..], &CACHED, &WRITTEN, &SHORT, &LONG, &REASONING, &AUDIO]
+        .iter()
+        .any(|names| names.contains(&name))
+}
+
+/// The tokens of `all` that are not in `part`.
+pub(super) fn without(all: TokenClasses, part: TokenClasses) -> TokenClasses {
+    by_class(all, part, u64::saturating_sub)
+}
+
+fn by_class(one: TokenClasses, two: TokenClasses, join: fn(u64, u64) -> u64) -> TokenClasses {
+    let (one, two) = (one.counts(), two.counts());
+    let [input, output, cached, reasoning, cache_write, cache_write_hour, audio_input, audio_output] =
+        std::array::from_fn(|class| join(one[class], two[class]));
+    TokenClasses {
+        input,
+        output,
+        cached,
+        reasoning,
+        cache_write,
+        cache_write_hour,
+        audio_input,
+        audio_output,
     }
 }
 
-fn read(object: &Value) -> Option<Usage> {
+/// The tokens of one object, without its `iterations`.
+pub(super) fn read(object: &Value) -> Option<Usage> {
     let one = |name: &str| object.get(name).and_then(number);
     let prompt_tokens = one("prompt_tokens");
     let counted = first(prompt_tokens, one("input_tokens"));
@@ -130,7 +168,9 @@ fn read(object: &Value) -> Option<Usage> {
     let cached = take(cached);
     let cache_write_hour = take(long);
     let cache_write = take(written.saturating_sub(long));
-    let audio_input = take(most(&of_prompt[1..], &AUDIO));
+    let cached_audio =
+        most(&with_members(&of_prompt[1..], &["cached_tokens_details"])[of_prompt.len() - 1..], &AUDIO);
+    let audio_input = take(most(&of_prompt[1..], &AUDIO).saturating_sub(cached_audio));
     let classes = TokenClasses {
         input,
         output: completion - reasoning - audio_output,
@@ -145,7 +185,7 @@ fn read(object: &Value) -> Option<Usage> {
 }
 
 /// Some servers write whole numbers as `12.0` or `"12"`.
-fn number(value: &Value) -> Option<u64> {
+pub(super) fn number(value: &Value) -> Option<u64> {
     if let Value::String(text) = value {
         return text.parse().ok();
     }
@@ -202,17 +242,7 @@ impl Usage {
     }
 
     fn and(self, other: Usage) -> Usage {
-        let (one, two) = (self.classes, other.classes);
-        let classes = TokenClasses {
-            input: one.input.saturating_add(two.input),
-            output: one.output.saturating_add(two.output),
-            cached: one.cached.saturating_add(two.cached),
-            reasoning: one.reasoning.saturating_add(two.reasoning),
-            cache_write: one.cache_write.saturating_add(two.cache_write),
-            cache_write_hour: one.cache_write_hour.saturating_add(two.cache_write_hour),
-            audio_input: one.audio_input.saturating_add(two.audio_input),
-            audio_output: one.audio_output.saturating_add(two.audio_output),
-        };
+        let classes = by_class(self.classes, other.classes, u64::saturating_add);
         Usage { total: self.total.saturating_add(other.total), classes }
     }
 }
@@ -324,15 +354,6 @@ mod tests {
             (call("compaction"), r#"{"type":"message","input_tokens":23000,"output_tokens":1000}"#);
         let usage = format!(r#"{{"input_tokens":23000,"output_tokens":1000,"iterations":[{inner},{own}]}}"#);
         assert_eq!((classes(&usage).input, classes(&usage).output), (203_000, 4_500));
-    }
-
-    #[test]
-    fn the_service_tier_is_the_one_that_was_given() {
-        let tier =
-            |text: &str| serde_json::from_str::<UsageObject>(text).unwrap().service_tier().map(str::to_owned);
-        assert_eq!(tier(r#"{"service_tier":"priority","speed":"standard"}"#).as_deref(), Some("priority"));
-        assert_eq!(tier(r#"{"service_tier":"standard","speed":"fast"}"#).as_deref(), Some("fast"));
-        assert_eq!(tier(r#"{"service_tier":null}"#), None);
     }
 
     /// Whatever a provider leaves out or counts apart, no token is lost and none has two prices.

@@ -2,6 +2,7 @@
 //! depend on tenants, users or limits. Only in [`GenAi`] a label names models, of which it shows a bounded number.
 
 pub(crate) mod gen_ai;
+mod unpriced;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -15,6 +16,7 @@ use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::{Registry, Unit};
 
 use self::gen_ai::GenAi;
+use self::unpriced::Unpriced;
 
 /// The metrics of one gateway.
 pub(crate) struct Metrics {
@@ -77,6 +79,8 @@ pub(crate) struct Metrics {
     pub(crate) unknown_age_seconds: Gauge<f64, AtomicU64>,
     /// 1 if the gateway's own pages and Envoy's port need no credential.
     pub(crate) access_open: Gauge,
+    /// Usage that the plan has no price for.
+    pub(crate) unpriced: Unpriced,
     /// Tokens and times by model.
     pub(crate) gen_ai: GenAi,
 }
@@ -153,6 +157,7 @@ impl Metrics {
             unknown_seconds: Histogram::new(exponential_buckets(1.0, 2.0, 16)),
             unknown_age_seconds: Gauge::default(),
             access_open: Gauge::default(),
+            unpriced: Unpriced::default(),
             gen_ai: GenAi::new(),
         };
         metrics.register();
@@ -204,6 +209,8 @@ impl Metrics {
         r.register("certificates_revoked", revoked, self.certificates_revoked.clone());
         let outdated = "1 if the revocation list cannot be used or has ended";
         r.register("revocation_list_outdated", outdated, self.revocation_list_outdated.clone());
+        let unpriced = "Quantities, options and models in answers that the plan has no price for, by kind";
+        r.register("unpriced", unpriced, self.unpriced.counts.clone());
         r.register("running", "Requests running upstream", self.running.clone());
         let background = "Background responses on which providers still work";
         r.register("background_responses", background, self.background.clone());

@@ -34,6 +34,9 @@ use crate::upstream::headers::for_caller;
 /// A part of a body, or an error if the body ends too early.
 pub(super) type Part = Result<Bytes, std::io::Error>;
 
+/// The header that says what a request has cost.
+pub(super) const COST: &str = "x-holdfast-cost";
+
 /// What the gateway adds to every answer to one request.
 pub(super) struct Answering {
     standing: Standing,
@@ -41,6 +44,8 @@ pub(super) struct Answering {
     shard: Option<ShardId>,
     key: Option<Key>,
     ids: Option<TenantIds>,
+    /// Known when the request has ended.
+    pub(super) cost: Option<String>,
 }
 
 /// What the caller still has to get when the exchange is over.
@@ -147,7 +152,7 @@ impl Answering {
             Counted::ByLedger(running) => (Some(running.id()), None),
             Counted::ByShard(run) => (None, Some(run.shard())),
         };
-        Answering { standing, reservation, shard, key, ids }
+        Answering { standing, reservation, shard, key, ids, cost: None }
     }
 
     /// Records which upstream answers, by its index in the configuration.
@@ -174,6 +179,10 @@ impl Answering {
         let mut headers = for_caller(upstream);
         if let Some(value) = self.reservation.and_then(|id| HeaderValue::from_str(&id.to_string()).ok()) {
             headers.insert(const { HeaderName::from_static("x-holdfast-reservation") }, value);
+        }
+        match self.cost.as_deref().and_then(|cost| HeaderValue::from_str(cost).ok()) {
+            Some(value) => drop(headers.insert(COST, value)),
+            None => drop(headers.remove(COST)),
         }
         match self.shard.and_then(|id| HeaderValue::from_str(&id.to_string()).ok()) {
             // Only the ledger knows what is left of the quota.

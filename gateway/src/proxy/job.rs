@@ -19,7 +19,7 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use super::Proxy;
-use super::answering::{Answering, Last, Part, collect};
+use super::answering::{Answering, COST, Last, Part, collect};
 use super::attempts::{Attempt, Outcome};
 use super::background::{self, RunsAt};
 use super::exchange::{Caller, Counted, stopping};
@@ -96,6 +96,7 @@ impl Job {
         if let (Last::Problem(_, problem), 0) = (&last, self.tally.facts.status) {
             self.tally.facts.status = problem.status().as_u16();
         }
+        self.answering.cost = self.tally.cost_text(&ending);
         let details = self.tally.end(&proxy, &ending, last.error());
         // Settles before the last part goes to the caller, so that a quota call right after the answer includes this request.
         let quota = counted.end(&proxy, ending, details).await;
@@ -128,6 +129,7 @@ impl Job {
         let began = Instant::now();
         let first_byte = Duration::from_millis(upstream.config.first_byte_ms);
         self.tally.provider = upstream.provider.unwrap_or(self.parsed.form.spec().api.name);
+        self.tally.uses_reported_cost = upstream.config.use_reported_cost;
         self.tally.facts.asks(&upstream.config.name);
         let sent = tokio::select! {
             biased;
@@ -299,7 +301,12 @@ impl Job {
                 ending = self.tally.unknown();
             }
         }
-        (ending, Last::Stream { parts, rest: passed.rest, is_whole: passed.is_whole })
+        // A comment, which readers of events skip. It has no empty line of its own: some SDKs would make an event of that.
+        let rest = match self.tally.cost_text(&ending).filter(|_| !is_encoded && self.background.is_none()) {
+            Some(cost) => [format!(": {COST}: {cost}\n").as_bytes(), &passed.rest].concat().into(),
+            None => passed.rest,
+        };
+        (ending, Last::Stream { parts, rest, is_whole: passed.is_whole })
     }
 }
 

@@ -12,6 +12,7 @@ mod models;
 mod named;
 mod outgoing;
 mod path;
+mod prices;
 mod replay;
 mod request;
 mod state;
@@ -32,7 +33,7 @@ use futures_util::FutureExt;
 use holdfast_ceiling::Permit;
 use holdfast_client::{Amounts, Reservation, SentLabels, State, TenantId, Unit};
 use holdfast_proto::ledger::command;
-use holdfast_proto::ledger::plan::{Price, Route};
+use holdfast_proto::ledger::plan::Route;
 use http_body_util::BodyExt;
 use hyper::body::Body as _;
 use tokio::sync::oneshot;
@@ -41,13 +42,13 @@ use tracing::{Instrument, Span};
 
 use crate::admission::Admitted;
 use crate::admission::details::trace_id;
-use crate::admission::policy::{Cost, Policy};
+use crate::admission::policy::Policy;
 use crate::answer::{ErrorAnswer, Style, shown};
 use crate::config::{PathRule, Requests};
 use crate::identity::{Caller, seat};
 use crate::lazy_timeout::lazy_timeout;
 use crate::limits::KEY_TRIES_MAX;
-use crate::llm::{Api, Form};
+use crate::llm::{Api, Form, estimator_digest, satisfies_estimator};
 use crate::upstream::{FreeSlot, Target};
 use exchange::Exchange;
 use replay::{Begun, InProgress};
@@ -147,8 +148,8 @@ async fn handle(
         minimum: Amounts::NONE,
         hold_ttl_ms: None,
     };
-    check_estimator(proxy, &policy, &request)?;
-    let price = price_of(&policy, &request, rule.form != Form::Plain);
+    check_estimator(&policy, &request)?;
+    let price = prices::find(&policy, &request, &mut parsed, proxy.config.requests.refuse_unpriced);
     let price = price.inspect_err(|_| proxy.traffic.unpriced(&request, &labels))?;
     (request.amounts, request.minimum) = (parsed.amounts(price.as_deref()), parsed.minimum(price.as_deref()));
     let in_progress = match key.map(|key| proxy.replays.begin(key)).transpose()? {
@@ -217,33 +218,16 @@ fn check_encoding(headers: &HeaderMap) -> Result<(), ErrorAnswer> {
 }
 
 /// A plan may require an estimator. Gateways with another one refuse the request.
-fn check_estimator(proxy: &Proxy, policy: &Policy, request: &command::Request) -> Result<(), ErrorAnswer> {
+fn check_estimator(policy: &Policy, request: &command::Request) -> Result<(), ErrorAnswer> {
     let wanted = policy.route_for(request).and_then(|route| route.estimator_digest.as_ref());
-    match wanted.filter(|wanted| **wanted != proxy.estimator) {
+    match wanted.filter(|wanted| !satisfies_estimator(wanted)) {
         None => Ok(()),
         Some(wanted) => {
-            let detail =
-                format!("the plan requires the estimator {wanted}, but this gateway has {}", proxy.estimator);
+            let detail = format!(
+                "the plan requires the estimator {wanted}, but this gateway has {}",
+                estimator_digest()
+            );
             Err(ErrorAnswer::new(StatusCode::SERVICE_UNAVAILABLE, "other_estimator", detail))
-        }
-    }
-}
-
-/// The price of the request's tokens. `None` if no limit counts money.
-fn price_of(
-    policy: &Policy,
-    request: &command::Request,
-    has_tokens: bool,
-) -> Result<Option<Arc<Price>>, ErrorAnswer> {
-    match policy.cost(request, has_tokens) {
-        Cost::Uncounted => Ok(None),
-        Cost::Known(price) => Ok(Some(price)),
-        Cost::Unknown => {
-            let model = request.model.as_ref();
-            let what =
-                model.map_or("unknown models".to_owned(), |model| format!("the model {:?}", model.as_str()));
-            let detail = format!("the plan limits money, but has no price for {what}");
-            Err(ErrorAnswer::new(StatusCode::BAD_REQUEST, "unknown_price", detail))
         }
     }
 }

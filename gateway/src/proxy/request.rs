@@ -6,14 +6,15 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, Method};
 use bytes::Bytes;
 use holdfast_proto::ledger::ids::ModelName;
-use holdfast_proto::ledger::plan::Price;
+use holdfast_proto::ledger::plan::{Metered, Price};
 use holdfast_proto::ledger::{Amounts, SentLabels, Unit};
 use sha2::{Digest, Sha256};
 use xxhash_rust::xxh3::Xxh3Default;
 
+use super::prices::Prices;
 use crate::answer::ErrorAnswer;
 use crate::limits::KEY_BYTES_MAX;
-use crate::llm::{Body, Estimate, Form, bound_of, estimate};
+use crate::llm::{Asked, Body, Estimate, Form, bound_of, estimate, other_models};
 
 /// What a request asks for.
 #[derive(Clone, Debug)]
@@ -35,6 +36,11 @@ pub(super) struct ParsedRequest {
     pub(super) is_bounded: bool,
     /// The fewest tokens per completion that the caller accepts, if it said so.
     pub(super) least: Option<u64>,
+    /// The options and quantities that the request may use. The hold pays for them.
+    pub(super) asked: Metered,
+    /// The further models that may write a part of the answer.
+    pub(super) other_models: Vec<String>,
+    pub(super) prices: Prices,
 }
 
 /// The header for [`ParsedRequest::least`].
@@ -60,6 +66,9 @@ impl ParsedRequest {
                 estimate,
                 is_bounded: false,
                 least: None,
+                asked: Metered::default(),
+                other_models: Vec::new(),
+                prices: Prices::default(),
             });
         }
         let number =
@@ -81,8 +90,12 @@ impl ParsedRequest {
         let estimate = estimate(form, &body, completion_default)?;
         // The provider would not accept a smaller limit, so the ledger must not grant less.
         let least = least.filter(|_| estimate.choices > 0).map(|least| least.max(form.bound_min()));
+        let Asked { most: asked, assumed } = Asked::of(&body);
         Ok(ParsedRequest {
             form,
+            asked,
+            other_models: other_models(&body),
+            prices: Prices { assumed, ..Prices::default() },
             body: Some(body),
             bytes: Bytes::new(),
             model,
@@ -136,16 +149,19 @@ impl ParsedRequest {
         }
     }
 
+    /// The most that the request may cost with a completion of this length.
+    fn cost(&self, price: &Price, completion: u64) -> u64 {
+        let used = Metered { tokens: self.estimate.classes(completion), ..self.asked.clone() };
+        self.prices.pricing("", price).most(&used)
+    }
+
     /// The amounts to reserve. Without a `price`, no limit counts money.
     pub(super) fn amounts(&self, price: Option<&Price>) -> Amounts {
         let mut amounts = Amounts::NONE;
         if self.form != Form::Plain {
             amounts.set(Unit::Tokens, Some(self.estimate.total().max(1)));
         }
-        amounts.set(
-            Unit::Micros,
-            price.map(|price| price.cost(self.estimate.classes(self.estimate.completion), None)),
-        );
+        amounts.set(Unit::Micros, price.map(|price| self.cost(price, self.estimate.completion)));
         amounts
     }
 
@@ -155,7 +171,7 @@ impl ParsedRequest {
         let completion = least.saturating_mul(self.estimate.choices).min(self.estimate.completion);
         let tokens = self.estimate.prompt.saturating_add(completion).max(1);
         let mut minimum = Amounts::NONE.with(Unit::Tokens, tokens);
-        minimum.set(Unit::Micros, price.map(|price| price.cost(self.estimate.classes(completion), None)));
+        minimum.set(Unit::Micros, price.map(|price| self.cost(price, completion)));
         minimum
     }
 
@@ -168,7 +184,7 @@ impl ParsedRequest {
             let (mut fits, mut too_many) = (0, by_tokens.saturating_add(1));
             while too_many - fits > 1 {
                 let middle = fits + (too_many - fits) / 2;
-                let cost = price.cost(self.estimate.classes(middle), None);
+                let cost = self.cost(price, middle);
                 *(if cost <= micros { &mut fits } else { &mut too_many }) = middle;
             }
             fits

@@ -19,7 +19,6 @@ use crate::admission::traffic::Traffic;
 use crate::admission::{Accounting, Admission};
 use crate::config::GatewayConfig;
 use crate::identity::Credentials;
-use crate::llm::estimator_digest;
 use crate::metrics::Metrics;
 use crate::upstream::Upstreams;
 
@@ -46,8 +45,6 @@ pub(crate) struct Proxy {
     /// Memory for request bodies that are not forwarded yet.
     pub(super) body_memory: Ceiling,
     pub(super) replays: Replays,
-    /// The digest of the built-in estimator.
-    pub(super) estimator: String,
     /// Cancelled when the time to stop is over.
     pub(super) cut: CancellationToken,
     pub(super) config: Arc<GatewayConfig>,
@@ -79,7 +76,6 @@ impl Proxy {
             background: Background::new(ceilings),
             body_memory: ceilings.add("body_bytes", config.requests.bodies_bytes_max),
             replays: Replays::new(ceilings),
-            estimator: estimator_digest(),
             cut: CancellationToken::new(),
             config,
         }

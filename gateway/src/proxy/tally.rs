@@ -6,16 +6,17 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use holdfast_client::core::OperationEnd;
-use holdfast_client::usage::{Details, priced};
+use holdfast_client::usage::{Details, billed};
 use holdfast_client::v1;
 use holdfast_proto::ledger::ids::{ModelName, TenantId};
-use holdfast_proto::ledger::plan::{Price, TokenClasses};
+use holdfast_proto::ledger::plan::{Bill, Metered, Price, TokenClasses};
 use holdfast_proto::ledger::{Amounts, Unit};
 
 use super::Proxy;
 use super::facts::Facts;
+use super::prices::Prices;
 use super::request::ParsedRequest;
-use crate::llm::{Answer, Estimate, Form, Seen, Usage, read_named_answer};
+use crate::llm::{Answer, AnswerNames, Estimate, Form, Pricing, Seen, Usage, read_named_answer};
 use crate::metrics::gen_ai::{Measured, Operation};
 
 /// What is known of a request while it runs.
@@ -37,10 +38,11 @@ pub(super) struct UsageTally {
     pub(super) began: Instant,
     /// When the first token of a stream came.
     pub(super) first_token: Option<Instant>,
-    /// The tokens and their cost, as reported or as seen.
-    pub(super) used: Option<(TokenClasses, u64)>,
-    /// The service tier of that cost.
-    pub(super) service_tier: Option<String>,
+    /// The tokens and the bill, as reported or as seen.
+    pub(super) used: Option<(TokenClasses, Bill)>,
+    pub(super) prices: Prices,
+    /// Whether the upstream is set to be paid what it reports.
+    pub(super) uses_reported_cost: bool,
     pub(super) facts: Facts,
 }
 
@@ -64,21 +66,22 @@ impl UsageTally {
             began: Instant::now(),
             first_token: None,
             used: None,
-            service_tier: None,
+            prices: parsed.prices.clone(),
+            uses_reported_cost: false,
             facts: Facts::default(),
         }
     }
 
     /// How the operation ended, by its whole answer.
     pub(super) fn ending_of(&mut self, body: &[u8]) -> OperationEnd {
-        let (Answer { usage, completion, service_tier }, names) = read_named_answer(self.form, body);
+        let (Answer { usage, completion, .. }, names) = read_named_answer(self.form, body);
         self.facts.named(&names);
-        let tier = service_tier.as_deref();
+        let names = &names;
         match (usage, completion) {
             // A completion of 0 is right if the model has written nothing.
-            (Some(usage), None | Some(0)) => OperationEnd::used(self.spent(usage, tier)),
-            (Some(usage), Some(completion)) if usage.total > 0 => self.partly(usage, completion, tier),
-            (_, Some(completion)) => OperationEnd::guessed(self.seen(completion, tier)),
+            (Some(usage), None | Some(0)) => OperationEnd::used(self.spent(usage, names, false)),
+            (Some(usage), Some(completion)) if usage.total > 0 => self.partly(usage, completion, names),
+            (_, Some(completion)) => OperationEnd::guessed(self.seen(completion, names)),
             // The gateway cannot read the answer, so the held amounts count.
             (None, None) => OperationEnd::guessed(Amounts::NONE),
         }
@@ -87,14 +90,14 @@ impl UsageTally {
     /// How the operation ended, by the events of a stream. `is_unread`: the gateway could not read the whole stream.
     pub(super) fn ending_of_stream(&mut self, seen: &Seen, is_unread: bool) -> OperationEnd {
         self.facts.named(&seen.names);
-        let (unreported, tier) = (seen.completion_estimate(), seen.service_tier());
+        let (unreported, names) = (seen.completion_estimate(), &seen.names);
         match seen.usage {
-            Some(usage) if unreported == 0 => OperationEnd::used(self.spent(usage, tier)),
-            Some(usage) => self.partly(usage, unreported, tier),
+            Some(usage) if unreported == 0 => OperationEnd::used(self.spent(usage, names, false)),
+            Some(usage) => self.partly(usage, unreported, names),
             // The held amounts count.
             None if is_unread => OperationEnd::guessed(Amounts::NONE),
             // The stream broke off, ended with an error, or has no usage: what has arrived counts.
-            None => OperationEnd::guessed(self.seen(unreported, tier)),
+            None => OperationEnd::guessed(self.seen(unreported, names)),
         }
     }
 
@@ -111,13 +114,55 @@ impl UsageTally {
         amounts
     }
 
-    /// Notes a usage, and returns it with its cost. `tier`: the service tier that the provider names.
-    fn spent(&mut self, usage: Usage, tier: Option<&str>) -> Amounts {
-        let cost = self.cost(usage.classes, tier);
-        (self.used, self.service_tier) = (Some((usage.classes, cost)), tier.map(str::to_owned));
-        let mut amounts = Amounts::NONE.with(Unit::Tokens, usage.total);
-        amounts.set(Unit::Micros, self.counts_money.then_some(cost));
+    /// Notes the usage of an answer, and returns it with its cost. `is_cut`: a part of it is an estimate.
+    fn spent(&mut self, usage: Usage, names: &AnswerNames, is_cut: bool) -> Amounts {
+        let mut bill = self.bill(|pricing| pricing.bill(usage.classes, names, is_cut));
+        if self.uses_reported_cost && !is_cut && self.prices.currency() == Some("USD") {
+            bill = Pricing::as_reported(bill, names);
+        }
+        self.book(usage.total.saturating_add(Pricing::tokens_apart(names)), usage.classes, bill)
+    }
+
+    /// Notes a usage that is no chat's, and returns it with its cost. All its options count.
+    pub(super) fn spent_as(&mut self, used: Metered) -> Amounts {
+        let bill = self.bill(|pricing| pricing.price.bill(&used));
+        self.book(used.tokens.total(), used.tokens, bill)
+    }
+
+    /// Without a price, the bill only says what was used.
+    fn bill(&self, make: impl FnOnce(Pricing<'_>) -> Bill) -> Bill {
+        let model = self.model.as_ref().map_or("", |model| model.as_str());
+        let Some(price) = &self.price else {
+            let mut bill = make(Prices::default().pricing(model, &Price::default()));
+            bill.items.retain(|item| !item.name.contains('='));
+            bill.items.iter_mut().for_each(|item| item.price = None);
+            return bill;
+        };
+        make(self.prices.pricing(model, price))
+    }
+
+    fn book(&mut self, tokens: u64, classes: TokenClasses, bill: Bill) -> Amounts {
+        let mut amounts = Amounts::NONE.with(Unit::Tokens, tokens);
+        amounts.set(Unit::Micros, self.counts_money.then(|| bill.cost()));
+        self.used = Some((classes, bill));
         amounts
+    }
+
+    /// The bill that has led to this end. `None`: the held amounts count, or nothing.
+    fn bill_of(&self, end: &OperationEnd) -> Option<&(TokenClasses, Bill)> {
+        let is_booked = |(tokens, bill): &&(TokenClasses, Bill)| match end.actual.get(Unit::Tokens) {
+            Some(0) => {
+                tokens.total() == 0 && end.actual.get(Unit::Micros).is_none_or(|micros| micros == bill.cost())
+            }
+            booked => booked.is_some(),
+        };
+        self.used.as_ref().filter(is_booked)
+    }
+
+    /// What the caller is told of the cost, such as `0.003000 USD`. `None`: the model has no price, or the usage is not known.
+    pub(super) fn cost_text(&self, end: &OperationEnd) -> Option<String> {
+        let micros = self.price.as_ref().and(self.bill_of(end))?.1.cost();
+        Some(format!("{}.{:06} {}", micros / 1_000_000, micros % 1_000_000, self.prices.currency()?))
     }
 
     /// The most tokens that the completions may have.
@@ -126,21 +171,17 @@ impl UsageTally {
     }
 
     /// The end of a request whose usage was reported only in part. `unreported`: an estimate of the completion's other tokens.
-    fn partly(&mut self, usage: Usage, unreported: u64, tier: Option<&str>) -> OperationEnd {
+    fn partly(&mut self, usage: Usage, unreported: u64, names: &AnswerNames) -> OperationEnd {
         let remaining = self.completion_max().saturating_sub(usage.classes.completion());
-        OperationEnd::guessed(self.spent(usage.and_output(unreported.min(remaining)), tier))
+        OperationEnd::guessed(self.spent(usage.and_output(unreported.min(remaining)), names, true))
     }
 
     /// The estimated prompt, and an estimate of the completion by what has arrived of it.
-    fn seen(&mut self, completion: u64, tier: Option<&str>) -> Amounts {
+    fn seen(&mut self, completion: u64, names: &AnswerNames) -> Amounts {
         let completion = completion.min(self.completion_max());
         let classes = self.estimate.classes(completion);
         let total = self.estimate.prompt.saturating_add(completion);
-        self.spent(Usage { total, classes }, tier)
-    }
-
-    fn cost(&self, tokens: TokenClasses, service_tier: Option<&str>) -> u64 {
-        self.price.as_ref().map_or(0, |price| price.cost(tokens, service_tier))
+        self.spent(Usage { total, classes }, names, true)
     }
 
     /// Counts the request when it has ended, and returns its details. `error`: the gateway's code or the provider's status, if it
@@ -148,17 +189,18 @@ impl UsageTally {
     pub(super) fn end(&self, proxy: &Proxy, end: &OperationEnd, error: Option<Cow<'static, str>>) -> Details {
         self.measure(proxy, error);
         self.count(proxy, end);
+        if let Some((_, bill)) = self.price.as_ref().and(self.bill_of(end)) {
+            proxy.metrics.unpriced.note(self.model.as_ref().map_or("", |model| model.as_str()), bill);
+        }
         proxy.admission.details(self.details(end))
     }
 
     fn details(&self, end: &OperationEnd) -> v1::UsageDetails {
         let Facts { upstream, status, provider_id, model, trace_id, price_generation } = self.facts.clone();
-        // If the held amounts count, no tokens by class have led to the cost.
-        let items = match self.used.filter(|_| end.actual.get(Unit::Tokens).is_some_and(|tokens| tokens > 0))
-        {
-            Some((tokens, _)) => v1::UsageDetails {
+        let items = match self.bill_of(end) {
+            Some((_, bill)) => v1::UsageDetails {
                 price_generation: if self.price.is_some() { price_generation } else { 0 },
-                ..priced(self.price.as_deref(), tokens, self.service_tier.as_deref())
+                ..billed(bill)
             },
             None => v1::UsageDetails::default(),
         };
@@ -172,14 +214,14 @@ impl UsageTally {
             // The request did not run.
             return;
         }
-        let (tokens, micros) = match self.used {
+        let (tokens, micros) = match self.bill_of(end) {
+            Some((tokens, bill)) => (*tokens, bill.cost()),
             // Its usage is not known, so the estimate is charged.
             None if end.estimated && end.actual.get(Unit::Tokens).is_none() => {
                 let held = self.estimate.classes(self.estimate.completion);
-                (held, self.cost(held, None))
+                (held, self.price.as_ref().map_or(0, |price| price.cost(held, None)))
             }
-            Some(used) if end.actual.get(Unit::Tokens) != Some(0) => used,
-            _ => (TokenClasses::default(), 0),
+            None => (TokenClasses::default(), 0),
         };
         let model = self.model.as_ref().map(|model| model.as_str());
         proxy.traffic.answered(&self.tenant, model, tokens, micros);
@@ -205,7 +247,7 @@ impl UsageTally {
                 .as_ref()
                 .map_or_else(|| "".into(), |model| label(model.as_str())),
         };
-        let tokens = self.used.map(|(tokens, _)| (tokens.prompt(), tokens.completion()));
+        let tokens = self.used.as_ref().map(|(tokens, _)| (tokens.prompt(), tokens.completion()));
         let first_token_seconds = self.first_token.map(|at| at.duration_since(self.began).as_secs_f64());
         let seconds = self.began.elapsed().as_secs_f64();
         gen_ai.observe(&operation, Measured { seconds, first_token_seconds, tokens, error });

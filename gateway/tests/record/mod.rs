@@ -25,7 +25,7 @@ fn hundred_tokens() -> Value {
 }
 
 /// Waits until the record has at least so many rows of a query, and returns them, the oldest first. There must be no more.
-async fn rows(door: &Door, query: &str, count: usize) -> Vec<Value> {
+pub async fn rows(door: &Door, query: &str, count: usize) -> Vec<Value> {
     let what = format!("the record has {count} rows with {query}");
     let rows = eventually(&what, async || {
         let page = door.get(&format!("/api/usage/rows?order=oldest&most=1000&{query}"), &[]).await;

@@ -1,6 +1,7 @@
 //! `holdfast plan`: check, apply, show, compare and roll back plans.
 
 pub mod adjust;
+mod cost;
 pub mod import;
 mod notes;
 pub mod prices;

@@ -28,6 +28,11 @@ pub enum Command {
     /// Download the list first: model_prices_and_context_window.json from LiteLLM's repository, or api.json from models.dev. What
     /// does not fit into a plan is summed up on standard error, and listed in full with --json.
     Import(Import),
+    /// Say what a gateway would book for answers of a provider
+    ///
+    /// Each line of standard input is a JSON object with `model` and `answer`, and optionally `request` and `form` (chat, responses,
+    /// messages, embeddings). Needs no cluster.
+    Cost(super::cost::Cost),
 }
 
 /// Options of `prices import`.
@@ -54,7 +59,10 @@ pub struct Import {
 
 /// Runs the command.
 pub fn run(settings: &Settings, command: Command) -> Outcome {
-    let Command::Import(args) = command;
+    let args = match command {
+        Command::Import(args) => args,
+        Command::Cost(args) => return super::cost::run(settings, &args),
+    };
     let target = args.into.as_deref().map(Target::read).transpose()?;
     let (currency, rate) = money(&args, target.as_ref())?;
     let text = read_text(&args.file, LIST_BYTES_MAX)?;

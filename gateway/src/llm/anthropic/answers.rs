@@ -72,6 +72,7 @@ pub(super) fn read_event<'a>(event: &Event<'a>, _data: &'a [u8], seen: &mut Seen
     let kind = match event.kind() {
         "content_block_start" => {
             seen.shown = Size::default();
+            seen.names.charges.note_item(&read_as(event.content_block));
             return Some(Meaning::of(read_as::<Block>(event.content_block).written(&mut seen.shown)));
         }
         "content_block_delta" => {

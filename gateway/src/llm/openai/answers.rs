@@ -58,7 +58,8 @@ pub(super) fn read_event<'a>(event: &Event<'a>, _data: &'a [u8], seen: &mut Seen
     let mut written = event.delta_size();
     // The text of the part has already come in deltas.
     if kind == "output_item.done" {
-        written.add(event.item.unwrap_or_default().0.without_text());
+        written.add(read_as::<Written>(event.item).0.without_text());
+        seen.names.charges.note_item(&read_as(event.item));
     }
     seen.is_over |= matches!(kind, "completed" | "incomplete" | "failed" | "cancelled");
     seen.response = seen.response.take().or_else(|| read_as(event.response.as_ref()?.id));

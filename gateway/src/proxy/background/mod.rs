@@ -255,6 +255,8 @@ fn watch(proxy: &Arc<Proxy>, counted: Counted, tally: UsageTally, runs_at: RunsA
 impl Response {
     async fn settle(self, proxy: &Proxy, ended: Ended<'_>) {
         let Response { counted, mut tally, watched, _permit } = self;
+        // After a restart, other models have the prices of the plan in force.
+        tally.prices.policy = tally.prices.policy.take().or_else(|| proxy.admission.policy());
         drop(watched);
         proxy.metrics.background.dec();
         let end = match ended {

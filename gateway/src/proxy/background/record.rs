@@ -1,16 +1,19 @@
 //! The journal data that lets the gateway resume a background response after a restart. The data is JSON, and is a part of the
 //! operation's record.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use holdfast_proto::ledger::ids::ModelName;
+use holdfast_proto::ledger::plan::Metered;
 use serde::{Deserialize, Serialize};
 
 use super::RunsAt;
 use super::price::StoredPrice;
 use crate::llm::{BACKGROUND_FORM, Estimate};
 use crate::proxy::facts::Facts;
+use crate::proxy::prices::Prices;
 use crate::proxy::tally::UsageTally;
 use crate::unix_ms;
 use crate::upstream::Upstream;
@@ -41,6 +44,9 @@ pub(super) struct Record {
     counts_money: bool,
     #[serde(default, skip_serializing_if = "Facts::is_empty")]
     facts: Facts,
+    /// The options that the request has asked for.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    options: BTreeMap<String, String>,
 }
 
 impl Record {
@@ -60,6 +66,7 @@ impl Record {
             price: tally.price.as_deref().map(StoredPrice::of),
             counts_money: tally.counts_money,
             facts: tally.facts.clone(),
+            options: tally.prices.assumed.options.clone(),
         }
     }
 
@@ -89,7 +96,11 @@ impl Record {
             began: Instant::now().checked_sub(age).unwrap_or_else(Instant::now),
             first_token: None,
             used: None,
-            service_tier: None,
+            prices: Prices {
+                assumed: Metered { options: self.options.clone(), ..Metered::default() },
+                ..Prices::default()
+            },
+            uses_reported_cost: upstream.config.use_reported_cost,
             facts: self.facts.clone(),
         };
         let address = self.address.parse().map_err(|_| wrong("address"))?;
@@ -120,6 +131,7 @@ mod tests {
             price: Some(price),
             counts_money: true,
             facts: Facts::default(),
+            options: BTreeMap::new(),
         }
     }
 

@@ -1,0 +1,269 @@
+//! What an answer says about its cost, besides the sum of its tokens. The tables here know the providers' names.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use holdfast_proto::ledger::plan::{Metered, TokenClasses};
+use serde::Deserialize;
+use serde_json::Value;
+use serde_json::value::RawValue;
+
+use super::{CODE_RUNS, FILE_SEARCHES, IMAGES, WEB_SEARCHES};
+use crate::llm::answer::Told;
+use crate::llm::stream::read_as;
+use crate::llm::usage::{self, COMPLETION_DETAILS, PROMPT_DETAILS, is_token_field, number};
+
+/// Bounds on what an upstream can make the gateway keep of one answer.
+const QUANTITIES_MAX: usize = 32;
+const DEPTH_MAX: usize = 3;
+pub(super) const NAME_CHARS_MAX: usize = 256;
+
+/// Members of a usage that are options of a price.
+const OPTIONS: [&str; 4] = ["service_tier", "speed", "inference_geo", "search_context_size"];
+
+/// Members of a usage whose own members are quantities by their name.
+const TOOL_COUNTS: [&str; 3] =
+    ["server_tool_use", "server_tool_use_details", "server_side_tool_usage_details"];
+
+/// Other providers' names of quantities.
+const SYNONYMS: [(&str, &str); 6] = [
+    (WEB_SEARCHES, WEB_SEARCHES),
+    ("num_search_queries", WEB_SEARCHES),
+    ("web_search_calls", WEB_SEARCHES),
+    ("file_search_calls", FILE_SEARCHES),
+    ("code_interpreter_calls", CODE_RUNS),
+    ("prompt_audio_seconds", "seconds"),
+];
+
+/// A member of a usage with one of these ends counts something that is likely to have a price.
+const BILLABLE_ENDS: [&str; 7] = ["_requests", "_calls", "_queries", "_units", "_used", "_tokens", "seconds"];
+
+/// Where providers say what a request has cost, each with the millionths of a dollar that 1 stands for.
+const COSTS: [(&str, f64); 4] =
+    [("/cost", 1e6), ("/cost/total_cost", 1e6), ("/estimated_cost", 1e6), ("/cost_in_usd_ticks", 1e-4)];
+
+/// Items of an answer that have a fee, by their type.
+const ITEMS: [(&str, &str); 4] = [
+    ("web_search_call", WEB_SEARCHES),
+    ("file_search_call", FILE_SEARCHES),
+    ("code_interpreter_call", CODE_RUNS),
+    ("image_generation_call", IMAGES),
+];
+
+/// What an answer says about its cost.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Charges {
+    pub(super) options: BTreeMap<String, String>,
+    /// What the usage counts.
+    pub(super) quantities: BTreeMap<String, u64>,
+    /// The usage's other numbers, by their path. They count only if a price names them.
+    pub(super) numbers: BTreeMap<String, u64>,
+    /// What the gateway has counted in the output. It counts if the usage does not say.
+    pub(super) counted: BTreeMap<String, u64>,
+    /// A container has one fee, however often it runs code.
+    containers: BTreeSet<String>,
+    /// Work with a bill of its own. Its tokens are in the sum of the answer.
+    pub(super) attempts: Vec<Attempt>,
+    /// The tokens of the picture tool, which are not in that sum.
+    pub(super) pictures: Metered,
+    /// The cost that the provider reports, in millionths of a dollar.
+    pub(super) reported: Option<u64>,
+}
+
+/// One entry of `iterations`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Attempt {
+    pub(super) model: Option<String>,
+    pub(super) tokens: TokenClasses,
+}
+
+/// An item of a response, or a block of a message.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(in crate::llm) struct Item {
+    #[serde(rename = "type")]
+    kind: Value,
+    name: Value,
+    status: Value,
+    action: Value,
+    container_id: Value,
+    quality: Value,
+    size: Value,
+}
+
+/// The entries of `iterations` that the other members of a usage do not describe.
+pub(in crate::llm) struct Iterations {
+    attempts: Vec<Attempt>,
+    /// Whether they also have the tokens of those other members.
+    pub(in crate::llm) are_all: bool,
+}
+
+impl Iterations {
+    /// The other members describe the turns of the model that has answered last. They leave out summaries of the conversation, advisors,
+    /// attempts that a model has declined, and whatever kind comes next.
+    pub(in crate::llm) fn of(usage: &Value, top: TokenClasses) -> Iterations {
+        let entries = usage["iterations"].as_array().map_or(&[][..], Vec::as_slice);
+        let is_turn =
+            |entry: &&Value| matches!(entry["type"].as_str(), Some("message" | "fallback_message") | None);
+        let last = entries.iter().rfind(is_turn);
+        let has_fallen_back = last.is_some_and(|last| last["type"] == "fallback_message");
+        let is_inside = |entry: &&Value| {
+            let is_unnamed = entry["model"].is_null() && !has_fallen_back;
+            is_turn(entry) && (is_unnamed || last.is_some_and(|last| last["model"] == entry["model"]))
+        };
+        let attempt = |entry: &Value| {
+            let model = entry["model"].as_str().map(bounded);
+            // A declined attempt without a name is the request's own model.
+            let model = model.or_else(|| (has_fallen_back && is_turn(&entry)).then(String::new));
+            Some(Attempt { model, tokens: usage::read(entry)?.classes })
+        };
+        let (inside, apart): (Vec<_>, Vec<_>) = entries.iter().partition(is_inside);
+        let inside: Vec<_> = inside.into_iter().filter_map(attempt).collect();
+        let sum = |of: fn(TokenClasses) -> u64| inside.iter().map(|turn| of(turn.tokens)).fold(0, u64::saturating_add);
+        let has_top = sum(TokenClasses::prompt) >= top.prompt() && sum(TokenClasses::completion) >= top.completion();
+        // Each turn is a request of its own to the prices for long prompts.
+        let are_all = has_top && (sum(TokenClasses::total) > top.total() || inside.len() > 1 || has_fallen_back);
+        let inside = inside.into_iter().filter(|_| are_all);
+        Iterations { attempts: inside.chain(apart.into_iter().filter_map(attempt)).collect(), are_all }
+    }
+
+    pub(in crate::llm) fn tokens(&self) -> impl Iterator<Item = TokenClasses> {
+        self.attempts.iter().map(|attempt| attempt.tokens)
+    }
+}
+
+fn bounded(name: &str) -> String {
+    name.chars().take(NAME_CHARS_MAX).collect()
+}
+
+/// Notes a quantity. Providers that know several names for one may fill in only one of them.
+fn raise(quantities: &mut BTreeMap<String, u64>, name: &str, quantity: u64) {
+    if quantities.len() < QUANTITIES_MAX || quantities.contains_key(name) {
+        let known = quantities.entry(bounded(name)).or_default();
+        *known = quantity.max(*known);
+    }
+}
+
+/// The parts of classes of tokens that a usage names.
+fn token_parts(usage: &Value) -> impl Iterator<Item = (&'static str, u64)> {
+    let most = |objects: &[&str], path: &str| {
+        objects.iter().filter_map(|name| number(usage.get(name)?.pointer(path)?)).max().unwrap_or(0)
+    };
+    let of_cached = |kind: &str| {
+        let inner = most(&PROMPT_DETAILS, &format!("/cached_tokens_details/{kind}_tokens"));
+        inner.max(most(&["cached_tokens_details"], &format!("/cached_{kind}_tokens")))
+    };
+    let cached_image = of_cached("image");
+    let parts = [
+        ("cached_audio", of_cached("audio")),
+        ("cached_image", cached_image),
+        ("image_input", most(&PROMPT_DETAILS, "/image_tokens").saturating_sub(cached_image)),
+        ("video_input", most(&PROMPT_DETAILS, "/video_tokens")),
+        ("image_output", most(&COMPLETION_DETAILS, "/image_tokens")),
+        ("video_output", most(&COMPLETION_DETAILS, "/video_tokens")),
+    ];
+    parts.into_iter().filter(|(_, tokens)| *tokens > 0)
+}
+
+impl Charges {
+    /// The speed if it is not the usual one, else the service tier.
+    pub(in crate::llm) fn service_tier(&self) -> Option<&str> {
+        let speed = self.options.get("speed").filter(|speed| *speed != "standard");
+        speed.or_else(|| self.options.get("service_tier")).map(String::as_str)
+    }
+
+    /// Reads the members of an answer beside its usage.
+    pub(in crate::llm) fn note_answer(&mut self, told: &Told<'_>) {
+        let tier = told.service_tier.and_then(|tier| serde_json::from_str::<&str>(tier.get()).ok());
+        self.choose("service_tier", tier);
+        let mut whole = Charges::default();
+        for item in read_as::<Vec<&RawValue>>(told.output) {
+            whole.note_item(&read_as(Some(item)));
+        }
+        // A stream has brought these items before, or a part of them.
+        whole.counted.iter().for_each(|(name, count)| raise(&mut self.counted, name, *count));
+        self.options.append(&mut whole.options);
+        let tools = read_as::<Value>(told.tool_usage);
+        if let Some(searches) = number(&tools["web_search"]["num_requests"]) {
+            raise(&mut self.quantities, WEB_SEARCHES, searches);
+        }
+        if let Some(pictures) = usage::read(&tools["image_gen"]) {
+            // All that the tool writes is a picture, unless it says otherwise.
+            let used = Metered::of(pictures.classes).with("image_output", pictures.classes.output);
+            self.pictures = token_parts(&tools["image_gen"]).fold(used, |used, (name, n)| used.with(name, n));
+        }
+    }
+
+    /// Counts an item that has a fee. So a caller that hangs up before the usage comes pays it too.
+    pub(in crate::llm) fn note_item(&mut self, item: &Item) {
+        let is_search = item.kind == "server_tool_use" && item.name == "web_search";
+        let of_kind = ITEMS.iter().find(|(kind, _)| item.kind == *kind).map(|(_, quantity)| *quantity);
+        let Some(quantity) = of_kind.or(is_search.then_some(WEB_SEARCHES)) else { return };
+        // Opening a page that was found is free.
+        let is_free =
+            quantity == WEB_SEARCHES && item.action["type"].as_str().is_some_and(|kind| kind != "search");
+        let container = item.container_id.as_str().filter(|_| self.containers.len() < QUANTITIES_MAX);
+        if item.status == "failed"
+            || is_free
+            || container.is_some_and(|id| !self.containers.insert(bounded(id)))
+        {
+            return;
+        }
+        *self.counted.entry(quantity.to_owned()).or_default() += 1;
+        self.choose("quality", item.quality.as_str());
+        self.choose("size", item.size.as_str());
+    }
+
+    /// Reads a usage. Its numbers are cumulative.
+    pub(in crate::llm) fn note_usage(&mut self, usage: &Value) {
+        for option in OPTIONS {
+            self.choose(option, usage[option].as_str());
+        }
+        token_parts(usage).for_each(|(name, tokens)| raise(&mut self.quantities, name, tokens));
+        self.note_numbers(usage, &mut Vec::new());
+        if let Some(top) = usage::read(usage).filter(|_| usage["iterations"].is_array()) {
+            self.attempts = Iterations::of(usage, top.classes).attempts;
+        }
+        let cost = COSTS.iter().find_map(|(path, micros)| Some(usage.pointer(path)?.as_f64()? * micros));
+        // With the platform's own key at a reseller, `cost` is only the reseller's fee.
+        let own =
+            usage["cost_details"]["upstream_inference_cost"].as_f64().filter(|_| usage["is_byok"] == true);
+        if let Some(micros) =
+            cost.map(|micros| micros + own.unwrap_or(0.0) * 1e6).filter(|micros| *micros >= 0.0)
+        {
+            // A float such as 0.07 is a little more than it says.
+            self.reported = Some((micros - 1e-6).ceil() as u64);
+        }
+    }
+
+    fn note_numbers<'a>(&mut self, object: &'a Value, path: &mut Vec<&'a str>) {
+        for (name, value) in object.as_object().into_iter().flatten() {
+            let is_tool_count = path.first().is_some_and(|outer| TOOL_COUNTS.contains(outer));
+            let synonym = SYNONYMS.iter().find(|(synonym, _)| synonym == name).map(|(_, quantity)| *quantity);
+            path.push(name);
+            match value.as_f64().filter(|number| *number >= 0.0).map(|number| number.ceil() as u64) {
+                Some(count) if is_tool_count || synonym.is_some() => {
+                    raise(&mut self.quantities, synonym.unwrap_or(name), count);
+                }
+                Some(count) if count > 0 && !is_token_field(name) => {
+                    let is_billable = path.len() == 1 && BILLABLE_ENDS.iter().any(|end| name.ends_with(end));
+                    raise(
+                        if is_billable { &mut self.quantities } else { &mut self.numbers },
+                        &path.join("."),
+                        count,
+                    );
+                }
+                None if path.len() < DEPTH_MAX => self.note_numbers(value, path),
+                _ => {}
+            }
+            path.pop();
+        }
+    }
+
+    fn choose(&mut self, option: &str, value: Option<&str>) {
+        // Each chunk of a stream may repeat it.
+        if let Some(value) = value.filter(|value| self.options.get(option).is_none_or(|known| known != value))
+        {
+            self.options.insert(option.to_owned(), bounded(value));
+        }
+    }
+}

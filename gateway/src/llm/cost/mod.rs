@@ -1,0 +1,21 @@
+//! What a request costs: what it asks for, what its answer says that it has used, and the bill for that.
+
+mod asked;
+mod charges;
+mod pricing;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use asked::{Asked, other_models};
+pub(crate) use charges::Charges;
+pub(super) use charges::Iterations;
+pub use pricing::bill_of_answer;
+pub(crate) use pricing::{Pricing, is_priced_option};
+
+const WEB_SEARCHES: &str = "web_search_requests";
+const FILE_SEARCHES: &str = "file_search_requests";
+const CODE_RUNS: &str = "code_execution_requests";
+const IMAGES: &str = "images";
+
+/// Not a price's option: the model that the request names for its picture tool.
+const IMAGE_MODEL: &str = "image_model";

@@ -1,0 +1,90 @@
+//! The prices that one request may have: those of all its models, found before it runs.
+
+use std::sync::Arc;
+
+use axum::http::StatusCode;
+use holdfast_proto::ledger::command::Request;
+use holdfast_proto::ledger::plan::{Metered, Price, TOKEN_PARTS};
+
+use super::request::ParsedRequest;
+use crate::admission::policy::{Cost, Policy};
+use crate::answer::{ErrorAnswer, shown};
+use crate::limits::MODELS_PER_REQUEST_MAX;
+use crate::llm::{Form, Pricing, is_priced_option};
+
+/// What prices a request, besides the price of its own model.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Prices {
+    /// The plan of its admission.
+    pub(super) policy: Option<Arc<Policy>>,
+    /// The other models that it names.
+    pub(super) others: Vec<(String, Arc<Price>)>,
+    /// The options and fees that count if the answer does not say otherwise.
+    pub(super) assumed: Metered,
+}
+
+impl Prices {
+    pub(super) fn pricing<'a>(&'a self, model: &'a str, price: &'a Price) -> Pricing<'a> {
+        let book = self.policy.as_ref().and_then(|policy| policy.plan().prices.as_ref());
+        Pricing { book, model, price, others: &self.others, assumed: &self.assumed }
+    }
+
+    pub(super) fn currency(&self) -> Option<&str> {
+        self.policy.as_ref()?.plan().currency.as_deref()
+    }
+}
+
+/// Finds the prices of a request. Returns that of its own model, or `None` if no limit counts money.
+///
+/// # Errors
+/// A limit counts money, and one of its models has no price. With `is_strict`, also if an option or a tool has none.
+pub(super) fn find(
+    policy: &Arc<Policy>,
+    request: &Request,
+    parsed: &mut ParsedRequest,
+    is_strict: bool,
+) -> Result<Option<Arc<Price>>, ErrorAnswer> {
+    let price = match policy.cost(request, parsed.form != Form::Plain) {
+        Cost::Uncounted => None,
+        Cost::Known(price) => Some(price),
+        Cost::Unknown => return Err(no_model(request.model.as_ref().map(|model| model.as_str()))),
+    };
+    if parsed.other_models.len() > MODELS_PER_REQUEST_MAX {
+        let detail =
+            format!("the request names more than {MODELS_PER_REQUEST_MAX} further models; name fewer");
+        return Err(ErrorAnswer::invalid(&detail));
+    }
+    parsed.prices.policy = Some(Arc::clone(policy));
+    for model in &parsed.other_models {
+        match policy.price(model) {
+            Some(other) => parsed.prices.others.push((model.clone(), other)),
+            None if price.is_some() => return Err(no_model(Some(model))),
+            None => {}
+        }
+    }
+    match price.as_deref().filter(|_| is_strict).and_then(|price| first_unpriced(parsed, price)) {
+        Some(what) => Err(no_price(&format!("{} with this model; leave it out", shown(&what)))),
+        None => Ok(price),
+    }
+}
+
+/// An option or a fee that the request asks for, and that has no price.
+fn first_unpriced(parsed: &ParsedRequest, price: &Price) -> Option<String> {
+    let mut options =
+        parsed.asked.options.iter().filter(|(option, value)| !is_priced_option(price, option, value));
+    let is_priced = |name: &str| {
+        TOKEN_PARTS.iter().any(|(part, _)| *part == name)
+            || parsed.prices.pricing("", price).has_price_of(name)
+    };
+    let quantity = || parsed.asked.quantities.keys().find(|name| !is_priced(name)).cloned();
+    options.next().map(|(option, value)| format!("{option}={value}")).or_else(quantity)
+}
+
+fn no_model(model: Option<&str>) -> ErrorAnswer {
+    no_price(&model.map_or("unknown models".to_owned(), |model| format!("the model {:?}", shown(model))))
+}
+
+fn no_price(what: &str) -> ErrorAnswer {
+    let detail = format!("the plan limits money, but has no price for {what}");
+    ErrorAnswer::new(StatusCode::BAD_REQUEST, "unknown_price", detail)
+}
