@@ -176,6 +176,15 @@ pub const UPSTREAM_PAUSE: Duration = Duration::from_secs(10);
 /// The maximum number of models per upstream for which the gateway remembers the accepted fields. An entry has about 50 bytes.
 pub const UPSTREAM_MODELS_LEARNED_MAX: usize = 1_000;
 
+/// Refused models whose first refusal gets a log line at once.
+pub const MODELS_LOGGED_MAX: usize = 256;
+
+/// The shortest completion that an agent is granted at the end of a budget, unless the route or the path says otherwise.
+pub const AGENT_TOKENS_MIN: u64 = 1_024;
+
+/// How long an agent is told to wait while other requests hold the rest of its budget, ms.
+pub const AGENT_HELD_PAUSE_MS: u64 = 5_000;
+
 /// How long the gateway waits for the list of models of one of several upstreams.
 pub const MODELS_TIMEOUT: Duration = Duration::from_secs(10);
 

@@ -166,6 +166,7 @@ impl Gateway {
         let following = policy::follow(
             client.clone(),
             config.rules_version,
+            Arc::new(policy::Aliases::of(&config)),
             credentials.clone(),
             Arc::clone(metrics),
             latest,

@@ -163,7 +163,7 @@ fn case_136_another_path_leaves_the_built_in_ones() {
         config.forwarded().into_iter().map(|rule| rule.path).collect()
     };
     let built_in = forwarded("");
-    assert_eq!(built_in.len(), 8);
+    assert_eq!(built_in.len(), GatewayConfig::default().paths.len());
     let rerank = "[[paths]]\npath = \"/v1/rerank\"\nroute = \"rerank\"\n";
     let mut both = vec!["/v1/rerank".to_owned()];
     both.extend(built_in);
@@ -186,14 +186,17 @@ fn case_124_the_summary_names_what_is_sent_where() {
     let url = "[upstream]\nurl = \"https://me:secret@api.my.internal:8443/v1beta/openai/\"\n";
     let config: GatewayConfig = load(url, [], []).unwrap();
     let summary = config.summary();
-    assert_eq!(summary.len(), 8);
+    assert_eq!(summary.len(), config.paths.len());
     assert_eq!(
         summary[0],
         "forwards POST /v1/chat/completions to https://api.my.internal:8443/v1beta/openai/chat/completions, \
          route chat.generate"
     );
     let lonely = "answers POST /v1/messages with 404: no upstream of this gateway speaks Anthropic's API; ";
-    assert!(summary[6].starts_with(lonely) && summary[6].contains("set upstream.dialect"), "{}", summary[6]);
+    assert!(
+        summary.iter().any(|line| line.starts_with(lonely) && line.contains("set upstream.dialect")),
+        "{summary:?}"
+    );
 }
 
 const SEVERAL: &str = r#"
@@ -228,7 +231,7 @@ fn several_upstreams_have_their_own_keys() {
          then local (all models) at http://10.0.0.7:8000/v1/chat/completions, route chat.generate"
     );
     assert_eq!(
-        summary[6],
+        *summary.iter().find(|line| line.contains("POST /v1/messages ")).unwrap(),
         "forwards POST /v1/messages to local (all models) at http://10.0.0.7:8000/v1/messages, route chat.generate"
     );
     // Tenants may have any name.

@@ -69,12 +69,19 @@ pub(crate) struct Admitted {
     pub(crate) shard: Option<ShardRun>,
     /// False if an earlier request with the same idempotency key made the reservation.
     pub(crate) is_new: bool,
+    /// True if a report has booked the request already.
+    pub(crate) is_booked: bool,
     pub(crate) policy: Arc<Policy>,
 }
 
 impl Admitted {
     fn uncounted(policy: Arc<Policy>) -> Self {
-        Admitted { reservation: None, at_once: None, shard: None, is_new: true, policy }
+        Admitted { reservation: None, at_once: None, shard: None, is_new: true, is_booked: false, policy }
+    }
+
+    /// A request that a report has booked already.
+    pub(crate) fn booked(policy: Arc<Policy>) -> Self {
+        Admitted { is_booked: true, ..Admitted::uncounted(policy) }
     }
 
     /// The service tier of the admission.

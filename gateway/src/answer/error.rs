@@ -26,6 +26,10 @@ const FROZEN: &str = "such requests are frozen for you, by an operator or after 
 /// The code for a tenant that has as many values of a label as the plan allows.
 const TOO_MANY_VALUES: &str = "too_many_values";
 
+/// The codes for the refusal of a total, and for that of any other limit.
+const OF_TOTAL: &str = "insufficient_quota";
+const OF_RATE: &str = "rate_limit_exceeded";
+
 /// Why a request was not served.
 #[derive(Clone, Debug)]
 pub struct ErrorAnswer {
@@ -195,6 +199,27 @@ impl ErrorAnswer {
         by_size.then(|| refusal.standing.remaining(no.limit.as_str()))
     }
 
+    /// Whether a total has refused the request.
+    pub(super) fn is_of_total(&self) -> bool {
+        self.code == OF_TOTAL
+    }
+
+    /// Whether the request would fit but for what other requests hold.
+    pub(super) fn is_held(&self) -> bool {
+        self.rejection().is_some_and(|no| no.reason == Reason::Held)
+    }
+
+    /// The same refusal as that of a rate, after which clients wait and try again.
+    pub(super) fn as_rate(&self, wait_ms: u64) -> Self {
+        let retry_after_ms = Some(self.retry_after_ms.map_or(wait_ms, |ms| ms.min(wait_ms)));
+        ErrorAnswer { code: OF_RATE, retry_after_ms, should_retry: Some(true), ..self.clone() }
+    }
+
+    /// The unit of the limit that has refused.
+    pub(crate) fn unit(&self) -> Option<Unit> {
+        self.refused_by().map(|no| no.unit)
+    }
+
     /// Whether the client may try again by itself. Official SDKs ignore long waits, and would come back at once.
     fn should_retry(&self) -> Option<bool> {
         let is_long = self.retry_after_ms.is_some_and(|ms| u128::from(ms) >= RETRY_WORTHWHILE.as_millis());
@@ -248,10 +273,12 @@ impl ErrorAnswer {
             message = FROZEN.to_owned();
         }
         let total = refused_by.zip(policy.as_ref()).is_some_and(|(no, policy)| policy.is_total(&no.limit));
-        let code = if total { "insufficient_quota" } else { "rate_limit_exceeded" };
+        let code = if total { OF_TOTAL } else { OF_RATE };
         let mut problem = ErrorAnswer::new(StatusCode::TOO_MANY_REQUESTS, code, message);
         problem.retry_after_ms = facts.retry_after_ms;
-        problem.should_retry = facts.retry_after_ms.is_none().then_some(false);
+        // Nobody knows when running requests end, but most of what they hold comes back then.
+        let is_held = refused_by.is_some_and(|no| no.reason == Reason::Held);
+        problem.should_retry = facts.retry_after_ms.is_none().then_some(is_held);
         let standing = Standing::of_refusal(&facts.quota, refused_by, request, policy);
         problem.refusal = Some(Box::new(LimitRefusal { rejection: facts.rejection, standing, of_labels }));
         problem

@@ -1,11 +1,15 @@
 //! What the gateway tells callers: errors in the format that they expect, and what is left of their quotas.
 
+mod agents;
 mod error;
 mod headers;
+mod models;
 mod quota;
 mod style;
 
+pub(crate) use agents::Agent;
 pub use error::ErrorAnswer;
+pub(crate) use models::check_model;
 pub(crate) use quota::Standing;
 pub(crate) use style::Style;
 

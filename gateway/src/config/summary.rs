@@ -19,8 +19,11 @@ impl GatewayConfig {
             if self.upstreams.is_empty() {
                 return address;
             }
-            let models = upstream.models.join(", ");
-            let models = if models.is_empty() { "all models" } else { models.as_str() };
+            let mut models = upstream.models.join(", ");
+            if models.is_empty() {
+                models.push_str("all models");
+            }
+            models.extend(upstream.aliases.iter().map(|(alias, model)| format!(", {alias} as {model}")));
             format!("{} ({models}) at {address}", upstream.name)
         };
         let places: Vec<String> = upstreams.into_iter().map(place).collect();

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use axum::http::HeaderValue;
-use holdfast_proto::ledger::plan::Match;
+use holdfast_proto::ledger::plan::{Match, pattern_matches};
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Map, Value};
@@ -131,6 +131,16 @@ impl Upstream {
     /// The patterns of its models.
     pub(crate) fn takes(&self) -> Match {
         Match { model: self.models.clone(), ..Match::default() }
+    }
+
+    /// Whether `aliases` or `models` has this name. An empty list takes all models, but names none.
+    pub(crate) fn names(&self, name: &str) -> bool {
+        self.aliases.contains_key(name) || self.models.iter().any(|pattern| pattern_matches(pattern, name))
+    }
+
+    /// The model that it gets for a name.
+    pub(crate) fn model_for<'a>(&'a self, name: &'a str) -> &'a str {
+        self.aliases.get(name).map_or(name, String::as_str)
     }
 
     /// The address to which requests for a path are sent, as text for people. Without a user and password in the URL.

@@ -30,7 +30,7 @@ use crate::admission::details::trace_id;
 use crate::admission::policy::Policy;
 use crate::admission::shards::{NotStarted, ShardRun};
 use crate::admission::{Admitted, AtOnce, Refusal};
-use crate::answer::ErrorAnswer;
+use crate::answer::{ErrorAnswer, check_model};
 use crate::config::operation_id;
 use crate::limits::ENVOY_BOOKING_MAX;
 use crate::log_throttle::LogThrottle;
@@ -73,6 +73,11 @@ impl Decisions {
             DescribedRequest::read(&self.door.config.envoy, plan, region, &self.questions, request)
                 .map_err(Undecided::Invalid)?;
         asked.details = self.door.admission.details(v1::UsageDetails { trace_id, ..Default::default() });
+        let checked = policy.as_ref().map(|policy| check_model(policy, &mut asked.request, &asked.labels));
+        // What was used is booked, also with a model that is not allowed.
+        if let Some(Err(problem)) = checked.filter(|_| asked.reported.is_empty()) {
+            return Ok(undecided(asked.shown.len(), &problem));
+        }
         let permit = match self.booking.take(Some(&asked.request.tenant), 1) {
             Ok(permit) => permit,
             Err(full) => {

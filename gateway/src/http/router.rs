@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use axum::extract::{Request, State};
+use axum::http::header::UPGRADE;
 use axum::http::{self, StatusCode};
 use axum::response::Response;
 use axum::routing::{MethodFilter, on};
@@ -70,12 +71,19 @@ fn router(
         router = router.route(&pattern(rule), forwarded(rule.clone()));
     }
     let rules: Arc<[PathRule]> = rules.into();
-    router = router.method_not_allowed_fallback(|method: http::Method| async move {
-        let detail =
-            format!("this path does not take {method}; the header Allow lists the methods that it takes");
-        let problem = ErrorAnswer::new(StatusCode::METHOD_NOT_ALLOWED, "method_not_allowed", detail);
-        problem.respond(Style::Both)
-    });
+    router =
+        router.method_not_allowed_fallback(|method: http::Method, headers: http::HeaderMap| async move {
+            if headers.get(UPGRADE).is_some_and(|to| to.as_bytes().eq_ignore_ascii_case(b"websocket")) {
+                // After this status, Codex goes on with HTTP at once. After others, it tries again for seconds.
+                let detail = "this gateway does not forward WebSockets; send the request with POST";
+                return ErrorAnswer::new(StatusCode::UPGRADE_REQUIRED, "no_websockets", detail)
+                    .respond(Style::Both);
+            }
+            let detail =
+                format!("this path does not take {method}; the header Allow lists the methods that it takes");
+            let problem = ErrorAnswer::new(StatusCode::METHOD_NOT_ALLOWED, "method_not_allowed", detail);
+            problem.respond(Style::Both)
+        });
     let usual: Router = router.clone().with_state(Arc::clone(&proxy));
     // Configured paths take precedence, even if they have the prefix of Azure's paths.
     router = router.fallback(move |State(proxy): State<Arc<Proxy>>, mut request: Request| async move {

@@ -25,9 +25,11 @@ mod cost;
 mod estimate;
 mod events;
 mod openai;
+mod places;
 mod rewrite;
 mod size;
 mod spec;
+mod stored;
 mod stream;
 mod usage;
 #[cfg(test)]
@@ -46,5 +48,6 @@ pub use openai::ResponseState;
 pub use rewrite::{ask_for_usage, bound_completion, degrade};
 pub use size::tokens_of_text;
 pub(crate) use spec::{Api, BuiltInPath, ErrorFacts, QuotaReset};
+pub(crate) use stored::IdFields;
 pub use stream::Seen;
 pub use usage::Usage;

@@ -12,6 +12,7 @@ use serde_json::{Map, Value};
 use super::answer::{Answer, AnswerNames};
 use super::apis::{APIS, DEFAULT_API, Form};
 use super::body::Body;
+use super::stored::{IdFields, Reference};
 use super::stream::ReadEvent;
 
 /// A provider's API.
@@ -35,6 +36,10 @@ pub(crate) struct Api {
     pub(crate) key_header: Option<&'static str>,
     /// Prefixes of headers about the account at the provider. They are not forwarded in either direction.
     pub(crate) private_headers: &'static [&'static str],
+    /// The prefix of its own headers, and the only ones of them that a request keeps. A new one may choose an account.
+    pub(crate) request_headers: (&'static str, &'static [&'static str]),
+    /// Where a request names stored objects, besides responses, their items and conversations.
+    pub(crate) references: &'static [Reference],
     /// The fields of a body that name the end user, each as the keys that lead to it. The first that a body has counts.
     pub(super) user_fields: &'static [&'static [&'static str]],
     /// For each unit, the headers with the limit, what is left of it, and when it resets.
@@ -48,6 +53,8 @@ pub(crate) struct Api {
     pub(crate) all_models: Option<&'static str>,
     /// The body that lists these models.
     pub(crate) models_body: fn(Vec<Value>) -> Value,
+    /// The entry of that list for a model that no upstream describes, without its `id`.
+    pub(crate) unlisted_model: fn() -> Value,
     /// Whether its providers store responses, which later requests name by their ids.
     pub(crate) stores_responses: bool,
     pub(super) read_event: ReadEvent,
@@ -93,6 +100,8 @@ pub(crate) struct FormSpec {
     /// Whether the provider stores responses and prompts. A stored prompt may name the model and tools, and a response may run in
     /// the background.
     pub(crate) is_stored: bool,
+    /// For a form that is not stored: the ids in the answer to this request that later requests can name.
+    pub(crate) stored_ids: fn(&Body) -> Option<&'static IdFields>,
     /// Fields whose text the model reads.
     pub(super) prompt_fields: &'static [&'static str],
     /// See [`Form::bound_fields`]. Advice names the last one.
@@ -169,6 +178,7 @@ impl FormSpec {
             api,
             operation: None,
             is_stored: false,
+            stored_ids: |_| None,
             prompt_fields: &[],
             bound_fields: &[],
             bound_min: 0,

@@ -11,6 +11,7 @@ use holdfast_client::{Amounts, Unit};
 use super::answering::Last;
 use super::exchange::Caller;
 use super::job::Job;
+use super::models::with_models_of;
 use super::outgoing::{Added, Outgoing};
 use crate::upstream::{Takes, Upstream, UpstreamSlot};
 
@@ -96,13 +97,14 @@ impl Job {
     /// Sends the request to one upstream. Repeats it if the upstream refuses a field that only the gateway has added: nothing has
     /// run then, so this is still one attempt.
     async fn attempt(&mut self, upstream: &Upstream, mut caller: Caller) -> Attempt {
+        self.take_models_of(upstream);
         let mut added = self.body.added();
         // Most requests have no such field.
         let has_added = added != Added::default();
         let mut takes = if has_added { upstream.takes_for(self.model()) } else { Takes::default() };
         let mut corrected = None;
         loop {
-            let body = self.body.for_upstream(takes);
+            let body = with_models_of(upstream, self.body.for_upstream(takes));
             if self.candidates.is_empty() && added == Added::default() {
                 // The body is not sent again, so its memory is freed right after sending.
                 self.body = Outgoing::default();

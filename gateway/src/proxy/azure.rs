@@ -45,6 +45,12 @@ pub(super) fn is_forwarded(path: &str, rules: &[PathRule]) -> bool {
     usual_path(path, rules).is_some()
 }
 
+/// The deployment in a path that is forwarded as it is.
+pub(super) fn deployment_in(path: &str) -> Option<String> {
+    let path = percent_decode_str(path).decode_utf8_lossy();
+    Some(path.split_once("/openai/deployments/")?.1.split('/').next()?.to_owned())
+}
+
 /// The body of a request with its deployment as the model. A body that is not a JSON object, such as an upload, stays as it is.
 pub(super) fn with_model(head: &Parts, bytes: Bytes) -> Bytes {
     let Some(Deployment(name)) = head.extensions.get() else { return bytes };

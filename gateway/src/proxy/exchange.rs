@@ -21,6 +21,7 @@ use super::KeyInUse;
 use super::Proxy;
 use super::answering::Answering;
 use super::job::Job;
+use super::models::Models;
 use super::outgoing::Outgoing;
 use super::request::{self, Key, ParsedRequest};
 use super::stored::TenantIds;
@@ -33,7 +34,7 @@ use crate::admission::runs::OpenRun;
 use crate::admission::shards::{NotStarted, ShardRun};
 use crate::answer::{ErrorAnswer, Standing, Style};
 use crate::limits::RENEW_PAUSE_MIN;
-use crate::llm::{Api, bound_completion, degrade};
+use crate::llm::{Api, bound_completion};
 use crate::upstream::{Candidates, FreeSlot, Upstream, UpstreamSlot, busy};
 
 /// Receives the answer, or the reason why there is none.
@@ -44,6 +45,7 @@ pub(super) struct Exchange {
     pub(super) proxy: Arc<Proxy>,
     pub(super) head: Parts,
     pub(super) parsed: ParsedRequest,
+    pub(super) models: Models,
     pub(super) request: command::Request,
     pub(super) labels: SentLabels,
     /// The API that the request belongs to.
@@ -97,7 +99,9 @@ impl Exchange {
         };
         let Some(slot) = slot else { return Ok(None) };
         let running = self.begin(route).await?;
-        let Exchange { proxy, head, parsed, request, api, price, key, fingerprint, ids, memory, .. } = *self;
+        let Exchange {
+            proxy, head, parsed, models, request, api, price, key, fingerprint, ids, memory, ..
+        } = *self;
         let of_model = || policy.price(parsed.model.as_ref().map_or("", |model| model.as_str()));
         let mut tally = UsageTally::new(request.tenant.clone(), &parsed, price, of_model);
         tally.facts.trace_id = trace_id(&head.headers).unwrap_or_default().to_owned();
@@ -107,6 +111,7 @@ impl Exchange {
             proxy,
             head,
             parsed,
+            models,
             tenant: request.tenant,
             api,
             fingerprint,
@@ -131,28 +136,6 @@ impl Exchange {
             bound_completion(self.parsed.form, body, most)?;
             standing.granted(most);
         }
-        Ok(())
-    }
-
-    /// Rewrites the request to a cheaper one, if the plan says so for its tier.
-    fn degrade(&mut self, route: Option<&Route>) -> Result<(), ErrorAnswer> {
-        let rewrite = route.and_then(|route| route.degrade.at(self.admitted.tier()));
-        let (Some(rewrite), Some(body)) = (rewrite, &mut self.parsed.body) else { return Ok(()) };
-        let Some(model) = degrade(self.parsed.form, body, rewrite)? else { return Ok(()) };
-        let home = self.ids.as_ref().map(|ids| ids.home).unwrap_or_default();
-        let Ok(upstreams) = self.proxy.upstreams.for_model(self.api, &model, home) else {
-            tracing::warn!(
-                model,
-                "the plan degrades a request to a model that no upstream takes for it; the request keeps its own"
-            );
-            body.set("model", &self.parsed.model.as_ref().map(|model| model.as_str()));
-            return Ok(());
-        };
-        self.upstreams = upstreams;
-        if let (Some(price), Some(cheaper)) = (&mut self.price, self.admitted.policy.price(&model)) {
-            *price = cheaper;
-        }
-        self.parsed.model = model.parse().ok();
         Ok(())
     }
 
@@ -195,6 +178,8 @@ impl Exchange {
             self.proxy.operations.begin(reservation, operation, usage_deadline_ms).await
         } else if let Some(run) = self.admitted.shard.take() {
             return Box::pin(self.begin_on_shard(run)).await;
+        } else if self.admitted.is_booked {
+            return Ok(Counted::Not(None));
         } else {
             return Ok(self.begin_uncounted());
         };

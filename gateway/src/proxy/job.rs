@@ -23,6 +23,7 @@ use super::answering::{Answering, COST, Last, Part, collect};
 use super::attempts::{Attempt, Outcome};
 use super::background::{self, RunsAt};
 use super::exchange::{Caller, Counted, stopping};
+use super::models::Models;
 use super::outgoing::Outgoing;
 use super::request::ParsedRequest;
 use super::tally::UsageTally;
@@ -37,6 +38,7 @@ pub(super) struct Job {
     pub(super) proxy: Arc<Proxy>,
     pub(super) head: Parts,
     pub(super) parsed: ParsedRequest,
+    pub(super) models: Models,
     pub(super) tenant: TenantId,
     /// The API of the request.
     pub(super) api: &'static Api,

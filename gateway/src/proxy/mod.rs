@@ -4,6 +4,7 @@ mod answering;
 mod attempts;
 mod azure;
 mod background;
+mod budget_end;
 mod coalesce;
 mod exchange;
 mod facts;
@@ -40,10 +41,10 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 use tracing::{Instrument, Span};
 
-use crate::admission::Admitted;
 use crate::admission::details::trace_id;
 use crate::admission::policy::Policy;
-use crate::answer::{ErrorAnswer, Style, shown};
+use crate::admission::{Admitted, Refusal};
+use crate::answer::{Agent, ErrorAnswer, Style, shown};
 use crate::config::{PathRule, Requests};
 use crate::identity::{Caller, seat};
 use crate::lazy_timeout::lazy_timeout;
@@ -51,6 +52,7 @@ use crate::limits::KEY_TRIES_MAX;
 use crate::llm::{Api, Form, estimator_digest, satisfies_estimator};
 use crate::upstream::{FreeSlot, Target};
 use exchange::Exchange;
+use models::Models;
 use replay::{Begun, InProgress};
 use request::{Key, ParsedRequest};
 
@@ -65,11 +67,14 @@ pub(crate) async fn forward(proxy: Arc<Proxy>, rule: &PathRule, request: Request
     let span = trace_id(request.headers())
         .map_or_else(Span::none, |trace_id| tracing::error_span!("request", %trace_id));
     let api = rule.api().unwrap_or_else(|| Api::of_headers(request.headers()));
+    let agent = Agent::of(request.headers());
     match Box::pin(handle(&proxy, rule, api, request)).instrument(span).await {
         Ok(response) => response,
         Err(problem) => {
             proxy.metrics.count(problem.code());
-            problem.with_longest_wait(proxy.config.retry_after_max_ms).respond(Style::Api(api))
+            let (problem, style) =
+                (problem.with_longest_wait(proxy.config.retry_after_max_ms), Style::Api(api));
+            agent.map_or_else(|| problem.respond(style), |agent| agent.respond(&problem, style))
         }
     }
 }
@@ -121,10 +126,12 @@ async fn handle(
     let fingerprint = request::fingerprint(&head, &whose, &labels, &bytes);
     let mut parsed =
         ParsedRequest::read(rule.form, &head.headers, bytes, proxy.config.requests.completion_tokens)?;
-    parsed.take_at_least(rule.min_tokens);
-    if let Some(ids) = &mut ids {
-        ids.claim(&mut parsed)?;
-    }
+    proxy.stored_ids.claim(
+        &mut ids,
+        (tenant, api),
+        &mut parsed,
+        budget_end::counts_tokens(head.uri.path()),
+    )?;
     let home = ids.as_ref().map(|ids| ids.home).unwrap_or_default();
     let target = Target {
         api,
@@ -134,7 +141,7 @@ async fn handle(
         body: &parsed.bytes,
         home,
     };
-    let upstreams = proxy.upstreams.for_request(&proxy.config, target)?;
+    let mut upstreams = proxy.upstreams.for_request(&proxy.config, target)?;
     let policy =
         policy.ok_or_else(|| ErrorAnswer::ledger_unavailable("the gateway has not read the plan yet"))?;
     let route = rule.route.parse().map_err(|error| ErrorAnswer::invalid(&format!("route {error}")))?;
@@ -148,8 +155,13 @@ async fn handle(
         minimum: Amounts::NONE,
         hold_ttl_ms: None,
     };
+    let models = Models::of(&policy, &request, &labels, &parsed);
+    let note = |problem: &ErrorAnswer| proxy.notices.refused(tenant, models.said(), problem);
+    models.choose(&head.uri, &mut parsed, &mut request, &mut upstreams).inspect_err(note)?;
+    budget_end::set_least(&mut parsed, &head, rule, &policy, &request);
     check_estimator(&policy, &request)?;
-    let price = prices::find(&policy, &request, &mut parsed, proxy.config.requests.refuse_unpriced);
+    let price =
+        prices::find(&policy, &request, &mut parsed, proxy.config.requests.refuse_unpriced).inspect_err(note);
     let price = price.inspect_err(|_| proxy.traffic.unpriced(&request, &labels))?;
     (request.amounts, request.minimum) = (parsed.amounts(price.as_deref()), parsed.minimum(price.as_deref()));
     let in_progress = match key.map(|key| proxy.replays.begin(key)).transpose()? {
@@ -163,21 +175,23 @@ async fn handle(
     let first = upstreams.first().filter(|_| may_start_at_once(proxy, &policy, &request, &labels, key));
     let free = first.and_then(FreeSlot::at);
     let admitted = match free {
-        Some(_) => {
-            let admitted = proxy.admission.admit_at_once(&request, &labels).await;
-            admitted.map_err(|refusal| ErrorAnswer::of_refusal(refusal, &request, proxy.admission.policy()))
-        }
-        None => Box::pin(admit(proxy, &request, &labels, key)).await,
+        Some(_) => proxy.admission.admit_at_once(&request, &labels).await,
+        None => Box::pin(admit(proxy, &request, &labels, key)).await?,
     };
-    let admitted = admitted.map_err(|problem| match problem.remaining() {
-        Some(remaining) => problem.with_help(&parsed.size_help(remaining, price.as_deref())),
-        None => problem,
-    })?;
+    let admitted = match admitted {
+        Ok(admitted) => admitted,
+        Err(refusal) => {
+            Box::pin(budget_end::despite_debt(proxy, (&head, rule.form), (&request, &labels), refusal))
+                .await
+                .map_err(|refusal| budget_end::refused(proxy, refusal, &request, &parsed, price.as_deref()))?
+        }
+    };
     let slots = proxy.shards.running(&request, &policy);
     let exchange = Box::new(Exchange {
         proxy: Arc::clone(proxy),
         head,
         parsed,
+        models,
         request,
         labels,
         api,
@@ -265,20 +279,19 @@ async fn arrive(proxy: &Proxy, tenant: &TenantId, mut body: Body) -> Result<(Byt
     }
 }
 
-/// Reserves in the ledger. If the key was used before, the earlier admission decides, unless it had no effect.
+/// Reserves in the ledger. If the key was used before, the earlier admission decides, unless it had no effect. The outer
+/// error is about the key.
 async fn admit(
     proxy: &Proxy,
     request: &command::Request,
     labels: &SentLabels,
     key: Option<Key>,
-) -> Result<Admitted, ErrorAnswer> {
+) -> Result<Result<Admitted, Refusal>, ErrorAnswer> {
     for attempt in 0..KEY_TRIES_MAX {
         let name = key.map(|key| key.in_ledger(attempt));
         let admitted = match proxy.admission.admit(request, labels, name).await {
             Ok(admitted) => admitted,
-            Err(refusal) => {
-                return Err(ErrorAnswer::of_refusal(refusal, request, proxy.admission.policy()));
-            }
+            Err(refusal) => return Ok(Err(refusal)),
         };
         match (admitted, key) {
             (Admitted { reservation: Some(earlier), is_new: false, .. }, Some(key)) => {
@@ -287,7 +300,7 @@ async fn admit(
                 earlier.detach();
                 known?;
             }
-            (admitted, _) => return Ok(admitted),
+            (admitted, _) => return Ok(Ok(admitted)),
         }
     }
     let detail = "requests with this Idempotency-Key have failed too often; send a new key";

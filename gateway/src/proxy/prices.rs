@@ -44,10 +44,10 @@ pub(super) fn find(
     parsed: &mut ParsedRequest,
     is_strict: bool,
 ) -> Result<Option<Arc<Price>>, ErrorAnswer> {
-    let price = match policy.cost(request, parsed.form != Form::Plain) {
+    let price = match policy.cost(request, parsed.model.as_ref(), parsed.form != Form::Plain) {
         Cost::Uncounted => None,
         Cost::Known(price) => Some(price),
-        Cost::Unknown => return Err(no_model(request.model.as_ref().map(|model| model.as_str()))),
+        Cost::Unknown => return Err(no_model(parsed.model.as_ref().map(|model| model.as_str()))),
     };
     if parsed.other_models.len() > MODELS_PER_REQUEST_MAX {
         let detail =

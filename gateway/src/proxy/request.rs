@@ -111,7 +111,7 @@ impl ParsedRequest {
     /// or if `least` is 0.
     pub(super) fn take_at_least(&mut self, least: u64) {
         if self.least.is_none() && least > 0 && self.estimate.choices > 0 {
-            self.least = Some(least);
+            self.least = Some(least.max(self.form.bound_min()));
         }
     }
 

@@ -9,6 +9,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::background::Background;
+use super::models::Notices;
 use super::replay::Replays;
 use super::stored::StoredIds;
 use crate::admission::operations::Operations;
@@ -45,6 +46,7 @@ pub(crate) struct Proxy {
     /// Memory for request bodies that are not forwarded yet.
     pub(super) body_memory: Ceiling,
     pub(super) replays: Replays,
+    pub(super) notices: Notices,
     /// Cancelled when the time to stop is over.
     pub(super) cut: CancellationToken,
     pub(super) config: Arc<GatewayConfig>,
@@ -76,6 +78,7 @@ impl Proxy {
             background: Background::new(ceilings),
             body_memory: ceilings.add("body_bytes", config.requests.bodies_bytes_max),
             replays: Replays::new(ceilings),
+            notices: Notices::default(),
             cut: CancellationToken::new(),
             config,
         }

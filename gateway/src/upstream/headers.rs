@@ -76,9 +76,16 @@ fn is_private(name: &str) -> bool {
     has_one_of(&PRIVATE_PREFIXES) || APIS.iter().any(|api| has_one_of(api.private_headers))
 }
 
-/// The headers of a request that go upstream: without the caller's secrets.
+/// Whether a header of a request has the prefix of an API, and is not one of those that say how to read the request.
+fn may_choose_account(name: &str) -> bool {
+    let mut known = APIS.iter().map(|api| api.request_headers);
+    known.any(|(prefix, kept)| name.strip_prefix(prefix).is_some_and(|rest| !kept.contains(&rest)))
+}
+
+/// The headers of a request that go upstream: without the caller's secrets, and without a say in the platform's account.
 pub(crate) fn for_upstream(headers: &HeaderMap) -> HeaderMap {
-    let public = passed_on(headers).filter(|(name, _)| !names_secret(name.as_str()));
+    let public = passed_on(headers)
+        .filter(|(name, _)| !names_secret(name.as_str()) && !may_choose_account(name.as_str()));
     public.map(|(name, value)| (name.clone(), value.clone())).collect()
 }
 

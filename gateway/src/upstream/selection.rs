@@ -15,12 +15,18 @@ use crate::llm::{Api, Form};
 /// The path that lists the models. Each model has its own path below it.
 pub(crate) const MODELS_PATH: &str = "/v1/models";
 
+/// The model that a path below [`MODELS_PATH`] asks about.
+pub(crate) fn model_in_path(path: &str) -> Option<String> {
+    let id = path.strip_prefix(MODELS_PATH)?.strip_prefix('/')?;
+    Some(percent_decode_str(id).decode_utf8_lossy().into_owned())
+}
+
 /// The upstreams, in the order of the configuration.
 pub(crate) struct Upstreams {
     all: Vec<Arc<Upstream>>,
     /// True for `[upstream]`, false for `[[upstreams]]`.
     pub(crate) is_only_one: bool,
-    /// Those that store objects.
+    /// What tags the objects that they store.
     pub(crate) keepers: Vec<Keeper>,
 }
 
@@ -67,13 +73,13 @@ impl Upstreams {
         let is_only_one = config.upstreams.is_empty();
         for (index, (key, upstream)) in config.used_upstreams().into_iter().enumerate() {
             let wrong = |problem: String| ConfigProblem::new(key.clone(), problem);
-            if upstream.stores_responses() {
-                let (name, secret) = (upstream.name.clone(), upstream.ids_secret().map_err(wrong)?);
-                keepers.push(Keeper { index, name, secret });
-            }
+            let (name, secret) = (upstream.name.clone(), upstream.ids_secret().map_err(wrong)?);
+            keepers.push(Keeper { index, name, secret });
             let upstream = Upstream::new(index, upstream).map_err(wrong)?;
             all.push(Arc::new(if is_only_one { upstream } else { upstream.beside_others() }));
         }
+        // Tags without the name of an upstream belong to the first one with their secret. Earlier releases made them for responses.
+        keepers.sort_by_key(|keeper| !all[keeper.index].config.stores_responses());
         Ok(Upstreams { all, is_only_one, keepers })
     }
 
@@ -117,8 +123,7 @@ impl Upstreams {
         if path == MODELS_PATH {
             return Ok(self.speaking(api, home).cloned().collect());
         }
-        if let Some(id) = path.strip_prefix(MODELS_PATH).and_then(|rest| rest.strip_prefix('/')) {
-            let id = percent_decode_str(id).decode_utf8_lossy();
+        if let Some(id) = model_in_path(path) {
             return self.for_model(api, &id, home);
         }
         // An unparsed body may have anything in its `model` field. So the field is used only if an upstream serves that model.
@@ -140,7 +145,7 @@ impl Upstreams {
         home: Home,
     ) -> Result<Vec<Arc<Upstream>>, ErrorAnswer> {
         let mut taking: Vec<_> =
-            self.speaking(api, home).filter(|upstream| upstream.takes_model(model)).cloned().collect();
+            self.speaking(api, home).filter(|upstream| self.serves(upstream, model)).cloned().collect();
         let has_sealed = |upstream: &Arc<Upstream>| home.sealed_at == Some(upstream.index);
         if taking.iter().any(has_sealed) {
             taking.retain(has_sealed);
@@ -149,7 +154,8 @@ impl Upstreams {
             return Ok(taking);
         }
         let mut patterns: Vec<&str> = Vec::new();
-        for pattern in self.speaking(api, home).flat_map(|upstream| &upstream.config.models) {
+        let configs = self.speaking(api, home).map(|upstream| &upstream.config);
+        for pattern in configs.flat_map(|config| config.models.iter().chain(config.aliases.keys())) {
             if !patterns.contains(&pattern.as_str()) {
                 patterns.push(pattern);
             }
@@ -161,15 +167,29 @@ impl Upstreams {
             ),
             None => format!("this gateway has no model {model_text:?} on this path; it has {patterns}"),
         };
-        let is_elsewhere = |upstream: &&Arc<Upstream>| {
-            let names_models = !upstream.config.models.is_empty();
-            names_models && !upstream.config.speaks(api) && upstream.takes_model(model)
-        };
+        let is_elsewhere =
+            |upstream: &&Arc<Upstream>| !upstream.config.speaks(api) && upstream.config.names(model);
         if let Some(upstream) = self.all.iter().find(is_elsewhere) {
             let other = upstream.config.main_api().chat_path;
             detail.push_str(&format!("; this model answers at {other}"));
         }
         Err(ErrorAnswer::new(StatusCode::NOT_FOUND, "model_not_found", detail))
+    }
+
+    /// Whether an upstream answers to a name. One that takes all models does not take the aliases of others.
+    pub(crate) fn serves(&self, upstream: &Upstream, name: &str) -> bool {
+        upstream.config.aliases.contains_key(name)
+            || (upstream.takes_model(name) && !(upstream.config.models.is_empty() && self.is_alias(name)))
+    }
+
+    /// Whether a name is an alias at any upstream.
+    pub(crate) fn is_alias(&self, name: &str) -> bool {
+        self.all.iter().any(|upstream| upstream.config.aliases.contains_key(name))
+    }
+
+    /// Whether any upstream has an alias.
+    pub(crate) fn have_aliases(&self) -> bool {
+        self.all.iter().any(|upstream| !upstream.config.aliases.is_empty())
     }
 
     /// The upstreams that support the API of a request. If the request names stored objects, only the upstream that stores them.

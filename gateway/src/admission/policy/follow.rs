@@ -23,7 +23,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::records::Records;
-use super::{Policy, Unreadable};
+use super::{Aliases, Policy, Unreadable};
 use crate::limits::{
     EVENTS_PAUSE, POLICY_CHECK, POLICY_RETRY_MAX, PRICES_CACHED_MAX, TENANTS_CHANGED_MAX,
     TENANTS_READ_AT_ONCE,
@@ -114,6 +114,7 @@ pub(crate) trait CredentialCache: Send + Sync {
 pub(crate) async fn follow(
     client: Client,
     supports: u32,
+    aliases: Arc<Aliases>,
     credentials: Arc<dyn CredentialCache>,
     metrics: Arc<Metrics>,
     latest: watch::Sender<Option<Arc<Policy>>>,
@@ -122,7 +123,7 @@ pub(crate) async fn follow(
     let changes = watch::Sender::new(Changes::default());
     tokio::select! {
         () = stop.cancelled() => {}
-        () = renew(&client, supports, &metrics, &latest, &changes) => {}
+        () = renew(&client, supports, &aliases, &metrics, &latest, &changes) => {}
         () = listen(&client, &*credentials, &changes) => {}
     }
 }
@@ -131,6 +132,7 @@ pub(crate) async fn follow(
 async fn renew(
     client: &Client,
     supports: u32,
+    aliases: &Arc<Aliases>,
     metrics: &Metrics,
     latest: &watch::Sender<Option<Arc<Policy>>>,
     changes: &watch::Sender<Changes>,
@@ -150,6 +152,7 @@ async fn renew(
             let before = latest.borrow().clone();
             match read(client, supports, before.as_deref(), &due).await {
                 Ok((policy, generation)) => {
+                    let policy = Policy { aliases: Arc::clone(aliases), ..policy };
                     publish(policy, before.as_deref(), metrics, latest);
                     generations.note_read(&due, generation);
                     due = Changes::default();
@@ -260,6 +263,7 @@ async fn read_plan(
         generation,
         plan: Arc::new(plan),
         prices: Arc::new(Cache::new(PRICES_CACHED_MAX)),
+        aliases: Arc::default(),
         unreadable,
         records,
         has_record,

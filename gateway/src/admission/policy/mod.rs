@@ -1,12 +1,13 @@
 //! The plan in force and the records of tenants. A background task keeps them up to date; requests never wait for it.
 
 mod follow;
+mod models;
 mod records;
 
 use std::sync::Arc;
 
 use holdfast_proto::ledger::command::Request;
-use holdfast_proto::ledger::ids::{LimitId, RouteName, TenantId};
+use holdfast_proto::ledger::ids::{LimitId, ModelName, RouteName, TenantId};
 use holdfast_proto::ledger::plan::{
     Audience, Emergency, LabelSource, Level, Limit, Plan, Price, Route, Rule, TenantRecord,
 };
@@ -18,6 +19,7 @@ use quick_cache::sync::Cache;
 use tokio::sync::watch;
 
 pub(crate) use self::follow::{CredentialCache, follow};
+pub(crate) use self::models::{Aliases, Allowed, Ambiguous};
 use self::records::Records;
 
 /// What the gateway needs of the plan. The ledger makes the decisions; the gateway carries them out. Copies are cheap, since they
@@ -29,6 +31,7 @@ pub(crate) struct Policy {
     plan: Arc<Plan>,
     /// Prices by model, since the price book may have thousands of patterns to compare.
     prices: Arc<Cache<String, Option<Arc<Price>>>>,
+    aliases: Arc<Aliases>,
     /// Set if `plan` is an earlier one, because the plan in force cannot be read.
     unreadable: Option<Unreadable>,
     records: Records,
@@ -58,7 +61,15 @@ impl Policy {
     #[allow(clippy::unwrap_used)]
     pub(crate) fn of(plan: &str, has_record: bool) -> Policy {
         let (plan, prices) = (Arc::new(Plan::parse(plan).unwrap()), Arc::new(Cache::new(1)));
-        Policy { generation: 1, plan, prices, unreadable: None, records: Records::default(), has_record }
+        Policy {
+            generation: 1,
+            plan,
+            prices,
+            aliases: Arc::default(),
+            unreadable: None,
+            records: Records::default(),
+            has_record,
+        }
     }
 
     /// The generation of the plan.
@@ -135,17 +146,17 @@ impl Policy {
         }
     }
 
-    /// The price of a request's tokens. `has_tokens`: the gateway counts them. If such a request names no model, it has the price
+    /// The price of a request's tokens at a provider's model. `has_tokens`: the gateway counts them. If such a request names no model, it has the price
     /// for unknown models.
-    pub(crate) fn cost(&self, request: &Request, has_tokens: bool) -> Cost {
+    pub(crate) fn cost(&self, request: &Request, model: Option<&ModelName>, has_tokens: bool) -> Cost {
         if !self.plan.limits_for(request).any(|limit| limit.unit == Unit::Micros) {
             return Cost::Uncounted;
         }
-        match &request.model {
+        match model {
             None if !has_tokens => Cost::Known(Arc::default()),
             // Only the pattern `*` fits an empty text.
             model => {
-                let model = model.as_ref().map_or("", |model| model.as_str());
+                let model = model.map_or("", |model| model.as_str());
                 self.price(model).map_or(Cost::Unknown, Cost::Known)
             }
         }
@@ -157,7 +168,7 @@ impl Policy {
         if let Some(known) = self.prices.get(model) {
             return known;
         }
-        let price = book.price(model).cloned();
+        let price = self.aliases.price(book, model).cloned();
         self.prices.insert(model.to_owned(), price.clone());
         price
     }

@@ -43,6 +43,12 @@ pub(super) fn forward_only() -> ErrorAnswer {
     refused(StatusCode::FORBIDDEN, "forward_only", ErrorReason::Denied, detail)
 }
 
+/// The plan does not let the request use its model.
+pub(super) fn of_model(problem: ErrorAnswer) -> ErrorAnswer {
+    let is_denied = problem.status() == StatusCode::FORBIDDEN;
+    problem.with_members(named(if is_denied { ErrorReason::Denied } else { ErrorReason::Invalid }))
+}
+
 /// The request was refused or is invalid. Nothing was changed.
 pub(super) fn refused(
     status: StatusCode,

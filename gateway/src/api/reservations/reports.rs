@@ -14,7 +14,7 @@ use super::call::Call;
 use super::fields::Fields;
 use super::problem::{self, missing, of_call};
 use crate::admission::reports::{Booked, Origin, Usage};
-use crate::answer::ErrorAnswer;
+use crate::answer::{ErrorAnswer, check_model};
 
 /// Books a report, also if the caller hangs up. Repeating it books nothing twice.
 pub(super) async fn report(call: Call) -> Result<Response, ErrorAnswer> {
@@ -23,9 +23,13 @@ pub(super) async fn report(call: Call) -> Result<Response, ErrorAnswer> {
         &["id", "route", "used", "tenant", "user", "model", "region", "labels", "optional_labels", "details"],
     )?;
     let id = fields.name("id")?.ok_or_else(|| missing("id"))?;
-    let request = call.request(&fields, fields.amounts("used")?.ok_or_else(|| missing("used"))?)?;
+    let mut request = call.request(&fields, fields.amounts("used")?.ok_or_else(|| missing("used"))?)?;
     let details = call.details(&fields, &request.amounts)?;
     let labels = call.labels(&fields).await?;
+    if let Some(policy) = call.api.admission.awaited_policy().await {
+        // What was used is booked, also with a model that is not allowed.
+        let _ = check_model(&policy, &mut request, &labels);
+    }
     let usage = Usage { report: Report { id, request, key: None }, labels, origin: Origin::Caller, details };
     let api = Arc::clone(&call.api);
     let booked = api.tasks.spawn(async move { book(&call, usage).await });

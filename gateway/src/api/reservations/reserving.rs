@@ -13,9 +13,9 @@ use super::Begin;
 use super::call::{Call, Id};
 use super::fields::Fields;
 use super::on_shard::ReserveRequest;
-use super::problem::{invalid, missing, of_call, taken};
+use super::problem::{invalid, missing, of_call, of_model, taken};
 use crate::admission::Refusal;
-use crate::answer::ErrorAnswer;
+use crate::answer::{ErrorAnswer, check_model};
 use crate::api::labels;
 
 const FIELDS: [&str; 12] = [
@@ -49,6 +49,9 @@ pub(super) async fn reserve(Id(id): Id, call: Call) -> Result<Response, ErrorAns
     let operation = operation.transpose().map_err(|error| invalid(error.to_string()))?;
     let usage_deadline_ms = begin.as_ref().and_then(|begin| begin.usage_deadline_ms);
     let labels = call.labels(&fields).await?;
+    if request.model.is_some() {
+        check_model(&*call.policy().await?, &mut request, &labels).map_err(of_model)?;
+    }
     let asked = ReserveRequest { id, request, labels, key, operation, usage_deadline_ms };
     if let Some(answer) = call.repeat_on_shard(&asked).await {
         return answer;

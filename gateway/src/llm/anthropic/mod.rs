@@ -10,6 +10,7 @@ use serde_json::{Map, Value, json};
 
 use super::Form;
 use super::spec::{Api, BuiltInPath, ErrorFacts, FormSpec, QuotaReset};
+use super::stored::{IdFields, Reference};
 
 pub(super) static API: Api = Api {
     name: "anthropic",
@@ -26,7 +27,19 @@ pub(super) static API: Api = Api {
     path_prefix: Some("/v1/messages/"),
     version_header: Some(("anthropic-version", "2023-06-01")),
     key_header: Some("x-api-key"),
-    private_headers: &["anthropic-organization-id", "anthropic-priority-", "anthropic-ratelimit-"],
+    private_headers: &[
+        "anthropic-organization-id",
+        "anthropic-priority-",
+        "anthropic-ratelimit-",
+        "anthropic-workspace-id",
+    ],
+    request_headers: ("anthropic-", &["beta", "version", "dangerous-direct-browser-access"]),
+    references: &[
+        Reference::to("Message", &["thread", "previous_message_id"]),
+        Reference::to("Container", &["container"]),
+        Reference::to("Container", &["container", "id"]),
+        Reference::hint(&["diagnostics", "previous_message_id"]),
+    ],
     user_fields: &[&["metadata", "user_id"]],
     quota_headers: &QUOTA_HEADERS,
     quota_reset: QuotaReset::Instant,
@@ -35,6 +48,7 @@ pub(super) static API: Api = Api {
     // Without this limit, the list is split into pages of 20 models.
     all_models: Some("/v1/models?limit=1000"),
     models_body,
+    unlisted_model: || json!({"type": "model", "display_name": "", "created_at": "1970-01-01T00:00:00Z"}),
     stores_responses: false,
     read_event: answers::read_event,
 };
@@ -44,10 +58,20 @@ pub(super) static MESSAGES: FormSpec = FormSpec {
     prompt_fields: &["messages", "system", "tools", "output_config", "output_format"],
     bound_fields: &["max_tokens"],
     needs_bound: true,
+    stored_ids: |body| {
+        let keeps_message = body.raw("thread").is_some() || body.raw("diagnostics").is_some();
+        Some(if keeps_message { &MESSAGE_IDS } else { &CONTAINER_IDS })
+    },
     remove_field: |body, field| if field == "thinking" { thinking::remove(body) } else { body.remove(field) },
     after_shortening: thinking::shorten,
     ..FormSpec::of(&API, answers::read_answer)
 };
+
+/// The ids of the message and of its container. Those of tool calls stay.
+static MESSAGE_IDS: IdFields =
+    IdFields { ids: &["id"], others: &["content", "content_block", "incomplete_content"], within: None };
+
+static CONTAINER_IDS: IdFields = IdFields { within: Some("container"), ..MESSAGE_IDS };
 
 static QUOTA_HEADERS: [(v1::Unit, [HeaderName; 3]); 2] = [
     (

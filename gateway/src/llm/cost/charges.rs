@@ -118,10 +118,14 @@ impl Iterations {
         };
         let (inside, apart): (Vec<_>, Vec<_>) = entries.iter().partition(is_inside);
         let inside: Vec<_> = inside.into_iter().filter_map(attempt).collect();
-        let sum = |of: fn(TokenClasses) -> u64| inside.iter().map(|turn| of(turn.tokens)).fold(0, u64::saturating_add);
-        let has_top = sum(TokenClasses::prompt) >= top.prompt() && sum(TokenClasses::completion) >= top.completion();
+        let sum = |of: fn(TokenClasses) -> u64| {
+            inside.iter().map(|turn| of(turn.tokens)).fold(0, u64::saturating_add)
+        };
+        let has_top =
+            sum(TokenClasses::prompt) >= top.prompt() && sum(TokenClasses::completion) >= top.completion();
         // Each turn is a request of its own to the prices for long prompts.
-        let are_all = has_top && (sum(TokenClasses::total) > top.total() || inside.len() > 1 || has_fallen_back);
+        let are_all =
+            has_top && (sum(TokenClasses::total) > top.total() || inside.len() > 1 || has_fallen_back);
         let inside = inside.into_iter().filter(|_| are_all);
         Iterations { attempts: inside.chain(apart.into_iter().filter_map(attempt)).collect(), are_all }
     }

@@ -10,6 +10,7 @@ use serde_json::{Map, Value, json};
 
 use super::Form;
 use super::spec::{Api, BuiltInPath, ErrorFacts, FormSpec, QuotaReset};
+use super::stored::{IdFields, Reference};
 use prompts::Prompts;
 
 pub use answers::ResponseState;
@@ -26,12 +27,37 @@ pub(super) static API: Api = Api {
         BuiltInPath::new("/v1/embeddings", "embeddings", Form::Embeddings),
         BuiltInPath::new("/v1/models", "models", Form::Plain),
         BuiltInPath::new("/v1/models/*", "models", Form::Plain),
+        BuiltInPath::new("/v1/responses/compact", "chat.generate", Form::Responses),
+        BuiltInPath {
+            is_unread_post: true,
+            ..BuiltInPath::new("/v1/responses/input_tokens", "models", Form::Plain)
+        },
     ],
     chat_path: "/v1/chat/completions",
     path_prefix: None,
     version_header: None,
     key_header: None,
-    private_headers: &["openai-organization", "openai-project"],
+    private_headers: &[
+        "openai-organization",
+        "openai-project",
+        "chatgpt-account-",
+        "x-openai-account-",
+        "x-openai-fedramp",
+        "x-openai-internal-codex-residency",
+        // It lets the caller take fields out of the answer, also fields of `usage`.
+        "x-codex-exclude",
+    ],
+    request_headers: ("openai-", &["beta"]),
+    references: &[
+        Reference::to("Audio", &["messages", "*", "audio", "id"]),
+        Reference::to("Container", &["tools", "*", "container"]),
+        Reference::to("Container", &["tools", "*", "environment", "container_id"]),
+        Reference::to("Container", &["input", "*", "container_id"]),
+        Reference::to("Container", &["input", "*", "environment", "container_id"]),
+        Reference::to("Container", &["input", "*", "tools", "*", "container"]),
+        Reference::to("Container", &["input", "*", "tools", "*", "environment", "container_id"]),
+        Reference::hint(&["prompt_cache_options", "comparison_response_id"]),
+    ],
     user_fields: &[&["user"], &["safety_identifier"]],
     quota_headers: &QUOTA_HEADERS,
     quota_reset: QuotaReset::Seconds,
@@ -39,6 +65,7 @@ pub(super) static API: Api = Api {
     error_body: |error| json!({ "error": error }),
     all_models: None,
     models_body: |models| json!({"object": "list", "data": models}),
+    unlisted_model: || json!({"object": "model", "created": 0, "owned_by": "system"}),
     stores_responses: true,
     read_event: answers::read_event,
 };
@@ -48,6 +75,7 @@ pub(super) static CHAT: FormSpec = FormSpec {
     prompt_fields: &["messages", "tools", "functions", "response_format"],
     bound_fields: &["max_completion_tokens", "max_tokens"],
     later_field: Some("deferred"),
+    stored_ids: |body| body.raw("audio").map(|_| &AUDIO_IDS),
     choices_fields: &["n"],
     hides_usage: true,
     ..FormSpec::of(&API, read_answer)
@@ -78,6 +106,9 @@ pub(super) static EMBEDDINGS: FormSpec = FormSpec {
     completed_prompts: |_| 0,
     ..FormSpec::of(&API, answers::read_embeddings)
 };
+
+/// The provider keeps a spoken answer, so that the next request need not send it back.
+static AUDIO_IDS: IdFields = IdFields { ids: &["id"], others: &[], within: Some("audio") };
 
 static QUOTA_HEADERS: [(v1::Unit, [HeaderName; 3]); 2] = [
     (

@@ -1,4 +1,4 @@
-//! Ids of what the provider stores: responses, their items, and conversations.
+//! Ids of what the provider stores: responses, their items, conversations, containers, and messages that a request can continue.
 //!
 //! All tenants use the provider with one key, so the provider would give each of them what another one has stored. Therefore the
 //! gateway adds a tag to these ids in every answer, and accepts only ids with the tag of the tenant that sends them. The tag is an
@@ -6,46 +6,29 @@
 //!
 //! With several upstreams, the tag also has the name of the one that stores the object. Requests about the object go only there.
 
+mod items;
 mod scan_ids;
 mod tags;
 
 use std::borrow::Cow;
-use std::collections::HashSet;
 
 use axum::http::{StatusCode, Uri};
 use bytes::Bytes;
 use holdfast_proto::ledger::ids::TenantId;
 use percent_encoding::percent_decode_str;
 use serde::Deserialize;
-use serde::de::IgnoredAny;
-use serde_json::json;
-use serde_json::value::RawValue;
+use serde_json::{Value, json};
 
-use self::scan_ids::with_ids;
-use self::tags::{Tags, split};
+use self::scan_ids::{NEW_CONTAINER, RESPONSES, with_ids};
+use self::tags::Tags;
 use super::request::ParsedRequest;
 use crate::answer::ErrorAnswer;
 use crate::config::is_version;
-use crate::llm::{Body, Form};
+use crate::llm::{Api, Body, Form, IdFields};
 use crate::upstream::{Home, Keeper};
 
 /// Characters of an unknown id that an error repeats.
 const SHOWN_CHARS: usize = 128;
-
-/// Items that contain everything they need. For all others, the provider may look up the id.
-const WHOLE_ITEMS: [&str; 8] = [
-    "message",
-    "function_call",
-    "function_call_output",
-    "custom_tool_call",
-    "custom_tool_call_output",
-    "computer_call_output",
-    "local_shell_call_output",
-    "mcp_approval_response",
-];
-
-/// Items that contain everything they need if they have `encrypted_content`. The provider reads that and looks up nothing.
-const SEALED_ITEMS: [&str; 2] = ["reasoning", "compaction"];
 
 /// Names below `/responses/` that are operations, not ids.
 pub(super) const OPERATIONS: [&str; 2] = ["input_tokens", "compact"];
@@ -59,6 +42,10 @@ pub(crate) struct StoredIds {
 pub(super) struct TenantIds {
     tags: Tags,
     pub(super) home: Home,
+    /// The ids in the answer that get tags.
+    in_answer: Option<&'static IdFields>,
+    /// Whether the body is one of the API for responses and conversations.
+    has_items: bool,
 }
 
 impl StoredIds {
@@ -66,10 +53,65 @@ impl StoredIds {
         StoredIds { tags: Tags::new(keepers) }
     }
 
-    /// The ids for a request. `None` if it has nothing to do with stored objects.
+    /// The ids for a request. `None` if its path has nothing to do with stored objects.
     pub(super) fn of(&self, tenant: &TenantId, form: Form, path: &str) -> Option<TenantIds> {
-        let has_ids = form.spec().is_stored || (form == Form::Plain && is_about_stored(path));
-        has_ids.then(|| TenantIds { tags: self.tags.of(tenant), home: Home::default() })
+        if form.spec().is_stored || (form == Form::Plain && is_about_stored(path)) {
+            return Some(TenantIds { has_items: true, ..self.tagging(tenant, Some(&RESPONSES)) });
+        }
+        let is_about_containers = form == Form::Plain && is_below(path, &["containers"]);
+        is_about_containers
+            .then(|| self.tagging(tenant, path.ends_with("/containers").then_some(&NEW_CONTAINER)))
+    }
+
+    fn tagging(&self, tenant: &TenantId, in_answer: Option<&'static IdFields>) -> TenantIds {
+        TenantIds { tags: self.tags.of(tenant), home: Home::default(), in_answer, has_items: false }
+    }
+
+    /// Puts the provider's ids into a request. `ids`: those of its path; set if only its body is about stored objects.
+    /// `counts_tokens`: the body is not read, but is that of a request for a model.
+    ///
+    /// # Errors
+    /// The request continues or quotes an object that the tenant did not make.
+    pub(super) fn claim(
+        &self,
+        ids: &mut Option<TenantIds>,
+        (tenant, api): (&TenantId, &Api),
+        asked: &mut ParsedRequest,
+        counts_tokens: bool,
+    ) -> Result<(), ErrorAnswer> {
+        let has_items = ids.as_ref().is_some_and(|ids| ids.has_items);
+        let mut unread = match &asked.body {
+            None if (has_items || counts_tokens) && !asked.bytes.is_empty() => {
+                Some(Body::parse(&asked.bytes)?)
+            }
+            _ => None,
+        };
+        let Some(body) = asked.body.as_mut().or(unread.as_mut()) else { return Ok(()) };
+        if let Some(in_answer) = (asked.form.spec().stored_ids)(body) {
+            *ids = Some(self.tagging(tenant, Some(in_answer)));
+        }
+        let mut is_changed = has_items;
+        for reference in api.references {
+            is_changed |= body.replace_at(reference.place, |id| {
+                // This word asks for a new object.
+                if id == "auto" {
+                    return Ok(None);
+                }
+                let ids = ids.get_or_insert_with(|| self.tagging(tenant, None));
+                if reference.is_hint {
+                    return Ok(Some(ids.tags.find(id).map_or(Value::Null, |(own, _)| own.into())));
+                }
+                let own = ids.provider_id(id).ok_or_else(|| absent(reference.what, id, "not_found"));
+                own.map(|own| Some(own.into()))
+            })?;
+        }
+        if let Some(ids) = ids.as_mut().filter(|_| has_items) {
+            ids.claim_body(body)?;
+        }
+        if let Some(body) = unread.filter(|_| is_changed) {
+            asked.bytes = body.to_bytes();
+        }
+        Ok(())
     }
 }
 
@@ -88,7 +130,8 @@ impl TenantIds {
 
     /// Adds tags to the ids in an answer, or in whole events of a stream.
     pub(super) fn tagged(&self, text: Bytes) -> Bytes {
-        with_ids(&text, |id| self.tags.add_to(id)).map_or(text, Bytes::from)
+        let tagged = self.in_answer.and_then(|fields| with_ids(&text, fields, |id| self.tags.add_to(id)));
+        tagged.map_or(text, Bytes::from)
     }
 
     /// The address with the provider's ids.
@@ -109,6 +152,7 @@ impl TenantIds {
             let what = match collection.as_str() {
                 "responses" => "Response",
                 "conversations" => "Conversation",
+                "containers" => "Container",
                 _ => "Item",
             };
             path.push(own.ok_or_else(|| absent(what, &plain, "not_found"))?);
@@ -131,22 +175,7 @@ impl TenantIds {
         }
     }
 
-    /// Puts the provider's ids into a request.
-    ///
-    /// # Errors
-    /// The request continues or quotes an object that the tenant did not make.
-    pub(super) fn claim(&mut self, asked: &mut ParsedRequest) -> Result<(), ErrorAnswer> {
-        if let Some(body) = &mut asked.body {
-            return self.claim_body(body);
-        }
-        if !asked.bytes.is_empty() {
-            let mut body = Body::parse(&asked.bytes)?;
-            self.claim_body(&mut body)?;
-            asked.bytes = body.to_bytes();
-        }
-        Ok(())
-    }
-
+    /// Puts the provider's ids into a request for responses or conversations.
     fn claim_body(&mut self, body: &mut Body) -> Result<(), ErrorAnswer> {
         if let Some(id) = body.read::<String>("previous_response_id")? {
             let own = self.provider_id(&id);
@@ -162,40 +191,8 @@ impl TenantIds {
             let own = self.provider_id(&id).ok_or_else(|| absent("Conversation", &id, "not_found"))?;
             body.set("conversation", &if is_object { json!({ "id": own }) } else { json!(own) });
         }
-        for field in ["input", "items"] {
-            let Some(text) = body.raw(field).filter(|text| text.starts_with('[')) else { continue };
-            let items = body.read::<Vec<Item>>(field)?.unwrap_or_default();
-            let mut sealed = items.iter().rev().filter(|item| item.is_sealed());
-            let index = sealed.find_map(|item| Some(self.tags.find(item.id.as_deref()?)?.1));
-            self.home.sealed_at = self.home.sealed_at.or(index);
-            // Unknown ids keep their tag, so the provider finds nothing under them.
-            let mut unknown = HashSet::new();
-            for item in items.iter().filter(|item| !item.is_whole()) {
-                let Some(id) = item.id.as_deref() else { continue };
-                // Providers do not look up reasoning that includes its text, so such an item may go to any upstream.
-                let is_open = item.is_open_reasoning();
-                let is_known =
-                    if is_open { self.tags.find(id).is_some() } else { self.provider_id(id).is_some() };
-                if !is_known && (!is_open || split(id).is_none()) {
-                    return Err(absent("Item", id, "not_found"));
-                }
-                if !is_known {
-                    unknown.insert(id);
-                }
-            }
-            // The provider does not look up the remaining ids, so a tag from an earlier secret is simply removed. With the tag,
-            // providers would refuse the id as too long.
-            let own = with_ids(text.as_bytes(), |id| {
-                let earlier = || split(id).filter(|_| !unknown.contains(id)).map(|(own, _)| own);
-                self.tags.find(id).map(|(own, _)| own).or_else(earlier).map(str::to_owned)
-            });
-            // Only ids have changed, so the text is still UTF-8 and JSON.
-            let own = own.and_then(|own| RawValue::from_string(String::from_utf8(own).ok()?).ok());
-            if let Some(own) = own {
-                body.set(field, &own);
-            }
-        }
-        Ok(())
+        self.claim_items(body, "input")?;
+        self.claim_items(body, "items")
     }
 }
 
@@ -203,43 +200,6 @@ impl TenantIds {
 #[derive(Deserialize)]
 struct Conversation {
     id: String,
-}
-
-/// What decides whether the provider looks up an item of the input.
-#[derive(Deserialize)]
-struct Item {
-    #[serde(rename = "type")]
-    kind: Option<String>,
-    id: Option<String>,
-    role: Option<IgnoredAny>,
-    content: Option<Box<RawValue>>,
-    encrypted_content: Option<Box<RawValue>>,
-}
-
-impl Item {
-    fn is_whole(&self) -> bool {
-        match &self.kind {
-            Some(kind) => self.is_sealed() || WHOLE_ITEMS.contains(&kind.as_str()),
-            // Messages and references may leave out their type. Only messages have a role.
-            None => self.role.is_some(),
-        }
-    }
-
-    /// Whether its content is encrypted. Only the provider's account that made it can read it.
-    fn is_sealed(&self) -> bool {
-        let is_kind = self.kind.as_deref().is_some_and(|kind| SEALED_ITEMS.contains(&kind));
-        is_kind && is_filled(self.encrypted_content.as_deref())
-    }
-
-    /// Whether this is reasoning with its text, as providers of open models return it. They ignore its id.
-    fn is_open_reasoning(&self) -> bool {
-        self.kind.as_deref() == Some("reasoning") && is_filled(self.content.as_deref())
-    }
-}
-
-/// Whether a text or a list is there and not empty.
-fn is_filled(value: Option<&RawValue>) -> bool {
-    value.is_some_and(|value| value.get().len() > "[]".len())
 }
 
 /// The answer about an object that does not exist, or that another tenant made.
@@ -251,6 +211,10 @@ fn absent(what: &str, id: &str, code: &'static str) -> ErrorAnswer {
 /// Whether a path is one of the API for stored objects: `/v1/responses/…`, also without `/v1`, with another version, or below a name
 /// that providers put behind the version.
 pub(super) fn is_about_stored(path: &str) -> bool {
+    is_below(path, &["responses", "conversations"])
+}
+
+fn is_below(path: &str, collections: &[&str]) -> bool {
     let segments: Vec<String> =
         path.split('/').skip(1).map(|segment| decoded(segment).to_ascii_lowercase()).collect();
     segments.iter().enumerate().any(|(at, segment)| {
@@ -258,13 +222,15 @@ pub(super) fn is_about_stored(path: &str) -> bool {
             let before = segments[at - 1].as_str();
             is_version(before) || matches!(before, "openai" | "openapi" | "compat")
         };
-        begins && matches!(segment.as_str(), "responses" | "conversations")
+        begins && collections.contains(&segment.as_str())
     })
 }
 
 /// Whether the next segment of such a path is an id.
 fn is_collection(segment: &str) -> bool {
-    ["responses", "conversations", "items"].iter().any(|name| segment.eq_ignore_ascii_case(name))
+    ["responses", "conversations", "items", "containers"]
+        .iter()
+        .any(|name| segment.eq_ignore_ascii_case(name))
 }
 
 /// A segment of a path, decoded until nothing is encoded any more.
@@ -282,8 +248,6 @@ fn decoded(segment: &str) -> String {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use serde_json::Value;
-
     use super::*;
 
     fn ids_with(secret: Option<&str>, tenant: &str) -> TenantIds {

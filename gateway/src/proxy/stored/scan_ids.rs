@@ -1,29 +1,42 @@
 //! Finds the ids of stored objects in JSON text, without parsing it.
 
-/// Fields whose values are ids of stored objects.
-const ID_FIELDS: [&str; 9] = [
-    "id",
-    "item_id",
-    "response_id",
-    "previous_response_id",
-    "conversation",
-    "conversation_id",
-    "approval_request_id",
-    "first_id",
-    "last_id",
-];
+use crate::llm::IdFields;
 
-/// Fields that contain only values of the caller or of the platform.
-const OTHER_FIELDS: [&str; 7] =
-    ["metadata", "attributes", "arguments", "tools", "tool_choice", "prompt", "text"];
+/// The ids of responses, their items, conversations and containers.
+pub(super) static RESPONSES: IdFields = IdFields {
+    ids: &[
+        "id",
+        "item_id",
+        "response_id",
+        "previous_response_id",
+        "conversation",
+        "conversation_id",
+        "container_id",
+        "approval_request_id",
+        "first_id",
+        "last_id",
+    ],
+    // These contain only values of the caller or of the platform.
+    others: &["metadata", "attributes", "arguments", "tools", "tool_choice", "prompt", "text"],
+    within: None,
+};
+
+/// The id of a new container. A list has those of all tenants, so its ids get no tag.
+pub(super) static NEW_CONTAINER: IdFields = IdFields { ids: &["id"], others: &["data"], within: None };
 
 /// Changes the ids in JSON text and leaves all other text as it is. The text may have lines between its tokens, as events do.
 /// `None` if nothing was changed.
-pub(super) fn with_ids(text: &[u8], change: impl Fn(&str) -> Option<String>) -> Option<Vec<u8>> {
+pub(super) fn with_ids(
+    text: &[u8],
+    fields: &IdFields,
+    change: impl Fn(&str) -> Option<String>,
+) -> Option<Vec<u8>> {
     let mut changed = Vec::new();
     // Up to where the text was copied.
     let mut copied = 0;
     let mut at = 0;
+    // Up to where the text may have ids.
+    let mut until = if fields.within.is_some() { 0 } else { text.len() };
     while let Some(start) = text.get(at..).and_then(|rest| rest.iter().position(|byte| *byte == b'"')) {
         let start = at + start;
         let Some(end) = end_of_string(text, start) else { break };
@@ -33,12 +46,18 @@ pub(super) fn with_ids(text: &[u8], change: impl Fn(&str) -> Option<String>) -> 
             continue;
         }
         let (name, value) = (&text[start + 1..end], after_space(text, colon + 1));
-        if OTHER_FIELDS.iter().any(|field| field.as_bytes() == name) {
+        if fields.others.iter().any(|field| field.as_bytes() == name) {
             at = end_of_value(text, value);
             continue;
         }
         at = value;
-        if text.get(value) != Some(&b'"') || !ID_FIELDS.iter().any(|field| field.as_bytes() == name) {
+        if at >= until && fields.within.is_some_and(|field| field.as_bytes() == name) {
+            until = end_of_value(text, value);
+        }
+        if at >= until
+            || text.get(value) != Some(&b'"')
+            || !fields.ids.iter().any(|field| field.as_bytes() == name)
+        {
             continue;
         }
         let Some(end) = end_of_string(text, value) else { break };
@@ -112,10 +131,12 @@ mod tests {
         match value {
             Value::Object(fields) => {
                 for (name, value) in
-                    fields.iter_mut().filter(|(name, _)| !OTHER_FIELDS.contains(&name.as_str()))
+                    fields.iter_mut().filter(|(name, _)| !RESPONSES.others.contains(&name.as_str()))
                 {
                     match value {
-                        Value::String(id) if ID_FIELDS.contains(&name.as_str()) && is_id(id) => id.push('!'),
+                        Value::String(id) if RESPONSES.ids.contains(&name.as_str()) && is_id(id) => {
+                            id.push('!')
+                        }
                         other => changed(other),
                     }
                 }
@@ -158,14 +179,14 @@ mod tests {
             };
             let mut wanted = value.clone();
             changed(&mut wanted);
-            let found = with_ids(text.as_bytes(), |id| Some(format!("{id}!")));
+            let found = with_ids(text.as_bytes(), &RESPONSES, |id| Some(format!("{id}!")));
             assert_eq!(found.is_some(), wanted != value, "{text}");
             let found = found.unwrap_or(text.clone().into_bytes());
             assert_eq!(serde_json::from_slice::<Value>(&found).unwrap(), wanted, "{text}");
             // Text that is cut off anywhere does no harm.
             let cut = random.random_range(0..=text.len());
-            with_ids(&text.as_bytes()[cut..], |id| Some(id.to_owned()));
-            with_ids(&text.as_bytes()[..cut], |id| Some(id.to_owned()));
+            with_ids(&text.as_bytes()[cut..], &RESPONSES, |id| Some(id.to_owned()));
+            with_ids(&text.as_bytes()[..cut], &RESPONSES, |id| Some(id.to_owned()));
         }
     }
 }

@@ -1,4 +1,4 @@
-//! `GET /v1/models` with several upstreams: one list of all models that callers can use.
+//! `GET /v1/models`: one list of the models and aliases of all upstreams that the caller may use.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -12,23 +12,26 @@ use holdfast_client::core::OperationEnd;
 use serde_json::Value;
 use tokio::time::timeout;
 
-use super::answering::{Last, collect};
-use super::exchange::{Caller, stopping};
-use super::job::{Job, bad_upstream};
 use crate::limits::MODELS_TIMEOUT;
 use crate::llm::Api;
-use crate::upstream::{MODELS_PATH, Upstream, UpstreamSlot};
+use crate::proxy::answering::{Last, collect};
+use crate::proxy::exchange::{Caller, stopping};
+use crate::proxy::job::{Job, bad_upstream};
+use crate::upstream::{MODELS_PATH, Upstream, UpstreamSlot, model_in_path};
 
 impl Job {
-    /// Whether the request asks for the models of several upstreams.
-    pub(super) fn lists_models(&self) -> bool {
-        !self.proxy.upstreams.is_only_one
-            && self.head.method == Method::GET
-            && self.head.uri.path() == MODELS_PATH
+    /// Whether the request asks for a list that no single upstream has, or for an alias.
+    pub(in crate::proxy) fn lists_models(&self) -> bool {
+        let (upstreams, path) = (&self.proxy.upstreams, self.head.uri.path());
+        let is_own_list =
+            || !upstreams.is_only_one || upstreams.have_aliases() || !self.models.allowed.is_all();
+        self.head.method == Method::GET
+            && model_in_path(path)
+                .map_or_else(|| path == MODELS_PATH && is_own_list(), |id| upstreams.is_alias(&id))
     }
 
     /// Asks all upstreams that speak the caller's API, and joins their lists. Those that do not answer are left out.
-    pub(super) async fn list_models(
+    pub(in crate::proxy) async fn list_models(
         &mut self,
         first: UpstreamSlot,
         mut caller: Caller,
@@ -38,7 +41,8 @@ impl Job {
         let mut upstreams = self.candidates.take_all();
         upstreams.push(upstream);
         upstreams.sort_by_key(|upstream| upstream.index);
-        if let Some(all) = self.api.all_models {
+        let only = model_in_path(self.head.uri.path());
+        if let Some(all) = self.api.all_models.or(only.as_ref().map(|_| MODELS_PATH)) {
             self.head.uri = Uri::from_static(all);
         }
         let lists = tokio::select! {
@@ -48,18 +52,23 @@ impl Job {
             () = proxy.cut.cancelled() => return (OperationEnd::unused(), Last::Problem(caller, stopping())),
         };
         slot.finish(1);
-        if lists.iter().all(Option::is_none) {
+        let has_list = lists.iter().any(Option::is_some);
+        let lists = upstreams.iter().zip(lists);
+        let mut models: Vec<Value> =
+            lists.flat_map(|(upstream, list)| self.offered(upstream, list.unwrap_or_default())).collect();
+        models.retain(|model| only.as_ref().is_none_or(|only| model["id"] == only.as_str()));
+        if models.is_empty() && (!has_list || only.is_some()) {
             let problem = bad_upstream("no list of models could be read");
             return (OperationEnd::unused(), Last::Problem(caller, problem));
         }
-        let list = joined(self.api, lists.into_iter().flatten().flatten().collect());
+        let list = if only.is_some() { models.swap_remove(0) } else { joined(self.api, models) };
         let json = HeaderValue::from_static("application/json");
         let headers = HeaderMap::from_iter([(CONTENT_TYPE, json)]);
         let body = Bytes::from(list.to_string());
         (OperationEnd::used(Amounts::NONE), Last::Whole { caller, status: StatusCode::OK, headers, body })
     }
 
-    /// The models that an upstream lists and is configured to serve. `None` if the upstream returns no list.
+    /// The models that an upstream lists. `None` if the upstream returns no list.
     async fn models_of(&self, upstream: &Upstream) -> Option<Vec<Value>> {
         let asked = async {
             let answer = upstream.send(&self.head, Bytes::new(), &self.tenant, self.api).await.ok()?;
@@ -74,8 +83,32 @@ impl Job {
                 "the upstream gave no list of its models; the joined list lacks them"
             );
         }
-        let takes = |model: &Value| model["id"].as_str().is_some_and(|id| upstream.takes_model(id));
-        Some(list?.into_iter().filter(takes).collect())
+        list
+    }
+
+    /// What the caller may name at an upstream that lists these models. An alias is described as its model is.
+    fn offered(&self, upstream: &Upstream, mut listed: Vec<Value>) -> Vec<Value> {
+        let config = &upstream.config;
+        let describe = |(alias, model): (&String, &String)| {
+            let known = listed.iter().find(|listed| listed["id"] == model.as_str());
+            let mut described = known.cloned().unwrap_or_else(self.api.unlisted_model);
+            described["id"] = alias.as_str().into();
+            if let Some(shown) = described.get_mut("display_name") {
+                *shown = alias.as_str().into();
+            }
+            described
+        };
+        let aliases: Vec<Value> = config.aliases.iter().map(describe).collect();
+        listed.retain(|model| model["id"].as_str().is_some_and(|id| !config.aliases.contains_key(id)));
+        let is_offered = |id: &str| {
+            self.proxy.upstreams.serves(upstream, id)
+                && self.models.allowed.refusing(id, config.model_for(id)).is_none()
+        };
+        aliases
+            .into_iter()
+            .chain(listed)
+            .filter(|model| model["id"].as_str().is_some_and(is_offered))
+            .collect()
     }
 }
 

@@ -1,0 +1,49 @@
+//! Coding agents. Their users cannot change what they send, and each reads refusals in its own way.
+
+use axum::http::header::{HeaderMap, HeaderValue, USER_AGENT};
+use axum::response::{IntoResponse, Response};
+use serde_json::Value;
+
+use super::{ErrorAnswer, Style};
+use crate::limits::AGENT_HELD_PAUSE_MS;
+
+/// An agent that the gateway knows by its `User-Agent`. Any caller can claim to be one, so this must never decide what it pays.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Agent {
+    ClaudeCode,
+    Codex,
+}
+
+impl Agent {
+    pub(crate) fn of(headers: &HeaderMap) -> Option<Agent> {
+        let name = headers.get(USER_AGENT)?.as_bytes();
+        let begins = |start: &str| {
+            name.get(..start.len()).is_some_and(|own| own.eq_ignore_ascii_case(start.as_bytes()))
+        };
+        let known = [("claude-cli/", Agent::ClaudeCode), ("codex", Agent::Codex)];
+        known.into_iter().find(|(start, _)| begins(start)).map(|(_, agent)| agent)
+    }
+
+    /// An error, in the form that makes this agent wait if that helps, and else show the reason.
+    pub(crate) fn respond(self, problem: &ErrorAnswer, style: Style) -> Response {
+        if !problem.is_of_total() {
+            return problem.respond(style);
+        }
+        if problem.is_held() {
+            // Its own sub-agents may hold the rest of the budget. It would give up on a wait until the end of the month.
+            return problem.as_rate(AGENT_HELD_PAUSE_MS).respond(style);
+        }
+        if self != Agent::Codex {
+            return problem.respond(style);
+        }
+        // Codex shows no message of a 429, except the text of this header for this type.
+        let (mut headers, body) = problem.told(style);
+        let mut body: Value = serde_json::from_str(&body).unwrap_or_default();
+        body["error"]["type"] = "usage_limit_reached".into();
+        let visible = |char: char| if char == ' ' || char.is_ascii_graphic() { char } else { '?' };
+        if let Ok(text) = HeaderValue::try_from(problem.detail().chars().map(visible).collect::<String>()) {
+            headers.insert("x-codex-promo-message", text);
+        }
+        (problem.status(), headers, body.to_string()).into_response()
+    }
+}

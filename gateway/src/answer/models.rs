@@ -1,0 +1,64 @@
+//! Refusals of a model. All doors give them before the ledger is asked.
+
+use axum::http::StatusCode;
+use holdfast_proto::ledger::SentLabels;
+use holdfast_proto::ledger::command::Request;
+use holdfast_proto::ledger::plan::ModelList;
+use serde_json::Map;
+
+use super::{ErrorAnswer, shown};
+use crate::admission::policy::{Ambiguous, Policy};
+
+/// Patterns of a list that a refusal names.
+const PATTERNS_SHOWN_MAX: usize = 20;
+
+impl ErrorAnswer {
+    /// A list of the plan does not have the model. `model` is empty if the request leaves the choice to the provider.
+    pub(crate) fn model_not_allowed(model: &str, (name, list): (&str, &ModelList)) -> Self {
+        let what = match model {
+            "" => "this request lets the provider choose a model, which is not allowed for you".to_owned(),
+            model => format!("the model {:?} is not allowed for you", shown(model)),
+        };
+        let mut has = list.models[..list.models.len().min(PATTERNS_SHOWN_MAX)].join(", ");
+        match list.models.len() {
+            0 => has.push_str("no model"),
+            count if count > PATTERNS_SHOWN_MAX => has.push_str(" and others"),
+            _ => {}
+        }
+        let detail = format!("{what}: the list {name} of the plan's allowed_models has {has}");
+        ErrorAnswer::new(StatusCode::FORBIDDEN, "model_not_allowed", detail)
+            .with_should_retry(false)
+            .with_members(Map::from_iter([("list".to_owned(), name.into())]))
+    }
+
+    /// The ledger cannot count the request on all limits of its models.
+    pub(crate) fn ambiguous_model(Ambiguous { best, other, limit }: &Ambiguous) -> Self {
+        let (best, other) = (best.as_str(), other.as_str());
+        let detail = format!(
+            "this request is for {best:?} and for {other:?}, which have different limits, and it can be counted under only one \
+             name; an operator has to add {best:?} to the models of the limit {limit}"
+        );
+        ErrorAnswer::new(StatusCode::BAD_REQUEST, "ambiguous_model", detail)
+    }
+}
+
+/// For a request that somebody else runs: checks that its model is allowed, and gives it the name under which it is counted.
+///
+/// # Errors
+/// It must not run. If it has run already, it still has the best name for its report.
+pub(crate) fn check_model(
+    policy: &Policy,
+    request: &mut Request,
+    labels: &SentLabels,
+) -> Result<(), ErrorAnswer> {
+    let Some(said) = request.model.clone() else { return Ok(()) };
+    let (said, allowed) = (said.as_str(), policy.allowed(request, labels));
+    let models = policy.models_behind(said);
+    let counted = policy.counted_name(request, &models, &[]).transpose();
+    request.model = counted.as_ref().map_or_else(|ambiguous| Some(ambiguous.best.clone()), Clone::clone);
+    // Any of the models may answer.
+    if let Some(list) = models.iter().find_map(|model| allowed.refusing(said, model)) {
+        return Err(ErrorAnswer::model_not_allowed(said, list));
+    }
+    counted.map(drop).map_err(|ambiguous| ErrorAnswer::ambiguous_model(&ambiguous))
+}

@@ -1,0 +1,200 @@
+//! Reads and replaces texts deep in a body. All other bytes stay as the caller has written them.
+
+use std::fmt;
+
+use serde::de::{Deserializer, MapAccess, Visitor};
+use serde_json::Value;
+use serde_json::value::RawValue;
+
+use super::body::Body;
+
+/// The keys that lead from the top of a body to a text. `*` stands for each element of a list.
+pub(crate) type Place = &'static [&'static str];
+
+/// Where a body names a model.
+const MODELS: [Place; 6] = [
+    &["model"],
+    &["models", "*"],
+    &["fallbacks", "*"],
+    &["fallbacks", "*", "model"],
+    &["tools", "*", "model"],
+    &["input", "*", "tools", "*", "model"],
+];
+
+impl Body {
+    /// Replaces each text at a place for which `change` gives a value. Returns whether there was one.
+    ///
+    /// # Errors
+    /// The first error of `change`. The body stays as it was.
+    pub(crate) fn replace_at<E>(
+        &mut self,
+        place: Place,
+        mut change: impl FnMut(&str) -> Result<Option<Value>, E>,
+    ) -> Result<bool, E> {
+        let Some((field, whole)) = place.first().and_then(|field| Some((*field, self.raw(field)?))) else {
+            return Ok(false);
+        };
+        let (mut changed, mut copied) = (String::new(), 0);
+        for written in self.written_at(place) {
+            let Ok(text) = serde_json::from_str::<String>(written) else { continue };
+            let Some(value) = change(&text)? else { continue };
+            // `written` is a part of `whole`.
+            let start = written.as_ptr().addr() - whole.as_ptr().addr();
+            changed.push_str(&whole[copied..start]);
+            changed.push_str(&value.to_string());
+            copied = start + written.len();
+        }
+        if copied == 0 {
+            return Ok(false);
+        }
+        changed.push_str(&whole[copied..]);
+        // Only values were replaced, so the text is still JSON.
+        Ok(RawValue::from_string(changed).map(|raw| self.set(field, &raw)).is_ok())
+    }
+
+    /// All models that the body names. An empty name stands for those that it lets the provider choose.
+    pub(crate) fn models(&self) -> Vec<String> {
+        let written = MODELS.iter().flat_map(|place| self.written_at(place));
+        let mut models: Vec<String> = written.filter_map(|text| serde_json::from_str(text).ok()).collect();
+        if self.raw("fallbacks").is_some_and(|text| text.starts_with('"')) {
+            models.push(String::new());
+        }
+        models.sort_unstable();
+        models.dedup();
+        models
+    }
+
+    /// The values at a place, as parts of the text of its first field.
+    fn written_at(&self, place: Place) -> Vec<&str> {
+        let mut found = Vec::new();
+        if let Some((field, inner)) = place.split_first()
+            && let Some(whole) = self.raw(field).filter(|whole| may_have(whole, inner))
+        {
+            find(whole, inner, &mut found);
+        }
+        found
+    }
+
+    /// Replaces each model for which `other` gives a name. Returns whether there was one.
+    pub(crate) fn rename_models<'a>(&mut self, other: impl Fn(&str) -> Option<&'a str>) -> bool {
+        let rename = |model: &str| Ok::<_, ()>(other(model).map(Value::from));
+        MODELS.iter().fold(false, |earlier, place| self.replace_at(place, rename) == Ok(true) || earlier)
+    }
+}
+
+/// False if the text certainly lacks one of the keys. Most prompts do, and searching is much faster than parsing.
+fn may_have(text: &str, keys: &[&str]) -> bool {
+    // A key may be written with escapes. Those of small letters and of `_` are \u005f to \u007a.
+    let is_letter =
+        |(at, escape): (usize, &str)| matches!(text.as_bytes().get(at + escape.len()), Some(b'5'..=b'7'));
+    let has_escapes = || text.contains("\\u00") && text.match_indices("\\u00").any(is_letter);
+    keys.iter().all(|key| *key == "*" || text.contains(&format!("\"{key}\""))) || has_escapes()
+}
+
+/// Adds the values that the keys lead to, in the order of the text. A key that is repeated counts each time, since servers differ
+/// in which one they read.
+fn find<'a>(text: &'a str, keys: &[&str], found: &mut Vec<&'a str>) {
+    let Some((key, inner)) = keys.split_first() else { return found.push(text) };
+    let values = match *key {
+        "*" => serde_json::from_str::<Vec<&RawValue>>(text),
+        key => serde_json::Deserializer::from_str(text).deserialize_map(ValuesOf(key)),
+    };
+    values.into_iter().flatten().for_each(|value| find(value.get(), inner, found));
+}
+
+/// Reads the values of one key of an object.
+struct ValuesOf<'a>(&'a str);
+
+impl<'de> Visitor<'de> for ValuesOf<'_> {
+    type Value = Vec<&'de RawValue>;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<Self::Value, A::Error> {
+        let mut values = Vec::new();
+        // As raw text, since a key that is no valid Unicode must not hide the keys after it.
+        while let Some((key, value)) = entries.next_entry::<&RawValue, &RawValue>()? {
+            if serde_json::from_str::<String>(key.get()).is_ok_and(|key| key == self.0) {
+                values.push(value);
+            }
+        }
+        Ok(values)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use rand::{RngExt, SeedableRng};
+    use rand_chacha::ChaCha8Rng;
+    use serde_json::{Map, json};
+
+    use super::*;
+
+    fn renamed(text: &str) -> String {
+        let mut body = Body::parse(text.as_bytes()).unwrap();
+        body.rename_models(|model| (model == "smart").then_some("big\""));
+        String::from_utf8(body.to_bytes().to_vec()).unwrap()
+    }
+
+    #[test]
+    fn only_models_are_renamed_however_they_are_written() {
+        let text = r#"{"fallbacks":[{"model":"smart","z":1.10,"a":"smart"}],"model":"smart","models":[ "a", "smart" ]}"#;
+        let wanted = r#"{"fallbacks":[{"model":"big\"","z":1.10,"a":"smart"}],"model":"big\"","models":[ "a", "big\"" ]}"#;
+        assert_eq!(renamed(text), wanted);
+        assert_eq!(
+            renamed(r#"{"tools":[7,{"\ud800":1,"\u006dodel":"sm\u0061rt","\u006dodel":"smart"}]}"#),
+            r#"{"tools":[7,{"\ud800":1,"\u006dodel":"big\"","\u006dodel":"big\""}]}"#
+        );
+    }
+
+    fn any_value(random: &mut ChaCha8Rng, depth: u32) -> Value {
+        let texts = ["a", "b", "\"a\"", "é\\"];
+        let text = |random: &mut ChaCha8Rng| texts[random.random_range(0..texts.len())].to_owned();
+        match random.random_range(0..if depth == 0 { 2 } else { 8 }) {
+            0 => json!(random.random_range(-9..9)),
+            1 => text(random).into(),
+            2..=4 => (0..random.random_range(0..4)).map(|_| any_value(random, depth - 1)).collect(),
+            _ => {
+                let fields =
+                    (0..random.random_range(0..5)).map(|_| (text(random), any_value(random, depth - 1)));
+                Value::Object(fields.collect::<Map<_, _>>())
+            }
+        }
+    }
+
+    /// What [`Body::replace_at`] does, on parsed JSON.
+    fn mark(value: &mut Value, keys: &[&str]) {
+        match (value, keys) {
+            (Value::String(text), []) => text.push('!'),
+            (Value::Array(values), ["*", inner @ ..]) => {
+                values.iter_mut().for_each(|value| mark(value, inner))
+            }
+            (Value::Object(fields), [key, inner @ ..]) => {
+                fields.get_mut(*key).into_iter().for_each(|value| mark(value, inner));
+            }
+            _ => {}
+        }
+    }
+
+    #[test]
+    fn only_the_texts_at_a_place_change_in_any_json() {
+        let places: [Place; 4] = [&["a"], &["a", "b"], &["a", "*", "b"], &["a", "*", "*"]];
+        let (mut random, mut changes) = (ChaCha8Rng::seed_from_u64(236), 0);
+        for _ in 0..2_000 {
+            let value = json!({"a": any_value(&mut random, 2), "b": any_value(&mut random, 2)});
+            for place in places {
+                let mut wanted = value.clone();
+                mark(&mut wanted, place);
+                let mut body = Body::parse(&serde_json::to_vec_pretty(&value).unwrap()).unwrap();
+                let changed = body.replace_at(place, |text| Ok::<_, ()>(Some(format!("{text}!").into())));
+                assert_eq!(changed, Ok(wanted != value), "{value}");
+                assert_eq!(serde_json::from_slice::<Value>(&body.to_bytes()).unwrap(), wanted);
+                changes += u32::from(wanted != value);
+            }
+        }
+        assert!(changes > 200, "{changes}");
+    }
+}

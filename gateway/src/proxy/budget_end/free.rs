@@ -1,0 +1,65 @@
+//! Requests that no provider bills: lists of models, counts of tokens, and reading or cancelling a response.
+//!
+//! The ledger admits nothing for a caller that owes tokens or money. But an agent needs these paths to start, and a caller must be
+//! able to cancel what adds to its debt. So the gateway books such a request as a report, if its limits on requests have room.
+
+use axum::http::Method;
+use axum::http::request::Parts;
+use holdfast_client::{Amounts, SentLabels, Unit, v1};
+use holdfast_proto::ledger::answer::Reason;
+use holdfast_proto::ledger::command::Request;
+use holdfast_proto::ledger::plan::{Level, Limit};
+
+use crate::admission::reports::Origin;
+use crate::admission::{Admitted, Refusal};
+use crate::llm::Form;
+use crate::proxy::Proxy;
+use crate::proxy::path::maker_of;
+use crate::upstream::MODELS_PATH;
+
+/// Whether a path takes the body of a request for a model, and only counts its tokens.
+pub(in crate::proxy) fn counts_tokens(path: &str) -> bool {
+    path.ends_with("/messages/count_tokens") || path.ends_with("/responses/input_tokens")
+}
+
+fn is_free(proxy: &Proxy, head: &Parts) -> bool {
+    let path = head.uri.path();
+    let is_about_models =
+        path.strip_prefix(MODELS_PATH).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
+    counts_tokens(path)
+        || (is_about_models && head.method == Method::GET)
+        || maker_of(path, &proxy.config.forwarded()).is_some_and(|(_, method)| method == head.method)
+}
+
+/// Admits a free request that was refused only for a debt in tokens or money. Any other refusal stays.
+pub(in crate::proxy) async fn despite_debt(
+    proxy: &Proxy,
+    (head, form): (&Parts, Form),
+    (request, labels): (&Request, &SentLabels),
+    refusal: Refusal,
+) -> Result<Admitted, Refusal> {
+    let (Refusal::Limit(failure), Some(policy)) = (&refusal, proxy.admission.policy()) else {
+        return Err(refusal);
+    };
+    let is_debt = (failure.facts.rejection.as_ref())
+        .is_some_and(|no| no.reason == Reason::Debt && matches!(no.unit, Unit::Tokens | Unit::Micros));
+    if !is_debt || form != Form::Plain || !is_free(proxy, head) {
+        return Err(refusal);
+    }
+    let own =
+        policy.counting(request, &failure.facts.quota).filter(|counted| counted.limit.unit == Unit::Requests);
+    let left = own.filter_map(|counted| counted.line.remaining).min();
+    // The ledger does not tell what is left of a shared limit. So only a limit of the caller's own keeps a flood from using it up.
+    let is_shared = |limit: &Limit| limit.unit == Unit::Requests && limit.scope.level == Level::Global;
+    let has_room = left.map_or_else(|| !policy.plan().limits_for(request).any(is_shared), |left| left > 0);
+    if !has_room {
+        return Err(refusal);
+    }
+    let one = Request { amounts: Amounts::NONE.with(Unit::Requests, 1), ..request.clone() };
+    let details = proxy.admission.details(v1::UsageDetails::default());
+    let usage = proxy.reports.usage(one, labels.clone(), None, Origin::MeasuredOverrun, details);
+    match proxy.reports.book_or_wait(usage).await {
+        Ok(_) => Ok(Admitted::booked(policy)),
+        Err(_) => Err(refusal),
+    }
+}

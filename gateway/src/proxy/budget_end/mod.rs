@@ -1,0 +1,87 @@
+//! Requests that ask for more than is left: which of them get a shorter answer, and what the others are told about money.
+
+mod free;
+
+use axum::http::request::Parts;
+use holdfast_proto::ledger::command::Request;
+use holdfast_proto::ledger::plan::Price;
+use holdfast_proto::ledger::{Amounts, Unit};
+
+use super::Proxy;
+use super::request::ParsedRequest;
+use crate::admission::Refusal;
+use crate::admission::policy::Policy;
+use crate::answer::{Agent, ErrorAnswer};
+use crate::config::PathRule;
+use crate::limits::AGENT_TOKENS_MIN;
+
+pub(super) use free::{counts_tokens, despite_debt};
+
+/// Whether the provider accepts a limit on the completion at this path. A compaction has none.
+pub(super) fn takes_bound(path: &str) -> bool {
+    !path.ends_with("/responses/compact")
+}
+
+/// Sets the shortest completion that a request accepts. The first that says one decides: its header, its route, its path, or the
+/// default for agents.
+pub(super) fn set_least(
+    parsed: &mut ParsedRequest,
+    head: &Parts,
+    rule: &PathRule,
+    policy: &Policy,
+    request: &Request,
+) {
+    let of_route = policy.route_for(request).and_then(|route| route.min_tokens);
+    let of_path = Some(rule.min_tokens).filter(|least| *least > 0);
+    let least = of_route.or(of_path).or_else(|| Agent::of(&head.headers).map(|_| AGENT_TOKENS_MIN));
+    parsed.take_at_least(least.unwrap_or(0));
+    if !takes_bound(head.uri.path()) {
+        parsed.least = None;
+    }
+}
+
+/// The answer to a refused admission. If a smaller request could be admitted, it says how large this one is.
+pub(super) fn refused(
+    proxy: &Proxy,
+    refusal: Refusal,
+    request: &Request,
+    parsed: &ParsedRequest,
+    price: Option<&Price>,
+) -> ErrorAnswer {
+    let policy = proxy.admission.policy();
+    let mut problem = ErrorAnswer::of_refusal(refusal, request, policy.clone());
+    let Some(remaining) = problem.remaining() else { return problem };
+    let of_money = policy.filter(|_| problem.unit() == Some(Unit::Micros));
+    if let Some(help) = of_money.and_then(|policy| money_help(request, remaining, &policy)) {
+        problem = problem.with_help(&help);
+    }
+    problem.with_help(&parsed.size_help(remaining, price))
+}
+
+/// What a refused request may cost and what is left, as text for the caller. `None` if the plan has no currency.
+fn money_help(request: &Request, remaining: Amounts, policy: &Policy) -> Option<String> {
+    let currency = policy.plan().currency.as_deref()?;
+    let most = decimal(request.amounts.get(Unit::Micros)?);
+    let mut help = format!("the request may cost {most} {currency}");
+    if let Some(least) = request.minimum.get(Unit::Micros) {
+        help.push_str(&format!(", or {} {currency} with its shortest answer", decimal(least)));
+    }
+    if let Some(left) = remaining.get(Unit::Micros) {
+        help.push_str(&format!(", and {} {currency} are left", decimal(left)));
+    }
+    Some(help)
+}
+
+/// Millionths as a decimal number, with at least two digits after the point.
+fn decimal(micros: u64) -> String {
+    let fraction = format!("{:06}", micros % 1_000_000);
+    format!("{}.{:0<2}", micros / 1_000_000, fraction.trim_end_matches('0'))
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn money_is_shown_exactly() {
+        assert_eq!([0, 10, 2_620_000, 1_500_000].map(super::decimal), ["0.00", "0.00001", "2.62", "1.50"]);
+    }
+}

@@ -1,0 +1,177 @@
+//! The models of a forwarded request: whether its caller may use them, under which name the ledger counts it, and which model each
+//! upstream gets.
+//!
+//! The body keeps the name that the caller has said until it goes to an upstream. Prices are those of the providers' models.
+
+mod degrade;
+mod list;
+mod notices;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use axum::http::Uri;
+use bytes::Bytes;
+use holdfast_client::SentLabels;
+use holdfast_proto::ledger::command::Request;
+use holdfast_proto::ledger::ids::ModelName;
+
+use super::azure::deployment_in;
+use super::job::Job;
+use super::request::ParsedRequest;
+use crate::admission::policy::{Allowed, Policy};
+use crate::answer::ErrorAnswer;
+use crate::limits::MODELS_PER_REQUEST_MAX;
+use crate::llm::{Body, Form};
+use crate::upstream::{Upstream, model_in_path};
+
+pub(super) use notices::Notices;
+
+/// What a request needs to know of its models while it runs.
+pub(super) struct Models {
+    /// The name of its model, which may be an alias. `None` if it names none.
+    said: Option<String>,
+    /// The further names in its body that have a price of their own.
+    further: Vec<String>,
+    allowed: Allowed,
+    policy: Arc<Policy>,
+}
+
+impl Models {
+    pub(super) fn of(
+        policy: &Arc<Policy>,
+        request: &Request,
+        labels: &SentLabels,
+        parsed: &ParsedRequest,
+    ) -> Models {
+        let said = request.model.as_ref().map(ToString::to_string);
+        Models {
+            said,
+            further: parsed.other_models.clone(),
+            allowed: policy.allowed(request, labels),
+            policy: Arc::clone(policy),
+        }
+    }
+
+    /// The name of the request's model, or an empty text.
+    pub(super) fn said(&self) -> &str {
+        self.said.as_deref().unwrap_or_default()
+    }
+
+    /// Keeps the upstreams whose models the caller may use. Gives `request` the name under which it is counted, and `parsed` all
+    /// the providers' models that may answer, so that the hold pays for the dearest.
+    ///
+    /// # Errors
+    /// No upstream is left.
+    pub(super) fn choose(
+        &self,
+        address: &Uri,
+        parsed: &mut ParsedRequest,
+        request: &mut Request,
+        upstreams: &mut Vec<Arc<Upstream>>,
+    ) -> Result<(), ErrorAnswer> {
+        if self.allowed.is_all() && !self.policy.looks_at_models() {
+            return Ok(());
+        }
+        let mut names = match &parsed.body {
+            Some(body) => body.models(),
+            None if self.allowed.is_all() => Vec::new(),
+            None => Body::parse(&parsed.bytes).map(|body| body.models()).unwrap_or_default(),
+        };
+        names.extend(model_in_path(address.path()).or_else(|| deployment_in(address.path())));
+        names.retain(|name| Some(name) != self.said.as_ref());
+        if names.len() > MODELS_PER_REQUEST_MAX {
+            return Err(ErrorAnswer::invalid(&format!(
+                "the request names more than {MODELS_PER_REQUEST_MAX} further models; name fewer"
+            )));
+        }
+        // Without a model, a stored prompt chooses one.
+        let own = (parsed.form != Form::Plain).then(|| self.said());
+        self.keep_allowed(upstreams, own.into_iter().chain(names.iter().map(String::as_str)))?;
+        if parsed.form != Form::Plain {
+            request.model = self.counted_name(request, &names, upstreams)?;
+            let first = upstreams.first().map_or(self.said(), |first| first.config.model_for(self.said()));
+            let at_each = |name| upstreams.iter().map(move |upstream| upstream.config.model_for(name));
+            let spare = at_each(self.said()).filter(|model| *model != first);
+            let others: BTreeSet<&str> =
+                self.further.iter().flat_map(|name| at_each(name)).chain(spare).collect();
+            (parsed.model, parsed.other_models) =
+                (first.parse().ok(), others.into_iter().map(str::to_owned).collect());
+        }
+        Ok(())
+    }
+
+    /// Keeps the upstreams at which the caller may use all these names.
+    fn keep_allowed<'a>(
+        &self,
+        upstreams: &mut Vec<Arc<Upstream>>,
+        names: impl Iterator<Item = &'a str> + Clone,
+    ) -> Result<(), ErrorAnswer> {
+        let mut refusal = None;
+        upstreams.retain(|upstream| {
+            let refusing = |name| Some((name, self.allowed.refusing(name, upstream.config.model_for(name))?));
+            let found = names.clone().find_map(refusing);
+            refusal = refusal.or(found);
+            found.is_none()
+        });
+        match refusal.filter(|_| upstreams.is_empty()) {
+            Some((name, list)) => Err(ErrorAnswer::model_not_allowed(name, list)),
+            None => Ok(()),
+        }
+    }
+
+    /// The name for the ledger. If no name fits the limits of all upstreams' models, keeps only the first upstream that works, and
+    /// those that fit with it.
+    fn counted_name(
+        &self,
+        request: &Request,
+        further: &[String],
+        upstreams: &mut Vec<Arc<Upstream>>,
+    ) -> Result<Option<ModelName>, ErrorAnswer> {
+        let name_at = |upstreams: &[Arc<Upstream>]| {
+            let at_each = |name| upstreams.iter().map(move |upstream| upstream.config.model_for(name));
+            let own: Vec<&str> = at_each(self.said()).collect();
+            let further: Vec<&str> = further.iter().flat_map(|name| at_each(name.as_str())).collect();
+            self.policy.counted_name(request, &own, &further).transpose()
+        };
+        if let Ok(name) = name_at(upstreams) {
+            return Ok(name);
+        }
+        let first = upstreams.iter().position(|upstream| upstream.is_well()).unwrap_or(0);
+        let mut others = std::mem::take(upstreams);
+        upstreams.extend((first < others.len()).then(|| others.remove(first)));
+        for other in others {
+            upstreams.push(other);
+            if name_at(upstreams).is_err() {
+                upstreams.pop();
+            }
+        }
+        name_at(upstreams).map_err(|ambiguous| ErrorAnswer::ambiguous_model(&ambiguous))
+    }
+}
+
+impl Job {
+    /// Takes the models that this upstream has for the request, with their prices.
+    pub(super) fn take_models_of(&mut self, upstream: &Upstream) {
+        let Models { said, further, policy, .. } = &self.models;
+        let Some(model) = said.as_deref().map(|said| upstream.config.model_for(said)) else { return };
+        if model != self.model() {
+            self.tally.price = policy.price(model).or(self.tally.price.take());
+            self.parsed.model = model.parse().ok();
+            self.tally.model.clone_from(&self.parsed.model);
+        }
+        let further = further.iter().map(|name| upstream.config.model_for(name));
+        self.tally.prices.others =
+            further.filter_map(|model| Some((model.to_owned(), policy.price(model)?))).collect();
+    }
+}
+
+/// A body with the upstream's own models in place of its aliases.
+pub(super) fn with_models_of(upstream: &Upstream, bytes: Bytes) -> Bytes {
+    let aliases = &upstream.config.aliases;
+    if aliases.is_empty() {
+        return bytes;
+    }
+    let Ok(mut body) = Body::parse(&bytes) else { return bytes };
+    if body.rename_models(|name| aliases.get(name).map(String::as_str)) { body.to_bytes() } else { bytes }
+}

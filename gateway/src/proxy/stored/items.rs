@@ -1,0 +1,136 @@
+//! The items of a conversation that a request sends back. The provider must look up none that another tenant has made.
+//!
+//! Providers add types of items all the time, and agents give them ids of their own. So no type is refused for being unknown.
+
+use std::collections::HashSet;
+
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+use serde_json::value::RawValue;
+
+use super::scan_ids::{RESPONSES, with_ids};
+use super::tags::split;
+use super::{TenantIds, absent};
+use crate::answer::ErrorAnswer;
+use crate::llm::Body;
+
+/// Types of items that are useless without what the provider has stored under their id, unless they are sealed.
+const STORED_ITEMS: [&str; 10] = [
+    "item_reference",
+    "reasoning",
+    "compaction",
+    "web_search_call",
+    "file_search_call",
+    "image_generation_call",
+    "code_interpreter_call",
+    "mcp_call",
+    "mcp_list_tools",
+    "mcp_approval_request",
+];
+
+/// Those of them that contain everything they need if they have `encrypted_content`.
+const SEALED_ITEMS: [&str; 2] = ["reasoning", "compaction"];
+
+impl TenantIds {
+    /// Puts the provider's ids into a list of items.
+    pub(super) fn claim_items(&mut self, body: &mut Body, field: &'static str) -> Result<(), ErrorAnswer> {
+        let Some(text) = body.raw(field).filter(|text| text.starts_with('[')) else { return Ok(()) };
+        let items = body.read::<Vec<Item>>(field)?.unwrap_or_default();
+        let mut sealed = items.iter().rev().filter(|item| item.is_sealed());
+        let index = sealed.find_map(|item| Some(self.tags.find(item.id.as_deref()?)?.1));
+        self.home.sealed_at = self.home.sealed_at.or(index);
+        // Unknown ids keep their tag or are removed, so the provider finds nothing under them.
+        let (mut unknown, mut nameless) = (HashSet::new(), Vec::new());
+        for (at, item) in items.iter().enumerate().filter(|(_, item)| !item.is_whole()) {
+            let Some(id) = item.id.as_deref() else { continue };
+            // Providers do not look up reasoning that includes its text, so such an item may go to any upstream.
+            let is_open = item.is_open_reasoning();
+            let is_known =
+                if is_open { self.tags.find(id).is_some() } else { self.provider_id(id).is_some() };
+            match is_known {
+                true => {}
+                false if !item.is_stored() => nameless.push(at),
+                false if is_open && split(id).is_some() => drop(unknown.insert(id)),
+                false => return Err(absent("Item", id, "not_found")),
+            }
+        }
+        let shorter = if nameless.is_empty() { None } else { Some(without_ids(text, &nameless)?) };
+        // The provider does not look up the remaining ids, so a tag from an earlier secret is simply removed. With the tag,
+        // providers would refuse the id as too long.
+        let own = with_ids(shorter.as_deref().unwrap_or(text.as_bytes()), &RESPONSES, |id| {
+            let earlier = || split(id).filter(|_| !unknown.contains(id)).map(|(own, _)| own);
+            self.tags.find(id).map(|(own, _)| own).or_else(earlier).map(str::to_owned)
+        });
+        // Only ids have changed, so the text is still UTF-8 and JSON.
+        let own = own.or(shorter).and_then(|own| RawValue::from_string(String::from_utf8(own).ok()?).ok());
+        if let Some(own) = own {
+            body.set(field, &own);
+        }
+        Ok(())
+    }
+}
+
+/// A list of items without the ids of those at these positions, which are sorted.
+fn without_ids(list: &str, positions: &[usize]) -> Result<Vec<u8>, ErrorAnswer> {
+    let items: Vec<&RawValue> =
+        serde_json::from_str(list).map_err(|error| ErrorAnswer::invalid(&error.to_string()))?;
+    let mut text = Vec::with_capacity(list.len());
+    for (at, item) in items.iter().enumerate() {
+        text.push(if at == 0 { b'[' } else { b',' });
+        if positions.binary_search(&at).is_ok() {
+            let mut item = Body::parse(item.get().as_bytes())?;
+            item.remove("id");
+            text.extend_from_slice(&item.to_bytes());
+        } else {
+            text.extend_from_slice(item.get().as_bytes());
+        }
+    }
+    text.push(b']');
+    Ok(text)
+}
+
+/// What decides whether the provider looks up an item of the input.
+#[derive(Deserialize)]
+struct Item {
+    #[serde(rename = "type")]
+    kind: Option<String>,
+    id: Option<String>,
+    role: Option<IgnoredAny>,
+    call_id: Option<IgnoredAny>,
+    output: Option<IgnoredAny>,
+    content: Option<Box<RawValue>>,
+    encrypted_content: Option<Box<RawValue>>,
+}
+
+impl Item {
+    fn is_stored(&self) -> bool {
+        match &self.kind {
+            Some(kind) => STORED_ITEMS.contains(&kind.as_str()),
+            // Messages and references may leave out their type. Only messages have a role.
+            None => self.role.is_none(),
+        }
+    }
+
+    /// Whether it contains everything it needs. Messages do, and the calls that the caller runs, with their results.
+    fn is_whole(&self) -> bool {
+        let is_callers = self.role.is_some() || self.call_id.is_some() || self.output.is_some();
+        self.is_sealed() || (is_callers && !self.is_stored())
+    }
+
+    /// Whether its content is encrypted. Only the provider's account that made it can read it, and looks up nothing.
+    fn is_sealed(&self) -> bool {
+        let is_kind =
+            !self.is_stored() || self.kind.as_deref().is_some_and(|kind| SEALED_ITEMS.contains(&kind));
+        is_kind && is_filled(self.encrypted_content.as_deref())
+    }
+
+    /// Whether this is reasoning with its text, as providers of open models return it. They ignore its id.
+    fn is_open_reasoning(&self) -> bool {
+        self.kind.as_deref() == Some("reasoning") && is_filled(self.content.as_deref())
+    }
+}
+
+/// Whether a text or a list is there and not empty.
+fn is_filled(value: Option<&RawValue>) -> bool {
+    value.is_some_and(|value| value.get().len() > "[]".len())
+}

@@ -1,0 +1,126 @@
+//! The end of a budget, as coding agents meet it.
+
+use holdfast_gateway::Dialect;
+use serde_json::json;
+
+use super::{ACME, Provider, answered, door, message, refusal};
+use crate::api::reservations::{new_id, reserve};
+use crate::client::chat;
+use crate::world::{Door, World, plan};
+
+const CLAUDE: [(&str, &str); 2] = [ACME[0], ("user-agent", "claude-cli/2.1.358 (external, cli)")];
+const CODEX: [(&str, &str); 2] = [ACME[0], ("user-agent", "codex_exec/0.177.3 (Debian 12.0.0; x86_64)")];
+
+/// A budget of 1 EUR, further limits, and a model at 5 and 25 EUR.
+fn budget(route: &str, every: &str, more: &str) -> String {
+    let limits = format!(
+        "  money: {{ scope: tenant, unit: micros, period: {{ limit: 1 EUR, every: {every} }} }}\n{more}"
+    );
+    plan(route, &limits) + "prices:\n  models:\n    large: { input: 5 EUR, output: 25 EUR }\n"
+}
+
+async fn spend(world: &World, door: &Door, micros: u64) {
+    let used = json!({"id": new_id(world).to_string(), "route": "chat", "used": {"micros": micros}});
+    answered(&door.post("/v1/usage", &ACME, &used).await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn case_230_a_debt_closes_no_free_path_but_its_requests_still_count() {
+    let calls = "  calls: { scope: tenant, unit: requests, period: { limit: 6, every: day } }\n";
+    let world = World::new(&budget("", "day", calls)).await;
+    let provider = Provider::answering(json!({"id": "resp_1"})).await;
+    let door = door(&world, "a", vec![provider.named("a", &[])]).await;
+    let response = answered(&door.post("/v1/responses", &ACME, &json!({"model": "large"})).await);
+    spend(&world, &door, 1_000_010 - world.used("acme", "money").await).await;
+    let paid = message(&door, &ACME, json!({})).await;
+    assert_eq!(paid.document()["error"]["reason"], "debt");
+
+    answered(&door.get("/v1/models", &ACME).await);
+    for path in ["/v1/messages/count_tokens", "/v1/responses/input_tokens"] {
+        answered(&door.post(path, &ACME, &chat(json!({}))).await);
+    }
+    answered(
+        &door
+            .post(&format!("/v1/responses/{}/cancel", response["id"].as_str().unwrap()), &ACME, &json!({}))
+            .await,
+    );
+    assert_eq!(world.used("acme", "calls").await, 6);
+    assert_eq!(door.get("/v1/models", &ACME).await.status, 429);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn case_233_a_huge_limit_does_not_strand_the_end_of_a_budget() {
+    let provider = Provider::answering(json!({})).await;
+    let huge = json!({"max_tokens": 128_000, "thinking": {"type": "enabled", "budget_tokens": 64_000}});
+    for (route, headers, is_granted) in [
+        ("", &CLAUDE[..], true),
+        ("", &ACME[..], false),
+        ("    min_tokens: 500\n", &ACME[..], true),
+        ("    min_tokens: 0\n", &CLAUDE[..], false),
+    ] {
+        let world = World::new(&budget(route, "day", "")).await;
+        let door = door(&world, "a", vec![provider.named("a", &[])]).await;
+        let answer = message(&door, headers, huge.clone()).await;
+        if !is_granted {
+            let text = refusal(&answer, 429, "insufficient_quota");
+            assert!(text.contains("may cost 3.200") && text.contains("and 1.00 EUR are left"), "{text}");
+            continue;
+        }
+        answered(&answer);
+        let sent = provider.last().body;
+        let most = sent["max_tokens"].as_u64().unwrap();
+        assert!((39_990..40_000).contains(&most), "{sent}");
+        assert_eq!(sent["thinking"]["budget_tokens"], most / 2);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_compaction_is_charged_and_gets_no_limit_that_the_provider_would_refuse() {
+    let world = World::new(&budget("", "day", "")).await;
+    let usage = json!({"input_tokens": 1_000, "output_tokens": 100, "total_tokens": 1_100});
+    let provider = Provider::answering(json!({"object": "response.compaction", "usage": usage})).await;
+    let door = door(&world, "a", vec![provider.named("a", &[])]).await;
+    let body = json!({"model": "large", "input": "Hello"});
+    answered(&door.post("/v1/responses/compact", &CODEX, &body).await);
+    assert_eq!((world.used("acme", "money").await, provider.last().body), (7_500, body.clone()));
+    spend(&world, &door, 950_000).await;
+    assert_eq!(door.post("/v1/responses/compact", &CODEX, &body).await.status, 429);
+    answered(&door.post("/v1/responses", &CODEX, &body).await);
+    assert!(provider.last().body["max_output_tokens"].as_u64().is_some_and(|most| most < 1_700));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_caller_may_wait_for_what_is_only_held() {
+    for (every, headers, wait) in
+        [("lifetime", &ACME[..], None), ("lifetime", &CODEX[..], Some("5")), ("year", &CLAUDE[..], Some("5"))]
+    {
+        let world = World::new(&budget("", every, "")).await;
+        let door = world.door("a", |config| config.upstream.dialect = Dialect::Both).await;
+        answered(
+            &reserve(
+                &door,
+                "acme",
+                new_id(&world),
+                json!({"route": "chat", "amounts": {"micros": 1_000_000}}),
+            )
+            .await,
+        );
+        let refused = message(&door, headers, json!({})).await;
+        assert_eq!(refused.document()["error"]["reason"], "held");
+        assert_eq!(refused.headers["x-should-retry"], "true");
+        assert_eq!(refused.headers.get("retry-after").map(|wait| wait.to_str().unwrap()), wait);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn codex_is_told_why_it_has_to_stop_and_to_leave_websockets() {
+    let world = World::new(&budget("", "day", "")).await;
+    let door = world.door("a", |_| {}).await;
+    spend(&world, &door, 1_000_000).await;
+    let refused = door.post("/v1/responses", &CODEX, &json!({"model": "large"})).await;
+    let text = refusal(&refused, 429, "insufficient_quota");
+    assert_eq!(refused.document()["error"]["type"], "usage_limit_reached");
+    assert_eq!(refused.headers["x-codex-promo-message"], text);
+    let upgrade = [ACME[0], ("connection", "Upgrade"), ("upgrade", "websocket")];
+    refusal(&door.get("/v1/responses", &upgrade).await, 426, "no_websockets");
+}

@@ -1,0 +1,148 @@
+//! Names of one's own.
+
+use axum::http::StatusCode;
+use serde_json::json;
+
+use super::{ACME, Provider, answered, ask, door, message, refusal};
+use crate::api::reservations::{new_id, reserve};
+use crate::client::chat;
+use crate::world::{World, plan};
+
+const MONEY: &str = "  money: { scope: tenant, unit: micros, period: { limit: 100 EUR, every: day } }\n";
+
+/// A limit of two requests on these models.
+fn twice(id: &str, models: &str) -> String {
+    format!(
+        "  {id}: {{ scope: tenant, unit: requests, match: {{ model: [{models}] }}, period: {{ limit: 2, every: day }} }}\n"
+    )
+}
+
+fn priced(plan: &str, models: &[(&str, u32)]) -> String {
+    let line = |(model, euros): &(&str, u32)| {
+        format!("    {model}: {{ input: {euros} EUR, output: {euros} EUR }}\n")
+    };
+    format!("{plan}prices:\n  models:\n{}", models.iter().map(line).collect::<String>())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn case_239_each_upstream_gets_its_own_model_and_is_paid_by_its_price() {
+    let world = World::new(&priced(&plan("", MONEY), &[("big", 2), ("huge", 7), ("tiny", 1)])).await;
+    let (failing, spare) = (
+        Provider::start(StatusCode::INTERNAL_SERVER_ERROR, json!({})).await,
+        Provider::answering(json!({})).await,
+    );
+    let upstreams = vec![
+        failing.named("a", &[("smart", "huge")]),
+        spare.named("b", &[("smart", "big"), ("fast", "tiny")]),
+    ];
+    let door = door(&world, "a", upstreams).await;
+
+    answered(&ask(&door, "acme", "smart").await);
+    assert_eq!((&failing.last().body["model"], &spare.last().body["model"]), (&json!("huge"), &json!("big")));
+    assert_eq!(world.used("acme", "money").await, 2 * 1_100);
+
+    // An upstream that takes all models does not take the aliases of another one.
+    answered(&door.post("/openai/deployments/fast/chat/completions", &ACME, &chat(json!({}))).await);
+    assert_eq!((failing.count(), &spare.last().body["model"]), (1, &json!("tiny")));
+    assert_eq!(world.used("acme", "money").await, 3 * 1_100);
+
+    answered(&door.post("/v1/messages/count_tokens", &ACME, &chat(json!({"model": "fast"}))).await);
+    assert_eq!(spare.last().body["model"], "tiny");
+    let further = json!({"model": "fast", "fallbacks": [{"model": "smart"}], "tools": [{"model": "smart", "type": "advisor_1"}]});
+    answered(&message(&door, &ACME, further).await);
+    let sent = spare.last().body;
+    assert_eq!((&sent["fallbacks"][0]["model"], &sent["tools"][0]["model"]), (&json!("big"), &json!("big")));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_hold_pays_for_the_dearest_model_behind_a_name() {
+    let little = MONEY.replace("100 EUR", "5000");
+    let world = World::new(&priced(&plan("", &little), &[("big", 1), ("huge", 100)])).await;
+    let provider = Provider::answering(json!({})).await;
+    let upstreams = vec![provider.named("a", &[("smart", "big")]), provider.named("b", &[("smart", "huge")])];
+    let door = door(&world, "a", upstreams).await;
+    refusal(&ask(&door, "acme", "smart").await, 429, "insufficient_quota");
+    answered(&ask(&door, "acme", "big").await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_price_and_a_limit_on_either_name_bind_both() {
+    let provider = Provider::answering(json!({})).await;
+    for known in ["smart", "big"] {
+        let limits = format!("{MONEY}{}", twice("dear", known));
+        let world = World::new(&priced(&plan("", &limits), &[(known, 3), ("\"*\"", 1)])).await;
+        let door = door(&world, "a", vec![provider.named("a", &[("smart", "big"), ("clever", "big")])]).await;
+        for model in ["smart", "big"] {
+            answered(&ask(&door, "acme", model).await);
+        }
+        assert_eq!(world.used("acme", "money").await, 2 * 3 * 1_100, "{known}");
+        for model in ["smart", "big", "clever"] {
+            refusal(&ask(&door, "acme", model).await, 429, "insufficient_quota");
+            let behind_another = door.chat("acme", json!({"model": "tiny", "models": ["tiny", model]})).await;
+            refusal(&behind_another, 429, "insufficient_quota");
+            let own = json!({"route": "chat", "model": model, "amounts": {"requests": 1}});
+            assert_eq!(reserve(&door, "acme", new_id(&world), own).await.status, 429, "{known} {model}");
+        }
+        answered(&ask(&door, "acme", "tiny").await);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn all_names_of_a_model_share_its_balance() {
+    let each = "  each: { scope: tenant+model, unit: requests, period: { limit: 2, every: day } }\n";
+    let world = World::new(&priced(&plan("", each), &[("big", 3), ("tiny", 1)])).await;
+    let provider = Provider::answering(json!({})).await;
+    let door = door(&world, "a", vec![provider.named("a", &[("smart", "big"), ("clever", "big")])]).await;
+    for (model, status) in [("smart", 200), ("clever", 200), ("big", 429), ("tiny", 200)] {
+        assert_eq!(ask(&door, "acme", model).await.status, status, "{model}");
+    }
+    assert_eq!(door.chat("acme", json!({"model": "tiny", "models": ["big"]})).await.status, 429);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_request_never_runs_past_a_limit_that_its_name_does_not_fit() {
+    let limits = [
+        twice("of-big", "big"),
+        twice("of-huge", "huge"),
+        twice("of-fast", "fast"),
+        twice("of-tiny", "tiny"),
+    ];
+    let world = World::new(&plan("", &limits.concat())).await;
+    let (failing, spare) = (
+        Provider::start(StatusCode::INTERNAL_SERVER_ERROR, json!({})).await,
+        Provider::answering(json!({})).await,
+    );
+    let upstreams = vec![
+        failing.named("a", &[("smart", "big")]),
+        spare.named("b", &[("smart", "huge"), ("fast", "tiny")]),
+    ];
+    let door = door(&world, "a", upstreams).await;
+    let text = refusal(&ask(&door, "acme", "fast").await, 400, "ambiguous_model");
+    assert!(text.contains("add \"tiny\" to the models of the limit of-fast"), "{text}");
+
+    // The spare one is asked only when the first is known to fail, and then under its own limit.
+    let mut statuses = Vec::new();
+    for _ in 0..8 {
+        statuses.push(ask(&door, "acme", "smart").await.status.as_u16());
+    }
+    assert_eq!(statuses, [502, 502, 502, 502, 502, 200, 200, 429]);
+    assert_eq!((spare.count(), world.used("acme", "of-huge").await), (2, 2));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_plan_degrades_a_model_by_any_of_its_names() {
+    let route = "    degrade: { light: { model: { smart: fast } } }\n";
+    let limits =
+        format!("{MONEY}  last: {{ scope: tenant, unit: requests, period: {{ limit: 1, every: day }} }}\n");
+    let lists = "allowed_models:\n  only-big: { match: { tenant: beta }, models: [big] }\n";
+    let world = World::new(&priced(&(plan(route, &limits) + lists), &[("big", 3), ("tiny", 1)])).await;
+    let provider = Provider::answering(json!({})).await;
+    let door = door(&world, "a", vec![provider.named("a", &[("smart", "big"), ("fast", "tiny")])]).await;
+    for (tenant, said, sent, euros) in
+        [("acme", "big", "tiny", 1), ("zeta", "smart", "tiny", 1), ("beta", "smart", "big", 3)]
+    {
+        answered(&ask(&door, tenant, said).await);
+        assert_eq!(provider.last().body["model"], sent, "{tenant}");
+        assert_eq!(world.used(tenant, "money").await, euros * 1_100, "{tenant}");
+    }
+}

@@ -1,0 +1,124 @@
+//! Lists of allowed models.
+
+use axum::http::StatusCode;
+use serde_json::{Value, json};
+
+use super::{ACME, Provider, answered, ask, door, message, refusal};
+use crate::api::reservations::{new_id, reserve};
+use crate::client::chat;
+use crate::envoy::client::{Code, EnvoyClient};
+use crate::world::{World, plan};
+
+const CALLS: &str = "  calls: { scope: tenant, unit: requests, period: { limit: 1000, every: day } }\n";
+const LISTS: &str = "tiers: { free: { limits: { calls: 500 } } }
+tenants: { acme: { tier: free } }
+allowed_models:
+  free-tier: { match: { tier: free }, models: [smart, \"tin*\"] }
+  ci: { match: { labels: { key: ci } }, models: [tiny, huge] }
+";
+
+async fn world() -> World {
+    World::new(&(plan("", CALLS) + LISTS)).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_caller_uses_only_what_all_its_lists_have() {
+    let (world, provider) = (world().await, Provider::answering(json!({})).await);
+    let key = world.key("ci", "acme").await;
+    let door = door(&world, "a", vec![provider.named("a", &[("smart", "big"), ("fast", "tiny")])]).await;
+    for (tenant, model) in [("acme", "smart"), ("acme", "tiny"), ("acme", "fast"), ("beta", "big")] {
+        answered(&ask(&door, tenant, model).await);
+    }
+    let (count, used) = (provider.count(), world.used("acme", "calls").await);
+
+    let text = refusal(&ask(&door, "acme", "big").await, 403, "model_not_allowed");
+    assert!(
+        text.contains("\"big\" is not allowed") && text.contains("free-tier") && text.contains("smart, tin*"),
+        "{text}"
+    );
+    for (model, list) in [("smart", "list ci "), ("huge", "list free-tier ")] {
+        let refused = message(&door, &[("authorization", &key)], json!({"model": model})).await;
+        assert!(refusal(&refused, 403, "model_not_allowed").contains(list), "{}", refused.text);
+        assert_eq!(refused.document()["error"]["type"], "permission_error");
+    }
+    for (path, body) in [
+        ("/v1/chat/completions", json!({"model": "tiny", "models": ["tiny", "big"]})),
+        ("/v1/messages", json!({"model": "tiny", "max_tokens": 9, "fallbacks": [{"model": "big"}]})),
+        ("/v1/messages", json!({"model": "tiny", "max_tokens": 9, "fallbacks": "default"})),
+        (
+            "/v1/messages",
+            json!({"model": "tiny", "max_tokens": 9, "tools": [{"type": "advisor_1", "model": "big"}]}),
+        ),
+        ("/v1/messages/count_tokens", json!({"model": "big"})),
+        ("/v1/responses", json!({"prompt": {"id": "pmpt_1"}})),
+        ("/openai/deployments/big/chat/completions", chat(json!({"model": "tiny"}))),
+    ] {
+        refusal(&door.post(path, &ACME, &body).await, 403, "model_not_allowed");
+    }
+    assert_eq!((provider.count(), world.used("acme", "calls").await), (count, used));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failover_does_not_reach_a_model_that_is_not_allowed() {
+    let world = world().await;
+    let (failing, spare) = (
+        Provider::start(StatusCode::INTERNAL_SERVER_ERROR, json!({})).await,
+        Provider::answering(json!({})).await,
+    );
+    let door = door(
+        &world,
+        "a",
+        vec![failing.named("a", &[("fast", "tiny")]), spare.named("b", &[("fast", "big")])],
+    )
+    .await;
+    assert_eq!((ask(&door, "acme", "fast").await.status.as_u16(), spare.count()), (502, 0));
+    answered(&ask(&door, "beta", "fast").await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_list_of_models_has_aliases_and_only_what_the_caller_may_use() {
+    let (world, provider) = (world().await, Provider::answering(json!({})).await);
+    let upstream = provider.named("", &[("smart", "big"), ("secret", "unlisted")]);
+    let door = world.door("a", |config| config.upstream = upstream).await;
+    let ids = |list: Value| {
+        list["data"].as_array().unwrap().iter().map(|model| model["id"].clone()).collect::<Value>()
+    };
+    assert_eq!(ids(answered(&door.get("/v1/models", &ACME).await)), json!(["smart", "tiny"]));
+    let beta = [("x-tenant", "beta"), ("anthropic-version", "2023-06-01")];
+    assert_eq!(
+        ids(answered(&door.get("/v1/models", &beta).await)),
+        json!(["secret", "smart", "big", "tiny"])
+    );
+    assert_eq!(answered(&door.get("/v1/models/smart", &ACME).await), json!({"id": "smart"}));
+    assert_eq!(answered(&door.get("/v1/models/secret", &beta).await)["type"], "model");
+    for path in ["/v1/models/big", "/v1/models/secret", "/openai/models/b%69g"] {
+        refusal(&door.get(path, &ACME).await, 403, "model_not_allowed");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_other_doors_refuse_a_model_too_but_book_what_it_has_used() {
+    let world = world().await;
+    let door = world.door("b", |_| {}).await;
+    let of = |model: &str| json!({"route": "chat", "model": model, "amounts": {"requests": 1}});
+    let refused = reserve(&door, "acme", new_id(&world), of("big")).await;
+    let problem = refused.document();
+    assert_eq!(
+        (refused.status.as_u16(), &problem["code"], &problem["list"]),
+        (403, &json!("model_not_allowed"), &json!("free-tier"))
+    );
+    let used =
+        json!({"id": new_id(&world).to_string(), "route": "chat", "model": "big", "used": {"requests": 1}});
+    answered(&door.post("/v1/usage", &ACME, &used).await);
+    assert_eq!(world.used("acme", "calls").await, 1);
+    answered(&reserve(&door, "acme", new_id(&world), of("tiny")).await);
+
+    let envoy = EnvoyClient::new(&world, |_| {}).await;
+    let refused = envoy.ask(&[&[("tenant", "acme"), ("model", "big")]], 1).await.unwrap();
+    assert_eq!(refused.overall_code(), Code::OverLimit);
+    assert!(String::from_utf8(refused.raw_body).unwrap().contains("model_not_allowed"));
+    assert_eq!(
+        envoy.ask(&[&[("tenant", "acme"), ("model", "tiny")]], 1).await.unwrap().overall_code(),
+        Code::Ok
+    );
+}

@@ -1,0 +1,79 @@
+// Codex gets the gateway's address and a key. Nothing tells it of runs: it names its session in a header by itself.
+import assert from "node:assert/strict";
+import { mkdirSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import { fileURLToPath } from "node:url";
+
+import { assertEndAndRaise, home, key, run, startProvider } from "./agents.mjs";
+
+const { GATEWAY } = process.env;
+const CODEX = fileURLToPath(new URL("node_modules/@openai/codex/bin/codex.js", import.meta.url));
+// More than the context of its model, so that it compacts before the next turn.
+const FULL_CONTEXT_TOKENS = 990_000;
+const QUIET = "[analytics]\nenabled = false\n[feedback]\nenabled = false\n";
+const OWN_PROVIDER = `model_provider = "holdfast"
+[model_providers.holdfast]
+name = "Holdfast"
+base_url = "${GATEWAY}/v1"
+env_key = "CODEX_API_KEY"
+`;
+
+function configure(text) {
+  mkdirSync(join(home, ".codex"), { recursive: true });
+  writeFileSync(join(home, ".codex", "config.toml"), text + QUIET);
+}
+
+/** The model computes with a tool if it is told to, repeats what a tool returns, and compacts if it is asked to. */
+function itemAfter(input) {
+  const last = input.findLast(({ type }) => type !== "configuration_update");
+  const mark = crypto.randomUUID();
+  if (last.type === "compaction_trigger") return { type: "compaction", id: `cmp_${mark}`, encrypted_content: "gAAAAA" };
+  if (JSON.stringify(last).includes("Compute it.")) {
+    return { type: "custom_tool_call", id: `ctc_${mark}`, call_id: `call_${mark}`, namespace: "functions", name: "exec", input: "text(1234 * 5678)" };
+  }
+  const text = JSON.stringify(last.output ?? "Done.");
+  return { type: "message", id: `msg_${mark}`, role: "assistant", content: [{ type: "output_text", text }] };
+}
+
+function answer({ model, input }, usage) {
+  const id = `resp_${crypto.randomUUID()}`;
+  const output = [{ type: "reasoning", id: `rs_${crypto.randomUUID()}`, summary: [], encrypted_content: "gAAAAA" }, itemAfter(input)];
+  const total = { ...usage, total_tokens: usage.input_tokens + usage.output_tokens };
+  return [
+    { type: "response.created", response: { id, model, status: "in_progress" } },
+    ...output.map((item, output_index) => ({ type: "response.output_item.done", output_index, item })),
+    { type: "response.completed", response: { id, model, status: "completed", output, usage: total } },
+  ];
+}
+
+/** One turn, in a new session or in this one. Returns the exit status, the last text, and how often a request was repeated. */
+async function turn(session, prompt = "Go on.") {
+  const words = [CODEX, "exec", "--skip-git-repo-check", "--json", ...(session ? ["resume", session] : []), prompt];
+  const { status, events, output } = await run(process.execPath, words, { CODEX_API_KEY: key });
+  const text = events.find(({ type }) => type === "turn.failed")?.error.message ?? events.findLast(({ item }) => item?.text)?.item.text;
+  assert.ok(text, `Codex gave no result: ${output}`);
+  // Not those after a 503: on a busy machine, the ledger may be too slow for a request.
+  const retries = events.filter(({ message }) => message?.startsWith("Reconnecting") && !message.includes("503")).length;
+  return { status, retries, text, session: events.find(({ type }) => type === "thread.started").thread_id };
+}
+
+test("case 232: a session uses a tool, compacts, spends the end of its budget, and goes on after a raise", async () => {
+  const provider = await startProvider(answer);
+  configure(`openai_base_url = "${GATEWAY}/v1"\n`);
+  const { status, retries, text, session } = await turn(undefined, "Compute it.");
+  assert.deepEqual([status, retries], [0, 0], text);
+  assert.match(text, /7006652/);
+
+  provider.promptTokens = FULL_CONTEXT_TOKENS;
+  assert.equal((await turn(session)).status, 0);
+  assert.equal((await turn(session)).status, 0);
+  const { model, input } = provider.requests.at(-1).body;
+  assert.equal(model, "large");
+  assert.match(input.find(({ type }) => type === "compaction").id, /^cmp_[-0-9a-f]{36}$/, "the provider gets its own id back");
+  await assertEndAndRaise(provider, session, turn);
+
+  configure(OWN_PROVIDER);
+  const own = await turn(undefined, "Compute it.");
+  assert.match(own.text, /7006652/);
+});
