@@ -4,6 +4,7 @@
 mod cluster;
 mod common;
 mod company;
+mod cost;
 mod gateway;
 mod gateway_killed;
 mod history;

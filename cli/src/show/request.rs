@@ -48,8 +48,10 @@ impl<'a> Arithmetic<'a> {
         let product = |item: &v1::UsageItem| Some(u128::from(item.quantity) * u128::from(item.price?));
         let lines: Vec<_> =
             details.tokens.iter().chain(&details.fees).map(|item| (item, product(item))).collect();
-        let sum = lines.iter().try_fold(0_u128, |sum, (_, amount)| sum.checked_add((*amount)?));
-        (!lines.is_empty()).then(|| Arithmetic { details, lines, sum, cost: usage::cost_of(details) })
+        let cost = usage::cost_of(details);
+        // A fee without a price adds nothing.
+        let sum = cost.and(lines.iter().filter_map(|(_, amount)| *amount).try_fold(0, u128::checked_add));
+        (!lines.is_empty()).then_some(Arithmetic { details, lines, sum, cost })
     }
 
     fn document(&self) -> Value {
