@@ -40,6 +40,17 @@ pub fn configuration<C: Configuration>(
     flags: Vec<Layer>,
     check_only: bool,
 ) -> Outcome<Option<C>> {
+    configuration_with(settings, file, flags, check_only, |_, _| {})
+}
+
+/// As [`configuration`]. `more` adds fields to the JSON of `--check`.
+pub fn configuration_with<C: Configuration>(
+    settings: &Settings,
+    file: Option<&Path>,
+    flags: Vec<Layer>,
+    check_only: bool,
+    more: fn(&C, &mut serde_json::Value),
+) -> Outcome<Option<C>> {
     let name = file.map_or_else(|| "the configuration".to_owned(), |path| path.display().to_string());
     let text = file.map_or_else(|| Ok(String::new()), read)?;
     let text_of =
@@ -56,6 +67,9 @@ pub fn configuration<C: Configuration>(
             if !said.is_empty() {
                 answer[key] = json!(said);
             }
+        }
+        if let Ok(config) = &loaded {
+            more(config, &mut answer);
         }
         let summary = summary.iter().map(|line| format!("  {line}\n"));
         let lines: String = summary.chain(notes.iter().map(|note| format!("note: {note}\n"))).collect();

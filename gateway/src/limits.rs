@@ -207,6 +207,21 @@ pub const RESPONSE_QUESTIONS_MAX: usize = 32;
 /// refuses the polls, the held amounts are charged after this time. Otherwise they would stay held for ever.
 pub const RESPONSE_AGE_MAX: Duration = Duration::from_secs(24 * 3_600);
 
+/// How long the gateway polls a batch. Providers end batches within a day, and some within a week.
+pub(crate) const BATCH_AGE_MAX: Duration = Duration::from_secs(8 * 24 * 3_600);
+
+/// How long a caller that has found its batch ended waits for the settlement.
+pub(crate) const BATCH_SETTLE_WAIT: Duration = Duration::from_secs(5);
+
+/// Requests of one batch, as at the provider that takes the most.
+pub(crate) const BATCH_LINES_MAX: usize = 100_000;
+
+/// Lists of batches or files that the gateway remembers, the ids in each, and the objects on one page. Each object of a page is a
+/// request to the provider.
+pub(crate) const BATCH_LISTS_MAX: usize = 3_000;
+pub(crate) const BATCH_LIST_IDS_MAX: usize = 200;
+pub(crate) const BATCH_PAGE_MAX: usize = 20;
+
 /// The minimum time for which a restarted gateway polls a response, whatever the age of the response.
 pub const RESPONSE_ASKED_MIN: Duration = Duration::from_secs(3_600);
 

@@ -13,6 +13,7 @@ mod envoy;
 mod floors;
 mod http;
 mod labels;
+mod media;
 mod models;
 mod proxy;
 mod record;

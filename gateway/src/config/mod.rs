@@ -177,7 +177,11 @@ impl Configuration for GatewayConfig {
     }
 
     fn notes(&self) -> Vec<String> {
-        self.notes_on_ids().into_iter().chain(self.note_on_missing_api()).collect()
+        self.notes_on_ids()
+            .into_iter()
+            .chain(self.note_on_missing_api())
+            .chain(self.notes_on_charges())
+            .collect()
     }
 }
 

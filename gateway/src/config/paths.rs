@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::GatewayConfig;
-use crate::llm::{APIS, Api, BuiltInPath, Form};
+use crate::llm::{APIS, Api, BuiltInPath, Form, MEDIA_FORM, PathKind};
 
 /// The number of built-in paths in the first release. As in that release, a list that names one of them replaces the built-in
 /// paths.
@@ -62,15 +62,49 @@ impl PathRule {
         }
     }
 
+    /// What the gateway knows of this path without a `form`. A rule that names its `methods` forwards the path unread, as in
+    /// releases that did not know the path.
+    pub(crate) fn kind(&self) -> Option<PathKind> {
+        if self.form != Form::Plain || !self.methods.is_empty() {
+            return None;
+        }
+        let known = APIS.iter().flat_map(|api| api.paths).find(|known| known.path == self.path)?;
+        // Without `methods`, those releases forward `GET`. That reads files and batches, so there the route must fit too.
+        known.kind.filter(|kind| kind.objects().is_none() || known.route == self.route)
+    }
+
+    /// The form in which its requests are admitted.
+    pub(crate) fn read_as(&self) -> Form {
+        match self.kind() {
+            Some(PathKind::Media(_)) => MEDIA_FORM,
+            _ => self.form,
+        }
+    }
+
+    /// Whether its requests ask a model.
+    pub(crate) fn is_for_models(&self) -> bool {
+        self.read_as() != Form::Plain
+    }
+
+    /// Whether its requests are only counted: no tokens and no money are booked for them.
+    pub(super) fn is_uncharged(&self) -> bool {
+        self.form == Form::Plain && self.kind().is_none()
+    }
+
     /// The API of the requests to this path. `None`: a header of each request determines the API.
     pub(crate) fn api(&self) -> Option<&'static Api> {
-        Api::of_path(&self.path, self.form)
+        let objects = self.kind().and_then(PathKind::objects);
+        objects.map(|(batches, _)| batches.api).or_else(|| Api::of_path(&self.path, self.read_as()))
     }
 
     /// The methods that are forwarded, at least one.
     pub(crate) fn allowed(&self) -> Vec<Method> {
-        match (self.methods.is_empty(), self.form) {
+        match (self.methods.is_empty(), self.read_as()) {
             (false, _) => self.methods.clone(),
+            (true, Form::Plain) if self.kind().is_some() => {
+                let is_one = self.path.ends_with("/*");
+                [Method::Get, Method::Post].into_iter().chain(is_one.then_some(Method::Delete)).collect()
+            }
             (true, Form::Plain) => vec![Method::Get],
             (true, _) => vec![Method::Post],
         }
@@ -88,6 +122,13 @@ impl GatewayConfig {
             paths.extend(others);
         }
         paths
+    }
+
+    /// The forwarded paths whose requests are only counted: no tokens and no money are booked for them.
+    pub fn uncharged_paths(&self) -> Vec<String> {
+        let is_served = |rule: &PathRule| !self.upstreams_for(rule).is_empty();
+        let rules = self.forwarded().into_iter();
+        rules.filter(|rule| rule.is_uncharged() && is_served(rule)).map(|rule| rule.path).collect()
     }
 }
 

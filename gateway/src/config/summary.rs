@@ -1,8 +1,8 @@
 //! A summary of the configuration for operators. `--check` prints it, and the gateway logs it at startup.
 
 use super::paths::built_in_paths;
-use super::{GatewayConfig, PathRule, Upstream};
-use crate::llm::{Api, DEFAULT_API, Dialect, Form};
+use super::{GatewayConfig, Method, PathRule, Upstream};
+use crate::llm::{Api, DEFAULT_API, Dialect};
 
 impl GatewayConfig {
     /// Where the requests for a path go.
@@ -27,13 +27,37 @@ impl GatewayConfig {
             format!("{} ({models}) at {address}", upstream.name)
         };
         let places: Vec<String> = upstreams.into_iter().map(place).collect();
-        format!("forwards {methods} {path} to {}, route {}", places.join(", then "), rule.route)
+        let charge = if rule.is_uncharged() { ", without a charge" } else { "" };
+        format!("forwards {methods} {path} to {}, route {}{charge}", places.join(", then "), rule.route)
+    }
+
+    /// A note for each rule that forwards unread what the gateway could charge.
+    pub(super) fn notes_on_charges(&self) -> Vec<String> {
+        let charged: Vec<PathRule> =
+            built_in_paths().into_iter().filter(|rule| !rule.is_uncharged()).collect();
+        let forwarded = self.forwarded();
+        let note = |rule: &PathRule| {
+            let is_unread = |known: &&PathRule| {
+                let has_own = forwarded.iter().any(|other| other != rule && other.path == known.path);
+                rule.covers(&known.path) && !has_own
+            };
+            let hidden: Vec<&str> =
+                charged.iter().filter(is_unread).map(|known| known.path.as_str()).collect();
+            (rule.is_uncharged() && rule.allowed().contains(&Method::Post) && !hidden.is_empty()).then(|| {
+                format!(
+                    "the entry {} of paths forwards {} without a charge; remove it to use the built-in paths, which are charged",
+                    rule.path,
+                    hidden.join(", ")
+                )
+            })
+        };
+        forwarded.iter().filter_map(note).collect()
     }
 
     /// The upstreams that a path can go to, in order.
-    fn upstreams_for(&self, rule: &PathRule) -> Vec<&Upstream> {
+    pub(super) fn upstreams_for(&self, rule: &PathRule) -> Vec<&Upstream> {
         // A single upstream takes every request that is not read, whatever API it belongs to.
-        let api = rule.api().filter(|_| rule.form != Form::Plain || !self.upstreams.is_empty());
+        let api = rule.api().filter(|_| !rule.is_uncharged() || !self.upstreams.is_empty());
         let speaks = |upstream: &&Upstream| api.is_none_or(|api| upstream.speaks(api));
         self.used_upstreams().into_iter().map(|(_, upstream)| upstream).filter(speaks).collect()
     }

@@ -14,6 +14,9 @@ pub(crate) static DEFAULT_API: &Api = &openai::API;
 /// The form of background responses. The journal does not record a form for them, so there can be only one.
 pub(crate) const BACKGROUND_FORM: Form = Form::Responses;
 
+/// The form in which requests for media are admitted: they name a model, and have no completion that could be shortened.
+pub(crate) const MEDIA_FORM: Form = Form::Embeddings;
+
 /// Bodies that are forwarded unread.
 static PLAIN: FormSpec = FormSpec::of(&openai::API, openai::read_answer);
 

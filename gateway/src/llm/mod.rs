@@ -20,10 +20,12 @@
 mod answer;
 mod anthropic;
 mod apis;
+mod batches;
 mod body;
 mod cost;
 mod estimate;
 mod events;
+mod media;
 mod openai;
 mod places;
 mod rewrite;
@@ -37,17 +39,21 @@ mod usage_tests;
 
 pub use answer::{Answer, is_error, read_answer};
 pub(crate) use answer::{AnswerNames, read_named_answer};
-pub(crate) use apis::{APIS, BACKGROUND_FORM, DEFAULT_API};
+pub(crate) use apis::{APIS, BACKGROUND_FORM, DEFAULT_API, MEDIA_FORM};
 pub use apis::{Dialect, Form};
+pub(crate) use batches::{
+    BATCH_ID_FIELDS, BATCH_TIER, BatchApi, BatchRequests, BatchState, answer_in_result,
+};
 pub use body::{Body, BodyError};
 pub use cost::bill_of_answer;
 pub(crate) use cost::{Asked, Pricing, is_priced_option, other_models};
 pub use estimate::{Estimate, bound_of, estimate, estimator_digest, satisfies_estimator};
 pub use events::{Events, data_of};
+pub(crate) use media::{Media, MediaAnswer, Medium, Multipart};
 pub use openai::ResponseState;
 pub use rewrite::{ask_for_usage, bound_completion, degrade};
 pub use size::tokens_of_text;
-pub(crate) use spec::{Api, BuiltInPath, ErrorFacts, QuotaReset};
+pub(crate) use spec::{Api, BuiltInPath, ErrorFacts, PathKind, QuotaReset};
 pub(crate) use stored::IdFields;
 pub use stream::Seen;
 pub use usage::Usage;

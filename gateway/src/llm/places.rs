@@ -12,8 +12,10 @@ use super::body::Body;
 pub(crate) type Place = &'static [&'static str];
 
 /// Where a body names a model.
-const MODELS: [Place; 6] = [
+const MODELS: [Place; 8] = [
     &["model"],
+    &["svg", "model"],
+    &["svg[model]"],
     &["models", "*"],
     &["fallbacks", "*"],
     &["fallbacks", "*", "model"],

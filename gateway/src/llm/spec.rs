@@ -11,7 +11,9 @@ use serde_json::{Map, Value};
 
 use super::answer::{Answer, AnswerNames};
 use super::apis::{APIS, DEFAULT_API, Form};
+use super::batches::BatchApi;
 use super::body::Body;
+use super::media::Medium;
 use super::stored::{IdFields, Reference};
 use super::stream::ReadEvent;
 
@@ -57,6 +59,7 @@ pub(crate) struct Api {
     pub(crate) unlisted_model: fn() -> Value,
     /// Whether its providers store responses, which later requests name by their ids.
     pub(crate) stores_responses: bool,
+    pub(crate) batches: &'static BatchApi,
     pub(super) read_event: ReadEvent,
 }
 
@@ -68,6 +71,22 @@ pub(crate) struct BuiltInPath {
     pub(crate) form: Form,
     /// Whether it takes `POST` although its bodies are not read.
     pub(crate) is_unread_post: bool,
+    pub(crate) kind: Option<PathKind>,
+}
+
+/// What a built-in path does, if no [`Form`] describes its bodies.
+#[derive(Clone, Copy)]
+pub(crate) enum PathKind {
+    Media(Medium),
+    /// Batches or their files, with the path below which they are.
+    Objects(&'static BatchApi, &'static str),
+}
+
+impl PathKind {
+    /// The members of [`PathKind::Objects`].
+    pub(crate) fn objects(self) -> Option<(&'static BatchApi, &'static str)> {
+        if let PathKind::Objects(batches, collection) = self { Some((batches, collection)) } else { None }
+    }
 }
 
 /// How a header says when a quota resets.
@@ -167,7 +186,11 @@ impl fmt::Debug for Api {
 
 impl BuiltInPath {
     pub(super) const fn new(path: &'static str, route: &'static str, form: Form) -> Self {
-        BuiltInPath { path, route, form, is_unread_post: false }
+        BuiltInPath { path, route, form, is_unread_post: false, kind: None }
+    }
+
+    pub(super) const fn of(path: &'static str, route: &'static str, kind: PathKind) -> Self {
+        BuiltInPath { kind: Some(kind), ..BuiltInPath::new(path, route, Form::Plain) }
     }
 }
 

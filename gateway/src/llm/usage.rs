@@ -241,7 +241,7 @@ impl Usage {
         Usage { total: self.total, classes }
     }
 
-    fn and(self, other: Usage) -> Usage {
+    pub(crate) fn and(self, other: Usage) -> Usage {
         let classes = by_class(self.classes, other.classes, u64::saturating_add);
         Usage { total: self.total.saturating_add(other.total), classes }
     }

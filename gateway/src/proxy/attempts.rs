@@ -62,6 +62,9 @@ impl Job {
         if self.lists_models() {
             return Box::pin(self.list_models(current, caller)).await;
         }
+        if let Some(call) = self.parsed.batch.as_ref().filter(|call| call.is_list()) {
+            return Box::pin(self.list_objects(call, caller)).await;
+        }
         loop {
             let UpstreamSlot { upstream, slot } = current;
             let Attempt { outcome, ending, mut last } = self.attempt(&upstream, caller).await;
@@ -104,7 +107,7 @@ impl Job {
         let mut takes = if has_added { upstream.takes_for(self.model()) } else { Takes::default() };
         let mut corrected = None;
         loop {
-            let body = with_models_of(upstream, self.body.for_upstream(takes));
+            let body = self.body.with_files(with_models_of(upstream, self.body.for_upstream(takes)));
             if self.candidates.is_empty() && added == Added::default() {
                 // The body is not sent again, so its memory is freed right after sending.
                 self.body = Outgoing::default();

@@ -98,6 +98,12 @@ impl Exchange {
             None => Box::pin(self.turn(&mut candidates, route, caller)).await.transpose()?,
         };
         let Some(slot) = slot else { return Ok(None) };
+        let has_ledger = self.admitted.at_once.is_some() || self.admitted.reservation.is_some();
+        if self.parsed.batch.is_some() && self.parsed.is_background && !has_ledger {
+            return Err(ErrorAnswer::ledger_unavailable(
+                "a batch runs too long for an emergency shard or an open route",
+            ));
+        }
         let running = self.begin(route).await?;
         let Exchange {
             proxy, head, parsed, models, request, api, price, key, fingerprint, ids, memory, ..

@@ -187,7 +187,11 @@ impl Job {
             // The body is not sent again, so its memory is free.
             (self.body, self.memory) = (Outgoing::default(), None);
         }
-        if is_stream {
+        if self.relays(is_stream) {
+            upstream.answered();
+            (self.body, self.memory) = (Outgoing::default(), None);
+            Outcome::Answered.with(Box::pin(self.relay(answer, caller, upstream)).await)
+        } else if is_stream {
             upstream.answered();
             Outcome::Answered.with(Box::pin(self.stream(answer, caller, upstream)).await)
         } else {
@@ -218,7 +222,7 @@ impl Job {
                 None => may_run(caller, stopping()),
             }),
         };
-        let body = match body {
+        let mut body = match body {
             Ok(body) => body,
             Err(why) => {
                 tracing::warn!(
@@ -242,6 +246,7 @@ impl Job {
         }
         let ending = match refused {
             Some(refused) => refused,
+            None if self.parsed.batch.is_some() => Box::pin(self.told_of_batch(upstream, &mut body)).await,
             None if self.parsed.form == Form::Plain => {
                 Box::pin(background::told(&proxy, upstream.index, &self.head.uri, &body)).await;
                 OperationEnd::used(Amounts::NONE)
@@ -250,7 +255,10 @@ impl Job {
                 let state = if self.parsed.form.spec().is_stored { ResponseState::read(&body) } else { None };
                 let running = state.filter(ResponseState::is_running);
                 self.background = running.and_then(|state| RunsAt::of(upstream, &self.head.uri, &state.id));
-                self.tally.ending_of(&body)
+                match &self.parsed.media {
+                    Some(media) => self.tally.ending_of_media(media, &head.headers, &body),
+                    None => self.tally.ending_of(&body),
+                }
             }
         };
         let last = Last::Whole { caller, status: head.status, headers: head.headers, body };

@@ -4,11 +4,13 @@ mod answering;
 mod attempts;
 mod azure;
 mod background;
+mod batches;
 mod budget_end;
 mod coalesce;
 mod exchange;
 mod facts;
 mod job;
+mod media;
 mod models;
 mod named;
 mod outgoing;
@@ -49,7 +51,7 @@ use crate::config::{PathRule, Requests};
 use crate::identity::{Caller, seat};
 use crate::lazy_timeout::lazy_timeout;
 use crate::limits::KEY_TRIES_MAX;
-use crate::llm::{Api, Form, estimator_digest, satisfies_estimator};
+use crate::llm::{Api, Form, PathKind, estimator_digest, satisfies_estimator};
 use crate::upstream::{FreeSlot, Target};
 use exchange::Exchange;
 use models::Models;
@@ -102,17 +104,22 @@ async fn handle(
     if let Some(ids) = &mut ids {
         head.uri = ids.address(&head.uri)?;
     }
-    if rule.form != Form::Plain || ids.is_some() {
+    let kind = rule.kind();
+    if rule.form != Form::Plain || kind.is_some() || ids.is_some() {
         check_encoding(&head.headers)?;
     }
     let (bytes, memory) = arrive(proxy, tenant, body).await?;
+    let (bytes, upload) = match kind {
+        Some(_) => Box::pin(media::unpack(&mut head.headers, bytes)).await?,
+        None => (bytes, None),
+    };
     let bytes = azure::with_model(&head, bytes);
     let policy = proxy.admission.awaited_policy().await;
     let named = policy.as_ref().map(|policy| named::labels(&head.headers, policy.plan())).transpose()?;
     let labels = SentLabels { named: named.unwrap_or_default(), of_credential: of_credential.clone() };
     let user = match user {
         None if *names_users => {
-            named::user(&head.headers, &proxy.config.requests.user_header, rule.form, &bytes)?
+            named::user(&head.headers, &proxy.config.requests.user_header, rule.read_as(), &bytes)?
         }
         own => own.clone(),
     };
@@ -125,7 +132,7 @@ async fn handle(
     let key = Key::read(&head, &whose, &labels, &bytes)?;
     let fingerprint = request::fingerprint(&head, &whose, &labels, &bytes);
     let mut parsed =
-        ParsedRequest::read(rule.form, &head.headers, bytes, proxy.config.requests.completion_tokens)?;
+        media::read(rule, &head.headers, (bytes, upload), proxy.config.requests.completion_tokens)?;
     proxy.stored_ids.claim(
         &mut ids,
         (tenant, api),
@@ -162,13 +169,18 @@ async fn handle(
     check_estimator(&policy, &request)?;
     let price =
         prices::find(&policy, &request, &mut parsed, proxy.config.requests.refuse_unpriced).inspect_err(note);
-    let price = price.inspect_err(|_| proxy.traffic.unpriced(&request, &labels))?;
+    let mut price = price.inspect_err(|_| proxy.traffic.unpriced(&request, &labels))?;
     (request.amounts, request.minimum) = (parsed.amounts(price.as_deref()), parsed.minimum(price.as_deref()));
     let in_progress = match key.map(|key| proxy.replays.begin(key)).transpose()? {
         None => None,
         Some(Begun::Now(in_progress)) => Some(in_progress),
         Some(Begun::Answered(response)) => return Ok(response),
     };
+    if let Some(objects) = kind.and_then(PathKind::objects) {
+        let (request, price, upstreams) = (&mut request, &mut price, &mut upstreams);
+        let asking = batches::Asking { proxy, policy: &policy, labels: &labels, request, price, upstreams };
+        Box::pin(batches::prepare(objects, &mut head, &mut parsed, asking)).await?;
+    }
     if parsed.is_background {
         proxy.background.check_capacity(tenant).map_err(ErrorAnswer::gateway_busy)?;
     }
@@ -181,7 +193,7 @@ async fn handle(
     let admitted = match admitted {
         Ok(admitted) => admitted,
         Err(refusal) => {
-            Box::pin(budget_end::despite_debt(proxy, (&head, rule.form), (&request, &labels), refusal))
+            Box::pin(budget_end::despite_debt(proxy, (&head, rule.read_as()), (&request, &labels), refusal))
                 .await
                 .map_err(|refusal| budget_end::refused(proxy, refusal, &request, &parsed, price.as_deref()))?
         }

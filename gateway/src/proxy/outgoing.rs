@@ -10,7 +10,7 @@ use bytes::Bytes;
 use super::request::ParsedRequest;
 use crate::config::CompletionBound;
 use crate::limits::REFUSAL_BYTES_MAX;
-use crate::llm::{Body, BodyError, ask_for_usage};
+use crate::llm::{Body, BodyError, Multipart, ask_for_usage};
 use crate::upstream::Takes;
 
 /// The field of [`Takes::stream_options`].
@@ -28,6 +28,8 @@ pub(super) struct Added {
 pub(super) struct Outgoing {
     /// With the fields of [`Takes::default`].
     bytes: Bytes,
+    /// The files, if `bytes` has the fields of a multipart body.
+    upload: Option<Box<Multipart>>,
     added: Added,
     /// True if the caller did not ask for the usage of its stream, and must not see it.
     pub(super) hides_usage: bool,
@@ -52,12 +54,17 @@ impl Outgoing {
                 && !parsed.is_bounded
                 && body.raw(bound).is_some(),
         };
-        Ok(Outgoing { bytes: body.to_bytes(), added, hides_usage })
+        Ok(Outgoing { bytes: body.to_bytes(), upload: parsed.upload.take(), added, hides_usage })
     }
 
     /// The fields that the gateway has added.
     pub(super) fn added(&self) -> Added {
         self.added
+    }
+
+    /// The bytes to send: those of [`Outgoing::for_upstream`], with the files of an upload.
+    pub(super) fn with_files(&self, fields: Bytes) -> Bytes {
+        self.upload.as_ref().map(|upload| upload.write(&fields)).unwrap_or(fields)
     }
 
     /// The body for an upstream that accepts the fields in `takes`.

@@ -62,6 +62,7 @@ pub(super) fn find(
             None => {}
         }
     }
+    super::media::fit_to_price(policy, parsed, price.as_deref())?;
     match price.as_deref().filter(|_| is_strict).and_then(|price| first_unpriced(parsed, price)) {
         Some(what) => Err(no_price(&format!("{} with this model; leave it out", shown(&what)))),
         None => Ok(price),
@@ -84,7 +85,7 @@ fn no_model(model: Option<&str>) -> ErrorAnswer {
     no_price(&model.map_or("unknown models".to_owned(), |model| format!("the model {:?}", shown(model))))
 }
 
-fn no_price(what: &str) -> ErrorAnswer {
+pub(super) fn no_price(what: &str) -> ErrorAnswer {
     let detail = format!("the plan limits money, but has no price for {what}");
     ErrorAnswer::new(StatusCode::BAD_REQUEST, "unknown_price", detail)
 }

@@ -11,10 +11,11 @@ use holdfast_proto::ledger::{Amounts, SentLabels, Unit};
 use sha2::{Digest, Sha256};
 use xxhash_rust::xxh3::Xxh3Default;
 
+use super::batches::BatchCall;
 use super::prices::Prices;
 use crate::answer::ErrorAnswer;
 use crate::limits::KEY_BYTES_MAX;
-use crate::llm::{Asked, Body, Estimate, Form, bound_of, estimate, other_models};
+use crate::llm::{Asked, Body, Estimate, Form, Media, Multipart, bound_of, estimate, other_models};
 
 /// What a request asks for.
 #[derive(Clone, Debug)]
@@ -41,6 +42,12 @@ pub(super) struct ParsedRequest {
     /// The further models that may write a part of the answer.
     pub(super) other_models: Vec<String>,
     pub(super) prices: Prices,
+    /// Set if the request is for a medium.
+    pub(super) media: Option<Box<Media>>,
+    /// The parts of a multipart body. `body` or `bytes` then has only its fields.
+    pub(super) upload: Option<Box<Multipart>>,
+    /// Set if the request is about batches or their files.
+    pub(super) batch: Option<Box<BatchCall>>,
 }
 
 /// The header for [`ParsedRequest::least`].
@@ -69,6 +76,9 @@ impl ParsedRequest {
                 asked: Metered::default(),
                 other_models: Vec::new(),
                 prices: Prices::default(),
+                media: None,
+                upload: None,
+                batch: None,
             });
         }
         let number =
@@ -96,6 +106,9 @@ impl ParsedRequest {
             asked,
             other_models: other_models(&body),
             prices: Prices { assumed, ..Prices::default() },
+            media: None,
+            upload: None,
+            batch: None,
             body: Some(body),
             bytes: Bytes::new(),
             model,
@@ -133,6 +146,9 @@ impl ParsedRequest {
         let Estimate { prompt, completion, choices } = self.estimate;
         let total = self.estimate.total();
         let fields = self.form.bound_fields();
+        if self.media.is_some() {
+            return "ask for fewer or smaller pieces".to_owned();
+        }
         let Some(field) = fields.last().filter(|_| choices > 0) else {
             return format!("the request was estimated at {total} tokens");
         };
@@ -151,6 +167,9 @@ impl ParsedRequest {
 
     /// The most that the request may cost with a completion of this length.
     fn cost(&self, price: &Price, completion: u64) -> u64 {
+        if let Some(media) = &self.media {
+            return super::media::most(media, price, &self.prices);
+        }
         let used = Metered { tokens: self.estimate.classes(completion), ..self.asked.clone() };
         self.prices.pricing("", price).most(&used)
     }

@@ -9,6 +9,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::background::Background;
+use super::batches::Lists;
 use super::models::Notices;
 use super::replay::Replays;
 use super::stored::StoredIds;
@@ -43,6 +44,7 @@ pub(crate) struct Proxy {
     pub(super) stored_ids: StoredIds,
     pub(super) upstreams: Upstreams,
     pub(super) background: Background,
+    pub(super) lists: Lists,
     /// Memory for request bodies that are not forwarded yet.
     pub(super) body_memory: Ceiling,
     pub(super) replays: Replays,
@@ -76,6 +78,7 @@ impl Proxy {
             stored_ids: StoredIds::new(upstreams.keepers.clone()),
             upstreams,
             background: Background::new(ceilings),
+            lists: Lists::default(),
             body_memory: ceilings.add("body_bytes", config.requests.bodies_bytes_max),
             replays: Replays::new(ceilings),
             notices: Notices::default(),

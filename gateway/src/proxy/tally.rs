@@ -13,6 +13,7 @@ use holdfast_proto::ledger::plan::{Bill, Metered, Price, TokenClasses};
 use holdfast_proto::ledger::{Amounts, Unit};
 
 use super::Proxy;
+use super::batches::BatchHold;
 use super::facts::Facts;
 use super::prices::Prices;
 use super::request::ParsedRequest;
@@ -44,6 +45,8 @@ pub(super) struct UsageTally {
     /// Whether the upstream is set to be paid what it reports.
     pub(super) uses_reported_cost: bool,
     pub(super) facts: Facts,
+    /// Set if the request makes a batch.
+    pub(super) batch: Option<Arc<BatchHold>>,
 }
 
 impl UsageTally {
@@ -56,7 +59,9 @@ impl UsageTally {
     ) -> UsageTally {
         UsageTally {
             tenant,
-            form: parsed.form,
+            // Metrics have no name for the operations of media.
+            form: if parsed.media.is_some() { Form::Plain } else { parsed.form },
+            batch: parsed.batch.as_ref().and_then(|call| call.hold()),
             model: parsed.model.clone(),
             estimate: parsed.estimate,
             is_bounded: parsed.is_bounded,
@@ -111,16 +116,22 @@ impl UsageTally {
     pub(super) fn zero_tokens(&self) -> Amounts {
         let mut amounts = Amounts::NONE.with(Unit::Tokens, 0);
         amounts.set(Unit::Micros, self.counts_money.then_some(0));
+        // A batch holds a request for each of its lines.
+        amounts.set(Unit::Requests, self.batch.as_ref().map(|_| 1));
         amounts
     }
 
     /// Notes the usage of an answer, and returns it with its cost. `is_cut`: a part of it is an estimate.
     fn spent(&mut self, usage: Usage, names: &AnswerNames, is_cut: bool) -> Amounts {
-        let mut bill = self.bill(|pricing| pricing.bill(usage.classes, names, is_cut));
-        if self.uses_reported_cost && !is_cut && self.prices.currency() == Some("USD") {
-            bill = Pricing::as_reported(bill, names);
-        }
+        let bill = self.bill(|pricing| pricing.bill(usage.classes, names, is_cut));
+        let bill = if is_cut { bill } else { self.as_reported(bill, names) };
         self.book(usage.total.saturating_add(Pricing::tokens_apart(names)), usage.classes, bill)
+    }
+
+    /// The bill with the provider's own cost, if the upstream is set to be paid that.
+    pub(super) fn as_reported(&self, bill: Bill, names: &AnswerNames) -> Bill {
+        let is_paid = self.uses_reported_cost && self.prices.currency() == Some("USD");
+        if is_paid { Pricing::as_reported(bill, names) } else { bill }
     }
 
     /// Notes a usage that is no chat's, and returns it with its cost. All its options count.
@@ -130,7 +141,7 @@ impl UsageTally {
     }
 
     /// Without a price, the bill only says what was used.
-    fn bill(&self, make: impl FnOnce(Pricing<'_>) -> Bill) -> Bill {
+    pub(super) fn bill(&self, make: impl FnOnce(Pricing<'_>) -> Bill) -> Bill {
         let model = self.model.as_ref().map_or("", |model| model.as_str());
         let Some(price) = &self.price else {
             let mut bill = make(Prices::default().pricing(model, &Price::default()));
@@ -141,7 +152,7 @@ impl UsageTally {
         make(self.prices.pricing(model, price))
     }
 
-    fn book(&mut self, tokens: u64, classes: TokenClasses, bill: Bill) -> Amounts {
+    pub(super) fn book(&mut self, tokens: u64, classes: TokenClasses, bill: Bill) -> Amounts {
         let mut amounts = Amounts::NONE.with(Unit::Tokens, tokens);
         amounts.set(Unit::Micros, self.counts_money.then(|| bill.cost()));
         self.used = Some((classes, bill));

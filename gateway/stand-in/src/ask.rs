@@ -82,7 +82,8 @@ impl Ask {
         Ok(Ask {
             model,
             max_tokens,
-            stream: fields.get("stream") == Some(&Value::Bool(true)),
+            stream: fields.get("stream") == Some(&Value::Bool(true))
+                || fields.get("stream_format").is_some_and(|format| format == "sse"),
             include_usage: include_usage == Some(&Value::Bool(true)),
             choices,
             prompt_tokens: orders.prompt_tokens.unwrap_or(counted.max(1)),

@@ -10,6 +10,12 @@
 //! response with `background: true` is `queued` first, then `in_progress` as long as its last token takes at the ordered pace. It goes
 //! on if its stream is cut. The same request has the same id.
 //!
+//! It also makes images, speech, transcripts, ranks and moderations. A model whose name begins with `dall-e` reports no usage, and one
+//! with `whisper` in its name reports seconds. In a multipart body, an order is a field such as `metadata[stand_in_status]`.
+//!
+//! It keeps the last files and batches of both providers. A line of a batch has run after its `stand_in_delay_ms`. With
+//! `stand_in_stall_after` it never runs, and with `stand_in_cut_after` it expires.
+//!
 //! `GET /stand-in/requests` shows the requests that have arrived: counts by path, and the last requests with model,
 //! `max_tokens`, names of all fields, headers, and how each ended.
 //!
@@ -45,6 +51,7 @@
 mod answer;
 mod ask;
 mod background;
+mod batches;
 mod chat;
 mod completions;
 mod connections;
@@ -52,6 +59,7 @@ mod embeddings;
 mod error;
 mod events;
 mod limits;
+mod media;
 mod messages;
 mod number;
 mod orders;

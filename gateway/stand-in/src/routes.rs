@@ -21,7 +21,7 @@ use super::events::{self, Event, Events};
 use super::limits::BODY_BYTES_MAX;
 use super::orders::Orders;
 use super::seen::{Entry, RequestEnd, Seen};
-use super::{chat, completions, embeddings, messages, responses};
+use super::{batches, chat, completions, embeddings, media, messages, responses};
 
 /// The models that `GET /v1/models` lists: those of the sample plan. The stand-in answers for any other model too.
 const MODELS: [&str; 3] = ["large", "small", "embedding"];
@@ -53,6 +53,11 @@ const ENDPOINTS: [Endpoint; 6] = [
     messages::COUNT,
 ];
 
+/// All paths on which a model answers.
+pub fn endpoints() -> impl Iterator<Item = Endpoint> {
+    ENDPOINTS.into_iter().chain(media::ENDPOINTS)
+}
+
 /// What all requests share.
 #[derive(Clone)]
 struct StandInState {
@@ -64,6 +69,7 @@ struct StandInState {
 
 /// All routes of the stand-in.
 pub fn routes(seen: Seen, habits: Orders) -> Router {
+    let batches = batches::routes(habits.clone());
     let shared = StandInState { seen, habits: Arc::new(habits), background: Background::default() };
     let mut routes = Router::new()
         .route("/v1/models", get(models))
@@ -73,7 +79,7 @@ pub fn routes(seen: Seen, habits: Orders) -> Router {
             "/stand-in/requests",
             get(async |State(shared): State<StandInState>| document(&shared.seen.document())),
         );
-    for endpoint in ENDPOINTS {
+    for endpoint in endpoints() {
         let handler =
             async move |State(shared): State<StandInState>, uri: Uri, headers: HeaderMap, body: Bytes| {
                 let query = uri.query().unwrap_or_default();
@@ -86,7 +92,7 @@ pub fn routes(seen: Seen, habits: Orders) -> Router {
             };
         routes = routes.route(endpoint.path, post(handler));
     }
-    routes.fallback(unknown).layer(DefaultBodyLimit::max(BODY_BYTES_MAX)).with_state(shared)
+    routes.fallback(unknown).layer(DefaultBodyLimit::max(BODY_BYTES_MAX)).with_state(shared).merge(batches)
 }
 
 async fn answer(
@@ -96,7 +102,7 @@ async fn answer(
     headers: &HeaderMap,
     body: &Bytes,
 ) -> Result<Response, ProviderError> {
-    let ask = Ask::read(body, &endpoint, &shared.habits)?;
+    let ask = Ask::read(&media::as_json(headers, body).await?, &endpoint, &shared.habits)?;
     let mut entry = shared.seen.arrived(endpoint.path, query, &ask, headers);
     if let Some(field) = ask.orders.refuses.iter().find(|field| ask.fields.contains_key(*field)) {
         entry.end(RequestEnd::Failed);
@@ -131,22 +137,23 @@ async fn answer(
             let headers = [(CONTENT_TYPE, "text/event-stream; charset=utf-8"), (CACHE_CONTROL, "no-cache")];
             Ok((headers, events::body(events(ask), orders, endpoint.provider, entry)).into_response())
         }
-        _ => in_one_piece(&ask, (endpoint.whole)(&ask)?, endpoint.provider, entry).await,
+        _ => in_one_piece(&ask, (endpoint.whole)(&ask)?, endpoint, entry).await,
     }
 }
 
 async fn in_one_piece(
     ask: &Ask,
     text: String,
-    provider: Provider,
+    Endpoint { path, provider, .. }: Endpoint,
     mut entry: Entry,
 ) -> Result<Response, ProviderError> {
+    let kind = media::content_type(path, ask).unwrap_or(JSON);
     if !ask.orders.pause.is_zero() {
         tokio::time::sleep(ask.duration()).await;
     }
     if ask.orders.cut_after.is_none() && ask.orders.stall_after.is_none() {
         entry.end(RequestEnd::Answered);
-        return Ok(([(CONTENT_TYPE, JSON)], text).into_response());
+        return Ok(([(CONTENT_TYPE, kind)], text).into_response());
     }
     // Announces the whole length, sends half of it, then plays the fault.
     let (first, second) = text.as_bytes().split_at(text.len() / 2);
@@ -157,7 +164,7 @@ async fn in_one_piece(
         stall_after: after_one(ask.orders.stall_after),
         ..Orders::default()
     };
-    let headers = [(CONTENT_TYPE, JSON.to_owned()), (CONTENT_LENGTH, text.len().to_string())];
+    let headers = [(CONTENT_TYPE, kind.to_owned()), (CONTENT_LENGTH, text.len().to_string())];
     Ok((headers, events::body(Box::new(halves.into_iter()), orders, provider, entry)).into_response())
 }
 

@@ -49,8 +49,15 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
         return settings.output.show(&json!({"estimator": digest}), || format!("{digest}\n"));
     }
     let flags = flags(settings, &args);
-    let config =
-        service::configuration::<GatewayConfig>(settings, args.config.as_deref(), flags, args.check)?;
+    let config = service::configuration_with::<GatewayConfig>(
+        settings,
+        args.config.as_deref(),
+        flags,
+        args.check,
+        |config, answer| {
+            answer["uncharged_paths"] = config.uncharged_paths().into();
+        },
+    )?;
     let Some(config) = config else { return Ok(()) };
     service::log_to_stderr(&config.log_level)?;
     let mut stop = StopSignal::listen(args.stop_with_stdin)?;

@@ -89,8 +89,13 @@ impl Shards {
                 "the gateway closes the emergency shards of its earlier start when the ledger answers"
             );
         }
-        let mut routes: BTreeSet<RouteName> =
-            config.forwarded().iter().filter_map(|rule| rule.route.parse().ok()).collect();
+        // Most gateways never see media. Their routes get shards once a request has named them.
+        let mut routes: BTreeSet<RouteName> = config
+            .forwarded()
+            .iter()
+            .filter(|rule| rule.kind().is_none())
+            .filter_map(|rule| rule.route.parse().ok())
+            .collect();
         if !config.envoy_listen.is_empty() {
             routes.extend(config.envoy.default_route.parse::<RouteName>().ok());
         }

@@ -9,6 +9,8 @@ use holdfast_proto::v1;
 use serde_json::{Map, Value, json};
 
 use super::Form;
+use super::batches::{BatchApi, BatchRequests};
+use super::spec::PathKind::Objects;
 use super::spec::{Api, BuiltInPath, ErrorFacts, FormSpec, QuotaReset};
 use super::stored::{IdFields, Reference};
 
@@ -22,6 +24,8 @@ pub(super) static API: Api = Api {
             is_unread_post: true,
             ..BuiltInPath::new("/v1/messages/count_tokens", "models", Form::Plain)
         },
+        BuiltInPath::of("/v1/messages/batches", "batch.run", Objects(&BATCHES, "/v1/messages/batches")),
+        BuiltInPath::of("/v1/messages/batches/*", "batch.manage", Objects(&BATCHES, "/v1/messages/batches")),
     ],
     chat_path: "/v1/messages",
     path_prefix: Some("/v1/messages/"),
@@ -50,7 +54,16 @@ pub(super) static API: Api = Api {
     models_body,
     unlisted_model: || json!({"type": "model", "display_name": "", "created_at": "1970-01-01T00:00:00Z"}),
     stores_responses: false,
+    batches: &BATCHES,
     read_event: answers::read_event,
+};
+
+static BATCHES: BatchApi = BatchApi {
+    api: &API,
+    path: "/v1/messages/batches",
+    requests: BatchRequests::Inline,
+    body_field: "params",
+    cursor: "after_id",
 };
 
 pub(super) static MESSAGES: FormSpec = FormSpec {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use holdfast_proto::ledger::plan::{Metered, TokenClasses};
+use holdfast_proto::ledger::plan::{Metered, Price, TokenClasses};
 use serde::Deserialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
@@ -175,6 +175,15 @@ impl Charges {
         speed.or_else(|| self.options.get("service_tier")).map(String::as_str)
     }
 
+    /// The quantities of the usage, and its other numbers that a price names.
+    pub(in crate::llm) fn all_for<'a>(
+        &'a self,
+        price: Option<&'a Price>,
+    ) -> impl Iterator<Item = (&'a String, &'a u64)> {
+        let is_named = move |(path, _): &(&String, &u64)| price.is_some_and(|price| price.names(path));
+        self.quantities.iter().chain(self.numbers.iter().filter(is_named))
+    }
+
     /// Reads the members of an answer beside its usage.
     pub(in crate::llm) fn note_answer(&mut self, told: &Told<'_>) {
         let tier = told.service_tier.and_then(|tier| serde_json::from_str::<&str>(tier.get()).ok());
@@ -263,7 +272,7 @@ impl Charges {
         }
     }
 
-    fn choose(&mut self, option: &str, value: Option<&str>) {
+    pub(crate) fn choose(&mut self, option: &str, value: Option<&str>) {
         // Each chunk of a stream may repeat it.
         if let Some(value) = value.filter(|value| self.options.get(option).is_none_or(|known| known != value))
         {

@@ -1,4 +1,4 @@
-//! OpenAI's API, as many providers offer it: chats, completions, responses and embeddings.
+//! OpenAI's API, as many providers offer it: chats, completions, responses, embeddings, media and batches.
 
 mod answers;
 mod prompts;
@@ -9,6 +9,9 @@ use holdfast_proto::v1;
 use serde_json::{Map, Value, json};
 
 use super::Form;
+use super::batches::{BatchApi, BatchRequests};
+use super::media::Medium::{Images, Moderation, Rerank, Speech, Transcript};
+use super::spec::PathKind::{Media, Objects};
 use super::spec::{Api, BuiltInPath, ErrorFacts, FormSpec, QuotaReset};
 use super::stored::{IdFields, Reference};
 use prompts::Prompts;
@@ -32,6 +35,19 @@ pub(super) static API: Api = Api {
             is_unread_post: true,
             ..BuiltInPath::new("/v1/responses/input_tokens", "models", Form::Plain)
         },
+        BuiltInPath::of("/v1/images/generations", "images", Media(Images)),
+        BuiltInPath::of("/v1/images/edits", "images", Media(Images)),
+        BuiltInPath::of("/v1/images/variations", "images", Media(Images)),
+        BuiltInPath::of("/v1/audio/speech", "audio.speech", Media(Speech)),
+        BuiltInPath::of("/v1/audio/transcriptions", "audio.transcribe", Media(Transcript)),
+        BuiltInPath::of("/v1/audio/translations", "audio.transcribe", Media(Transcript)),
+        BuiltInPath::of("/v1/rerank", "rerank", Media(Rerank)),
+        BuiltInPath::of("/v2/rerank", "rerank", Media(Rerank)),
+        BuiltInPath::of("/v1/moderations", "moderations", Media(Moderation)),
+        BuiltInPath::of("/v1/files", "batch.files", Objects(&BATCHES, "/v1/files")),
+        BuiltInPath::of("/v1/files/*", "batch.files", Objects(&BATCHES, "/v1/files")),
+        BuiltInPath::of("/v1/batches", "batch.run", Objects(&BATCHES, "/v1/batches")),
+        BuiltInPath::of("/v1/batches/*", "batch.manage", Objects(&BATCHES, "/v1/batches")),
     ],
     chat_path: "/v1/chat/completions",
     path_prefix: None,
@@ -67,7 +83,16 @@ pub(super) static API: Api = Api {
     models_body: |models| json!({"object": "list", "data": models}),
     unlisted_model: || json!({"object": "model", "created": 0, "owned_by": "system"}),
     stores_responses: true,
+    batches: &BATCHES,
     read_event: answers::read_event,
+};
+
+static BATCHES: BatchApi = BatchApi {
+    api: &API,
+    path: "/v1/batches",
+    requests: BatchRequests::InFile("/v1/files"),
+    body_field: "body",
+    cursor: "after",
 };
 
 pub(super) static CHAT: FormSpec = FormSpec {

@@ -3,6 +3,8 @@
 //!
 //! If a caller asks for the response first, or cancels it, the gateway reads that answer and settles at once. The journal has what is
 //! needed to go on after a restart.
+//!
+//! A batch is followed in the same way. Its usage is in its results, which only the poller reads.
 
 mod poll;
 mod price;
@@ -17,19 +19,26 @@ use axum::http::Uri;
 use holdfast_ceiling::{Ceiling, Ceilings, Full, Permit};
 use holdfast_client::TenantId;
 use parking_lot::{Mutex, MutexGuard};
+use tokio::sync::Notify;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 use tracing::Instrument;
 
 use super::Proxy;
+use super::batches::BatchUsage;
 use super::exchange::Counted;
 use super::stored::is_about_stored;
 use super::tally::UsageTally;
-use crate::limits::{RESPONSE_AGE_MAX, RESPONSE_ASKED_MIN, RESPONSE_ON_SHARD_MAX, RESPONSES_MAX};
+use crate::limits::{
+    BATCH_AGE_MAX, BATCH_SETTLE_WAIT, RESPONSE_AGE_MAX, RESPONSE_ASKED_MIN, RESPONSE_ON_SHARD_MAX,
+    RESPONSES_MAX,
+};
 use crate::llm::{ResponseState, Seen};
 use crate::upstream::{Upstream, headers};
-use poll::Poller;
+use poll::{Found, Poller};
 use record::Record;
+
+pub(super) use poll::{get, poll_slot};
 
 /// The responses on which providers still work.
 pub(crate) struct Background {
@@ -59,6 +68,10 @@ struct Response {
     tally: UsageTally,
     /// Dropping this guard ends the task that polls the response.
     watched: DropGuard,
+    /// Makes that task ask at once.
+    wake: Arc<Notify>,
+    /// Cancelled when it has been settled.
+    settled: CancellationToken,
     _permit: Permit,
 }
 
@@ -69,6 +82,8 @@ enum Ended<'a> {
     Whole(&'a [u8]),
     /// A stream of its events, up to its end.
     Stream(&'a Seen),
+    /// What the requests of a batch have used.
+    Batch(&'a BatchUsage),
     /// The provider no longer has the response, or did not end it in time.
     Gone,
 }
@@ -155,6 +170,9 @@ pub(crate) fn resume(proxy: &Arc<Proxy>) {
         match resumed {
             Ok((tally, runs_at, usage_deadline_ms)) => {
                 if let Some(running) = proxy.operations.resume(id, usage_deadline_ms) {
+                    if let Some(batches) = tally.batch.as_ref().and_then(|hold| hold.batches()) {
+                        proxy.lists.note(&tally.tenant, batches.path, runs_at.upstream, &runs_at.id);
+                    }
                     watch(proxy, Counted::ByLedger(running), tally, runs_at);
                 }
             }
@@ -175,6 +193,19 @@ pub(super) async fn told(proxy: &Arc<Proxy>, upstream: usize, asked: &Uri, body:
     let state = ResponseState::read(body).filter(|state| !state.is_running() && names(asked, &state.id));
     if let Some(state) = state {
         settle_all(proxy, upstream, &state.id, Ended::Whole(body)).await;
+    }
+}
+
+/// Asks for a batch at once, and waits a short time for its settlement. So a caller cannot delete its results first.
+pub(super) async fn hurry(proxy: &Proxy, upstream: usize, id: &str) {
+    let woken = |(_, response): (_, &Response)| {
+        response.wake.notify_one();
+        response.settled.clone()
+    };
+    let keys = (upstream, id.to_owned(), 0)..=(upstream, id.to_owned(), u64::MAX);
+    let settled = proxy.background.running().range(keys).next().map(woken);
+    if let Some(settled) = settled {
+        let _ = tokio::time::timeout(BATCH_SETTLE_WAIT, settled.cancelled()).await;
     }
 }
 
@@ -214,17 +245,35 @@ fn watch(proxy: &Arc<Proxy>, counted: Counted, tally: UsageTally, runs_at: RunsA
         Counted::ByLedger(running) => Some((running.id(), running.usage_deadline_ms())),
         Counted::ByShard(_) | Counted::Not(_) => None,
     };
+    let age_max = if tally.batch.is_some() { BATCH_AGE_MAX } else { RESPONSE_AGE_MAX };
     let poll_timeout = match &counted {
         Counted::ByShard(_) => RESPONSE_ON_SHARD_MAX,
-        _ => RESPONSE_AGE_MAX.saturating_sub(tally.began.elapsed()).max(RESPONSE_ASKED_MIN),
+        _ => age_max.saturating_sub(tally.began.elapsed()).max(RESPONSE_ASKED_MIN),
     };
     let (tenant, pause) = (tally.tenant.clone(), Duration::from_millis(proxy.config.response_pause_ms));
-    let poller = Poller { upstream, tenant, address, id: id.clone(), pause, poll_timeout };
+    let (wake, settled) = (Arc::new(Notify::new()), CancellationToken::new());
+    let of_batch = tally.batch.is_some().then(|| Box::new(tally.clone()));
+    let poller = Poller {
+        upstream,
+        tenant,
+        address,
+        id: id.clone(),
+        pause,
+        poll_timeout,
+        wake: wake.clone(),
+        of_batch,
+    };
     let is_taken = CancellationToken::new();
     let watched = is_taken.clone().drop_guard();
     let number = proxy.background.last_number.fetch_add(1, Ordering::Relaxed);
-    let response =
-        Response { _permit: proxy.background.ceiling.count(Some(&tally.tenant), 1), counted, tally, watched };
+    let response = Response {
+        _permit: proxy.background.ceiling.count(Some(&tally.tenant), 1),
+        counted,
+        tally,
+        watched,
+        wake,
+        settled,
+    };
     proxy.background.running().insert((index, id.clone(), number), response);
     proxy.metrics.background.inc();
     let shared = Arc::clone(proxy);
@@ -246,7 +295,11 @@ fn watch(proxy: &Arc<Proxy>, counted: Counted, tally: UsageTally, runs_at: RunsA
             ended = poller.until_ended() => ended,
             never = renewed => match never {},
         };
-        let ended = ended.as_deref().map_or(Ended::Gone, Ended::Whole);
+        let ended = match &ended {
+            Some(Found::Response(body)) => Ended::Whole(body),
+            Some(Found::Batch(usage)) => Ended::Batch(usage),
+            None => Ended::Gone,
+        };
         settle_all(&shared, index, &id, ended).await;
     };
     proxy.background.tasks.spawn(task.in_current_span());
@@ -254,7 +307,8 @@ fn watch(proxy: &Arc<Proxy>, counted: Counted, tally: UsageTally, runs_at: RunsA
 
 impl Response {
     async fn settle(self, proxy: &Proxy, ended: Ended<'_>) {
-        let Response { counted, mut tally, watched, _permit } = self;
+        let Response { counted, mut tally, watched, settled, _permit, .. } = self;
+        let _settled = settled.drop_guard();
         // After a restart, other models have the prices of the plan in force.
         tally.prices.policy = tally.prices.policy.take().or_else(|| proxy.admission.policy());
         drop(watched);
@@ -262,6 +316,7 @@ impl Response {
         let end = match ended {
             Ended::Whole(body) => tally.ending_of(body),
             Ended::Stream(seen) => tally.ending_of_stream(seen, seen.has_unread),
+            Ended::Batch(usage) => usage.clone().ending(&mut tally),
             Ended::Gone => tally.unknown(),
         };
         let details = tally.end(proxy, &end, None);

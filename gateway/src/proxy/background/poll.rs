@@ -1,18 +1,24 @@
-//! Polls a provider for a background response until the response has ended.
+//! Polls a provider for a background response or a batch until it has ended.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::{Request, StatusCode, Uri};
 use bytes::Bytes;
-use holdfast_client::Turn;
+use holdfast_client::{Slot, Turn};
+use holdfast_https::PooledBody;
 use holdfast_proto::ledger::ids::TenantId;
-use tokio::time::{sleep, timeout};
+use tokio::sync::Notify;
+use tokio::time::timeout;
 
 use crate::limits::{RESPONSE_GONE_TIMES, RESPONSE_PAUSE_MAX, RESPONSE_TIMEOUT};
-use crate::llm::{BACKGROUND_FORM, ResponseState};
+use crate::llm::{Api, BACKGROUND_FORM, BatchState, ResponseState};
 use crate::proxy::answering::collect;
+use crate::proxy::batches::BatchUsage;
+use crate::proxy::tally::UsageTally;
 use crate::upstream::Upstream;
+
+const TOO_SLOW: &str = "it took too long";
 
 /// The response to poll, and the upstream that has it.
 pub(super) struct Poller {
@@ -26,21 +32,29 @@ pub(super) struct Poller {
     pub(super) pause: Duration,
     /// How long to keep polling.
     pub(super) poll_timeout: Duration,
+    /// Ends a pause.
+    pub(super) wake: Arc<Notify>,
+    /// The prices and the hold, if it is a batch.
+    pub(super) of_batch: Option<Box<UsageTally>>,
+}
+
+/// What has ended.
+pub(super) enum Found {
+    Response(Bytes),
+    Batch(BatchUsage),
 }
 
 /// What an answer says about the response.
 enum Told {
-    Ended(Bytes),
+    Ended(Found),
     Running,
     /// The provider does not have the response.
     Gone,
-    /// The state of the response is unknown. The string gives the reason.
-    Nothing(String),
 }
 
 impl Poller {
     /// Returns the response when it has ended, or `None` if the provider does not have it any more, or does not end it in time.
-    pub(super) async fn until_ended(&self) -> Option<Bytes> {
+    pub(super) async fn until_ended(&self) -> Option<Found> {
         match timeout(self.poll_timeout, self.repeat()).await {
             Ok(ended) => ended,
             Err(_) => {
@@ -55,21 +69,19 @@ impl Poller {
         }
     }
 
-    async fn repeat(&self) -> Option<Bytes> {
+    async fn repeat(&self) -> Option<Found> {
         let (mut pause, mut gone, mut failed) = (self.pause, 0, 0_u64);
         loop {
-            sleep(pause).await;
+            let _ = timeout(pause, self.wake.notified()).await;
             pause = (pause * 2).min(RESPONSE_PAUSE_MAX);
-            // Tenants take turns, so that one with many responses does not delay the settlements of others.
-            let turn = Turn { tenant: self.tenant.clone(), weight: 1, priority: 0, cost: 1 };
-            let Ok(slot) = self.upstream.polls.turn(turn).await else { continue };
-            let told = timeout(RESPONSE_TIMEOUT, self.ask()).await;
+            let Some(slot) = poll_slot(&self.upstream, &self.tenant).await else { continue };
+            let told = self.ask(gone + 1 == RESPONSE_GONE_TIMES).await;
             drop(slot);
-            match told.unwrap_or_else(|_| Told::Nothing("it took too long".to_owned())) {
-                Told::Ended(body) => return Some(body),
-                Told::Running => (gone, failed) = (0, 0),
+            match told {
+                Ok(Told::Ended(found)) => return Some(found),
+                Ok(Told::Running) => (gone, failed) = (0, 0),
                 // Some providers know a new response only after a moment.
-                Told::Gone => {
+                Ok(Told::Gone) => {
                     gone += 1;
                     if gone == RESPONSE_GONE_TIMES {
                         tracing::warn!(
@@ -80,7 +92,7 @@ impl Poller {
                         return None;
                     }
                 }
-                Told::Nothing(why) => {
+                Err(why) => {
                     gone = 0;
                     failed += 1;
                     if failed == 1 {
@@ -96,30 +108,64 @@ impl Poller {
         }
     }
 
-    async fn ask(&self) -> Told {
-        let (mut head, ()) = Request::new(()).into_parts();
-        head.uri = self.address.clone();
-        let answer =
-            match self.upstream.send(&head, Bytes::new(), &self.tenant, BACKGROUND_FORM.spec().api).await {
-                Ok(answer) => answer,
-                Err(no_answer) => return Told::Nothing(format!("{no_answer:?}")),
-            };
-        let (head, body) = answer.into_parts();
-        if matches!(head.status, StatusCode::NOT_FOUND | StatusCode::GONE) {
-            return Told::Gone;
-        }
-        if !head.status.is_success() {
-            return Told::Nothing(format!("it answered {}", head.status.as_u16()));
-        }
-        let body = match collect(body, &self.upstream.config).await {
-            Ok(body) => body,
-            Err(why) => return Told::Nothing(why),
+    /// `is_last`: the provider has often said that it lacks something, so do not wait for it any longer.
+    async fn ask(&self, is_last: bool) -> Result<Told, String> {
+        let batch = self.of_batch.as_deref().and_then(|tally| Some((tally, tally.batch.as_deref()?)));
+        let batches = batch.and_then(|(_, hold)| hold.batches());
+        let api = batches.map_or(BACKGROUND_FORM.spec().api, |batches| batches.api);
+        let address = self.address.to_string();
+        let Some(body) = get(&self.upstream, &self.tenant, api, &address).await? else {
+            return Ok(Told::Gone);
         };
-        match ResponseState::read(&body).filter(|state| state.id == self.id) {
-            Some(state) if state.is_running() => Told::Running,
-            Some(_) => Told::Ended(body),
-            None => Told::Nothing("its answer is not this response".to_owned()),
+        let body =
+            timeout(RESPONSE_TIMEOUT, collect(body, &self.upstream.config)).await.map_err(|_| TOO_SLOW)??;
+        let Some((batch, batches)) = batch.zip(batches) else {
+            let state = ResponseState::read(&body).filter(|state| state.id == self.id);
+            let is_running = state.ok_or("its answer is not this response")?.is_running();
+            return Ok(if is_running { Told::Running } else { Told::Ended(Found::Response(body)) });
+        };
+        let state = BatchState::read(&body)
+            .filter(|state| state.id == self.id)
+            .ok_or("its answer is not this batch")?;
+        if !state.has_ended() {
+            return Ok(Told::Running);
         }
+        let results = match state.results(batches) {
+            Some(address) => get(&self.upstream, &self.tenant, api, &address).await?,
+            None => None,
+        };
+        let usage = match results {
+            Some(results) => BatchUsage::read(results, &self.upstream.config, batch, &state).await?,
+            None if is_last || state.answered() == Some(0) => BatchUsage::without_results(batch, &state),
+            None => return Ok(Told::Gone),
+        };
+        Ok(Told::Ended(Found::Batch(usage)))
+    }
+}
+
+/// Waits until the gateway may ask an upstream on its own. Tenants take turns, so that one with many responses does not delay the
+/// settlements of others.
+pub(in crate::proxy) async fn poll_slot(upstream: &Upstream, tenant: &TenantId) -> Option<Slot> {
+    upstream.polls.turn(Turn { tenant: tenant.clone(), weight: 1, priority: 0, cost: 1 }).await.ok()
+}
+
+/// Asks an upstream for an object. `None` if it does not have it.
+///
+/// # Errors
+/// Why the upstream has not said so, and has not returned the object either.
+pub(in crate::proxy) async fn get(
+    upstream: &Upstream,
+    tenant: &TenantId,
+    api: &Api,
+    address: &str,
+) -> Result<Option<PooledBody>, String> {
+    let (head, ()) = Request::get(address).body(()).map_err(|error| error.to_string())?.into_parts();
+    let answer = timeout(RESPONSE_TIMEOUT, upstream.send(&head, Bytes::new(), tenant, api)).await;
+    let answer = answer.map_err(|_| TOO_SLOW)?.map_err(|no_answer| format!("{no_answer:?}"))?;
+    match answer.status() {
+        StatusCode::NOT_FOUND | StatusCode::GONE => Ok(None),
+        status if status.is_success() => Ok(Some(answer.into_body())),
+        status => Err(format!("it answered {}", status.as_u16())),
     }
 }
 
@@ -142,7 +188,9 @@ mod tests {
             id: "resp_1".to_owned(),
             pause: Duration::from_millis(1),
             poll_timeout: Duration::from_millis(20),
+            wake: Arc::default(),
+            of_batch: None,
         };
-        assert_eq!(timeout(RESPONSE_TIMEOUT, poller.until_ended()).await, Ok(None));
+        assert!(timeout(RESPONSE_TIMEOUT, poller.until_ended()).await.unwrap().is_none());
     }
 }

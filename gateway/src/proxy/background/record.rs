@@ -11,7 +11,8 @@ use serde::{Deserialize, Serialize};
 
 use super::RunsAt;
 use super::price::StoredPrice;
-use crate::llm::{BACKGROUND_FORM, Estimate};
+use crate::llm::{BACKGROUND_FORM, Estimate, Form};
+use crate::proxy::batches::BatchHold;
 use crate::proxy::facts::Facts;
 use crate::proxy::prices::Prices;
 use crate::proxy::tally::UsageTally;
@@ -47,6 +48,12 @@ pub(super) struct Record {
     /// The options that the request has asked for.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     options: BTreeMap<String, String>,
+    /// The prices of the other models that may answer.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    others: BTreeMap<String, StoredPrice>,
+    /// Set for a batch.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    batch: Option<BatchHold>,
 }
 
 impl Record {
@@ -67,6 +74,13 @@ impl Record {
             counts_money: tally.counts_money,
             facts: tally.facts.clone(),
             options: tally.prices.assumed.options.clone(),
+            others: tally
+                .prices
+                .others
+                .iter()
+                .map(|(model, price)| (model.clone(), StoredPrice::of(price)))
+                .collect(),
+            batch: tally.batch.as_deref().cloned(),
         }
     }
 
@@ -86,7 +100,8 @@ impl Record {
         let model = self.model.as_ref().map(|model| model.parse::<ModelName>()).transpose();
         let tally = UsageTally {
             tenant: self.tenant.parse().map_err(|_| wrong("tenant"))?,
-            form: BACKGROUND_FORM,
+            form: if self.batch.is_some() { Form::Plain } else { BACKGROUND_FORM },
+            batch: self.batch.clone().map(Arc::new),
             model: model.map_err(|_| wrong("model"))?,
             estimate: Estimate { prompt: self.prompt, completion: self.completion, choices: 1 },
             is_bounded: self.is_bounded,
@@ -98,6 +113,11 @@ impl Record {
             used: None,
             prices: Prices {
                 assumed: Metered { options: self.options.clone(), ..Metered::default() },
+                others: self
+                    .others
+                    .iter()
+                    .map(|(model, price)| (model.clone(), Arc::new(price.whole())))
+                    .collect(),
                 ..Prices::default()
             },
             uses_reported_cost: upstream.config.use_reported_cost,
@@ -132,6 +152,8 @@ mod tests {
             counts_money: true,
             facts: Facts::default(),
             options: BTreeMap::new(),
+            others: BTreeMap::new(),
+            batch: None,
         }
     }
 

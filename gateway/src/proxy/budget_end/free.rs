@@ -27,6 +27,7 @@ fn is_free(proxy: &Proxy, head: &Parts) -> bool {
     let is_about_models =
         path.strip_prefix(MODELS_PATH).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
     counts_tokens(path)
+        || crate::proxy::batches::is_free(&proxy.config.forwarded(), head)
         || (is_about_models && head.method == Method::GET)
         || maker_of(path, &proxy.config.forwarded()).is_some_and(|(_, method)| method == head.method)
 }

@@ -6,6 +6,7 @@
 //!
 //! With several upstreams, the tag also has the name of the one that stores the object. Requests about the object go only there.
 
+mod batches;
 mod items;
 mod scan_ids;
 mod tags;
@@ -26,6 +27,8 @@ use crate::answer::ErrorAnswer;
 use crate::config::is_version;
 use crate::llm::{Api, Body, Form, IdFields};
 use crate::upstream::{Home, Keeper};
+
+pub(super) use batches::BatchIds;
 
 /// Characters of an unknown id that an error repeats.
 const SHOWN_CHARS: usize = 128;

@@ -53,12 +53,16 @@ impl Tags {
 
     /// The tags of a tenant.
     pub(super) fn of(&self, tenant: &TenantId) -> Tags {
-        let mut tags = self.clone();
-        for tagger in &mut tags.taggers {
-            tagger.mac.update(tenant.as_str().as_bytes());
+        self.clone().within(tenant.as_str())
+    }
+
+    /// Tags that fit only where the same name is given.
+    pub(super) fn within(mut self, name: &str) -> Tags {
+        for tagger in &mut self.taggers {
+            tagger.mac.update(name.as_bytes());
             tagger.mac.update(b"\0");
         }
-        tags
+        self
     }
 
     /// An id with its tag. `None` if the upstream stores nothing.

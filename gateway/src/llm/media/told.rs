@@ -1,0 +1,227 @@
+//! Reads what the answer to a request for a medium says about its usage.
+
+use holdfast_proto::ledger::plan::{Metered, Price, TokenClasses};
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+use serde_json::Value;
+
+use super::request::{HEARD_TOKENS_PER_S, SPOKEN_TOKENS_PER_S, with_options};
+use super::sound::seconds_of;
+use super::{Media, Medium, OF_TOKENS, QUALITIES, SIZES};
+use crate::llm::usage::{Usage, UsageObject};
+use crate::llm::{AnswerNames, tokens_of_text};
+
+/// Nobody says more bytes of text in a second. So a recording cannot be shorter than its transcript allows, whatever its
+/// container says.
+const SAID_BYTES_PER_S_MAX: u64 = 60;
+
+/// What an answer has said so far.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct MediaAnswer {
+    /// The tokens and quantities that the provider has reported, and the options that it has used.
+    told: Metered,
+    /// The length of a recording that the answer is, or the least length of one that it has written down.
+    seconds: Option<u64>,
+    /// Bytes of a transcript.
+    written: u64,
+    /// Whether a stream has reported an error.
+    has_failed: bool,
+    /// The model that has written an SVG, with its tokens.
+    pub(crate) author: Option<(String, Metered)>,
+    pub(crate) names: AnswerNames,
+}
+
+/// An answer or an event. A member with another form than expected counts as absent.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Document {
+    #[serde(rename = "type")]
+    kind: Value,
+    id: Value,
+    model: Value,
+    quality: Value,
+    size: Value,
+    text: Value,
+    duration: Value,
+    error: Value,
+    usage: Value,
+    svg_usage: Value,
+    /// Cohere's usage.
+    meta: Value,
+}
+
+#[derive(Deserialize)]
+struct Images {
+    data: Vec<IgnoredAny>,
+}
+
+impl MediaAnswer {
+    /// Reads a whole answer. `is_json`: whether its headers say so.
+    pub(crate) fn look(&mut self, media: &Media, body: &[u8], is_json: bool) {
+        match media.medium {
+            Medium::Speech => self.seconds = seconds_of(body),
+            // A transcript as text may look like JSON, and the caller decides what is said.
+            Medium::Transcript if media.is_text && !is_json => {
+                return self.look_at_text(&String::from_utf8_lossy(body));
+            }
+            Medium::Images => {
+                if let Ok(images) = serde_json::from_slice::<Images>(body) {
+                    self.add("images", images.data.len() as u64);
+                }
+            }
+            _ => {}
+        }
+        self.look_at_event(media, body);
+    }
+
+    /// Reads the data of an event.
+    pub(crate) fn look_at_event(&mut self, media: &Media, data: &[u8]) {
+        let Ok(document) = serde_json::from_slice::<Document>(data) else { return };
+        let Document { kind, id, model, quality, size, text, duration, error, usage, svg_usage, meta } =
+            document;
+        self.has_failed |= !error.is_null() || kind == "error";
+        self.names.charges.note_usage(&usage);
+        for (known, told) in [(&mut self.names.id, id), (&mut self.names.model, model)] {
+            *known = told.as_str().map_or(std::mem::take(known), str::to_owned);
+        }
+        for (name, word) in [("quality", quality), ("size", size)] {
+            let word = word.as_str().filter(|word| *word != "auto" && media.medium == Medium::Images);
+            self.told.options.extend(word.map(|word| (name.to_owned(), word.to_owned())));
+        }
+        if media.medium == Medium::Images && kind.as_str().is_some_and(|kind| kind.ends_with(".completed")) {
+            self.add("images", 1);
+        }
+        self.written = self.written.max(text.as_str().map_or(0, |text| text.len() as u64));
+        let billed = &meta["billed_units"];
+        let seconds = whole(&usage["seconds"]).or(whole(&usage["prompt_audio_seconds"])).or(whole(&duration));
+        let searches = whole(&billed["search_units"]).or(whole(&usage["search_units"]));
+        for (name, count) in [("seconds", seconds), ("search_units", searches)] {
+            let count = count.filter(|count| *count > 0 && media.medium.pieces().contains(&name));
+            self.told.quantities.extend(count.map(|count| (name.to_owned(), count)));
+        }
+        if let Some((model, usage)) = svg_usage["model"].as_str().zip(tokens_of(&svg_usage)) {
+            self.author = Some((model.to_owned(), Metered::of(usage.classes)));
+        }
+        if let Some(tokens) = [&usage, billed, &meta["tokens"]].into_iter().find_map(tokens_of) {
+            self.note_tokens(media.medium, tokens, &usage);
+        }
+    }
+
+    /// Each image of a stream has its own usage. Other streams report their sum.
+    fn note_tokens(&mut self, medium: Medium, reported: Usage, usage: &Value) {
+        let earlier = Usage { total: self.told.tokens.total(), classes: self.told.tokens };
+        let TokenClasses { input, output, .. } = reported.classes;
+        self.told.tokens = match medium {
+            Medium::Images => {
+                let images = |details: &str| whole(&usage[details]["image_tokens"]);
+                self.add("image_input", images("input_tokens_details").unwrap_or(0).min(input));
+                self.add("image_output", images("output_tokens_details").unwrap_or(output).min(output));
+                earlier.and(reported).classes
+            }
+            Medium::Speech => TokenClasses {
+                output: 0,
+                audio_output: output + reported.classes.audio_output,
+                ..reported.classes
+            },
+            Medium::Transcript if reported.classes.audio_input == 0 => {
+                TokenClasses { input: 0, audio_input: input, ..reported.classes }
+            }
+            Medium::Transcript => reported.classes,
+            Medium::Rerank | Medium::Moderation => reported.of_prompt().classes,
+        };
+    }
+
+    /// Reads plain text or subtitles. The last subtitle ends before the recording does.
+    fn look_at_text(&mut self, text: &str) {
+        let end = |line: &str| {
+            let (_, end) = line.split_once(" --> ")?;
+            let mut numbers = end.split(['.', ',']).next()?.split(':').take(3).map(str::parse::<u8>);
+            numbers.try_fold(0, |sum, number| Some(sum * 60 + u64::from(number.ok()?)))
+        };
+        self.seconds = text.lines().filter_map(end).max();
+        self.written = text.lines().filter(|line| end(line).is_none()).map(|line| line.len() as u64).sum();
+    }
+
+    fn add(&mut self, name: &str, count: u64) {
+        let sum = self.told.quantities.entry(name.to_owned()).or_default();
+        *sum = sum.saturating_add(count);
+    }
+
+    /// Whether the answer has said all that it will about the usage.
+    pub(crate) fn is_complete(&self, media: &Media) -> bool {
+        match media.medium {
+            Medium::Images => self.told.quantities.get("images") >= media.expected.quantities.get("images"),
+            _ => self.told.tokens.total() > 0 || !self.told.quantities.is_empty(),
+        }
+    }
+
+    /// What the request has used, and whether a number that counts is an estimate. What the answer does not say comes from the
+    /// request.
+    pub(crate) fn used(&self, media: &Media, price: Option<&Price>) -> (Metered, bool) {
+        if self.has_failed && media.medium == Medium::Images && !self.told.quantities.contains_key("images") {
+            return (Metered::default().with("requests", 0), true);
+        }
+        let mut used = self.expected(media);
+        used.options.extend(self.told.options.clone());
+        used.quantities.extend(self.told.quantities.clone());
+        if media.medium == Medium::Images {
+            let assumed = with_options(used.clone(), QUALITIES[0], SIZES[0]);
+            let held = media.held(price).options;
+            used = match price.is_none_or(|price| media.has_price(&assumed, price)) {
+                true => assumed,
+                // The provider has used options without a price. They are not free.
+                false => with_options(Metered { options: held, ..used }, QUALITIES[0], SIZES[0]),
+            };
+        }
+        let mut used = media.counted(used, price);
+        let has_tokens = self.told.tokens.total() > 0;
+        if has_tokens {
+            used.tokens = self.told.tokens;
+        }
+        let is_measured = |name: &str| OF_TOKENS.contains(&name) || media.medium.pieces().contains(&name);
+        let others = self.names.charges.all_for(price).filter(|(name, _)| !is_measured(name));
+        used.quantities.extend(others.map(|(name, count)| (name.clone(), *count)));
+        used.quantities.retain(|name, count| {
+            *count > 0 && (used.tokens.total() > 0 || !OF_TOKENS.contains(&name.as_str()))
+        });
+        let is_guessed =
+            |name: &str| used.quantities.contains_key(name) && !self.told.quantities.contains_key(name);
+        let is_estimate = (!has_tokens && used.tokens.total() > 0)
+            || ["images", "seconds", "search_units"].into_iter().any(is_guessed);
+        (used, is_estimate)
+    }
+
+    /// The expected usage, corrected by the size of the answer.
+    fn expected(&self, media: &Media) -> Metered {
+        let mut usage = media.expected.clone();
+        let asked = usage.quantities.get("seconds").copied().unwrap_or(0);
+        let seconds = match media.medium {
+            Medium::Speech => self.seconds.unwrap_or(asked),
+            Medium::Transcript => {
+                asked.max(self.seconds.unwrap_or(0)).max(self.written / SAID_BYTES_PER_S_MAX)
+            }
+            _ => return usage,
+        };
+        let seconds = self.told.quantities.get("seconds").copied().unwrap_or(seconds);
+        if media.medium == Medium::Speech {
+            usage.tokens.audio_output = seconds.saturating_mul(SPOKEN_TOKENS_PER_S);
+        } else {
+            usage.tokens.audio_input = seconds.saturating_mul(HEARD_TOKENS_PER_S);
+            usage.tokens.output =
+                if self.written > 0 { tokens_of_text(self.written) } else { usage.tokens.output };
+        }
+        usage.quantities.insert("seconds".to_owned(), seconds);
+        usage
+    }
+}
+
+/// A number, rounded up. Some servers write it as a text.
+fn whole(value: &Value) -> Option<u64> {
+    let number = value.as_f64().or_else(|| value.as_str()?.parse().ok())?;
+    (number >= 0.0).then(|| number.ceil() as u64)
+}
+
+/// Some servers write zeros if they do not count tokens.
+fn tokens_of(usage: &Value) -> Option<Usage> {
+    UsageObject::deserialize(usage).ok()?.read().filter(|usage| usage.total > 0)
+}

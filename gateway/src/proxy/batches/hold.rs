@@ -1,0 +1,110 @@
+//! What a new batch holds: each of its requests, at the price that its model has in a batch.
+
+use std::collections::BTreeMap;
+
+use holdfast_client::{Amounts, Unit};
+use holdfast_proto::ledger::plan::{Metered, Price};
+use serde::{Deserialize, Serialize};
+
+use super::Asking;
+use super::lines::{Lines, in_line};
+use crate::answer::ErrorAnswer;
+use crate::llm::{APIS, BATCH_TIER, BatchApi, BatchRequests, Estimate, Form, Medium, PathKind};
+use crate::proxy::request::ParsedRequest;
+use crate::proxy::{media, prices};
+use crate::upstream::Upstream;
+
+/// What the gateway needs of a batch to settle it. The journal has these fields.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::proxy) struct BatchHold {
+    /// The path at which it was made.
+    path: String,
+    /// How its answers are read.
+    pub(super) form: Form,
+    pub(super) medium: Option<Medium>,
+    /// What is held for all its lines.
+    pub(super) requests: u64,
+    pub(super) tokens: u64,
+    pub(super) micros: u64,
+}
+
+impl BatchHold {
+    /// `None` only for the record of a later release.
+    pub(in crate::proxy) fn batches(&self) -> Option<&'static BatchApi> {
+        APIS.iter().map(|api| api.batches).find(|batches| batches.path == self.path)
+    }
+
+    /// Prices the lines. Gives the request its model, its prices and its amounts.
+    ///
+    /// # Errors
+    /// A model is not allowed or has no price, or the limits tell the models of the batch apart.
+    pub(super) async fn of(
+        lines: &Lines<'_>,
+        upstream: &Upstream,
+        whole: &mut ParsedRequest,
+        asking: &mut Asking<'_>,
+    ) -> Result<BatchHold, ErrorAnswer> {
+        check_allowed(lines, upstream, asking)?;
+        let Asking { proxy, policy, request, .. } = asking;
+        let real = |name: &String| upstream.config.model_for(name).to_owned();
+        let names: Vec<String> =
+            lines.models.iter().chain(lines.named.difference(&lines.models)).map(real).collect();
+        let names: Vec<&str> = names.iter().map(String::as_str).collect();
+        let (first, further) = names.split_at(names.len().min(1));
+        let counted = policy.counted_name(request, first, further).transpose();
+        request.model = counted.map_err(|ambiguous| ErrorAnswer::ambiguous_model(&ambiguous))?;
+
+        let (mut estimate, mut micros, mut others) = (Estimate::default(), 0_u64, BTreeMap::new());
+        for at in 0..lines.len() {
+            let (_, mut line) = lines.read(at).await?;
+            line.model = line.model.and_then(|model| real(&model.to_string()).parse().ok());
+            line.other_models = line.other_models.iter().map(real).collect();
+            let price = prices::find(policy, request, &mut line, proxy.config.requests.refuse_unpriced);
+            let price = price.map_err(in_line(at))?;
+            micros = micros.saturating_add(price.as_ref().map_or(0, |price| most(&mut line, price)));
+            estimate.prompt = estimate.prompt.saturating_add(line.estimate.prompt);
+            estimate.completion = estimate.completion.saturating_add(line.estimate.completion);
+            let model = line.model.as_ref().map(ToString::to_string).unwrap_or_default();
+            others.extend(
+                policy.price(&model).map(|price| (model, price)).into_iter().chain(line.prices.others),
+            );
+            if at == 0 {
+                (whole.model, *asking.price) = (line.model, price);
+            }
+        }
+        others.remove(whole.model.as_ref().map_or("", |model| model.as_str()));
+        (whole.estimate, whole.prices.others) = (estimate, others.into_iter().collect());
+        let (requests, tokens) = (lines.len() as u64, estimate.total().max(1));
+        request.amounts = Amounts::NONE.with(Unit::Requests, requests).with(Unit::Tokens, tokens);
+        request.amounts.set(Unit::Micros, asking.price.as_ref().map(|_| micros));
+        let medium = if let Some(PathKind::Media(medium)) = lines.rule.kind() { Some(medium) } else { None };
+        let (path, form) = (lines.batches.path.to_owned(), lines.rule.read_as());
+        Ok(BatchHold { path, form, medium, requests, tokens, micros })
+    }
+}
+
+fn check_allowed(lines: &Lines<'_>, upstream: &Upstream, asking: &Asking<'_>) -> Result<(), ErrorAnswer> {
+    let allowed = asking.policy.allowed(asking.request, asking.labels);
+    for name in &lines.named {
+        let Some(list) = allowed.refusing(name, upstream.config.model_for(name)) else { continue };
+        // A file has had the provider's names since its upload.
+        let is_renamed = lines.batches.requests != BatchRequests::Inline;
+        let mut aliases = upstream.config.aliases.iter().filter(|(_, model)| is_renamed && *model == name);
+        if !aliases.any(|(alias, model)| allowed.refusing(alias, model).is_none()) {
+            return Err(ErrorAnswer::model_not_allowed(name, list));
+        }
+    }
+    Ok(())
+}
+
+/// The most that a line may cost.
+fn most(line: &mut ParsedRequest, price: &Price) -> u64 {
+    if let Some(media) = &mut line.media {
+        media.expected.options.insert("service_tier".to_owned(), BATCH_TIER.to_owned());
+        return media::most(media, price, &line.prices);
+    }
+    let used = Metered { tokens: line.estimate.classes(line.estimate.completion), ..line.asked.clone() };
+    let used = used.with_option("service_tier", BATCH_TIER);
+    let others = line.prices.others.iter().map(|(_, price)| &**price);
+    others.chain([price]).map(|price| price.bill(&used).cost()).max().unwrap_or(0)
+}

@@ -1,0 +1,206 @@
+//! The requests of a batch. Each is read as if it had come alone.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use axum::http::HeaderMap;
+use bytes::Bytes;
+use holdfast_client::TenantId;
+use serde_json::value::RawValue;
+use tokio::task::coop::consume_budget;
+
+use super::upstreams_for;
+use crate::answer::{ErrorAnswer, shown};
+use crate::config::PathRule;
+use crate::limits::{BATCH_LINES_MAX, MODELS_PER_REQUEST_MAX};
+use crate::llm::{BatchApi, BatchRequests, Body};
+use crate::proxy::request::ParsedRequest;
+use crate::proxy::{Proxy, media};
+use crate::upstream::{Home, Upstream};
+
+/// The lines of a batch. They stay text, since parsed lines take many times the memory.
+pub(super) struct Lines<'a> {
+    proxy: &'a Proxy,
+    pub(super) batches: &'static BatchApi,
+    texts: Vec<Bytes>,
+    /// The rule of the path that all lines are for.
+    pub(super) rule: PathRule,
+    /// The models that the lines ask. Known after [`Lines::claim`] or [`Lines::survey`].
+    pub(super) models: BTreeSet<String>,
+    /// The same, with the further models that they name.
+    pub(super) named: BTreeSet<String>,
+}
+
+/// Adds the place to a problem. `at` counts from 0.
+pub(super) fn in_line(at: usize) -> impl Fn(ErrorAnswer) -> ErrorAnswer {
+    move |problem| problem.with_help(&format!("this is request {} of the batch", at + 1))
+}
+
+/// Clients of Azure leave the version out.
+fn is_path(rule: &PathRule, url: &str) -> bool {
+    rule.path == url || rule.path.strip_prefix("/v1") == Some(url)
+}
+
+impl<'a> Lines<'a> {
+    pub(super) fn of_file(
+        proxy: &'a Proxy,
+        batches: &'static BatchApi,
+        file: &Bytes,
+    ) -> Result<Self, ErrorAnswer> {
+        let lines = file.strip_prefix("\u{feff}".as_bytes()).unwrap_or(file).split(|byte| *byte == b'\n');
+        let filled = lines.filter(|line| !line.trim_ascii().is_empty());
+        Lines::of(proxy, batches, filled.map(|line| file.slice_ref(line)))
+    }
+
+    pub(super) fn of_list(
+        proxy: &'a Proxy,
+        batches: &'static BatchApi,
+        list: &str,
+    ) -> Result<Self, ErrorAnswer> {
+        let list: Vec<&RawValue> =
+            serde_json::from_str(list).map_err(|_| ErrorAnswer::invalid("requests must be a list"))?;
+        Lines::of(proxy, batches, list.iter().map(|line| Bytes::copy_from_slice(line.get().as_bytes())))
+    }
+
+    fn of(
+        proxy: &'a Proxy,
+        batches: &'static BatchApi,
+        texts: impl Iterator<Item = Bytes>,
+    ) -> Result<Self, ErrorAnswer> {
+        let texts: Vec<Bytes> = texts.take(BATCH_LINES_MAX + 1).collect();
+        let Some(first) = texts.first().filter(|_| texts.len() <= BATCH_LINES_MAX) else {
+            return Err(ErrorAnswer::invalid(&format!("a batch must have 1 to {BATCH_LINES_MAX} requests")));
+        };
+        let url = Body::parse(first).map_err(ErrorAnswer::from).and_then(|line| url_of(batches, &line));
+        let url = url.map_err(in_line(0))?;
+        let is_meant =
+            |rule: &PathRule| is_path(rule, &url) && rule.is_for_models() && rule.api() == Some(batches.api);
+        let rule = proxy.config.forwarded().into_iter().find(is_meant).ok_or_else(|| {
+            ErrorAnswer::invalid(&format!(
+                "this gateway cannot charge a batch of requests to {:?}",
+                shown(&url)
+            ))
+        })?;
+        Ok(Lines { proxy, batches, texts, rule, models: BTreeSet::new(), named: BTreeSet::new() })
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.texts.len()
+    }
+
+    /// Reads a line: its own members, and its request.
+    pub(super) async fn read(&self, at: usize) -> Result<(Body, ParsedRequest), ErrorAnswer> {
+        // A long batch must not keep other requests from this thread.
+        consume_budget().await;
+        let read = || {
+            let (line, field) = (Body::parse(&self.texts[at])?, self.batches.body_field);
+            self.check_endpoint(&url_of(self.batches, &line)?)?;
+            let body = line.raw(field).ok_or_else(|| ErrorAnswer::invalid(&format!("{field} is missing")))?;
+            let (body, default) =
+                (Bytes::copy_from_slice(body.as_bytes()), self.proxy.config.requests.completion_tokens);
+            let parsed = media::read(&self.rule, &HeaderMap::new(), (body, None), default)?;
+            let problem = match () {
+                () if parsed.model.is_none() => "model is missing",
+                () if parsed.is_background => "background is true; leave it out in a batch",
+                () if !parsed.prices.assumed.quantities.is_empty() => {
+                    "the answer to this search would not say what it has cost; send it outside a batch"
+                }
+                () => return Ok((line, parsed)),
+            };
+            Err(ErrorAnswer::invalid(problem))
+        };
+        read().map_err(in_line(at))
+    }
+
+    /// Checks that a path is the one of the first line. It decides how the results are read.
+    pub(super) fn check_endpoint(&self, url: &str) -> Result<(), ErrorAnswer> {
+        if is_path(&self.rule, url) {
+            return Ok(());
+        }
+        let (url, own) = (shown(url), &self.rule.path);
+        Err(ErrorAnswer::invalid(&format!(
+            "the batch names the path {url:?}, but its first request is for {own}"
+        )))
+    }
+
+    /// Finds the models of lines that [`Lines::claim`] has written.
+    pub(super) async fn survey(&mut self) -> Result<(), ErrorAnswer> {
+        for at in 0..self.len() {
+            let (_, parsed) = self.read(at).await?;
+            self.note_models(&parsed)?;
+        }
+        Ok(())
+    }
+
+    /// Puts the provider's ids into the lines, and finds their models. Returns the upstream for all of them.
+    pub(super) async fn claim(&mut self, tenant: &TenantId) -> Result<Arc<Upstream>, ErrorAnswer> {
+        let (stored, mut home) = (&self.proxy.stored_ids, Home::default());
+        let apart = || {
+            ErrorAnswer::invalid(
+                "no upstream takes all requests of this batch; make one batch for each provider",
+            )
+        };
+        for at in 0..self.len() {
+            let (line, mut parsed) = self.read(at).await?;
+            let mut ids = stored.of(tenant, parsed.form, &self.rule.path);
+            stored.claim(&mut ids, (tenant, self.batches.api), &mut parsed, false).map_err(in_line(at))?;
+            let own = ids.map(|ids| ids.home).unwrap_or_default();
+            if own.stored_at.zip(home.stored_at).is_some_and(|(own, others)| own != others) {
+                return Err(apart());
+            }
+            home = Home {
+                stored_at: home.stored_at.or(own.stored_at),
+                sealed_at: home.sealed_at.or(own.sealed_at),
+            };
+            self.note_models(&parsed)?;
+            self.write(at, line, parsed.body.as_ref());
+        }
+        let all = upstreams_for(self.proxy, self.batches, self.models.iter(), home)?;
+        all.iter().find(|upstream| !upstream.is_failing()).or(all.first()).cloned().ok_or_else(apart)
+    }
+
+    /// Puts the upstream's own models in place of its aliases.
+    pub(super) async fn rename_models(&mut self, upstream: &Upstream) -> Result<(), ErrorAnswer> {
+        let aliases = &upstream.config.aliases;
+        if !self.named.iter().any(|name| aliases.contains_key(name)) {
+            return Ok(());
+        }
+        for at in 0..self.len() {
+            let (line, mut parsed) = self.read(at).await?;
+            if let Some(body) = &mut parsed.body {
+                body.rename_models(|name| aliases.get(name).map(String::as_str));
+            }
+            self.write(at, line, parsed.body.as_ref());
+        }
+        Ok(())
+    }
+
+    /// All lines, each with `end` behind it.
+    pub(super) fn joined(&self, end: &[u8]) -> Vec<u8> {
+        self.texts.iter().flat_map(|text| [text, end]).collect::<Vec<&[u8]>>().concat()
+    }
+
+    fn note_models(&mut self, parsed: &ParsedRequest) -> Result<(), ErrorAnswer> {
+        self.models.extend(parsed.model.iter().map(ToString::to_string));
+        self.named.extend(parsed.body.iter().flat_map(Body::models));
+        if self.named.len() > MODELS_PER_REQUEST_MAX {
+            let detail = format!("the batch names more than {MODELS_PER_REQUEST_MAX} models; split it");
+            return Err(ErrorAnswer::invalid(&detail));
+        }
+        Ok(())
+    }
+
+    /// Writes a line again. So a member that was there twice has the value that the gateway has read.
+    fn write(&mut self, at: usize, mut line: Body, body: Option<&Body>) {
+        let text = body.map(Body::to_bytes).unwrap_or_default();
+        line.set(self.batches.body_field, &serde_json::from_slice::<&RawValue>(&text).ok());
+        self.texts[at] = line.to_bytes();
+    }
+}
+
+fn url_of(batches: &BatchApi, line: &Body) -> Result<String, ErrorAnswer> {
+    match batches.requests {
+        BatchRequests::Inline => Ok(batches.api.chat_path.to_owned()),
+        BatchRequests::InFile(_) => line.read("url")?.ok_or_else(|| ErrorAnswer::invalid("url is missing")),
+    }
+}

@@ -1,0 +1,281 @@
+//! Batches and their files.
+//!
+//! A batch is one reservation. Making the batch holds what all its lines may cost (`lines.rs`, `hold.rs`). The gateway then follows
+//! it like a background response, and settles it from its results (`results.rs`). Ids get a tag of their tenant, and a list has only
+//! the tenant's own objects (`list.rs`).
+
+mod hold;
+mod lines;
+mod list;
+mod results;
+
+use std::sync::Arc;
+
+use axum::http::request::Parts;
+use axum::http::{Method, StatusCode, Uri};
+use bytes::Bytes;
+use holdfast_client::core::OperationEnd;
+use holdfast_client::{Amounts, SentLabels, TenantId};
+use holdfast_proto::ledger::command::Request;
+use holdfast_proto::ledger::plan::Price;
+use serde_json::value::RawValue;
+
+use super::background::{self, RunsAt, get};
+use super::job::{Job, bad_upstream};
+use super::request::ParsedRequest;
+use super::stored::BatchIds;
+use super::{Proxy, arrive};
+use crate::admission::policy::Policy;
+use crate::answer::{ErrorAnswer, shown};
+use crate::config::PathRule;
+use crate::llm::{BATCH_ID_FIELDS, BatchApi, BatchRequests, BatchState, Body, PathKind};
+use crate::upstream::{Home, Upstream};
+use lines::Lines;
+
+pub(super) use hold::BatchHold;
+pub(super) use list::Lists;
+pub(super) use results::BatchUsage;
+
+/// A request to a path of batches or their files.
+#[derive(Clone, Debug)]
+pub(super) struct BatchCall {
+    batches: &'static BatchApi,
+    /// The path of the batches, or that of the files.
+    collection: &'static str,
+    action: Action,
+}
+
+#[derive(Clone, Debug)]
+enum Action {
+    Upload,
+    Create(Arc<BatchHold>),
+    List,
+    /// Reads, cancels or deletes the object with this id at the provider.
+    Manage(String),
+    Download,
+}
+
+/// Who sends a request, and what the ledger is asked for it.
+pub(super) struct Asking<'a> {
+    pub(super) proxy: &'a Arc<Proxy>,
+    pub(super) policy: &'a Arc<Policy>,
+    pub(super) labels: &'a SentLabels,
+    pub(super) request: &'a mut Request,
+    /// `None` if no limit counts money.
+    pub(super) price: &'a mut Option<Arc<Price>>,
+    pub(super) upstreams: &'a mut Vec<Arc<Upstream>>,
+}
+
+impl BatchCall {
+    pub(super) fn is_download(&self) -> bool {
+        matches!(self.action, Action::Download)
+    }
+
+    pub(super) fn is_list(&self) -> bool {
+        matches!(self.action, Action::List)
+    }
+
+    /// What is held, if the request makes a batch.
+    pub(super) fn hold(&self) -> Option<Arc<BatchHold>> {
+        if let Action::Create(hold) = &self.action { Some(Arc::clone(hold)) } else { None }
+    }
+}
+
+/// Whether a request only reads, cancels or deletes. A tenant in debt must be able to stop a batch, and to get what it has paid for.
+pub(super) fn is_free(rules: &[PathRule], head: &Parts) -> bool {
+    let path = head.uri.path();
+    let is_about_batches =
+        |rule: &PathRule| rule.kind().and_then(PathKind::objects).is_some() && rule.covers(path);
+    (head.method != Method::POST || path.ends_with("/cancel")) && rules.iter().any(is_about_batches)
+}
+
+/// Finds out what a request does, gives it the provider's ids and its upstream, and computes the hold of a new batch.
+///
+/// # Errors
+/// The request names an object of another tenant, or a line of its batch could not run as a request of its own.
+pub(super) async fn prepare(
+    (batches, collection): (&'static BatchApi, &'static str),
+    head: &mut Parts,
+    parsed: &mut ParsedRequest,
+    mut asking: Asking<'_>,
+) -> Result<(), ErrorAnswer> {
+    let (proxy, is_batch) = (asking.proxy, collection == batches.path);
+    let ids = proxy.stored_ids.of_batches(&asking.request.tenant);
+    let path = head.uri.path().to_owned();
+    let segments: Vec<&str> = path.get(collection.len()..).unwrap_or_default().split('/').skip(1).collect();
+    let action = match (head.method.as_str(), &segments[..], is_batch) {
+        ("POST", [], false) => upload(batches, parsed, &mut asking).await?,
+        ("POST", [], true) => create(batches, &ids, parsed, &mut asking).await?,
+        ("GET", [], _) => Action::List,
+        ("GET" | "DELETE", [id], _)
+        | ("POST", [id, "cancel"], true)
+        | ("GET", [id, "content" | "results"], _) => {
+            let (own, index) = ids.find(id)?;
+            *asking.upstreams = proxy.upstreams.at(index).into_iter().collect();
+            let address =
+                head.uri.path_and_query().map_or("", |address| address.as_str()).replacen(id, own, 1);
+            head.uri = address.parse::<Uri>().map_err(|error| ErrorAnswer::invalid(&error.to_string()))?;
+            if is_batch && head.method == Method::DELETE {
+                // Its results are deleted with it.
+                background::hurry(proxy, index, own).await;
+            }
+            let is_download = segments.len() == 2 && head.method == Method::GET;
+            if is_download { Action::Download } else { Action::Manage(own.to_owned()) }
+        }
+        _ => {
+            let detail = format!("this gateway does not forward {} {}", head.method, shown(&path));
+            return Err(ErrorAnswer::new(StatusCode::NOT_FOUND, "not_found", detail));
+        }
+    };
+    parsed.batch = Some(Box::new(BatchCall { batches, collection, action }));
+    Ok(())
+}
+
+/// A file goes to the upstream of its models, with their names and the ids that this upstream knows.
+async fn upload(
+    batches: &'static BatchApi,
+    parsed: &mut ParsedRequest,
+    asking: &mut Asking<'_>,
+) -> Result<Action, ErrorAnswer> {
+    let not_multipart = || ErrorAnswer::invalid("send the file in a multipart/form-data body");
+    let mut upload = parsed.upload.take().ok_or_else(not_multipart)?;
+    if Body::parse(&parsed.bytes)?.read::<String>("purpose")?.as_deref() != Some("batch") {
+        return Err(ErrorAnswer::invalid("purpose must be batch; this gateway takes no other files"));
+    }
+    let [file] = upload.files("file").cloned().collect::<Vec<_>>().try_into().map_err(|_| not_multipart())?;
+    let mut lines = Lines::of_file(asking.proxy, batches, &file)?;
+    let upstream = lines.claim(&asking.request.tenant).await?;
+    lines.rename_models(&upstream).await?;
+    upload.set_file("file", &lines.joined(b"\n").into());
+    (parsed.bytes, *asking.upstreams) = (upload.write(&parsed.bytes), vec![upstream]);
+    Ok(Action::Upload)
+}
+
+async fn create(
+    batches: &'static BatchApi,
+    ids: &BatchIds,
+    parsed: &mut ParsedRequest,
+    asking: &mut Asking<'_>,
+) -> Result<Action, ErrorAnswer> {
+    let (proxy, tenant) = (asking.proxy, asking.request.tenant.clone());
+    if parsed.upload.is_some() {
+        return Err(ErrorAnswer::invalid("send the batch as a JSON object"));
+    }
+    let mut body = Body::parse(&parsed.bytes)?;
+    let (hold, upstream) = match batches.requests {
+        BatchRequests::Inline => {
+            let mut lines = Lines::of_list(proxy, batches, body.raw("requests").unwrap_or_default())?;
+            let upstream = lines.claim(&tenant).await?;
+            let hold = BatchHold::of(&lines, &upstream, parsed, asking).await?;
+            lines.rename_models(&upstream).await?;
+            let list = format!("[{}]", String::from_utf8_lossy(&lines.joined(b",")).trim_end_matches(','));
+            body.set(
+                "requests",
+                &RawValue::from_string(list).map_err(|error| ErrorAnswer::invalid(&error.to_string()))?,
+            );
+            (hold, upstream)
+        }
+        BatchRequests::InFile(files) => {
+            let id = body.read::<String>("input_file_id")?;
+            let id = id.ok_or_else(|| ErrorAnswer::invalid("input_file_id is missing"))?;
+            let (own, index) = ids.find(&id)?;
+            let upstream = proxy.upstreams.at(index).ok_or_else(|| bad_upstream("it is not configured"))?;
+            // Another gateway may have taken the upload, so the lines come from the provider.
+            let file = fetch(&upstream, &tenant, batches, &format!("{files}/{own}/content"), &id).await?;
+            let (file, _memory) = arrive(proxy, &tenant, file).await?;
+            let mut lines = Lines::of_file(proxy, batches, &file)?;
+            lines.survey().await?;
+            lines.check_endpoint(&body.read::<String>("endpoint")?.unwrap_or_default())?;
+            body.set("input_file_id", &own);
+            (BatchHold::of(&lines, &upstream, parsed, asking).await?, upstream)
+        }
+    };
+    (parsed.bytes, parsed.is_background, *asking.upstreams) = (body.to_bytes(), true, vec![upstream]);
+    Ok(Action::Create(Arc::new(hold)))
+}
+
+async fn fetch(
+    upstream: &Upstream,
+    tenant: &TenantId,
+    batches: &BatchApi,
+    address: &str,
+    id: &str,
+) -> Result<axum::body::Body, ErrorAnswer> {
+    let _slot = background::poll_slot(upstream, tenant).await;
+    match get(upstream, tenant, batches.api, address).await {
+        Ok(Some(body)) => Ok(axum::body::Body::new(body)),
+        Ok(None) => {
+            let detail = format!("File with id '{}' not found.", shown(id));
+            Err(ErrorAnswer::new(StatusCode::NOT_FOUND, "not_found", detail))
+        }
+        Err(why) => {
+            tracing::warn!(
+                upstream = upstream.label(),
+                why,
+                "the upstream does not return the file of a new batch"
+            );
+            Err(bad_upstream("it did not return the file of the batch"))
+        }
+    }
+}
+
+impl Job {
+    /// Reads a successful answer, and gives it the tenant's ids.
+    pub(super) async fn told_of_batch(&mut self, upstream: &Upstream, body: &mut Bytes) -> OperationEnd {
+        let mut ending = OperationEnd::used(Amounts::NONE);
+        let Some(call) = self.parsed.batch.take() else { return ending };
+        let object = Body::parse(body).ok();
+        let id = object.as_ref().and_then(|object| object.read::<String>("id").ok().flatten());
+        if let (Action::Upload | Action::Create(_), Some(id)) = (&call.action, &id) {
+            self.proxy.lists.note(&self.tenant, call.collection, upstream.index, id);
+        }
+        match &call.action {
+            Action::Create(_) => {
+                self.background = id.as_ref().and_then(|id| RunsAt::of(upstream, &self.head.uri, id));
+                self.tally.facts.provider_id = id.filter(|_| self.background.is_some()).unwrap_or_default();
+                // This counts only if the gateway cannot follow the batch.
+                ending = self.tally.unknown();
+            }
+            Action::Manage(id) if BatchState::read(body).is_some_and(|state| state.has_ended()) => {
+                background::hurry(&self.proxy, upstream.index, id).await;
+            }
+            _ => {}
+        }
+        let mut ids = self.proxy.stored_ids.of_batches(&self.tenant);
+        if let Some(object) = object {
+            *body = for_tenant(object, &call, &mut ids, upstream.index).to_bytes();
+        }
+        ending
+    }
+}
+
+/// A batch or a file as its tenant sees it.
+fn for_tenant(mut object: Body, call: &BatchCall, ids: &mut BatchIds, upstream: usize) -> Body {
+    for field in BATCH_ID_FIELDS {
+        let id = object.read::<String>(field).ok().flatten().filter(|id| !id.is_empty());
+        if let Some(tagged) = id.and_then(|id| ids.tagged(upstream, &id)) {
+            object.set(field, &tagged);
+        }
+    }
+    // SDKs send their key to this address, so it must lead to the gateway. They put their base URL in front of a path.
+    if let (Some(_), Ok(Some(id))) = (object.raw("results_url"), object.read::<String>("id")) {
+        object.set("results_url", &format!("{}/{id}/results", call.batches.path));
+    }
+    object
+}
+
+/// The upstreams that take all these models, in order.
+fn upstreams_for<'a>(
+    proxy: &Proxy,
+    batches: &BatchApi,
+    models: impl Iterator<Item = &'a String>,
+    home: Home,
+) -> Result<Vec<Arc<Upstream>>, ErrorAnswer> {
+    let mut common: Option<Vec<Arc<Upstream>>> = None;
+    for model in models {
+        let taking = proxy.upstreams.for_model(batches.api, model, home)?;
+        let takes = |upstream: &Arc<Upstream>| taking.iter().any(|other| other.index == upstream.index);
+        common.get_or_insert_with(|| taking.clone()).retain(takes);
+    }
+    Ok(common.unwrap_or_default())
+}

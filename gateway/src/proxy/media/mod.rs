@@ -1,0 +1,144 @@
+//! Requests for images, speech, transcripts, ranks and moderations. They take the same steps as a chat. This module reads them,
+//! and books what their answers say.
+
+mod relay;
+
+use axum::http::HeaderMap;
+use axum::http::header::CONTENT_TYPE;
+use bytes::Bytes;
+use holdfast_client::core::OperationEnd;
+use holdfast_proto::ledger::plan::{Bill, Metered, Price};
+
+use super::prices::{Prices, no_price};
+use super::request::ParsedRequest;
+use super::tally::UsageTally;
+use crate::admission::policy::Policy;
+use crate::answer::{ErrorAnswer, shown};
+use crate::config::PathRule;
+use crate::llm::{Body, Estimate, MEDIA_FORM, Media, MediaAnswer, Multipart, PathKind};
+
+/// Tokens that are held for the model that writes an SVG.
+const AUTHOR: Estimate = Estimate { prompt: 2_000, completion: 8_000, choices: 1 };
+
+/// Replaces a multipart body by the JSON of its fields, so that all further steps can read it. The files wait beside it.
+pub(super) async fn unpack(
+    headers: &mut HeaderMap,
+    bytes: Bytes,
+) -> Result<(Bytes, Option<Box<Multipart>>), ErrorAnswer> {
+    Ok(match Multipart::read(headers, &bytes).await? {
+        Some(upload) => (upload.fields(), Some(Box::new(upload))),
+        None => (bytes, None),
+    })
+}
+
+/// Reads the body of a request to any path.
+pub(super) fn read(
+    rule: &PathRule,
+    headers: &HeaderMap,
+    (mut bytes, upload): (Bytes, Option<Box<Multipart>>),
+    completion_default: u64,
+) -> Result<ParsedRequest, ErrorAnswer> {
+    let Some(PathKind::Media(medium)) = rule.kind() else {
+        return Ok(ParsedRequest {
+            upload,
+            ..ParsedRequest::read(rule.form, headers, bytes, completion_default)?
+        });
+    };
+    let mut body = Body::parse(&bytes)?;
+    // The upstream is told the model too, since its own default may cost more.
+    if let Some(model) = medium.default_model().filter(|_| body.raw("model").is_none()) {
+        body.set("model", &model);
+        bytes = body.to_bytes();
+    }
+    let media = Some(Box::new(Media::read(medium, &body, upload.as_deref())?));
+    Ok(ParsedRequest {
+        media,
+        upload,
+        asked: Metered::default(),
+        other_models: Media::author(&body).into_iter().collect(),
+        prices: Prices::default(),
+        ..ParsedRequest::read(MEDIA_FORM, headers, bytes, completion_default)?
+    })
+}
+
+/// Estimates the tokens of a request for a medium, which depend on how its model is billed. `price`: `None` if no limit counts money.
+///
+/// # Errors
+/// The price has nothing for what the request certainly uses.
+pub(super) fn fit_to_price(
+    policy: &Policy,
+    parsed: &mut ParsedRequest,
+    price: Option<&Price>,
+) -> Result<(), ErrorAnswer> {
+    let (Some(media), Some(model)) = (&parsed.media, &parsed.model) else { return Ok(()) };
+    // Without an author, the other models are those that an alias has at further upstreams.
+    let spare = parsed
+        .prices
+        .others
+        .iter()
+        .filter(|_| !media.has_author)
+        .map(|(model, price)| (model.as_str(), &**price));
+    let unpriced = price.and_then(|own| {
+        [(model.as_str(), own)].into_iter().chain(spare).find(|(_, price)| !media.is_priced_by(price))
+    });
+    if let Some((model, _)) = unpriced {
+        let options = media.expected.options.iter().map(|(name, value)| format!(", {name}={}", shown(value)));
+        return Err(no_price(&format!(
+            "what this request uses with the model {:?}{}; it needs one for {}, or for tokens of this kind",
+            shown(model),
+            options.collect::<String>(),
+            [media.medium.pieces(), &["requests"]].concat().join(", ")
+        )));
+    }
+    let tokens = media.held(policy.price(model.as_str()).as_deref()).tokens;
+    parsed.estimate = Estimate { prompt: tokens.prompt(), completion: tokens.completion(), choices: 0 };
+    Ok(())
+}
+
+/// The money that is held for a medium.
+pub(super) fn most(media: &Media, price: &Price, prices: &Prices) -> u64 {
+    let others = || prices.others.iter().map(|(_, price)| &**price);
+    let own = others().chain([price]).map(|price| price.bill(&media.held(Some(price))).cost()).max();
+    let written = others().map(|price| price.cost(AUTHOR.classes(AUTHOR.completion), None)).max();
+    own.unwrap_or(0).saturating_add(written.filter(|_| media.has_author).unwrap_or(0))
+}
+
+impl UsageTally {
+    /// How a request for a medium has ended, by its whole answer.
+    pub(super) fn ending_of_media(
+        &mut self,
+        media: &Media,
+        headers: &HeaderMap,
+        body: &[u8],
+    ) -> OperationEnd {
+        let mut answer = MediaAnswer::default();
+        let kind = headers.get(CONTENT_TYPE).map(|kind| kind.as_bytes());
+        answer.look(media, body, kind.is_some_and(|kind| kind.starts_with(b"application/json")));
+        self.ending_told(media, &answer)
+    }
+
+    fn ending_told(&mut self, media: &Media, answer: &MediaAnswer) -> OperationEnd {
+        self.facts.named(&answer.names);
+        let (used, estimated) = answer.used(media, self.price.as_deref());
+        let written = answer.author.as_ref().map_or(0, |(_, written)| written.tokens.total());
+        let bill = self.bill_of_media(&used, answer);
+        OperationEnd {
+            actual: self.book(used.tokens.total().saturating_add(written), used.tokens, bill),
+            estimated,
+        }
+    }
+
+    /// The bill of a medium, with that of the second model which the answer names.
+    pub(super) fn bill_of_media(&self, used: &Metered, answer: &MediaAnswer) -> Bill {
+        let mut bill = self.bill(|pricing| pricing.price.bill(used));
+        if let Some((model, written)) = &answer.author {
+            let named = self.prices.others.iter().find(|(name, _)| model.starts_with(name.as_str()));
+            let listed = || self.prices.policy.as_ref()?.price(model);
+            let price = named.or(self.prices.others.first()).map(|(_, price)| price.clone()).or_else(listed);
+            let unpriced =
+                || Price::default().bill(&Metered::default().with("svg_tokens", written.tokens.total()));
+            bill.add(price.map_or_else(unpriced, |price| price.bill(written)), model);
+        }
+        self.as_reported(bill, &answer.names)
+    }
+}

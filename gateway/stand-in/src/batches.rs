@@ -1,0 +1,287 @@
+//! Batches: OpenAI's `/v1/batches` with `/v1/files`, and Anthropic's `/v1/messages/batches`.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::{DefaultBodyLimit, Path, RawQuery, State};
+use axum::http::header::{CONTENT_TYPE, HOST};
+use axum::http::{HeaderMap, Method, StatusCode};
+use axum::response::{IntoResponse, Response};
+use axum::routing::{get, post};
+use axum::{Json, Router};
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use serde_json::{Value, json};
+use tokio::time::Instant;
+
+use super::answer::CREATED;
+use super::ask::Ask;
+use super::error::{Provider, ProviderError};
+use super::limits::{BODY_BYTES_MAX, REQUESTS_KEPT};
+use super::orders::Orders;
+use super::{media, messages, routes};
+
+type Shared = State<Arc<Mutex<Store>>>;
+type Answer = Result<Json<Value>, ProviderError>;
+
+/// The last files and batches, the newest first.
+#[derive(Default)]
+struct Store {
+    habits: Orders,
+    made: u64,
+    files: VecDeque<(Value, Bytes)>,
+    batches: VecDeque<Batch>,
+}
+
+struct Batch {
+    id: String,
+    provider: Provider,
+    /// What its object always has.
+    fixed: Value,
+    lines: Vec<Line>,
+    began: Instant,
+    /// Its last status, and how long it had run by then.
+    ended: Option<(&'static str, Duration)>,
+}
+
+struct Line {
+    custom_id: Value,
+    answer: Result<Value, ProviderError>,
+    /// When it has run. `None`: never.
+    after: Option<Duration>,
+    expires: bool,
+}
+
+/// The routes.
+pub fn routes(habits: Orders) -> Router {
+    let mut routes = Router::new()
+        .route("/v1/files", post(upload).get(files))
+        .route("/v1/files/{id}", get(file).delete(file))
+        .route("/v1/files/{id}/content", get(content))
+        .route("/v1/messages/batches/{id}/results", get(results));
+    for (path, provider) in [("/v1/batches", Provider::OpenAi), ("/v1/messages/batches", Provider::Anthropic)]
+    {
+        let list = async move |State(store): Shared, RawQuery(query): RawQuery| {
+            let mut store = store.lock();
+            store.advance();
+            page(store.batches.iter().filter(|batch| batch.provider == provider).map(Batch::object), query)
+        };
+        let create = async move |State(store): Shared, headers: HeaderMap, Json(asked): Json<Value>| {
+            store.lock().create(provider, &headers, &asked).map_err(|error| error.respond(provider))
+        };
+        routes = routes
+            .route(path, post(create).get(list))
+            .route(&format!("{path}/{{id}}"), get(batch).delete(batch))
+            .route(&format!("{path}/{{id}}/cancel"), post(batch));
+    }
+    let store = Store { habits, ..Store::default() };
+    routes.layer(DefaultBodyLimit::max(BODY_BYTES_MAX)).with_state(Arc::new(Mutex::new(store)))
+}
+
+fn absent(id: &str) -> ProviderError {
+    ProviderError::new(StatusCode::NOT_FOUND, format!("no such object: {id}"))
+}
+
+fn page(all: impl Iterator<Item = Value>, query: Option<String>) -> Json<Value> {
+    let query = query.unwrap_or_default();
+    let named = |name: &str| query.split('&').find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='));
+    let mut all: Vec<Value> = all.collect();
+    let after = named("after").or(named("after_id"));
+    all.drain(..all.iter().position(|one| one["id"].as_str() == after).map_or(0, |at| at + 1));
+    let limit = named("limit").and_then(|limit| limit.parse().ok()).unwrap_or(20);
+    let has_more = all.len() > limit;
+    all.truncate(limit);
+    let (first, last) = (all.first().map(|one| &one["id"]), all.last().map(|one| &one["id"]));
+    Json(json!({"object": "list", "first_id": first, "last_id": last, "has_more": has_more, "data": all}))
+}
+
+async fn upload(State(store): Shared, headers: HeaderMap, body: Bytes) -> Answer {
+    let parts = media::parts(&headers, &body).await?.unwrap_or_default();
+    let part = |name: &str| {
+        let part = parts.iter().find(|(own, ..)| own == name);
+        part.ok_or_else(|| ProviderError::invalid(name, format!("{name} is missing")))
+    };
+    let ((_, name, bytes), (.., purpose)) = (part("file")?, part("purpose")?);
+    let mut store = store.lock();
+    let id = store.new_id("file-");
+    let name = name.as_deref().unwrap_or_default();
+    Ok(Json(store.keep(&id, name, &String::from_utf8_lossy(purpose), bytes.clone())))
+}
+
+async fn files(State(store): Shared, RawQuery(query): RawQuery) -> Json<Value> {
+    page(store.lock().files.iter().map(|(object, _)| object.clone()), query)
+}
+
+async fn file(State(store): Shared, method: Method, Path(id): Path<String>) -> Answer {
+    let mut store = store.lock();
+    let (object, _) = store.file(&id)?.clone();
+    if method != Method::DELETE {
+        return Ok(Json(object));
+    }
+    store.files.retain(|(other, _)| *other != object);
+    Ok(Json(json!({"id": id, "object": "file", "deleted": true})))
+}
+
+async fn content(State(store): Shared, Path(id): Path<String>) -> Result<Bytes, ProviderError> {
+    Ok(store.lock().file(&id)?.1.clone())
+}
+
+/// Reads, cancels or deletes a batch.
+async fn batch(State(store): Shared, method: Method, Path(id): Path<String>) -> Answer {
+    let mut store = store.lock();
+    store.advance();
+    let at = store.batches.iter().position(|batch| batch.id == id).ok_or_else(|| absent(&id))?;
+    let is_running = store.batches[at].ended.is_none();
+    match method {
+        Method::POST if is_running => store.end(at, "cancelled"),
+        Method::DELETE if is_running => return Err(ProviderError::invalid("id", "the batch still runs")),
+        Method::DELETE => {
+            store.batches.remove(at);
+            return Ok(Json(json!({"id": id, "type": "message_batch_deleted"})));
+        }
+        _ => {}
+    }
+    Ok(Json(store.batches[at].object()))
+}
+
+async fn results(State(store): Shared, Path(id): Path<String>) -> Result<Response, ProviderError> {
+    let store = store.lock();
+    let batch = store.batches.iter().find(|batch| batch.id == id && batch.ended.is_some());
+    let batch = batch.ok_or_else(|| absent(&id))?;
+    let result = |line: &Line| {
+        let result = match batch.outcome(line) {
+            Some(Ok(message)) => json!({"type": "succeeded", "message": message}),
+            Some(Err(error)) => json!({"type": "errored", "error": error.document(Provider::Anthropic)}),
+            None => json!({"type": if line.expires { "expired" } else { "canceled" }}),
+        };
+        format!("{}\n", json!({"custom_id": line.custom_id, "result": result}))
+    };
+    let text: String = batch.lines.iter().rev().map(result).collect();
+    Ok(([(CONTENT_TYPE, "application/x-jsonl")], text).into_response())
+}
+
+impl Store {
+    fn new_id(&mut self, prefix: &str) -> String {
+        self.made += 1;
+        format!("{prefix}{:016x}", self.made)
+    }
+
+    fn file(&self, id: &str) -> Result<&(Value, Bytes), ProviderError> {
+        self.files.iter().find(|(object, _)| object["id"] == id).ok_or_else(|| absent(id))
+    }
+
+    fn keep(&mut self, id: &str, name: &str, purpose: &str, bytes: Bytes) -> Value {
+        let object = json!({"id": id, "object": "file", "bytes": bytes.len(), "created_at": CREATED,
+            "filename": name, "purpose": purpose, "status": "processed"});
+        self.files.push_front((object.clone(), bytes));
+        self.files.truncate(REQUESTS_KEPT);
+        object
+    }
+
+    fn create(&mut self, provider: Provider, headers: &HeaderMap, asked: &Value) -> Answer {
+        let (id, fixed, lines): (_, _, Vec<Value>) = match provider {
+            Provider::OpenAi => {
+                let (_, bytes) = self.file(asked["input_file_id"].as_str().unwrap_or_default())?;
+                let lines = serde_json::Deserializer::from_slice(bytes).into_iter().collect::<Result<_, _>>();
+                let lines =
+                    lines.map_err(|error| ProviderError::invalid("input_file_id", error.to_string()))?;
+                let fixed = json!({"object": "batch", "endpoint": asked["endpoint"], "created_at": CREATED,
+                    "input_file_id": asked["input_file_id"], "completion_window": "24h", "metadata": asked["metadata"]});
+                (self.new_id("batch_"), fixed, lines)
+            }
+            Provider::Anthropic => {
+                let (id, host) =
+                    (self.new_id("msgbatch_"), headers.get(HOST).and_then(|host| host.to_str().ok()));
+                let url = format!("http://{}/v1/messages/batches/{id}/results", host.unwrap_or_default());
+                let fixed = json!({"type": "message_batch", "created_at": "2026-01-01T00:00:00Z",
+                    "expires_at": "2026-01-02T00:00:00Z", "results_url": url});
+                (id, fixed, asked["requests"].as_array().cloned().unwrap_or_default())
+            }
+        };
+        let lines = lines.iter().map(|line| self.line(provider, line)).collect();
+        let batch = Batch { id, provider, fixed, lines, began: Instant::now(), ended: None };
+        let object = batch.object();
+        self.batches.push_front(batch);
+        self.batches.truncate(REQUESTS_KEPT);
+        Ok(Json(object))
+    }
+
+    fn line(&self, provider: Provider, line: &Value) -> Line {
+        let (endpoint, body) = match provider {
+            Provider::OpenAi => (routes::endpoints().find(|one| line["url"] == one.path), &line["body"]),
+            Provider::Anthropic => (Some(messages::ENDPOINT), &line["params"]),
+        };
+        let mut orders = Orders::default();
+        let mut run = || {
+            let endpoint = endpoint.ok_or_else(|| ProviderError::invalid("url", "there is no such path"))?;
+            let ask = Ask::read(body.to_string().as_bytes(), &endpoint, &self.habits)?;
+            orders = ask.orders.clone();
+            match orders.status {
+                Some(status) => Err(ProviderError::new(status, format!("failed with {status} as ordered"))),
+                None => Ok((endpoint.whole)(&ask)?.parse().unwrap_or_default()),
+            }
+        };
+        let answer = run();
+        let expires = orders.cut_after.is_some();
+        let after = (orders.stall_after.is_none() && !expires).then_some(orders.delay);
+        Line { custom_id: line["custom_id"].clone(), answer, after, expires }
+    }
+
+    /// Ends the batches that have nothing left to run.
+    fn advance(&mut self) {
+        for at in 0..self.batches.len() {
+            let Batch { lines, began, ended, .. } = &self.batches[at];
+            let is_over =
+                |line: &Line| line.expires || line.after.is_some_and(|after| after <= began.elapsed());
+            if ended.is_none() && lines.iter().all(is_over) {
+                self.end(at, if lines.iter().any(|line| line.expires) { "expired" } else { "completed" });
+            }
+        }
+    }
+
+    fn end(&mut self, at: usize, status: &'static str) {
+        let batch = &mut self.batches[at];
+        batch.ended = Some((status, batch.began.elapsed()));
+        let result = |line: &Line| {
+            let response = json!({"status_code": 200, "body": batch.outcome(line)?.as_ref().ok()?});
+            Some(format!("{}\n", json!({"custom_id": line.custom_id, "response": response, "error": null})))
+        };
+        let text: String = batch.lines.iter().rev().filter_map(result).collect();
+        if batch.provider == Provider::OpenAi && !text.is_empty() {
+            let id = self.new_id("file-");
+            self.keep(&id, "output.jsonl", "batch_output", text.into());
+            self.batches[at].fixed["output_file_id"] = id.into();
+        }
+    }
+}
+
+impl Batch {
+    /// `None` if the line has not run.
+    fn outcome<'a>(&self, line: &'a Line) -> Option<&'a Result<Value, ProviderError>> {
+        (line.after? <= self.ended?.1).then_some(&line.answer)
+    }
+
+    fn object(&self) -> Value {
+        let outcomes = || self.lines.iter().filter_map(|line| self.outcome(line));
+        let (total, good) = (self.lines.len(), outcomes().filter(|outcome| outcome.is_ok()).count());
+        let (failed, left) = (outcomes().count() - good, total - outcomes().count());
+        let status = self.ended.map_or("in_progress", |(status, _)| status);
+        let mut object = self.fixed.clone();
+        object["id"] = self.id.as_str().into();
+        if self.provider == Provider::OpenAi {
+            object["status"] = status.into();
+            object["request_counts"] = json!({"total": total, "completed": good, "failed": failed});
+            return object;
+        }
+        let left_if = |wanted| if status == wanted { left } else { 0 };
+        object["request_counts"] = json!({"succeeded": good, "errored": failed,
+            "processing": left_if("in_progress"), "canceled": left_if("cancelled"), "expired": left_if("expired")});
+        object["processing_status"] = if self.ended.is_some() { "ended" } else { status }.into();
+        if self.ended.is_none() {
+            object["results_url"] = Value::Null;
+        }
+        object
+    }
+}

@@ -1,0 +1,227 @@
+//! Images, speech, transcription, rerank and moderation.
+
+use std::convert::Infallible;
+use std::future::ready;
+
+use axum::http::header::CONTENT_TYPE;
+use axum::http::{HeaderMap, StatusCode};
+use bytes::Bytes;
+use futures_util::stream;
+use serde_json::{Map, Value, json};
+
+use super::answer::{CREATED, put_usage};
+use super::ask::Ask;
+use super::error::{Provider, ProviderError};
+use super::events::{Event, Events};
+use super::orders::UsageOrder;
+use super::routes::Endpoint;
+
+/// A PNG of one pixel.
+const PICTURE: &str =
+    "iVBORw0KGgoAAAANSUhEUgAAAAEAAAABCAAAAAA6fptVAAAACklEQVR4nGNgAAAAAgABSK+kcQAAAABJRU5ErkJggg==";
+const PICTURE_TOKENS: u64 = 1_000;
+const SOUND_TOKENS_PER_S: u64 = 10;
+/// Every upload counts as a WAV file with 16 000 samples of 16 bits per second.
+const HEARD_BYTES_PER_S: u64 = 32_000;
+const WAVE_HEAD_BYTES: u64 = 44;
+/// Speech is silence in PCM with 24 000 samples of 16 bits per second.
+const SPOKEN_BYTES_PER_S: u64 = 48_000;
+const CHARACTERS_PER_S: u64 = 15;
+const CHARACTERS_MAX: u64 = 4_096;
+const TRANSCRIPT: &str = "The stand-in has listened.";
+
+const SPEECH: &str = "/v1/audio/speech";
+
+const fn endpoint(
+    path: &'static str,
+    prompt: &'static str,
+    whole: fn(&Ask) -> Result<String, ProviderError>,
+    events: Option<fn(Ask) -> Events>,
+) -> Endpoint {
+    Endpoint { path, provider: Provider::OpenAi, prompt, needs_length: false, whole, events }
+}
+
+/// The endpoints.
+pub const ENDPOINTS: [Endpoint; 9] = [
+    endpoint("/v1/images/generations", "prompt", images, Some(|ask| image_events(&ask, "image_generation"))),
+    endpoint("/v1/images/edits", "prompt", images, Some(|ask| image_events(&ask, "image_edit"))),
+    endpoint("/v1/images/variations", "image", images, None),
+    endpoint(SPEECH, "input", speech, Some(speech_events)),
+    endpoint("/v1/audio/transcriptions", "file", |ask| Ok(transcript(ask, true)), Some(transcript_events)),
+    endpoint("/v1/audio/translations", "file", |ask| Ok(transcript(ask, false)), None),
+    endpoint("/v1/rerank", "documents", |ask| Ok(ranks(ask, false)), None),
+    endpoint("/v2/rerank", "documents", |ask| Ok(ranks(ask, true)), None),
+    endpoint("/v1/moderations", "input", moderation, None),
+];
+
+/// The type of a whole answer that is not JSON.
+pub fn content_type(path: &str, ask: &Ask) -> Option<&'static str> {
+    let is_text = matches!(word(ask, "response_format"), Some("text" | "srt" | "vtt"));
+    if path == SPEECH { Some("audio/pcm") } else { is_text.then_some("text/plain; charset=utf-8") }
+}
+
+/// The parts of a body in `multipart/form-data`, each with its name and its file name. `None` for other bodies.
+pub async fn parts(
+    headers: &HeaderMap,
+    body: &Bytes,
+) -> Result<Option<Vec<(String, Option<String>, Bytes)>>, ProviderError> {
+    let kind = headers.get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok());
+    let Some(Ok(boundary)) = kind.map(multer::parse_boundary) else { return Ok(None) };
+    let wrong = |error: multer::Error| ProviderError::new(StatusCode::BAD_REQUEST, error.to_string());
+    let mut reader = multer::Multipart::new(stream::once(ready(Ok::<_, Infallible>(body.clone()))), boundary);
+    let mut parts = Vec::new();
+    while let Some(part) = reader.next_field().await.map_err(wrong)? {
+        let (name, file_name) =
+            (part.name().unwrap_or_default().to_owned(), part.file_name().map(Into::into));
+        parts.push((name, file_name, part.bytes().await.map_err(wrong)?));
+    }
+    Ok(Some(parts))
+}
+
+/// A body as JSON. A file becomes its length.
+pub async fn as_json(headers: &HeaderMap, body: &Bytes) -> Result<Bytes, ProviderError> {
+    let Some(parts) = parts(headers, body).await? else { return Ok(body.clone()) };
+    let (mut fields, mut metadata) = (Map::new(), Map::new());
+    for (name, file_name, bytes) in parts {
+        let text = String::from_utf8_lossy(&bytes);
+        let value = match file_name {
+            Some(_) => bytes.len().into(),
+            None if matches!(name.as_str(), "n" | "stream") => text.parse().unwrap_or_default(),
+            None => Value::from(text),
+        };
+        match name.strip_prefix("metadata[").and_then(|order| order.strip_suffix(']')) {
+            Some(order) => metadata.insert(order.to_owned(), value),
+            None => fields.insert(name.trim_end_matches("[]").to_owned(), value),
+        };
+    }
+    if !metadata.is_empty() {
+        fields.insert("metadata".to_owned(), metadata.into());
+    }
+    Ok(Value::Object(fields).to_string().into())
+}
+
+fn word<'a>(ask: &'a Ask, field: &str) -> Option<&'a str> {
+    ask.fields.get(field)?.as_str()
+}
+
+fn usage(ask: &Ask, usage: Value) -> Value {
+    if ask.orders.usage == UsageOrder::None { Value::Null } else { usage }
+}
+
+fn tokens(input: u64, output: u64) -> Value {
+    json!({"input_tokens": input, "output_tokens": output, "total_tokens": input + output})
+}
+
+/// What answers and events say about their images. DALL·E says nothing.
+fn about_images(ask: &Ask, count: u64) -> Value {
+    if ask.model.starts_with("dall-e") {
+        return json!({});
+    }
+    let chosen = |field, usual| word(ask, field).filter(|word| *word != "auto").unwrap_or(usual);
+    let mut about = json!({
+        "quality": chosen("quality", "medium"),
+        "size": chosen("size", "1024x1024"),
+        "background": "opaque",
+        "output_format": "png",
+    });
+    let has_image = ask.fields.contains_key("image") || ask.fields.contains_key("images");
+    let shown = if has_image { PICTURE_TOKENS } else { 0 };
+    let mut used = tokens(ask.prompt_tokens + shown, count * PICTURE_TOKENS);
+    used["input_tokens_details"] = json!({"text_tokens": ask.prompt_tokens, "image_tokens": shown});
+    put_usage(&mut about, usage(ask, used));
+    about
+}
+
+fn images(ask: &Ask) -> Result<String, ProviderError> {
+    let mut answer = about_images(ask, ask.choices);
+    answer["created"] = CREATED.into();
+    answer["data"] = (0..ask.choices).map(|_| json!({"b64_json": PICTURE})).collect();
+    Ok(answer.to_string())
+}
+
+fn image_events(ask: &Ask, kind: &str) -> Events {
+    let event = |mut event: Value, step: &str| {
+        event["type"] = format!("{kind}.{step}").into();
+        (event["b64_json"], event["created_at"]) = (PICTURE.into(), CREATED.into());
+        Event::named(&event).token()
+    };
+    let mut events = vec![event(json!({"partial_image_index": 0}), "partial_image")];
+    events.extend((0..ask.choices).map(|_| event(about_images(ask, 1), "completed")));
+    Box::new(events.into_iter())
+}
+
+fn spoken_seconds(ask: &Ask) -> u64 {
+    let characters = word(ask, "input").unwrap_or_default().chars().count() as u64;
+    characters.min(CHARACTERS_MAX).div_ceil(CHARACTERS_PER_S)
+}
+
+fn speech(ask: &Ask) -> Result<String, ProviderError> {
+    Ok("\0".repeat((spoken_seconds(ask) * SPOKEN_BYTES_PER_S) as usize))
+}
+
+fn speech_events(ask: Ask) -> Events {
+    let mut done = json!({"type": "speech.audio.done"});
+    put_usage(&mut done, usage(&ask, tokens(ask.prompt_tokens, spoken_seconds(&ask) * SOUND_TOKENS_PER_S)));
+    let sound = Event::data(&json!({"type": "speech.audio.delta", "audio": "AAAA"})).token();
+    Box::new([sound, Event::data(&done), Event::done()].into_iter())
+}
+
+fn heard_seconds(ask: &Ask) -> u64 {
+    let bytes = ask.fields.get("file").and_then(Value::as_u64).unwrap_or(0);
+    bytes.saturating_sub(WAVE_HEAD_BYTES).div_ceil(HEARD_BYTES_PER_S)
+}
+
+/// Whisper counts seconds, and other models count tokens.
+fn heard_usage(ask: &Ask) -> Value {
+    let seconds = heard_seconds(ask);
+    if ask.model.contains("whisper") {
+        return usage(ask, json!({"type": "duration", "seconds": seconds}));
+    }
+    let mut used = tokens(seconds * SOUND_TOKENS_PER_S, ask.completion_tokens());
+    used["type"] = "tokens".into();
+    used["input_token_details"] = json!({"text_tokens": 0, "audio_tokens": seconds * SOUND_TOKENS_PER_S});
+    usage(ask, used)
+}
+
+/// A translation has no usage.
+fn transcript(ask: &Ask, has_usage: bool) -> String {
+    let mut answer = match word(ask, "response_format") {
+        Some("text") => return format!("{TRANSCRIPT}\n"),
+        Some("srt") => return format!("1\n00:00:00,000 --> 00:00:01,000\n{TRANSCRIPT}\n\n"),
+        Some("vtt") => return format!("WEBVTT\n\n00:00:00.000 --> 00:00:01.000\n{TRANSCRIPT}\n\n"),
+        Some("verbose_json" | "diarized_json") => {
+            json!({"task": "transcribe", "language": "english", "duration": heard_seconds(ask), "segments": []})
+        }
+        _ => json!({}),
+    };
+    answer["text"] = TRANSCRIPT.into();
+    put_usage(&mut answer, if has_usage { heard_usage(ask) } else { Value::Null });
+    answer.to_string()
+}
+
+fn transcript_events(ask: Ask) -> Events {
+    let mut done = json!({"type": "transcript.text.done", "text": TRANSCRIPT});
+    put_usage(&mut done, heard_usage(&ask));
+    let text = Event::data(&json!({"type": "transcript.text.delta", "delta": TRANSCRIPT})).token();
+    Box::new([text, Event::data(&done), Event::done()].into_iter())
+}
+
+/// Cohere counts searches of up to 100 documents. Jina and vLLM count tokens.
+fn ranks(ask: &Ask, counts_searches: bool) -> String {
+    let count = ask.fields["documents"].as_array().map_or(0, Vec::len);
+    let rank = |index: usize| json!({"index": index, "relevance_score": 1.0 / (index + 1) as f64});
+    let mut answer =
+        json!({"id": format!("rerank-{:016x}", ask.mark), "results": Value::from_iter((0..count).map(rank))});
+    if counts_searches {
+        answer["meta"] = usage(ask, json!({"billed_units": {"search_units": count.div_ceil(100)}}));
+    } else {
+        answer["model"] = ask.model.as_str().into();
+        put_usage(&mut answer, usage(ask, json!({"total_tokens": ask.prompt_tokens})));
+    }
+    answer.to_string()
+}
+
+fn moderation(ask: &Ask) -> Result<String, ProviderError> {
+    let result = json!({"flagged": false, "categories": {}, "category_scores": {}, "category_applied_input_types": {}});
+    Ok(json!({"id": format!("modr-{:016x}", ask.mark), "model": ask.model, "results": [result]}).to_string())
+}
