@@ -10,7 +10,7 @@ const LIST: &str = r#"{
   "big": {"litellm_provider": "maker", "input_cost_per_token": 1.25e-06, "output_cost_per_token": 1e-05,
           "cache_creation_input_token_cost": 1.5e-06},
   "small": {"litellm_provider": "maker", "input_cost_per_token": 5e-07, "output_cost_per_token": 2e-06},
-  "picture": {"litellm_provider": "maker", "output_cost_per_image": 0.04}
+  "film": {"litellm_provider": "maker", "mode": "video_generation", "output_cost_per_second": 0.4}
 }"#;
 
 const PLAN: &str = "schema: admissionBudget.v1 # ours\ncurrency: EUR\nroutes:\n  - name: chat\nlimits: {}\nprices:\n  models:\n    \
@@ -35,11 +35,14 @@ fn a_list_becomes_the_prices_of_a_plan() {
                     small: { input: 0.50 USD, output: 2 USD }\n";
     let answer = import(&list, &[]);
     assert_eq!((answer.code, answer.stdout.as_str()), (0, expected), "{}", answer.stderr);
-    assert_eq!(answer.stderr, "1 model left out: no price for tokens (picture)\n");
+    let left_out =
+        "1 model left out: no price for what the gateway counts (film)\n  output_cost_per_second: 1 model\n";
+    assert_eq!(answer.stderr, left_out);
 
     let document = import(&list, &["--provider", "Maker", "--json"]).document();
     assert_eq!((&document["models"], &document["document"]), (&2.into(), &expected.into()));
-    assert_eq!(document["notes"][0]["models"][0]["detail"], "output_cost_per_image");
+    assert_eq!(document["notes"][0]["models"][0]["detail"], "output_cost_per_second");
+    assert_eq!(document["notes"][0]["fields"]["output_cost_per_second"], 1);
 
     let mut child = program()
         .args(["prices", "import", "-"])
@@ -88,7 +91,7 @@ fn what_cannot_be_imported_changes_nothing() {
         (&list, &["--provider", "makr"], 2, "its providers are maker"),
         (&list, &["--model", "b*g"], 2, "has a * before its end"),
         (&list, &["--model", "huge*"], 1, "the list has none of the chosen models"),
-        (&list, &["--model", "picture"], 1, "none of the chosen models has a price"),
+        (&list, &["--model", "film"], 1, "none of the chosen models has a price"),
         (&list, &["--currency", "euro"], 2, "is not three letters"),
         (&list, &["--currency", "eur"], 2, "what 1 USD costs in EUR"),
         (&list, &["--rate", "0,92"], 2, "is not a number above 0, such as 0.92"),
@@ -108,4 +111,53 @@ fn what_cannot_be_imported_changes_nothing() {
         assert_eq!(answer.stdout, "", "{args:?}");
     }
     assert_eq!(std::fs::read_to_string(&file).unwrap(), PLAN);
+}
+
+#[test]
+fn the_address_of_a_region_has_its_own_prices() {
+    let folder = tempfile::tempdir().unwrap();
+    let list = folder.path().join("list.json");
+    let tokens = r#""input_cost_per_token": 1e-06, "output_cost_per_token": 2e-06"#;
+    let text = format!(
+        r#"{{"a": {{{tokens}, "regional_processing_uplift_multiplier_eu": 1.1, "input_cost_per_request": 0.01}},
+            "b": {{{tokens}, "regional_endpoint_uplift_multiplier": 1.25}}}}"#
+    );
+    std::fs::write(&list, text).unwrap();
+    let told = import(&list, &[]).stderr;
+    assert!(told.starts_with("2 models with a higher price") && told.contains("--region (a, b)"), "{told}");
+    for (region, a, b) in [("eu", "1.10", "1.25"), ("us-east5", "1", "1.25"), ("global", "1", "1")] {
+        let answer = import(&list, &["--region", region]);
+        for part in
+            [format!("a: {{ input: {a} USD"), format!("b: {{ input: {b} USD"), "requests: 0.01 USD".into()]
+        {
+            assert!(answer.stdout.contains(&part), "{part} is not in {}", answer.stdout);
+        }
+        assert_eq!(answer.stderr, "");
+    }
+}
+
+#[test]
+fn prices_that_are_too_many_bytes_for_a_plan_say_what_to_do() {
+    let folder = tempfile::tempdir().unwrap();
+    let [list, file] = ["list.json", "plan.yaml"].map(|name| folder.path().join(name));
+    let write = |count: usize| {
+        let entry = |number| {
+            format!(r#""{number:0>250}": {{"input_cost_per_token": 1, "output_cost_per_token": 1}}"#)
+        };
+        std::fs::write(&list, format!("{{{}}}", (0..count).map(entry).collect::<Vec<_>>().join(",")))
+            .unwrap();
+    };
+    let plan = format!("{PLAN}#{}\n", "x".repeat(900_000));
+    std::fs::write(&file, &plan).unwrap();
+    for (count, args) in [(4_000, &[][..]), (600, &["--into", file.to_str().unwrap(), "--rate", "1"])] {
+        write(count);
+        let answer = import(&list, args);
+        assert_eq!((answer.code, answer.stdout.as_str()), (1, ""));
+        assert!(
+            answer.stderr.contains("Choose fewer models with --provider or --model"),
+            "{}",
+            answer.stderr
+        );
+    }
+    assert_eq!(std::fs::read_to_string(&file).unwrap(), plan);
 }

@@ -89,6 +89,11 @@ impl<'a> Tables<'a> {
         read(row, path, notes)
     }
 
+    /// The row of an entry.
+    pub fn row_of(&self, entry: &'a Node) -> Option<&'a Node> {
+        entry.get("litellm_budget_table").or_else(|| self.0.get(entry.word("budget_id")?).copied())
+    }
+
     /// The limits of an entry. As in LiteLLM, its own replace those of its row.
     pub fn read(&self, entry: &Node, path: &str, notes: &mut Notes) -> Allowance {
         let mut own = read(entry, path, notes);

@@ -148,6 +148,14 @@ pub fn is_about_budgets(key: &str) -> bool {
         && !has(&["log", "alert", "metric", "schedul", "connection", "status_code", "throttle"])
 }
 
+/// Whether a key is read here, or has a note of its own.
+pub fn is_read(key: &str) -> bool {
+    RATES.iter().any(|(known, _)| *known == key)
+        || MONEY.iter().any(|(amount, duration)| [*amount, *duration].contains(&key))
+        || OTHERS.iter().any(|(known, _)| *known == key)
+        || BY_MODEL.contains(&key)
+}
+
 /// Reads the limits in a mapping of the configuration. `path` names it in notes.
 pub fn read(node: &Node, path: &str, notes: &mut Notes) -> Budget {
     let text = "is not imported: write a limit with `match: { model: … }` for each model";
@@ -166,6 +174,11 @@ pub fn read_for_all_models(node: &Node, path: &str, notes: &mut Notes) -> Budget
         }
     }
     read_money(node, path, notes, &mut budget);
+    if let Some(windows) =
+        node.get("budget_limits").filter(|windows| windows.text().is_some_and(|text| text != "[]"))
+    {
+        notes.add(&windows.at, format!("{path}.budget_limits"), "is not a list; these budgets are left out");
+    }
     for window in node.get("budget_limits").map(Node::items).unwrap_or_default() {
         read_money(window, &format!("{path}.budget_limits"), notes, &mut budget);
     }

@@ -3,8 +3,11 @@
 use holdfast_ledger::ids::TenantId;
 use holdfast_yaml::{Entry, Node, Value};
 
-use super::budget::{self, Found, Kind};
-use super::facts::{Common, Credential, Facts, Tenant};
+use super::access::lists::{Holders, Listed};
+use super::access::unread;
+use super::allowance::Allowance;
+use super::budget::{self, Budget, Found, Kind};
+use super::facts::{Common, Credential, Facts};
 use super::models::{self, Group};
 use super::names;
 use super::notes::Notes;
@@ -42,8 +45,21 @@ const OTHER_SECTIONS: [&str; 24] = [
     "worker_registry",
 ];
 
+/// Those of them that restrict callers or cost money.
+const UNREAD_SECTIONS: [&str; 7] = [
+    "agent_list",
+    "agents",
+    "guardrails",
+    "mcp_servers",
+    "pass_through_endpoints",
+    "policies",
+    "search_tools",
+];
+
 /// Keys that are read here, each with its section.
-const READ: [(&str, &str); 19] = [
+const READ: [(&str, &str); 21] = [
+    ("litellm_settings", "block_requests_for_models_without_pricing"),
+    ("litellm_settings", "model_alias_map"),
     ("litellm_settings", "max_budget"),
     ("litellm_settings", "budget_duration"),
     ("litellm_settings", "budget_reset_time"),
@@ -66,7 +82,17 @@ const READ: [(&str, &str); 19] = [
 ];
 
 /// Advice for keys that set limits but have no equivalent in a plan.
-const OTHERS: [(&str, &str); 3] = [
+const OTHERS: [(&str, &str); 7] = [
+    (
+        "cost_margin_config",
+        "is not imported, so budgets last longer than in LiteLLM: raise the prices in the plan",
+    ),
+    ("cost_discount_config", "is not imported: lower the prices in the plan"),
+    (
+        "store_model_in_db",
+        "the models in LiteLLM's database, with their names, prices and limits, are not imported",
+    ),
+    ("max_request_size_mb", "is not imported: the gateway's configuration limits the size of a body"),
     (
         "upperbound_key_generate_params",
         "is not imported: operators create the keys, and nobody can ask for more",
@@ -74,6 +100,8 @@ const OTHERS: [(&str, &str); 3] = [
     ("budget_rollover", "is not imported: write `carry_over` into a limit"),
     ("max_ui_session_budget", "is not imported: there are no sessions that spend"),
 ];
+
+const UNREAD: &str = "is not imported, with the costs and restrictions that it has";
 
 /// Whether a document is a configuration of LiteLLM's proxy.
 pub fn is_config(config: &Node) -> bool {
@@ -85,6 +113,8 @@ pub fn read(config: &Node, list: Option<&PriceList>, notes: &mut Notes) -> Facts
     let nothing = Node::new(config.at.clone(), Value::Map(Vec::new()));
     let [settings, general, router] = SECTIONS.map(|name| config.get(name).unwrap_or(&nothing));
     let mut facts = Facts { models: models::read(config, list, notes), ..Facts::default() };
+    read_aliases(settings, "litellm_settings", "model_alias_map", &mut facts, notes);
+    read_aliases(router, "router_settings", "model_group_alias", &mut facts, notes);
     read_settings(settings, &mut facts, notes);
     read_general(general, &mut facts, notes);
     read_tags(settings, &mut facts, notes);
@@ -98,6 +128,8 @@ pub fn read(config: &Node, list: Option<&PriceList>, notes: &mut Notes) -> Facts
     for Entry { key, node: value, .. } in config.entries() {
         if !SECTIONS.contains(&key.as_str()) && !OTHER_SECTIONS.contains(&key.as_str()) {
             notes.add(&value.at, key.as_str(), "is not a section of LiteLLM's configuration; it is left out");
+        } else if UNREAD_SECTIONS.contains(&key.as_str()) && !value.is_null() {
+            notes.add(&value.at, key.as_str(), UNREAD);
         }
     }
     for (section, node) in SECTIONS.iter().zip([settings, general, router]) {
@@ -131,7 +163,9 @@ fn read_settings(settings: &Node, facts: &mut Facts, notes: &mut Notes) {
     facts.everybody.push(Common { name: "proxy".to_owned(), patterns: None, label: None, budget: whole });
 
     let defaults = |key: &str, notes: &mut Notes| {
-        settings.get(key).map(|node| budget::read(node, &path(key), notes)).unwrap_or_default()
+        let Some(node) = settings.get(key) else { return Budget::new() };
+        unread::note_settings(node, &path(key), |_| false, notes);
+        budget::read(node, &path(key), notes)
     };
     facts.of_teams = defaults("default_team_params", notes);
     facts.of_keys = defaults("default_key_generate_params", notes);
@@ -140,6 +174,8 @@ fn read_settings(settings: &Node, facts: &mut Facts, notes: &mut Notes) {
         let older = picked(settings, ["max_internal_user_budget", "internal_user_budget_duration"]);
         facts.of_users.extend(budget::read(&older, "litellm_settings.(internal users)", notes));
     }
+    facts.is_price_needed =
+        settings.get("block_requests_for_models_without_pricing").is_some_and(Node::is_true);
     facts.end_user_budget_id = settings.get("max_end_user_budget_id").cloned();
     if let Some(value) = settings.get("max_end_user_budget") {
         let kind = Kind::Money("lifetime".to_owned());
@@ -148,7 +184,16 @@ fn read_settings(settings: &Node, facts: &mut Facts, notes: &mut Notes) {
     }
     for team in settings.get("default_team_settings").map(Node::items).unwrap_or_default() {
         if let Some(id) = team.word("team_id").filter(|id| id.parse::<TenantId>().is_ok()) {
-            facts.tenants.entry(id.to_owned()).or_insert_with(|| Tenant::new(&team.at));
+            let path = path(&format!("default_team_settings.{id}"));
+            unread::note_settings(team, &path, |key| key == "models", notes);
+            facts.lists.add(
+                (Holders::Tenants, id),
+                &Listed { entry: team, key: "models", path: &path },
+                &facts.models,
+                notes,
+            );
+            let own = Allowance::from(budget::read(team, &path, notes));
+            facts.tenant(id, &team.at).own = own;
         }
     }
 }
@@ -194,21 +239,22 @@ fn read_tags(settings: &Node, facts: &mut Facts, notes: &mut Notes) {
     }
 }
 
-fn read_router(router: &Node, facts: &mut Facts, notes: &mut Notes) {
-    for Entry { key: alias, node, .. } in
-        router.get("model_group_alias").map(Node::entries).unwrap_or_default()
-    {
+fn read_aliases(section: &Node, path: &str, key: &str, facts: &mut Facts, notes: &mut Notes) {
+    for Entry { key: alias, node, .. } in section.get(key).map(Node::entries).unwrap_or_default() {
         let name = node.text().or_else(|| node.word("model")).unwrap_or_default();
         let group = facts.models.iter_mut().find(|group| group.name == name);
         match (group, models::pattern_for(alias)) {
             (Some(group), Some(pattern)) => group.aliases.push(pattern),
             _ => notes.add(
                 &node.at,
-                format!("router_settings.model_group_alias.{alias}"),
-                "names no model of the file",
+                format!("{path}.{key}.{alias}"),
+                "names no model of the file, so it is not imported",
             ),
         }
     }
+}
+
+fn read_router(router: &Node, facts: &mut Facts, notes: &mut Notes) {
     for Entry { key: provider, node, .. } in
         router.get("provider_budget_config").map(Node::entries).unwrap_or_default()
     {
@@ -253,14 +299,22 @@ fn patterns_of(provider: &str, models: &[Group], node: &Node, path: &str, notes:
 
 /// Adds a note for each limit that was not read. Lists the settings that are not limits in `ignored`.
 fn note_others(section: &str, node: &Node, ignored: &mut Vec<String>, notes: &mut Notes) {
+    let is_limit = |key: &str| budget::is_about_budgets(key) || unread::is_about_access(key);
     for Entry { key, node: value, .. } in node.entries() {
         let path = format!("{section}.{key}");
-        if READ.contains(&(section, key.as_str())) || value.is_null() {
+        if READ.contains(&(section, key.as_str()))
+            || value.is_null()
+            || (key == "store_model_in_db" && !value.is_true())
+        {
             continue;
         }
         match OTHERS.iter().find(|(known, _)| known == key) {
             Some((_, text)) => notes.add(&value.at, path, *text),
-            None if budget::is_about_budgets(key) => {
+            None if UNREAD_SECTIONS.contains(&key.as_str()) => notes.add(&value.at, path, UNREAD),
+            None if is_limit(key)
+                || (key == "default_litellm_params"
+                    && value.entries().iter().any(|entry| is_limit(&entry.key))) =>
+            {
                 notes.add(&value.at, path, "is not imported: a plan has no counterpart");
             }
             None => ignored.push(path),

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use holdfast_ledger::plan::pattern_of;
 use holdfast_yaml::{At, Node};
 
+use super::access::lists::Lists;
 use super::allowance::Allowance;
 use super::budget::Budget;
 use super::models::Group;
@@ -20,6 +21,10 @@ pub struct Facts {
     pub everybody: Vec<Common>,
     /// The models.
     pub models: Vec<Group>,
+    /// Whether a model without a price is refused.
+    pub is_price_needed: bool,
+    /// The models that callers may use.
+    pub lists: Lists,
     /// Limits of teams that are not listed.
     pub of_teams: Budget,
     /// Limits of keys that are not listed.

@@ -11,9 +11,11 @@
 //! | member of a team | user |
 //! | user without a team | user of the tenant `no-team` |
 //! | key, end user, tag | labels |
+//! | their `models` | `allowed_models` |
 //!
 //! The plan has the amounts of teams and users. Those of the others, and those for single models, are [rows](Row).
 
+mod access;
 mod allowance;
 mod amount;
 mod budget;
@@ -35,6 +37,7 @@ mod write;
 
 use std::path::Path;
 
+pub use access::upstreams::Upstreams;
 pub use database::{Exports, command};
 use facts::{Credential, Facts};
 pub use files::load;
@@ -64,6 +67,8 @@ pub struct Imported {
     pub rows: Vec<Row>,
     /// The keys that callers have.
     pub credentials: Vec<Credential>,
+    /// The upstreams of a gateway, with the names of the models.
+    pub upstreams: Upstreams,
     /// Settings that limit nothing.
     pub ignored: Vec<String>,
 }
@@ -78,6 +83,7 @@ pub fn import(
 ) -> Imported {
     let mut facts = config::read(config, list, notes);
     database::read(exports, &mut facts, notes);
+    facts.lists.note_other_names(&facts.models, notes);
     let limits = limits::choose(&mut facts, notes);
     let mut document = write::plan(source, &facts, &limits, notes);
     if document.len() > PLAN_BYTES_MAX {
@@ -90,6 +96,7 @@ pub fn import(
         limits: limits.len(),
         models: facts.models.len(),
         tenants: facts.tenants.len(),
+        upstreams: access::upstreams::write(source, &facts.models, notes),
         rows: facts.rows,
         credentials: facts.credentials,
         ignored: facts.ignored,

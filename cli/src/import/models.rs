@@ -6,11 +6,13 @@ use holdfast_ledger::ids::ModelName;
 use holdfast_ledger::plan::pattern_of;
 use holdfast_yaml::{At, Node, Value};
 
+use super::access::unread;
+use super::access::upstreams::{Address, NO_ALIAS, Target, name_at_provider};
 use super::budget::{self, Budget, Counted, Found, Kind};
 use super::notes::Notes;
-use super::price_list::{PriceList, own_price};
+use super::price_list::{PriceList, own_fields, own_price};
 use super::setting::Setting;
-use crate::prices::{Class, Model};
+use crate::prices::{Model, Price, is_price};
 
 /// The deployments that callers reach under one name.
 #[derive(Clone, Debug)]
@@ -30,7 +32,11 @@ pub struct Group {
     /// The providers of the deployments. An empty string means an unknown provider.
     pub providers: BTreeSet<String>,
     /// The known prices, by pattern. A name with `*` may have a price for each matching model.
-    pub prices: BTreeMap<String, Model>,
+    pub prices: BTreeMap<String, Price>,
+    /// The access groups that have it.
+    pub access_groups: BTreeSet<String>,
+    /// Where its requests go.
+    pub targets: Vec<Target>,
 }
 
 /// A deployment.
@@ -40,7 +46,9 @@ struct Deployment {
     provider: String,
     budget: Budget,
     of_key: Budget,
-    prices: Vec<(String, Model)>,
+    prices: Vec<(String, Price)>,
+    access_groups: Vec<String>,
+    target: Option<Target>,
 }
 
 /// Reads all models, in the order of the file.
@@ -62,7 +70,7 @@ pub fn read(config: &Node, list: Option<&PriceList>, notes: &mut Notes) -> Vec<G
             notes.add(&entry.at, format!("{path}.model_name"), text);
             continue;
         };
-        let deployment = read_deployment(entry, (name, pattern.as_str()), path, list, notes);
+        let deployment = read_deployment(entry, name, path, (config, list), notes);
         match places.get(name) {
             Some(place) => found[*place].2.push(deployment),
             None => {
@@ -72,7 +80,28 @@ pub fn read(config: &Node, list: Option<&PriceList>, notes: &mut Notes) -> Vec<G
         }
     }
     let groups = found.into_iter();
-    groups.filter_map(|(name, pattern, deployments)| group(name, pattern, &deployments, notes)).collect()
+    let groups: Vec<Group> =
+        groups.filter_map(|(name, pattern, deployments)| group(name, pattern, &deployments, notes)).collect();
+    note_shared_prices(&groups, notes);
+    groups
+}
+
+/// The gateway has one price for a provider's model, whatever name a caller has for it.
+fn note_shared_prices(groups: &[Group], notes: &mut Notes) {
+    let mut known: BTreeMap<&str, (&At, &Price)> = BTreeMap::new();
+    for group in groups {
+        let Some(price) = group.prices.get(&group.pattern) else { continue };
+        for (_, model) in group.targets.iter().flat_map(|target| &target.names) {
+            let (at, first) = *known.entry(model).or_insert((&group.at, price));
+            if first != price {
+                let text = format!(
+                    "is the same model as that of {at}, at another price; at the gateway, the price under the provider's name counts for \
+                     both, or else the higher one"
+                );
+                notes.add(&group.at, format!("model {}", group.name), text);
+            }
+        }
+    }
 }
 
 /// The pattern of a plan that fits the same models as a name. `None`: there is none.
@@ -87,9 +116,9 @@ pub fn pattern_for(name: &str) -> Option<String> {
 
 fn read_deployment(
     entry: &Node,
-    (name, pattern): (&str, &str),
+    name: &str,
     path: String,
-    list: Option<&PriceList>,
+    (config, list): (&Node, Option<&PriceList>),
     notes: &mut Notes,
 ) -> Deployment {
     let nothing = Node::new(entry.at.clone(), Value::Map(Vec::new()));
@@ -97,6 +126,15 @@ fn read_deployment(
     let info = entry.get("model_info").unwrap_or(&nothing);
     let params_path = format!("{path}.litellm_params");
     let mut budget = budget::read(params, &params_path, notes);
+    let is_read = |key: &str| is_price(key) || key == "models";
+    unread::note_settings(params, &params_path, is_read, notes);
+    // LiteLLM also takes rates from these two places.
+    for (node, path) in [(entry, path.clone()), (info, format!("{path}.model_info"))] {
+        unread::note_settings(node, &path, is_read, notes);
+        for (kind, found) in budget::read(node, &path, notes) {
+            budget.entry(kind).or_insert(found);
+        }
+    }
     // Here LiteLLM treats 0 as "no budget", and requires a duration.
     budget.retain(|kind, found| match kind {
         Kind::Money(every) if every == "lifetime" => {
@@ -120,28 +158,96 @@ fn read_deployment(
         }
     }
     let model = params.word("model").unwrap_or_default();
-    let known = [info.word("base_model").unwrap_or_default(), model];
-    let listed = || match (list, name.strip_suffix('*')) {
-        (None, _) => Vec::new(),
-        (Some(list), Some(beginning)) => list.behind(beginning, model),
-        (Some(list), None) => {
-            let price = known.iter().find_map(|model| list.find(model));
-            price.into_iter().map(|price| (pattern.to_owned(), price)).collect()
-        }
-    };
-    let own = own_price(info, params, &path, notes);
-    let prices = own.map_or_else(listed, |price| vec![(pattern.to_owned(), price)]);
     let provider = params.word("custom_llm_provider").unwrap_or_else(|| provider_of(model)).to_owned();
-    Deployment { at: entry.at.clone(), path, provider, budget, of_key, prices }
+    let address = Address::of(&provider, params, config);
+    let listed = listed(name, [info.word("base_model").unwrap_or_default(), model], list);
+    let own = own_fields(info, params);
+    let mut prices: Vec<(String, Model)> = Vec::new();
+    if own.is_empty() {
+        prices.extend(listed.iter().map(|(name, model)| (pattern_of(name).into_owned(), (*model).clone())));
+        list.inspect(|list| list.note(listed.iter().map(|(_, model)| *model), &entry.at, &path, notes));
+    } else {
+        let listed = list.zip(listed.iter().find(|(own, _)| own == name).map(|(_, model)| *model));
+        let price = own_price(own, info.word("mode"), listed, (&params.at, &path), notes);
+        prices.extend(pattern_for(name).zip(price));
+    }
+    if let Some(region) = address.region().or(params.word("vertex_location")) {
+        prices.iter_mut().for_each(|(_, model)| model.move_to(region));
+    }
+    let names = names_at_provider(name, name_at_provider(model, &provider), &listed);
+    if names.is_empty() && !model.is_empty() {
+        notes.add(&entry.at, &*path, NO_ALIAS);
+    }
+    if let Some(team) = info.get("team_id") {
+        let text =
+            "is not imported: every team may use this model, unless a list in `allowed_models` binds it";
+        notes.add(&team.at, format!("{path}.model_info.team_id"), text);
+    }
+    let is_blocked = info.get("blocked").is_some_and(Node::is_true);
+    let groups = info.get("access_groups").map(Node::items).unwrap_or_default();
+    Deployment {
+        prices: prices.into_iter().map(|(pattern, model)| (pattern, model.price)).collect(),
+        access_groups: groups.iter().filter_map(Node::text).map(str::to_owned).collect(),
+        target: (!is_blocked).then(|| Target { at: entry.at.clone(), address, names }),
+        at: entry.at.clone(),
+        path,
+        provider,
+        budget,
+        of_key,
+    }
+}
+
+/// The models of the price list that a deployment serves, each with the name that callers send. `known`: the names under which the
+/// list may have it; the last one is what LiteLLM asks for.
+fn listed<'a>(name: &str, known: [&str; 2], list: Option<&'a PriceList>) -> Vec<(String, &'a Model)> {
+    let Some(list) = list else { return Vec::new() };
+    match name.strip_suffix('*') {
+        Some(beginning) => list.behind(beginning, known[1]),
+        None => known
+            .iter()
+            .find_map(|model| list.find(model))
+            .map(|model| (name.to_owned(), model))
+            .into_iter()
+            .collect(),
+    }
+}
+
+/// The names that callers send, each with what the provider gets. An alias is a whole name, so a wildcard that changes names has
+/// only those of the price list.
+fn names_at_provider(name: &str, model: Option<&str>, listed: &[(String, &Model)]) -> Vec<(String, String)> {
+    match model {
+        Some(model) if model == name || !(name.ends_with('*') || model.ends_with('*')) => {
+            vec![(name.to_owned(), model.to_owned())]
+        }
+        Some(_) if name.ends_with('*') => {
+            let is_whole = |(name, _): &&(String, &Model)| !name.ends_with('*');
+            listed.iter().filter(is_whole).map(|(name, model)| (name.clone(), model.name.clone())).collect()
+        }
+        _ => Vec::new(),
+    }
 }
 
 /// Extracts the provider from a LiteLLM model name. Names of OpenAI and Anthropic models may omit the provider.
-fn provider_of(model: &str) -> &str {
+pub fn provider_of(model: &str) -> &str {
     let begins = |beginnings: &[&str]| beginnings.iter().any(|beginning| model.starts_with(beginning));
     match model.split_once('/') {
         Some((provider, _)) => provider,
         None if begins(&["claude"]) => "anthropic",
-        None if begins(&["gpt", "chatgpt", "o1", "o3", "o4", "text-embedding"]) => "openai",
+        None if begins(&[
+            "gpt",
+            "chatgpt",
+            "o1",
+            "o3",
+            "o4",
+            "text-embedding",
+            "dall-e",
+            "tts-",
+            "whisper-",
+            "omni-",
+        ]) =>
+        {
+            "openai"
+        }
         None => "",
     }
 }
@@ -150,22 +256,31 @@ fn provider_of(model: &str) -> &str {
 fn group(name: String, pattern: String, deployments: &[Deployment], notes: &mut Notes) -> Option<Group> {
     let at = deployments.first()?.at.clone();
     let mut of_key = Budget::new();
-    let mut prices: BTreeMap<String, Model> = BTreeMap::new();
-    let cost = |model: &Model| [Class::Input, Class::Output].map(|class| model.rates.get(&class).copied());
+    let mut prices: BTreeMap<String, Price> = BTreeMap::new();
+    let is_priced = deployments.iter().any(|deployment| !deployment.prices.is_empty());
     for deployment in deployments {
         deployment
             .of_key
             .iter()
             .for_each(|(kind, found)| budget::put(&mut of_key, kind.clone(), found.clone()));
+        if is_priced && deployment.prices.is_empty() {
+            notes.add(
+                &deployment.at,
+                &*deployment.path,
+                "has no price, so that of another deployment of the model counts",
+            );
+        }
         for (pattern, price) in &deployment.prices {
-            let known = prices.get(pattern);
-            if known.is_some_and(|known| cost(known) != cost(price)) {
+            let known = prices.entry(pattern.clone()).or_insert_with(|| price.clone());
+            if known != price {
                 let text =
                     "does not cost the same as another deployment of the model: the higher price counts";
                 notes.add(&deployment.at, &*deployment.path, text);
-            }
-            if known.is_none_or(|known| cost(known) < cost(price)) {
-                prices.insert(pattern.clone(), price.clone());
+                let mut other = price.clone();
+                if known.rank() < other.rank() {
+                    std::mem::swap(known, &mut other);
+                }
+                known.raise_to(&other);
             }
         }
     }
@@ -177,6 +292,8 @@ fn group(name: String, pattern: String, deployments: &[Deployment], notes: &mut 
         of_key,
         providers: deployments.iter().map(|deployment| deployment.provider.clone()).collect(),
         prices,
+        access_groups: deployments.iter().flat_map(|deployment| deployment.access_groups.clone()).collect(),
+        targets: deployments.iter().filter_map(|deployment| deployment.target.clone()).collect(),
         name,
     })
 }

@@ -3,16 +3,25 @@
 use std::collections::BTreeMap;
 
 use holdfast_ledger::ids::ModelName;
-use holdfast_ledger::plan::pattern_of;
-use holdfast_yaml::{Entry, Node, Value};
+use holdfast_yaml::{At, Entry, Node, Value};
+use serde_json::value::RawValue;
 
 use super::amount;
 use super::notes::Notes;
 use super::setting::Setting;
-use crate::prices::{Choice, Class, Decimal, Model, Reader, Reason, read};
+use crate::prices::{self, Choice, Decimal, Model, Reader, Reason, is_price, read};
 
-/// A price list by the names that providers have for their models.
-pub struct PriceList(BTreeMap<String, Vec<Model>>);
+/// The prices that a deployment with its own price for tokens does not get from the list, as in LiteLLM.
+const TOKENS: [&str; 2] = ["input_cost_per_token", "output_cost_per_token"];
+
+/// A price list.
+pub struct PriceList {
+    /// By the names that providers have for their models.
+    models: BTreeMap<String, Vec<Model>>,
+    /// The entries by their keys.
+    entries: BTreeMap<String, Box<RawValue>>,
+    notes: prices::Notes,
+}
 
 fn reader() -> Reader {
     Reader::new(Decimal::ONE, Choice::default())
@@ -21,35 +30,53 @@ fn reader() -> Reader {
 impl PriceList {
     /// Parses a price list. Returns `None` if the text is not a price list.
     pub fn read(text: &str) -> Option<PriceList> {
-        let mut by_name: BTreeMap<String, Vec<Model>> = BTreeMap::new();
-        for model in read(text, &mut reader())? {
-            by_name.entry(model.name.clone()).or_default().push(model);
+        let (mut models, mut reader) = (BTreeMap::<String, Vec<Model>>::new(), reader());
+        for model in read(text, &mut reader)? {
+            models.entry(model.name.clone()).or_default().push(model);
         }
-        Some(PriceList(by_name))
+        Some(PriceList { models, entries: serde_json::from_str(text).ok()?, notes: reader.notes })
     }
 
-    /// Finds the price for a LiteLLM model name such as `azure/gpt-4o`. Prefers the price of the named provider, then the price
-    /// of the model's maker, then the highest price.
-    pub fn find(&self, model: &str) -> Option<Model> {
+    /// Finds the price for a LiteLLM model name such as `azure/gpt-4o`. Prefers the price of the named provider, then the one that
+    /// the list has without a provider, then the highest price.
+    pub fn find(&self, model: &str) -> Option<&Model> {
         let (provider, name) = model.split_once('/').unwrap_or(("", model));
         // Some names have an API route before the model, as in `bedrock/converse/nova`.
         let last = name.rsplit('/').next().unwrap_or(name);
-        let same = [last, name, model].into_iter().filter_map(|name| self.0.get(name)).flatten();
-        let place = |model: &&Model| {
-            let price = [Class::Input, Class::Output].map(|class| model.rates.get(&class).copied());
-            (is_from(&model.provider, provider), model.is_of_maker, price)
-        };
-        same.max_by_key(place).cloned()
+        let same = [last, name, model].into_iter().filter_map(|name| self.models.get(name)).flatten();
+        same.max_by_key(|found| {
+            (found.key == model, is_from(&found.provider, provider), found.is_plain, found.price.rank())
+        })
     }
 
-    /// The prices of all models behind a wildcard, by pattern. Callers send `beginning` and the provider's name for the model. `model`
-    /// is what LiteLLM asks for, such as `openai/*`.
-    pub fn behind(&self, beginning: &str, model: &str) -> Vec<(String, Model)> {
-        let Some(provider) = model.strip_suffix("/*") else { return Vec::new() };
-        let models = self.0.values().flatten().filter(|model| is_from(&model.provider, provider));
-        let named = models.map(|model| (format!("{beginning}{}", model.name), model.clone()));
-        let named = named.filter(|(name, _)| name.parse::<ModelName>().is_ok());
-        named.map(|(name, model)| (pattern_of(&name).into_owned(), model)).collect()
+    /// All models behind a wildcard, each with the name that callers send: `beginning`, and what the `*` of `model` stands for.
+    /// `model` is what LiteLLM asks for, such as `openai/*` or `openai/gpt-*`.
+    pub fn behind(&self, beginning: &str, model: &str) -> Vec<(String, &Model)> {
+        let Some((provider, fixed)) = model.strip_suffix('*').and_then(|model| model.split_once('/')) else {
+            return Vec::new();
+        };
+        let models = self.models.values().flatten().filter(|model| is_from(&model.provider, provider));
+        let named = models
+            .filter_map(|model| Some((format!("{beginning}{}", model.name.strip_prefix(fixed)?), model)));
+        named.filter(|(name, _)| name.parse::<ModelName>().is_ok()).collect()
+    }
+
+    /// Notes what a plan cannot hold of the prices of these models.
+    pub fn note<'a>(&self, models: impl Iterator<Item = &'a Model>, at: &At, path: &str, notes: &mut Notes) {
+        for model in models {
+            note_left_out(
+                self.notes.about(&model.key).filter(|(reason, _)| *reason == Reason::OtherPrices),
+                at,
+                path,
+                notes,
+            );
+        }
+    }
+
+    fn fields_of(&self, model: &Model) -> BTreeMap<String, String> {
+        let fields = self.entries.get(&model.key).and_then(|entry| serde_json::from_str(entry.get()).ok());
+        let fields: BTreeMap<String, &RawValue> = fields.unwrap_or_default();
+        fields.into_iter().map(|(name, value)| (name, value.get().to_owned())).collect()
     }
 }
 
@@ -59,55 +86,83 @@ fn is_from(provider: &str, wanted: &str) -> bool {
         && provider.strip_prefix(wanted).is_some_and(|rest| rest.is_empty() || rest.starts_with(['-', '_']))
 }
 
-/// The price that the configuration itself sets for a deployment. Adds notes for the parts that a plan cannot express.
-pub fn own_price(info: &Node, params: &Node, path: &str, notes: &mut Notes) -> Option<Model> {
-    let is_price = |key: &str| key.contains("cost") || key.contains("pricing");
-    let mut fields: BTreeMap<&str, String> = BTreeMap::new();
-    for Entry { key, node: value, .. } in
-        info.entries().iter().chain(params.entries()).filter(|entry| is_price(&entry.key))
-    {
-        if !value.is_null() {
-            fields.insert(key, json_of(value));
-        }
-    }
-    let tokens = ["input_cost_per_token", "output_cost_per_token"];
-    if fields.is_empty() {
-        return None;
-    }
-    if tokens.iter().any(|key| fields.contains_key(key)) {
+/// The fields with which the configuration itself sets a price for a deployment, as JSON.
+pub fn own_fields(info: &Node, params: &Node) -> BTreeMap<String, String> {
+    let is_set = |entry: &&Entry| {
+        (is_price(&entry.key) || entry.key == "provider_specific_entry") && !entry.node.is_null()
+    };
+    let entries = info.entries().iter().chain(params.entries()).filter(is_set);
+    entries.map(|entry| (entry.key.clone(), json_of(&entry.node))).collect()
+}
+
+/// The price of a deployment that has fields of its own. `listed`: the model in the price list, which has the other prices.
+pub fn own_price(
+    mut fields: BTreeMap<String, String>,
+    mode: Option<&str>,
+    listed: Option<(&PriceList, &Model)>,
+    (at, path): (&At, &str),
+    notes: &mut Notes,
+) -> Option<Model> {
+    let has_tokens = TOKENS.iter().any(|key| fields.contains_key(*key));
+    if has_tokens {
         // As in LiteLLM, a missing input price or output price is 0.
-        for key in tokens {
-            fields.entry(key).or_insert_with(|| "0".to_owned());
+        for key in TOKENS {
+            fields.entry(key.to_owned()).or_insert_with(|| "0".to_owned());
         }
     }
-    // The price list parser needs such a key to recognize the format.
-    fields.entry("output_cost_per_image").or_insert_with(|| "0".to_owned());
-    let mut text = format!("{{\"model\": {{\"mode\": {}", quoted(info.word("mode").unwrap_or_default()));
-    for (key, value) in fields {
-        text += &format!(", {}: {value}", quoted(key));
+    fields.extend(mode.map(|mode| ("mode".to_owned(), quoted(mode))));
+    let is_free = fields.get(TOKENS[0]).and_then(|price| Decimal::parse(price)).is_some_and(Decimal::is_zero);
+    let is_of_cache =
+        |name: &str| name.starts_with("cache_") && (name.ends_with("cost") || name.ends_with("hr"));
+    for (name, value) in listed.map(|(list, model)| list.fields_of(model)).unwrap_or_default() {
+        // The list's prices for service tiers and long prompts belong to its own price of tokens.
+        let is_of_tokens = name.contains("token") || name == "tiered_pricing";
+        if !has_tokens || !is_of_tokens || (is_of_cache(&name) && !is_free) {
+            fields.entry(name).or_insert(value);
+        }
     }
-    text += "}}";
+    // The reader knows the kind of list by such a field.
+    fields.entry("cost_per_second".to_owned()).or_insert_with(|| "0".to_owned());
+    let fields: Vec<String> =
+        fields.iter().map(|(name, value)| format!("{}: {value}", quoted(name))).collect();
+    let key = listed.map_or("model", |(_, model)| model.key.as_str());
     let mut reader = reader();
-    let price = read(&text, &mut reader).and_then(|models| models.into_iter().next());
-    for (reason, detail) in reader.notes.details() {
+    let models = read(&format!("{{{}: {{{}}}}}", quoted(key), fields.join(", ")), &mut reader);
+    note_left_out(reader.notes.about(key), at, path, notes);
+    models?.into_iter().next()
+}
+
+fn note_left_out<'a>(found: impl Iterator<Item = (Reason, &'a str)>, at: &At, path: &str, notes: &mut Notes) {
+    for (reason, detail) in found {
+        let detail = detail.escape_debug();
         let text = match reason {
-            Reason::NoTokenPrice => "has no price for tokens, and a plan has no others".to_owned(),
+            Reason::NoTokenPrice if detail.to_string().is_empty() => {
+                "has only a part of a price, which is not imported: it needs one for input and one for output"
+                    .to_owned()
+            }
+            Reason::NoTokenPrice | Reason::OtherPrices => format!(
+                "{detail} is not imported: the gateway does not count this for a model of its `model_info.mode`"
+            ),
             Reason::Unreadable => "has a price that is negative or not a number".to_owned(),
-            Reason::OtherPrices => format!("{detail} is not imported: a plan has prices for tokens only"),
             Reason::RoundedUp => "has a price that is rounded up to a millionth of a dollar".to_owned(),
-            Reason::ServiceTier => {
-                format!("the highest price of the service tier {detail} counts for all tokens")
+            Reason::SameCost => {
+                format!("its price for {detail} is not imported, since another one covers the same cost")
+            }
+            Reason::GuessedTier => {
+                format!("{detail} is unknown, and is taken as the price of a service tier")
             }
             Reason::Surcharge => {
-                format!(
-                    "the surcharge of the service tier {detail} did not fit: the highest of a plan counts"
-                )
+                format!("the factor {detail} is changed to a whole percentage that a plan can have")
             }
-            Reason::WrongName | Reason::TooMany | Reason::SeveralPrices => continue,
+            Reason::WrongName
+            | Reason::TooMany
+            | Reason::SeveralPrices
+            | Reason::Free
+            | Reason::Regions
+            | Reason::NoLongCache => continue,
         };
-        notes.add(&params.at, path, text);
+        notes.add(at, path, text);
     }
-    price
 }
 
 fn quoted(text: &str) -> String {

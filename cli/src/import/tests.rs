@@ -357,7 +357,8 @@ fn random_configurations_become_valid_plans() {
         let (imported, notes) = import_all(&config, &export, &export);
         plan_of(&imported);
         let commands: String = imported.credentials.iter().map(command).collect();
-        for text in [&imported.document, &notes.text(), &commands] {
+        toml::from_str::<toml::Table>(&imported.upstreams.document).unwrap();
+        for text in [&imported.document, &imported.upstreams.document, &notes.text(), &commands] {
             assert!(!text.contains(SECRET), "{text}\nfrom\n{config}");
         }
         let (again, notes_again) = import_all(&config, &export, &export);

@@ -15,7 +15,7 @@ use super::models::Group;
 use super::names::{END_USER, ORGANIZATION, TAG};
 use super::notes::Notes;
 use super::rows::Level;
-use crate::prices::{Class, Line, Model, Rates, write_word};
+use crate::prices::{Item, Price, write_price, write_word};
 use crate::show::one_line;
 
 const HEAD: &str = "\
@@ -39,6 +39,7 @@ pub fn plan(source: &str, facts: &Facts, limits: &[Limit], notes: &mut Notes) ->
     text += &prices(facts, limits, notes);
     text += &labels(facts, limits);
     text += &limits_text(facts, limits);
+    text += &facts.lists.write();
     text += &tenants(facts, limits);
     text
 }
@@ -47,7 +48,7 @@ pub fn plan(source: &str, facts: &Facts, limits: &[Limit], notes: &mut Notes) ->
 /// model.
 fn prices(facts: &Facts, limits: &[Limit], notes: &mut Notes) -> String {
     let has_money = limits.iter().any(|limit| matches!(limit.kind, Kind::Money(_)));
-    let mut lines: BTreeMap<&str, (&At, &Model)> = BTreeMap::new();
+    let mut lines: BTreeMap<&str, (&At, &Price)> = BTreeMap::new();
     for group in &facts.models {
         for (pattern, price) in &group.prices {
             lines.entry(pattern).or_insert((&group.at, price));
@@ -61,7 +62,12 @@ fn prices(facts: &Facts, limits: &[Limit], notes: &mut Notes) -> String {
         return String::new();
     }
     if has_money {
-        note_unpriced(&facts.models, lines.is_empty(), notes);
+        let cost = match lines.is_empty() {
+            _ if facts.is_price_needed => "it is refused",
+            true => "it costs nothing",
+            false => "it costs as much as the dearest model",
+        };
+        note_unpriced(&facts.models, cost, notes);
     }
     let left_out = lines.len().saturating_sub(PRICES_PER_PLAN_MAX);
     if let Some((pattern, (at, _))) = lines.iter().nth(PRICES_PER_PLAN_MAX) {
@@ -70,19 +76,19 @@ fn prices(facts: &Facts, limits: &[Limit], notes: &mut Notes) -> String {
     }
     let mut text = "\nprices:\n".to_owned();
     text += if lines.is_empty() { "  models: {}\n" } else { "  models:\n" };
-    let mut dearest = Rates::from([(Class::Input, 0), (Class::Output, 0)]);
-    for (pattern, (at, model)) in lines.into_iter().take(PRICES_PER_PLAN_MAX) {
-        for (class, highest) in &mut dearest {
-            *highest = (*highest).max(model.rates.get(class).copied().unwrap_or_default());
+    let mut dearest = Price::default();
+    dearest.base.rates = [(Item::Input, 0), (Item::Output, 0)].into();
+    for (pattern, (at, price)) in lines.into_iter().take(PRICES_PER_PLAN_MAX) {
+        for (class, highest) in &mut dearest.base.rates {
+            *highest = (*highest).max(price.base.cost(*class).unwrap_or_default());
         }
-        text += &format!("    {}: {} # {at}\n", write_word(pattern), Line::of(model, CURRENCY).price);
+        text += &format!("    {}: {} # {at}\n", write_word(pattern), write_price(price, CURRENCY));
     }
-    let unknown = Model { rates: dearest, ..Model::default() };
-    text + &format!("  unknown: {} # all other models\n", Line::of(&unknown, CURRENCY).price)
+    let unknown = if facts.is_price_needed { "refuse".to_owned() } else { write_price(&dearest, CURRENCY) };
+    text + &format!("  unknown: {unknown} # all other models\n")
 }
 
-fn note_unpriced(models: &[Group], is_none_priced: bool, notes: &mut Notes) {
-    let cost = if is_none_priced { "it costs nothing" } else { "it costs as much as the dearest model" };
+fn note_unpriced(models: &[Group], cost: &str, notes: &mut Notes) {
     for group in models.iter().filter(|group| group.prices.is_empty()) {
         let text = format!("has no price in this file, so {cost}; give LiteLLM's price list with --prices");
         notes.add(&group.at, format!("model {}", group.name), text);

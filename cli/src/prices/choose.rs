@@ -1,12 +1,12 @@
 //! Chooses one price for each name.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_ledger::ids::ModelName;
 use holdfast_ledger::plan::pattern_matches;
 
-use super::{Class, Model, Notes, Reader, Reason};
+use super::{Model, Notes, Reader, Reason, makers};
 
 /// Which models to take; everything if empty.
 #[derive(Clone, Debug, Default)]
@@ -65,8 +65,16 @@ pub fn choose(listed: Vec<Model>, reader: &mut Reader) -> Result<BTreeMap<String
         let place = choice.providers.iter().position(|wanted| is_from(&model.provider, wanted));
         by_name.entry(model.name.clone()).or_default().push((place.unwrap_or(0), model));
     }
-    let one = |(name, models)| Some((name, one_of(models, notes)?));
-    Ok(by_name.into_iter().filter_map(one).collect())
+    let is_of_maker = |model: &&Model| makers::place(&model.provider, &model.name).is_some();
+    let of_makers = by_name.values().flatten().map(|(_, model)| model).filter(is_of_maker);
+    let of_makers = of_makers.map(|model| (own_name(&model.name), model.price.rank())).collect();
+    let one = |(name, models)| Some((name, one_of(models, choice, &of_makers, notes)?));
+    let chosen: BTreeMap<String, Model> = by_name.into_iter().filter_map(one).collect();
+    notes.forget_others(&chosen.values().map(|model| model.key.as_str()).collect());
+    for model in chosen.values().filter(|model| model.price.is_free()) {
+        notes.add(Reason::Free, &model.name, "");
+    }
+    Ok(chosen)
 }
 
 /// Whether `provider` matches `wanted`. LiteLLM appends the model family to some providers, as in `vertex_ai-anthropic_models`.
@@ -75,15 +83,25 @@ fn is_from(provider: &str, wanted: &str) -> bool {
         || provider.strip_prefix(wanted).is_some_and(|rest| rest.starts_with('-'))
 }
 
-/// Picks one of several models with the same name. Each model comes with the index of its provider in the choice. Prefers the
-/// maker's price, then the most frequent price, then the highest. A price of 0 often belongs to a subscription, so it comes last.
-fn one_of(mut models: Vec<(usize, Model)>, notes: &mut Notes) -> Option<Model> {
+/// A name without what resellers put before it, in small letters.
+fn own_name(name: &str) -> String {
+    name.rsplit('/').next().unwrap_or(name).to_lowercase()
+}
+
+/// Picks one of several models with the same name. Each model comes with the index of its provider in the choice. Prefers the maker,
+/// then a reseller that asks the maker's price, then the most frequent price, then the highest. A reseller's price of 0 often belongs
+/// to a subscription, so it comes last. `of_makers`: the makers' models, each with its price.
+fn one_of(
+    mut models: Vec<(usize, Model)>,
+    choice: &Choice,
+    of_makers: &BTreeSet<(String, Vec<u64>)>,
+    notes: &mut Notes,
+) -> Option<Model> {
     let first = models.iter().map(|(place, _)| *place).min()?;
     models.retain(|(place, _)| *place == first);
-    let main = |model: &Model| [Class::Input, Class::Output].map(|class| model.rates.get(&class).copied());
     let mut frequency = BTreeMap::new();
     for (_, model) in &models {
-        *frequency.entry(main(model)).or_insert(0_usize) += 1;
+        *frequency.entry(model.price.rank()).or_insert(0_usize) += 1;
     }
     if frequency.len() > 1 {
         for (_, model) in &models {
@@ -91,10 +109,12 @@ fn one_of(mut models: Vec<(usize, Model)>, notes: &mut Notes) -> Option<Model> {
         }
     }
     let best = models.into_iter().min_by_key(|(_, model)| {
-        let price = main(model);
-        let details = model.rates.len() + model.above.len() + model.service_tiers.len();
-        let frequency = Reverse(frequency.get(&price).copied());
-        (price == [Some(0); 2], !model.is_of_maker, frequency, Reverse(price), Reverse(details))
+        let rank = model.price.rank();
+        let is_named = choice.providers.get(first) == Some(&model.provider);
+        let maker = makers::place(&model.provider, &model.name).unwrap_or(usize::MAX);
+        let is_as_maker = of_makers.contains(&(own_name(&model.name), rank.clone()));
+        let origin = (!is_named, maker, model.price.is_free(), !is_as_maker, !model.is_plain);
+        (origin, Reverse(frequency.get(&rank).copied()), Reverse(rank), Reverse(model.price.details()))
     });
     best.map(|(_, model)| model)
 }

@@ -1,42 +1,78 @@
-//! LiteLLM's `model_prices_and_context_window.json`: dollars for one token, by LiteLLM's own name for a model.
+//! LiteLLM's `model_prices_and_context_window.json`: dollars for one token or piece, by LiteLLM's own name for a model.
 
 use std::collections::BTreeMap;
 
-use holdfast_ledger::limits::SURCHARGE_PERCENT_MAX;
+use holdfast_ledger::limits::FACTOR_PERCENT_MAX;
+use holdfast_ledger::plan::Conditions;
 use serde_json::value::RawValue;
 
-use super::{Class, Fields, Model, Rates, Reader, Reason, fields, has_amount, whole};
+use super::lite_llm_fields::{Meaning, PICTURES, is_price, meaning};
+use super::pictures::{self, Variant};
+use super::price::{IMAGE_OUTPUT, IMAGES, INPUT_IMAGES, Item, PIXELS, SPEED, when};
+use super::{Decimal, Draft, Fields, Model, Reader, Reason, fields, has_amount, text, whole};
 
 /// Entries that are not models.
 const OTHER_ENTRIES: [&str; 2] = ["sample_spec", "fallback_generalizations"];
 
-/// The fields with token prices. A field may have a suffix, so each name is listed before any name that is its prefix.
-const CLASSES: [(&str, Class); 8] = [
-    ("input_cost_per_token", Class::Input),
-    ("output_cost_per_token", Class::Output),
-    ("cache_read_input_token_cost", Class::Cached),
-    ("output_cost_per_reasoning_token", Class::Reasoning),
-    ("cache_creation_input_token_cost_above_1hr", Class::CacheWriteHour),
-    ("cache_creation_input_token_cost", Class::CacheWrite),
-    ("input_cost_per_audio_token", Class::AudioInput),
-    ("output_cost_per_audio_token", Class::AudioOutput),
+/// The modes of models that write text. They need a price for input and one for output.
+const TEXT_MODES: [&str; 4] = ["chat", "completion", "responses", "realtime"];
+
+/// Reads a field that is more than one amount. It gets the name of the field and its value.
+type Read = fn(&mut Draft, &str, &RawValue, &mut Reader);
+
+/// The beginnings of the names of such fields.
+pub const COMPOUND_FIELDS: [(&str, Read); 5] = [
+    ("tiered_pricing", read_ranges),
+    ("search_context_cost_per_query", read_searches),
+    ("provider_specific_entry", read_factors),
+    ("regional_processing_uplift_multiplier", read_region),
+    ("regional_endpoint_uplift_multiplier", read_region),
 ];
-
-/// From dollars for a token to millionths for a million tokens.
-const POWER: i64 = 12;
-
-/// The classes of a service tier count as one discount if they differ by at most this many percentage points.
-const DIFFERENCE_MAX: u32 = 2;
 
 /// Reads all models.
 pub fn read(entries: &Fields<'_>, reader: &mut Reader) -> Vec<Model> {
-    let mut found = Vec::new();
+    let mut drafts = Vec::new();
+    let mut variants: BTreeMap<(String, String), (Draft, BTreeMap<Conditions, u64>)> = BTreeMap::new();
     for (key, entry) in entries.iter().filter(|(key, _)| !OTHER_ENTRIES.contains(&key.as_str())) {
-        if let Some(fields) = fields_of(entries, entry) {
-            found.extend(read_model(key, &fields, reader));
+        let Some(fields) = fields_of(entries, entry) else { continue };
+        let word = |name: &str| fields.get(name).and_then(|value| text(value)).unwrap_or_default();
+        let (provider, mode) = (word("litellm_provider"), word("mode"));
+        let name = without_provider(key, &provider);
+        let variant = pictures::variant(name).filter(|_| PICTURES.contains(&mode.as_str()));
+        let name = variant.as_ref().map_or(name, |variant| without_provider(variant.model, &provider));
+        if !reader.wants(&provider, name) {
+            continue;
+        }
+        let mut draft = Draft::new(key, name, &provider);
+        draft.model.is_plain = name == key;
+        draft.is_text = TEXT_MODES.contains(&mode.as_str());
+        draft.mode = mode;
+        read_fields(&mut draft, &fields, variant.as_ref(), reader);
+        add_defaults(&mut draft);
+        let price = draft.model.price.base.cost(IMAGES);
+        let Some((variant, amount)) = variant.zip(price) else {
+            drafts.push(draft);
+            continue;
+        };
+        let steps = variant.has_steps.then(|| "the number of steps".to_owned());
+        for field in std::mem::take(&mut draft.left_out).into_iter().chain(steps) {
+            reader.notes.add(Reason::OtherPrices, key, &field);
+        }
+        draft.model.price.base.rates.remove(&IMAGES);
+        let (_, prices) = variants.entry((provider, name.to_owned())).or_insert((draft, BTreeMap::new()));
+        let known = prices.entry(variant.conditions).or_default();
+        *known = amount.max(*known);
+    }
+    for ((provider, name), (first, prices)) in variants {
+        let is_its = |draft: &Draft| draft.model.name == name && draft.model.provider == provider;
+        if !drafts.iter().any(is_its) {
+            drafts.push(first);
+        }
+        for draft in drafts.iter_mut().filter(|draft| is_its(draft)) {
+            pictures::add(&mut draft.model.price, &prices);
         }
     }
-    found
+    drafts.into_iter().filter_map(|draft| reader.finish(draft)).collect()
 }
 
 /// The fields of an entry. For an alias, returns the fields of its target.
@@ -48,57 +84,6 @@ fn fields_of<'a>(entries: &Fields<'a>, entry: &'a RawValue) -> Option<Fields<'a>
     }
 }
 
-fn text(value: &RawValue) -> Option<String> {
-    serde_json::from_str(value.get()).ok()
-}
-
-fn read_model(key: &str, fields: &Fields<'_>, reader: &mut Reader) -> Option<Model> {
-    let word = |name: &str| fields.get(name).and_then(|value| text(value)).unwrap_or_default();
-    let provider = word("litellm_provider");
-    let name = without_provider(key, &provider).to_owned();
-    if !reader.wants(&provider, &name) {
-        return None;
-    }
-    let mut model = Model { is_of_maker: name == key, name, provider, ..Model::default() };
-    let mut tiers: BTreeMap<&'static str, Rates> = BTreeMap::new();
-    let mut others = Vec::new();
-    for (field, value) in fields {
-        let rates = match part_of(field) {
-            Some((class, None, None)) => Some((class, &mut model.rates)),
-            Some((class, Some(tokens), None)) => Some((class, model.above.entry(tokens).or_default())),
-            Some((class, None, Some(tier))) => Some((class, tiers.entry(tier).or_default())),
-            // A service tier changes the price of a long prompt in the same way as the base price.
-            Some((_, Some(_), Some(_))) => None,
-            None if field == "tiered_pricing" => {
-                read_ranges(key, value, &mut model, reader);
-                None
-            }
-            None => {
-                if (field.contains("cost") || field.contains("pricing")) && has_amount(value) {
-                    others.push(field.as_str());
-                }
-                None
-            }
-        };
-        if let Some((class, rates)) = rates
-            && let Some(amount) = reader.amount(key, value, POWER)
-        {
-            rates.insert(class, amount);
-        }
-    }
-    // These have no completion, and often no price for it.
-    if matches!(word("mode").as_str(), "embedding" | "rerank" | "moderation") {
-        model.rates.entry(Class::Output).or_insert(0);
-    }
-    for (tier, rates) in tiers {
-        let note = |reason| reader.notes.add(reason, key, tier);
-        if let Some(percent) = percent_of(&rates, &model.rates, note) {
-            model.service_tiers.insert(tier, percent);
-        }
-    }
-    reader.finish(key, model, &others)
-}
-
 /// The name that the provider has for the model. LiteLLM puts the provider before most names.
 fn without_provider<'a>(key: &'a str, provider: &str) -> &'a str {
     let is_provider = |first: &str| {
@@ -107,64 +92,130 @@ fn without_provider<'a>(key: &'a str, provider: &str) -> &'a str {
     key.split_once('/').filter(|(first, _)| is_provider(first)).map_or(key, |(_, name)| name)
 }
 
-/// Splits a field name into its class, the prompt length above which it applies, and its service tier. `None`: the field is not a
-/// token price of a known class.
-fn part_of(field: &str) -> Option<(Class, Option<u64>, Option<&'static str>)> {
-    let (class, rest) =
-        CLASSES.iter().find_map(|(name, class)| Some((*class, field.strip_prefix(*name)?)))?;
-    let (above, rest) = match rest.strip_prefix("_above_") {
-        None => (None, rest),
-        Some(rest) => {
-            let (thousands, rest) = rest.split_once("k_tokens")?;
-            (Some(thousands.parse::<u64>().ok()?.checked_mul(1_000)?), rest)
+fn read_fields(draft: &mut Draft, fields: &Fields<'_>, variant: Option<&Variant<'_>>, reader: &mut Reader) {
+    let pixels = variant.and_then(|variant| Decimal::parse(&variant.pixels?.to_string()));
+    for (field, value) in fields {
+        if let Some((_, read)) = COMPOUND_FIELDS.iter().find(|(name, _)| field.starts_with(name)) {
+            read(draft, field, value, reader);
+        } else if let Some(Meaning { item, power, above, conditions, is_guess }) = meaning(field, &draft.mode)
+        {
+            let (item, power, count) = match pixels {
+                Some(pixels) if item == PIXELS => (IMAGES, 6, pixels),
+                Some(_) if item == INPUT_IMAGES && !fields.contains_key("output_cost_per_image") => {
+                    (IMAGES, power, Decimal::ONE)
+                }
+                _ => (item, power, Decimal::ONE),
+            };
+            let Some(amount) = reader.amount_of(&draft.model.key, value, power, count) else { continue };
+            draft.model.price.put(conditions, above, item, amount);
+            if is_guess {
+                reader.notes.add(Reason::GuessedTier, &draft.model.key, field);
+            }
+        } else if field.contains("_dbu_") && has_amount(value) {
+            reader.notes.add(Reason::SameCost, &draft.model.key, field);
+        } else if is_price(field) {
+            draft.leave_out(field, value);
         }
-    };
-    let tier = match rest {
-        "" => None,
-        "_flex" => Some("flex"),
-        "_priority" => Some("priority"),
-        "_batches" => Some("batch"),
-        _ => return None,
-    };
-    Some((class, above, tier))
+    }
+}
+
+/// Adds the prices that go without saying for models that write no text.
+fn add_defaults(draft: &mut Draft) {
+    let rates = &mut draft.model.price.base.rates;
+    let is_made = |item: &Item| [IMAGES, PIXELS, IMAGE_OUTPUT].contains(item);
+    // LiteLLM has the price of a picture under either name.
+    if !rates.iter().any(|(item, amount)| is_made(item) && *amount > 0)
+        && let Some(amount) = rates.remove(&INPUT_IMAGES)
+    {
+        rates.insert(IMAGES, amount);
+    }
+    if draft.is_text
+        || draft.mode.is_empty()
+        || !rates.keys().any(|item| item.is_class() || *item == IMAGE_OUTPUT)
+    {
+        return;
+    }
+    // If an answer does not say of which kind its tokens are, they are of the model's kind.
+    for (class, kinds) in
+        [(Item::Input, &[Item::AudioInput][..]), (Item::Output, &[IMAGE_OUTPUT, Item::AudioOutput])]
+    {
+        let of_kind = kinds.iter().find_map(|kind| rates.get(kind).copied()).unwrap_or(0);
+        let amount = rates.entry(class).or_default();
+        if *amount == 0 {
+            *amount = of_kind;
+        }
+    }
 }
 
 /// Reads `tiered_pricing`: prices by the length of the prompt, `range: [from, to]`.
-fn read_ranges(key: &str, value: &RawValue, model: &mut Model, reader: &mut Reader) {
-    let ranges: Vec<Fields<'_>> = serde_json::from_str(value.get()).unwrap_or_default();
+fn read_ranges(draft: &mut Draft, name: &str, value: &RawValue, reader: &mut Reader) {
+    let Ok(ranges) = serde_json::from_str::<Vec<Fields<'_>>>(value.get()) else {
+        return draft.leave_out(name, value);
+    };
     for range in &ranges {
         let bounds: Option<Vec<&RawValue>> =
             range.get("range").and_then(|bounds| serde_json::from_str(bounds.get()).ok());
-        let rates = match bounds.and_then(|bounds| whole(bounds.first()?)) {
-            None => continue,
-            Some(0) => &mut model.rates,
-            Some(from) => model.above.entry(from).or_default(),
-        };
-        for (field, value) in range {
-            if let Some((class, None, None)) = part_of(field)
-                && let Some(amount) = reader.amount(key, value, POWER)
-            {
-                rates.entry(class).or_insert(amount);
+        let from = bounds.and_then(|bounds| whole(bounds.first()?));
+        for (field, value) in range.iter().filter(|(field, _)| is_price(field)) {
+            match from.zip(meaning(field, &draft.mode)) {
+                Some((from, Meaning { item, power, above: None, conditions, is_guess: false })) => {
+                    if let Some(amount) = reader.amount(&draft.model.key, value, power) {
+                        draft.model.price.put(conditions, Some(from).filter(|from| *from > 0), item, amount);
+                    }
+                }
+                _ => draft.leave_out(&format!("{name}.{field}"), value),
             }
         }
     }
 }
 
-/// The price of a service tier in percent of the base price. Uses the input or output percentage, whichever is higher. Calls
-/// `note` for what a plan cannot express.
-fn percent_of(tier: &Rates, price: &Rates, mut note: impl FnMut(Reason)) -> Option<u32> {
-    let percent = |class: &Class| {
-        let (tier, price) = (u128::from(*tier.get(class)?), u128::from(*price.get(class)?));
-        let percent = (tier * 100 + price / 2).checked_div(price)?;
-        Some(u32::try_from(percent).unwrap_or(u32::MAX))
-    };
-    let highest = [Class::Input, Class::Output].iter().filter_map(percent).max()?;
-    if tier.keys().filter_map(percent).any(|other| other.abs_diff(highest) > DIFFERENCE_MAX) {
-        note(Reason::ServiceTier);
+/// Reads the fee for a search, by the size of its context.
+fn read_searches(draft: &mut Draft, name: &str, value: &RawValue, reader: &mut Reader) {
+    let Some(sizes) = fields(value) else { return draft.leave_out(name, value) };
+    let mut fees = BTreeMap::new();
+    for (field, value) in &sizes {
+        match field.strip_prefix("search_context_size_").filter(|size| super::is_word(size)) {
+            Some(size) => fees.extend(reader.amount(&draft.model.key, value, 6).map(|fee| (size, fee))),
+            None => draft.leave_out(&format!("{name}.{field}"), value),
+        }
     }
-    let most = 100 + SURCHARGE_PERCENT_MAX;
-    if highest > most {
-        note(Reason::Surcharge);
+    let Some(&usual) = fees.get("medium").or(fees.values().max()) else { return };
+    // These models search for each request, and their answers do not count it.
+    let Model { name: model, provider, price, .. } = &mut draft.model;
+    let always = model.contains("-search-") || (provider == "perplexity" && !model.contains("deep-research"));
+    let item = Item::Each(if always && draft.mode == "chat" { "requests" } else { "web_search_requests" });
+    price.put(Conditions::new(), None, Item::Each("web_search_requests"), 0);
+    price.put(Conditions::new(), None, item, usual);
+    for (size, fee) in fees.into_iter().filter(|(_, fee)| *fee != usual) {
+        price.put(when("search_context_size", size), None, item, fee);
     }
-    Some(highest.min(most)).filter(|percent| *percent != 100)
+}
+
+/// Reads `{"fast": 6, "us": 1.1}`: the factors of a speed and of regions. The field has other settings too.
+fn read_factors(draft: &mut Draft, name: &str, value: &RawValue, reader: &mut Reader) {
+    for (field, value) in fields(value).unwrap_or_default() {
+        let is_word = super::is_word(&field) && field.bytes().all(|byte| byte.is_ascii_lowercase());
+        let Some(factor) = Decimal::parse(value.get()).filter(|_| is_word) else {
+            if is_price(&field) || is_price(value.get()) {
+                draft.leave_out(&format!("{name}.{field}"), value);
+            }
+            continue;
+        };
+        let (percent, is_rounded) = factor.rounded_up(2).unwrap_or((u64::MAX, false));
+        let percent = u32::try_from(percent).unwrap_or(u32::MAX);
+        if is_rounded || percent > FACTOR_PERCENT_MAX {
+            reader.notes.add(Reason::Surcharge, &draft.model.key, &field);
+        }
+        let option = if field.ends_with("fast") { SPEED } else { "inference_geo" };
+        draft.model.price.factors.insert(when(option, &field), percent.min(FACTOR_PERCENT_MAX));
+    }
+}
+
+/// Reads the factor of the provider's address in one region, which ends the name of the field, or in every region.
+fn read_region(draft: &mut Draft, name: &str, value: &RawValue, _: &mut Reader) {
+    let region = name.split_once("multiplier_").map_or("", |(_, region)| region);
+    match Decimal::parse(value.get()).and_then(|factor| factor.rounded_up(6)) {
+        Some((millionths, _)) => drop(draft.model.regions.insert(region.to_owned(), millionths)),
+        None => draft.leave_out(name, value),
+    }
 }

@@ -2,63 +2,112 @@
 
 mod choose;
 mod decimal;
+#[cfg(test)]
+mod field_tests;
 mod lite_llm;
+mod lite_llm_fields;
+mod makers;
 mod merge;
 mod models_dev;
 mod notes;
+mod pictures;
+mod price;
 #[cfg(test)]
 mod tests;
 mod write;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use holdfast_ledger::limits::SERVICE_TIER_BYTES_MAX;
 use serde_json::value::RawValue;
 
 pub use choose::{Choice, bounded, check_pattern, check_provider, choose};
 pub use decimal::Decimal;
+pub use lite_llm_fields::is_price;
 pub use merge::merged;
 pub use notes::{Notes, Reason};
-pub use write::{Line, block, write_money, write_word};
+use price::{IMAGE_OUTPUT, IMAGES, INPUT_IMAGES, PIXELS};
+pub use price::{Item, Price};
+pub use write::{Line, block, write_money, write_price, write_word};
 
-/// A class of tokens, in the order in which a price lists them.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Class {
-    /// Of the prompt.
-    Input,
-    /// Of the completion.
-    Output,
-    /// Cached.
-    Cached,
-    /// Reasoning.
-    Reasoning,
-    /// Written to the cache.
-    CacheWrite,
-    /// Written to the cache for an hour.
-    CacheWriteHour,
-    /// Audio in the prompt.
-    AudioInput,
-    /// Audio in the completion.
-    AudioOutput,
-}
-
-/// What a million tokens of each class cost, in millionths of the plan's currency.
-pub type Rates = BTreeMap<Class, u64>;
+/// Prices that say the same as another one, each with that other one. A request must not pay both.
+const SAME_COST: [(Item, Item); 7] = [
+    (IMAGES, IMAGE_OUTPUT),
+    (PIXELS, IMAGE_OUTPUT),
+    (PIXELS, IMAGES),
+    (INPUT_IMAGES, Item::Input),
+    (Item::PerMillion("seconds"), Item::Input),
+    (Item::PerMillion("seconds"), Item::Output),
+    (Item::PerMillion("characters"), Item::Input),
+];
 
 /// A model with its price.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Model {
     /// The name that callers send.
     pub name: String,
+    /// Its name in the list, and in notes.
+    pub key: String,
     /// The provider that asks this price.
     pub provider: String,
-    /// Whether the list has the model under its own name, without a provider. Then this is the price of its maker.
-    pub is_of_maker: bool,
+    /// Whether the list has the model under its own name, without a provider.
+    pub is_plain: bool,
     /// The price.
-    pub rates: Rates,
-    /// Prices of requests whose prompt has more tokens than the key.
-    pub above: BTreeMap<u64, Rates>,
-    /// What service tiers cost, in percent of the price.
-    pub service_tiers: BTreeMap<&'static str, u32>,
+    pub price: Price,
+    /// The factors of the provider's addresses in regions, in millionths. The empty name stands for every region.
+    pub regions: BTreeMap<String, u64>,
+}
+
+impl Model {
+    /// Changes the price to that of the provider's address in a region. An answer does not say at which address it was made.
+    pub fn move_to(&mut self, region: &str) {
+        let regions = std::mem::take(&mut self.regions);
+        if let Some(factor) = regions.get(region).or(regions.get("")).filter(|_| region != "global") {
+            self.price.scale(*factor);
+        }
+    }
+}
+
+/// A model while it is read.
+#[derive(Default)]
+struct Draft {
+    model: Model,
+    /// What it does, in LiteLLM's words; empty if that is not known.
+    mode: String,
+    /// Whether it needs prices for input and output.
+    is_text: bool,
+    /// The fields with prices that a plan cannot hold.
+    left_out: Vec<String>,
+}
+
+impl Draft {
+    fn new(key: &str, name: &str, provider: &str) -> Draft {
+        let [key, name, provider] = [key, name, provider].map(str::to_owned);
+        Draft { model: Model { name, key, provider, ..Model::default() }, ..Draft::default() }
+    }
+
+    fn leave_out(&mut self, field: &str, value: &RawValue) {
+        if has_amount(value) && !self.left_out.iter().any(|known| known == field) {
+            self.left_out.push(field.to_owned());
+        }
+    }
+
+    /// Whether the price covers the model's main work. Otherwise its requests would be free, or nearly so.
+    fn is_priced(&self) -> bool {
+        let price = &self.model.price;
+        let named = [Item::Input, Item::Output].map(|class| price.base.rates.contains_key(&class));
+        let is_main = |item: &Item| !item.name().ends_with("_requests");
+        let costs = price.base.rates.iter().any(|(item, amount)| is_main(item) && *amount > 0);
+        let is_whole = match named {
+            [true, true] => true,
+            _ => {
+                !self.is_text
+                    && !price.base.rates.is_empty()
+                    && price.base.rates.keys().all(|item| !item.is_class())
+            }
+        };
+        is_whole && (costs || self.left_out.is_empty())
+    }
 }
 
 /// The fields of a JSON object. Numbers stay text.
@@ -84,7 +133,7 @@ pub fn read(text: &str, reader: &mut Reader) -> Option<Vec<Model>> {
     };
     if has(|key| key == "models") {
         Some(models_dev::read(&entries, reader))
-    } else if has(|key| key.contains("cost_per_")) {
+    } else if has(|key| key.contains("cost_per_") || key == "tiered_pricing") {
         Some(lite_llm::read(&entries, reader))
     } else {
         None
@@ -99,6 +148,16 @@ fn fields(value: &RawValue) -> Option<Fields<'_>> {
 /// The fields of an object in another one.
 fn inner<'a>(outer: &Fields<'a>, name: &str) -> Option<Fields<'a>> {
     fields(outer.get(name).copied()?)
+}
+
+fn text(value: &RawValue) -> Option<String> {
+    serde_json::from_str(value.get()).ok()
+}
+
+/// Whether a plan can have this as the value of an option.
+fn is_word(text: &str) -> bool {
+    (1..=SERVICE_TIER_BYTES_MAX).contains(&text.len())
+        && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-.".contains(&byte))
 }
 
 /// A whole number that is not negative.
@@ -123,12 +182,17 @@ impl Reader {
         self.choice.has(provider, name)
     }
 
-    /// The price of a million tokens. `power`: the power of ten that converts the list's dollar amount to this price.
+    /// An amount in millionths of the plan's currency. `power`: the power of ten that converts the list's dollars to it.
     fn amount(&mut self, model: &str, value: &RawValue, power: i64) -> Option<u64> {
+        self.amount_of(model, value, power, Decimal::ONE)
+    }
+
+    /// The same for `count` pieces.
+    fn amount_of(&mut self, model: &str, value: &RawValue, power: i64, count: Decimal) -> Option<u64> {
         if value.get() == "null" {
             return None;
         }
-        let dollars = Decimal::parse(value.get());
+        let dollars = Decimal::parse(value.get()).map(|dollars| dollars.times(count));
         let amount = dollars.and_then(|dollars| dollars.times(self.rate).rounded_up(power));
         if amount.is_none() {
             self.notes.add(Reason::Unreadable, model, value.get());
@@ -141,27 +205,28 @@ impl Reader {
         amount.map(|(amount, _)| amount)
     }
 
-    /// Returns the model if it has a price for tokens. `others`: the fields with its prices for anything else.
-    fn finish(&mut self, listed_as: &str, mut model: Model, others: &[&str]) -> Option<Model> {
-        let price = |class| model.rates.get(&class).copied();
-        let is_priced = match (price(Class::Input), price(Class::Output)) {
-            (Some(0), Some(0)) => others.is_empty(),
-            (input, output) => input.is_some() && output.is_some(),
-        };
+    /// Returns the model if it has a price that a plan can hold.
+    fn finish(&mut self, draft: Draft) -> Option<Model> {
+        let is_priced = draft.is_priced();
+        let Draft { mut model, left_out, .. } = draft;
+        let reason = if is_priced { Reason::OtherPrices } else { Reason::NoTokenPrice };
+        left_out.iter().for_each(|field| self.notes.add(reason, &model.key, field));
         if !is_priced {
-            self.notes.add(Reason::NoTokenPrice, listed_as, &others.join(", "));
+            if left_out.is_empty() {
+                self.notes.add(reason, &model.key, "");
+            }
             return None;
         }
-        for other in others {
-            self.notes.add(Reason::OtherPrices, listed_as, other);
+        let price = &mut model.price;
+        for (same, kept) in SAME_COST {
+            let is_there = price.base.rates.get(&kept).is_some_and(|amount| *amount > 0);
+            if is_there && price.retain(|item, _| item != same) {
+                self.notes.add(Reason::SameCost, &model.key, same.name());
+            }
         }
         // In a price list, 0 means that cache writes cost no more than the rest of the prompt.
-        let costs = |class: &Class, amount: &mut u64| {
-            *amount > 0 || !matches!(class, Class::CacheWrite | Class::CacheWriteHour)
-        };
-        model.rates.retain(costs);
-        model.above.values_mut().for_each(|rates| rates.retain(costs));
-        model.above.retain(|_, rates| !rates.is_empty());
+        price.retain(|item, amount| amount > 0 || !matches!(item, Item::CacheWrite | Item::CacheWriteHour));
+        price.settle();
         Some(model)
     }
 }

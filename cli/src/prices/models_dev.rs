@@ -1,16 +1,19 @@
 //! models.dev's `api.json`: dollars for a million tokens, by provider and model.
 
-use super::{Class, Fields, Model, Rates, Reader, fields, has_amount, inner, whole};
+use holdfast_ledger::plan::Conditions;
 
-/// The fields with prices of tokens.
-const CLASSES: [(&str, Class); 7] = [
-    ("input", Class::Input),
-    ("output", Class::Output),
-    ("cache_read", Class::Cached),
-    ("reasoning", Class::Reasoning),
-    ("cache_write", Class::CacheWrite),
-    ("input_audio", Class::AudioInput),
-    ("output_audio", Class::AudioOutput),
+use super::price::{Item, REASONING_MODE, SERVICE_TIER, SPEED, when};
+use super::{Draft, Fields, Model, Reader, Reason, fields, inner, is_word, text, whole};
+
+/// The fields with prices. docs/reference/price-lists.md has the same table.
+pub const FIELDS: [(&str, Item); 7] = [
+    ("input", Item::Input),
+    ("output", Item::Output),
+    ("cache_read", Item::Cached),
+    ("reasoning", Item::Reasoning),
+    ("cache_write", Item::CacheWrite),
+    ("input_audio", Item::AudioInput),
+    ("output_audio", Item::AudioOutput),
 ];
 
 /// Fields with prices by prompt length. The second field exists for older programs and does not state the length.
@@ -26,45 +29,78 @@ pub fn read(entries: &Fields<'_>, reader: &mut Reader) -> Vec<Model> {
     for (provider, entry) in entries {
         let models = fields(entry).and_then(|entry| inner(&entry, "models")).unwrap_or_default();
         for (name, model) in &models {
-            let cost = fields(model).and_then(|model| inner(&model, "cost")).unwrap_or_default();
-            found.extend(read_model(provider, name, &cost, reader));
+            if reader.wants(provider, name) {
+                found.extend(read_model(provider, name, &fields(model).unwrap_or_default(), reader));
+            }
         }
     }
     found
 }
 
-fn read_model(provider: &str, name: &str, cost: &Fields<'_>, reader: &mut Reader) -> Option<Model> {
-    if !reader.wants(provider, name) {
-        return None;
+fn read_model(provider: &str, name: &str, model: &Fields<'_>, reader: &mut Reader) -> Option<Model> {
+    let mut draft = Draft::new(&format!("{provider}/{name}"), name, provider);
+    draft.is_text = true;
+    read_cost(&mut draft, &inner(model, "cost").unwrap_or_default(), &Conditions::new(), reader);
+    let modes = inner(model, "experimental").and_then(|more| inner(&more, "modes")).unwrap_or_default();
+    for (mode, entry) in &modes {
+        let entry = fields(entry).unwrap_or_default();
+        let Some(cost) = entry.get("cost") else { continue };
+        match conditions_of(mode, &entry).zip(fields(cost)) {
+            Some((conditions, cost)) => read_cost(&mut draft, &cost, &conditions, reader),
+            None => draft.leave_out(&format!("experimental.modes.{mode}"), cost),
+        }
     }
-    let listed_as = format!("{provider}/{name}");
-    let mut model = Model { name: name.to_owned(), provider: provider.to_owned(), ..Model::default() };
-    model.rates = read_rates(&listed_as, cost, reader);
-    let tiers: Option<Vec<Fields<'_>>> =
-        cost.get(TIERS).and_then(|tiers| serde_json::from_str(tiers.get()).ok());
+    let model = reader.finish(draft)?;
+    if model.price.base.rates.contains_key(&Item::CacheWrite) {
+        reader.notes.add(Reason::NoLongCache, &model.key, "");
+    }
+    Some(model)
+}
+
+/// The options that ask for a mode: those in the body of its requests. A mode without a body is a service tier.
+fn conditions_of(mode: &str, entry: &Fields<'_>) -> Option<Conditions> {
+    let Some(body) = inner(entry, "provider").and_then(|provider| inner(&provider, "body")) else {
+        return is_word(mode).then(|| when(SERVICE_TIER, mode));
+    };
+    let mut conditions = Conditions::new();
+    for (name, value) in &body {
+        let (option, value) = match fields(value).filter(|inner| name == "reasoning" && inner.len() == 1) {
+            Some(inner) => (REASONING_MODE, *inner.get("mode")?),
+            None => (*[SERVICE_TIER, SPEED].iter().find(|option| *option == name)?, *value),
+        };
+        conditions.insert(option.to_owned(), text(value).filter(|value| is_word(value))?);
+    }
+    Some(conditions).filter(|conditions| !conditions.is_empty())
+}
+
+fn read_cost(draft: &mut Draft, cost: &Fields<'_>, conditions: &Conditions, reader: &mut Reader) {
+    let mut tables = vec![(None, cost.clone())];
+    let tiers = cost.get(TIERS).map(|tiers| (*tiers, serde_json::from_str::<Vec<Fields<'_>>>(tiers.get())));
     match tiers {
-        Some(tiers) => {
-            for tier in &tiers {
-                if let Some(size) = inner(tier, "tier").and_then(|tier| whole(tier.get("size")?)) {
-                    model.above.insert(size, read_rates(&listed_as, tier, reader));
+        Some((whole_field, Ok(tiers))) if !tiers.is_empty() => {
+            for mut tier in tiers {
+                let about = tier.remove("tier").and_then(fields).unwrap_or_default();
+                let is_length = about.get("type").is_none_or(|kind| text(kind).as_deref() == Some("context"));
+                match about.get("size").and_then(|size| whole(size)).filter(|_| is_length) {
+                    Some(size) => tables.push((Some(size), tier)),
+                    None => draft.leave_out(TIERS, whole_field),
                 }
             }
         }
-        None => {
-            if let Some(long) = inner(cost, LONG) {
-                model.above.insert(200_000, read_rates(&listed_as, &long, reader));
+        other => {
+            other.into_iter().for_each(|(whole_field, _)| draft.leave_out(TIERS, whole_field));
+            tables.extend(inner(cost, LONG).map(|long| (Some(200_000), long)));
+        }
+    }
+    for (above, table) in tables {
+        for (field, value) in table.iter().filter(|(field, _)| ![TIERS, LONG].contains(&field.as_str())) {
+            let Some((_, item)) = FIELDS.iter().find(|(name, _)| name == field) else {
+                draft.leave_out(field, value);
+                continue;
+            };
+            if let Some(amount) = reader.amount(&draft.model.key, value, POWER) {
+                draft.model.price.put(conditions.clone(), above, *item, amount);
             }
         }
     }
-    let is_known =
-        |field: &str| field == TIERS || field == LONG || CLASSES.iter().any(|(name, _)| *name == field);
-    let others = cost.iter().filter(|(field, value)| !is_known(field) && has_amount(value));
-    let others: Vec<&str> = others.map(|(field, _)| field.as_str()).collect();
-    reader.finish(&listed_as, model, &others)
-}
-
-fn read_rates(listed_as: &str, cost: &Fields<'_>, reader: &mut Reader) -> Rates {
-    let rate =
-        |(field, class): &(&str, Class)| Some((*class, reader.amount(listed_as, cost.get(*field)?, POWER)?));
-    CLASSES.iter().filter_map(rate).collect()
 }

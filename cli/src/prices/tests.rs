@@ -1,10 +1,11 @@
 #![allow(clippy::unwrap_used)]
 
 use holdfast_ledger::Plan;
-use holdfast_ledger::plan::{Price, PriceBook};
+use holdfast_ledger::plan::{Metered, PriceBook, TokenClasses};
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
+use super::price::{Rates, SERVICE_TIER, when};
 use super::*;
 
 const LITE_LLM: &str = r#"{
@@ -36,7 +37,7 @@ const LITE_LLM: &str = r#"{
   },
   "words": {"litellm_provider": "maker", "mode": "embedding", "input_cost_per_token": 1.41953125e-07},
   "maker/@cf/x": {"litellm_provider": "maker", "input_cost_per_token": 0, "output_cost_per_token": 0.0},
-  "picture": {"litellm_provider": "maker", "output_cost_per_image": 0.04},
+  "film": {"litellm_provider": "maker", "mode": "video_generation", "output_cost_per_second": 0.4},
   "odd": {"litellm_provider": "maker", "input_cost_per_token": -1, "output_cost_per_token": 1e-05}
 }"#;
 
@@ -53,7 +54,7 @@ const MODELS_DEV: &str = r#"{
 }"#;
 
 /// The lines of the chosen models, and the notes by reason: `reason model detail`.
-fn import(list: &str, providers: &[&str], patterns: &[&str]) -> (Vec<String>, Vec<String>) {
+pub(super) fn import(list: &str, providers: &[&str], patterns: &[&str]) -> (Vec<String>, Vec<String>) {
     let owned = |texts: &[&str]| texts.iter().map(|text| (*text).to_owned()).collect();
     let choice = Choice { providers: owned(providers), models: owned(patterns) };
     let mut reader = Reader::new(Decimal::ONE, choice);
@@ -71,8 +72,9 @@ fn import(list: &str, providers: &[&str], patterns: &[&str]) -> (Vec<String>, Ve
     (lines, texts.collect())
 }
 
-const BIG: &str = "{ input: 1.25 USD, output: 10 USD, cached: 0.125 USD, above: { 200000: { input: 2.50 USD, output: 15 USD } }, \
-                   discount: { flex: 50% }, surcharge: { priority: 80% } }";
+const BIG: &str = "{ input: 1.25 USD, output: 10 USD, cached: 0.125 USD, each: { web_search_requests: 0.035 USD }, \
+                   above: { 200000: { input: 2.50 USD, output: 15 USD } }, discount: { flex: 50% }, surcharge: { priority: 80% }, \
+                   when: { service_tier=fast: 180% } }";
 
 #[test]
 fn the_list_of_lite_llm() {
@@ -89,35 +91,16 @@ fn the_list_of_lite_llm() {
     ];
     assert_eq!(lines, expected, "{lines:#?}");
     let expected = [
+        "no_token_price film output_cost_per_second",
         "no_token_price odd ",
-        "no_token_price picture output_cost_per_image",
         "unreadable odd -1",
         "several_prices big maker",
         "several_prices big reseller",
         "several_prices big shop-chat_models",
-        "other_prices big search_context_cost_per_query",
-        "other_prices maker/big-latest search_context_cost_per_query",
+        "free @cf/x ",
         "rounded_up words 1.41953125e-07",
     ];
     assert_eq!(notes, expected, "{notes:#?}");
-}
-
-#[test]
-fn a_surcharge_that_a_plan_cannot_have_is_listed() {
-    let list = |priority: &str| {
-        let price =
-            r#""litellm_provider": "maker", "input_cost_per_token": 1e-06, "output_cost_per_token": 1e-06"#;
-        format!(r#"{{"m": {{{price}, "input_cost_per_token_priority": {priority}}}}}"#)
-    };
-    let highest = "m: { input: 1 USD, output: 1 USD, surcharge: { priority: 900% } }";
-    assert_eq!(import(&list("1e-05"), &[], &[]), (vec![highest.to_owned()], Vec::new()));
-    for higher in ["1.1e-05", "1e+06"] {
-        let (lines, notes) = import(&list(higher), &[], &[]);
-        assert_eq!((lines, notes), (vec![highest.to_owned()], vec!["surcharge m priority".to_owned()]));
-    }
-    let mut notes = Notes::default();
-    notes.add(Reason::Surcharge, "m", "priority");
-    assert!(notes.text().starts_with("1 model with a surcharge that did not fit"), "{}", notes.text());
 }
 
 #[test]
@@ -172,71 +155,68 @@ fn names_of_resellers_are_left_out_first() {
     assert!(notes.text().starts_with("1 model left out: a plan has at most 4096"), "{}", notes.text());
 }
 
-fn book_of(document: &str) -> PriceBook {
+pub(super) fn book_of(document: &str) -> PriceBook {
     let plan = Plan::parse(document).unwrap_or_else(|problems| panic!("{problems:?}\n{document}"));
     plan.prices.unwrap()
 }
 
-const PLAN: &str = "schema: admissionBudget.v1\ncurrency: USD\nroutes: [{name: r}]\nlimits: {}\n";
+pub(super) const PLAN: &str = "schema: admissionBudget.v1\ncurrency: USD\nroutes: [{name: r}]\nlimits: {}\n";
 
-fn random_rates(random: &mut ChaCha8Rng) -> Rates {
-    let classes = [
-        Class::Input,
-        Class::Output,
-        Class::Cached,
-        Class::Reasoning,
-        Class::CacheWrite,
-        Class::CacheWriteHour,
-        Class::AudioInput,
-        Class::AudioOutput,
-    ];
-    let digits = random.random_range(0..=19);
-    let mut amount = || random.random_range(0..=10_u64.pow(digits));
-    classes.map(|class| (class, amount())).into()
-}
-
-/// Writing prices to a plan and parsing the plan gives the same prices.
+/// Whatever form a price gets in the plan, each request costs what the list says.
 #[test]
 fn random_prices_survive_a_plan() {
-    let rates_of = |price: &Price| -> Rates {
-        [
-            (Class::Input, price.input),
-            (Class::Output, price.output),
-            (Class::Cached, price.cached),
-            (Class::Reasoning, price.reasoning),
-            (Class::CacheWrite, price.cache_write),
-            (Class::CacheWriteHour, price.cache_write_hour),
-            (Class::AudioInput, price.audio_input),
-            (Class::AudioOutput, price.audio_output),
-        ]
-        .into()
-    };
     let mut random = ChaCha8Rng::seed_from_u64(5);
-    for _ in 0..2_000 {
+    let items = [&Item::CLASSES[..], &[IMAGE_OUTPUT, Item::Each("web_search_requests")]].concat();
+    let mut factors = 0;
+    for _ in 0..1_000 {
         let names = ["gpt-4o", "@cf/meta", "a \"b\" \\ c*", "v1:0", "true", "12", "模型: x #1"];
         let mut model =
             Model { name: names[random.random_range(0..names.len())].to_owned(), ..Model::default() };
-        model.rates = random_rates(&mut random);
-        for _ in 0..random.random_range(0..3) {
-            model.above.insert(random.random_range(1..1_000_000), random_rates(&mut random));
+        let lengths = [None, Some(5_000_000)];
+        for above in lengths {
+            let mut amount = || 100 * random.random_range(1..1_000_000);
+            *model.price.base.at(above) = items.iter().map(|item| (*item, amount())).collect();
         }
         for tier in ["batch", "flex", "priority"] {
-            let percent = random.random_range(0..=1_000);
-            if percent != 100 && random.random_bool(0.5) {
-                model.service_tiers.insert(tier, percent);
+            let (percent, is_even) = (random.random_range(0..=1_200), random.random_bool(0.5));
+            for above in lengths {
+                let mut of_tier = |(item, amount): (&Item, &u64)| match item {
+                    Item::Each(_) => (*item, *amount),
+                    _ if is_even => (*item, amount / 100 * percent),
+                    _ => (*item, random.random_range(0..100_000_000)),
+                };
+                let rates: Rates = model.price.base.at(above).iter().map(&mut of_tier).collect();
+                *model.price.table(when(SERVICE_TIER, tier)).at(above) = rates;
             }
         }
+        let mut listed = model.price.clone();
+        model.price.settle();
+        factors += model.price.factors.len();
         let line = Line::of(&model, "USD");
         let book = book_of(&format!("{PLAN}{}", block([&line].into_iter())));
-        let price = book.price(&model.name).unwrap();
-        assert_eq!(rates_of(price), model.rates, "{line}");
-        let above: BTreeMap<u64, Rates> =
-            price.above.iter().map(|(tokens, price)| (*tokens, rates_of(price))).collect();
-        assert_eq!(above, model.above, "{line}");
-        let tiers: BTreeMap<&str, u32> =
-            price.service_tiers.iter().map(|(tier, percent)| (tier.as_str(), *percent)).collect();
-        assert_eq!(tiers, model.service_tiers, "{line}");
+        for (tier, above) in
+            ["", "batch", "flex", "priority"].iter().flat_map(|tier| lengths.map(|above| (tier, above)))
+        {
+            let millions = if above.is_some() { 2 } else { 1 };
+            let n = millions * 1_000_000;
+            let tokens = TokenClasses {
+                input: n,
+                output: 2 * n,
+                cached: n,
+                reasoning: n,
+                cache_write: n,
+                cache_write_hour: n,
+                audio_input: n,
+                audio_output: n,
+            };
+            let used = Metered::of(tokens).with("image_output", n).with("web_search_requests", millions);
+            let table =
+                if tier.is_empty() { &mut listed.base } else { listed.table(when(SERVICE_TIER, tier)) };
+            let cost = book.price(&model.name).unwrap().bill(&used.with_option(SERVICE_TIER, tier)).cost();
+            assert_eq!(cost, millions * table.at(above).values().sum::<u64>(), "{tier} {above:?} {line}");
+        }
     }
+    assert!(factors > 1_000, "{factors}");
 }
 
 /// Different layouts in which people write the prices of a plan. The last two have no models.
@@ -252,8 +232,9 @@ const LAYOUTS: [&str; 6] = [
 #[test]
 fn prices_go_into_every_layout_and_comments_stay() {
     let model = |name: &str, input: u64| {
-        let rates = [(Class::Input, input), (Class::Output, 7)].into();
-        Line::of(&Model { name: name.to_owned(), rates, ..Model::default() }, "USD")
+        let mut model = Model { name: name.to_owned(), ..Model::default() };
+        model.price.base.rates = [(Item::Input, input), (Item::Output, 7)].into();
+        Line::of(&model, "USD")
     };
     let lines: BTreeMap<String, Line> = [("big", 5), ("new", 6), ("v1:0", 8)]
         .map(|(name, input)| (name.to_owned(), model(name, input)))

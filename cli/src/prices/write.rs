@@ -3,26 +3,13 @@
 use std::fmt;
 
 use holdfast_ledger::ids::is_id;
-use holdfast_ledger::plan::pattern_of;
+use holdfast_ledger::limits::SURCHARGE_PERCENT_MAX;
+use holdfast_ledger::plan::{Conditions, pattern_of};
 
-use super::{Class, Model, Rates};
+use super::Model;
+use super::price::{Item, Price, Rates, SERVICE_TIER, Table};
 
 const MICROS: u64 = 1_000_000;
-
-impl Class {
-    fn key(self) -> &'static str {
-        match self {
-            Class::Input => "input",
-            Class::Output => "output",
-            Class::Cached => "cached",
-            Class::Reasoning => "reasoning",
-            Class::CacheWrite => "cache_write",
-            Class::CacheWriteHour => "cache_write_hour",
-            Class::AudioInput => "audio_input",
-            Class::AudioOutput => "audio_output",
-        }
-    }
-}
 
 /// A model in plan syntax.
 #[derive(Clone, Debug)]
@@ -46,36 +33,68 @@ pub fn block<'a>(lines: impl Iterator<Item = &'a Line>) -> String {
 }
 
 impl Line {
-    /// Writes a model's prices. The model must not list a service tier that costs exactly 100 % of the usual price.
+    /// Writes a model's prices.
     pub fn of(model: &Model, currency: &str) -> Line {
-        let mut parts = vec![write_rates(&model.rates, currency)];
-        let in_braces = |parts: Vec<String>| format!("{{ {} }}", parts.join(", "));
-        if !model.above.is_empty() {
-            let above = model.above.iter();
-            let above =
-                above.map(|(tokens, rates)| format!("{tokens}: {{ {} }}", write_rates(rates, currency)));
-            parts.push(format!("above: {}", in_braces(above.collect())));
-        }
-        let changes = |by: fn(u32) -> Option<u32>| -> Vec<String> {
-            let tiers = model.service_tiers.iter();
-            tiers.filter_map(|(tier, percent)| Some(format!("{tier}: {}%", by(*percent)?))).collect()
-        };
-        for (key, tiers) in [
-            ("discount", changes(|percent| 100_u32.checked_sub(percent))),
-            ("surcharge", changes(|percent| percent.checked_sub(100))),
-        ] {
-            if !tiers.is_empty() {
-                parts.push(format!("{key}: {}", in_braces(tiers)));
-            }
-        }
-        Line { key: write_key(&model.name), price: in_braces(parts) }
+        Line { key: write_key(&model.name), price: write_price(&model.price, currency) }
     }
 }
 
-fn write_rates(rates: &Rates, currency: &str) -> String {
-    let rate =
-        |(class, amount): (&Class, &u64)| format!("{}: {}", class.key(), write_money(*amount, currency));
-    rates.iter().map(rate).collect::<Vec<_>>().join(", ")
+/// A price, in braces.
+pub fn write_price(price: &Price, currency: &str) -> String {
+    let (mut discounts, mut surcharges, mut when) = (Vec::new(), Vec::new(), Vec::new());
+    for (conditions, percent) in &price.factors {
+        // The short form would also fit `speed=fast`.
+        let is_short = |tier: &&String| conditions.len() == 1 && *tier != "fast" && !tier.contains('.');
+        match conditions.get(SERVICE_TIER).filter(is_short).map(|tier| write_word(tier)) {
+            Some(tier) if *percent < 100 => discounts.push(format!("{tier}: {}%", 100 - percent)),
+            Some(tier) if (101..=100 + SURCHARGE_PERCENT_MAX).contains(percent) => {
+                surcharges.push(format!("{tier}: {}%", percent - 100));
+            }
+            _ => when.push(format!("{}: {percent}%", write_conditions(conditions))),
+        }
+    }
+    for (conditions, table) in &price.tables {
+        when.push(format!("{}: {}", write_conditions(conditions), in_braces(&write_table(table, currency))));
+    }
+    let mut parts = write_table(&price.base, currency);
+    parts.extend(
+        [("discount", discounts), ("surcharge", surcharges), ("when", when)].iter().filter_map(under),
+    );
+    in_braces(&parts)
+}
+
+fn in_braces(parts: &[String]) -> String {
+    format!("{{ {} }}", parts.join(", "))
+}
+
+/// A key with its entries, if it has some.
+fn under((key, parts): &(&str, Vec<String>)) -> Option<String> {
+    (!parts.is_empty()).then(|| format!("{key}: {}", in_braces(parts)))
+}
+
+fn write_conditions(conditions: &Conditions) -> String {
+    let parts: Vec<String> = conditions.iter().map(|(name, value)| format!("{name}={value}")).collect();
+    if parts.len() > 1 { format!("\"{}\"", parts.join(",")) } else { parts.concat() }
+}
+
+fn write_table(table: &Table, currency: &str) -> Vec<String> {
+    let above = table.above.iter();
+    let above =
+        above.map(|(tokens, rates)| format!("{tokens}: {}", in_braces(&write_rates(rates, currency))));
+    let mut parts = write_rates(&table.rates, currency);
+    parts.extend(under(&("above", above.collect())));
+    parts
+}
+
+fn write_rates(rates: &Rates, currency: &str) -> Vec<String> {
+    let written = |is_wanted: fn(Item) -> bool| -> Vec<String> {
+        let rates = rates.iter().filter(|(item, _)| is_wanted(**item));
+        rates.map(|(item, amount)| format!("{}: {}", item.name(), write_money(*amount, currency))).collect()
+    };
+    let mut parts = written(Item::is_class);
+    parts.extend(under(&("per_million", written(|item| matches!(item, Item::PerMillion(_))))));
+    parts.extend(under(&("each", written(|item| matches!(item, Item::Each(_))))));
+    parts
 }
 
 /// For example `0.075 USD`, `2.50 USD` and `10 USD`.

@@ -11,7 +11,7 @@ use super::{in_force, named_actor, problems, read_text, wrong_document};
 use crate::calls;
 use crate::commands::usage::progress;
 use crate::failure::{Failure, Outcome};
-use crate::import::{self, Exports, Imported, Notes, PriceList, Row};
+use crate::import::{self, Exports, Imported, Notes, PriceList, Row, Upstreams};
 use crate::settings::Settings;
 
 /// Longest file, bytes. LiteLLM's price list has 5 MB.
@@ -31,7 +31,7 @@ pub enum Command {
     /// Every request begins in the shadow lane, so nobody is refused. What does not fit into a plan is listed by line on standard
     /// error. LiteLLM has teams, keys and users in its database: save the answers of its API (/team/list,
     /// /key/list?return_full_object=true&size=100, /user/list?page_size=100, /organization/list, /customer/list, /tag/list,
-    /// /budget/list) and name these files, too. The amounts of single keys, organizations and end users are no part of the plan: set
+    /// /budget/list, /v1/access_group) and name these files, too. The amounts of single keys, organizations and end users are no part of the plan: set
     /// them after `plan apply`, with the commands that are printed or with --set-amounts.
     #[command(name = "litellm")]
     LiteLlm(LiteLlm),
@@ -45,6 +45,9 @@ pub struct LiteLlm {
     /// Write the plan to this new file, and the commands that set amounts and create keys to standard output
     #[arg(long, value_name = "PLAN")]
     out: Option<PathBuf>,
+    /// Write the upstreams of a gateway, with the names that callers have for the models, to this new file
+    #[arg(long, value_name = "CONFIG", conflicts_with = "set_amounts")]
+    gateway_out: Option<PathBuf>,
     /// A saved answer of /team/list; may be repeated
     #[arg(long, value_name = "FILE")]
     teams: Vec<PathBuf>,
@@ -69,6 +72,9 @@ pub struct LiteLlm {
     /// A saved answer of /budget/list, for budgets that the other files name by id
     #[arg(long, value_name = "FILE")]
     budgets: Vec<PathBuf>,
+    /// A saved answer of /v1/access_group or /access_group/list, for the groups in lists of models; may be repeated
+    #[arg(long, value_name = "FILE")]
+    access_groups: Vec<PathBuf>,
     /// Set the amounts in the cluster, where the imported plan must be in force; can be repeated without harm
     #[arg(long, conflicts_with = "out")]
     set_amounts: bool,
@@ -90,6 +96,7 @@ pub async fn run(settings: &Settings, command: Command) -> Outcome {
         end_users: read_exports(&args.end_users)?,
         tags: read_exports(&args.tags)?,
         budgets: read_exports(&args.budgets)?,
+        access_groups: read_exports(&args.access_groups)?,
         end_user_teams: args.end_user_team.iter().map(|team| team.as_str().to_owned()).collect(),
     };
     let list = args.prices.as_deref().map(read_prices).transpose()?;
@@ -103,8 +110,12 @@ pub async fn run(settings: &Settings, command: Command) -> Outcome {
     if args.set_amounts {
         return set_amounts(settings, &imported.rows, &notes).await;
     }
-    if let Some(out) = &args.out {
-        write_new(out, &imported.document)?;
+    let files = [(&args.out, &imported.document), (&args.gateway_out, &imported.upstreams.document)];
+    let files = files.iter().filter_map(|(path, text)| Some((path.as_deref()?, text.as_str())));
+    // Neither file is written if the other one is in the way.
+    let (there, new): (Vec<_>, Vec<_>) = files.partition(|(path, _)| path.exists());
+    for (path, text) in there.into_iter().chain(new) {
+        write_new(path, text)?;
     }
     show(settings, &args, &imported, &notes)
 }
@@ -209,6 +220,8 @@ fn show(settings: &Settings, args: &LiteLlm, imported: &Imported, notes: &Notes)
         "amount_commands": amounts,
         "key_commands": commands,
         "not_given": missing,
+        "aliases": imported.upstreams.aliases,
+        "gateway_config": imported.upstreams.document,
         "ignored": imported.ignored,
     });
     if args.out.is_none() {
@@ -224,6 +237,7 @@ fn show(settings: &Settings, args: &LiteLlm, imported: &Imported, notes: &Notes)
         let some = crate::show::one_line(&some.join(", "));
         eprintln!("{} settings limit nothing and are left out: {some}{more}", imported.ignored.len());
     }
+    eprint!("{}", about_upstreams(args, &imported.upstreams));
     let further =
         [("organizations", &args.organizations), ("end-users", &args.end_users), ("tags", &args.tags)];
     let further: Vec<String> =
@@ -266,6 +280,23 @@ fn show(settings: &Settings, args: &LiteLlm, imported: &Imported, notes: &Notes)
         );
     }
     settings.output.show(&document, || about)
+}
+
+/// What the gateway's configuration needs.
+fn about_upstreams(args: &LiteLlm, upstreams: &Upstreams) -> String {
+    let Upstreams { document, aliases, without_address } = upstreams;
+    match &args.gateway_out {
+        None if *aliases == 0 => String::new(),
+        None => format!(
+            "{aliases} names of models are not the providers' names. A gateway in place of LiteLLM needs these upstreams with their \
+             aliases, which --gateway-out writes to a file:\n{document}\n"
+        ),
+        Some(out) if *without_address == 0 => format!("{}: {aliases} aliases\n", out.display()),
+        Some(out) => format!(
+            "{}: {aliases} aliases; {without_address} upstreams have no url that the gateway can use: see CHANGE THIS in the file\n",
+            out.display()
+        ),
+    }
 }
 
 /// Lines for a shell below a comment. Empty without commands.

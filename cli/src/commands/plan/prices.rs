@@ -5,13 +5,13 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use holdfast_ledger::Plan;
-use holdfast_ledger::limits::PRICES_PER_PLAN_MAX;
+use holdfast_ledger::limits::{PLAN_BYTES_MAX, PRICES_PER_PLAN_MAX};
 use holdfast_ledger::plan::{PriceBook, pattern_of};
 use serde_json::json;
 
 use super::{problems, read_text, wrong_document};
 use crate::failure::{Failure, Outcome};
-use crate::prices::{self, Choice, Decimal, Line, Model, Reader};
+use crate::prices::{self, Choice, Decimal, Line, Model, Reader, Reason};
 use crate::settings::Settings;
 
 /// Longest price list, bytes. LiteLLM's has 5 MB.
@@ -46,6 +46,9 @@ pub struct Import {
     /// Only these models, separated by commas: names, or beginnings of names and *
     #[arg(long = "model", value_delimiter = ',', value_name = "PATTERN", value_parser = prices::check_pattern)]
     models: Vec<String>,
+    /// Take the prices of the providers' addresses in this region, such as eu for eu.api.openai.com, or a location of Vertex AI
+    #[arg(long, value_parser = prices::check_provider)]
+    region: Option<String>,
     /// The currency of the plan [default: that of the plan in --into, or USD]
     #[arg(long, value_name = "CODE", value_parser = currency_code)]
     currency: Option<String>,
@@ -78,11 +81,20 @@ pub fn run(settings: &Settings, command: Command) -> Outcome {
             "" => Failure::failed("the list has none of the chosen models").advise(
                 "Small and large letters differ. A pattern such as 'gpt-*' takes all names that begin so.",
             ),
-            text => Failure::failed("none of the chosen models has a price for tokens").advise(text),
+            text => {
+                Failure::failed("none of the chosen models has a price that a plan can hold").advise(text)
+            }
         });
     }
     let others = target.as_ref().map_or(0, |target| target.others(&models));
     prices::bounded(&mut models, PRICES_PER_PLAN_MAX.saturating_sub(others), &mut notes);
+    for model in models.values_mut() {
+        match &args.region {
+            Some(region) => model.move_to(region),
+            None if model.regions.is_empty() => {}
+            None => notes.add(Reason::Regions, &model.name, ""),
+        }
+    }
     let lines: BTreeMap<String, Line> = models
         .values()
         .map(|model| (pattern_of(&model.name).into_owned(), Line::of(model, &currency)))
@@ -142,9 +154,20 @@ fn read_back(block: &str, currency: &str) -> Outcome<PriceBook> {
     let around = format!(
         "schema: admissionBudget.v1\ncurrency: {currency}\nroutes: [{{ name: all }}]\nlimits: {{}}\n"
     );
+    check_size(around.len() + block.len())?;
     let plan = Plan::parse(&format!("{around}{block}"));
     let plan = plan.map_err(|problems| wrong_document(Path::new("the result"), &problems))?;
     Ok(plan.prices.unwrap_or_default())
+}
+
+fn check_size(plan_bytes: usize) -> Outcome {
+    if plan_bytes <= PLAN_BYTES_MAX {
+        return Ok(());
+    }
+    let problem =
+        format!("with these prices a plan has {plan_bytes} bytes; at most {PLAN_BYTES_MAX} are possible");
+    Err(Failure::failed(problem)
+        .advise("Nothing was written. Choose fewer models with --provider or --model."))
 }
 
 /// The plan file that gets the prices.
@@ -184,6 +207,7 @@ impl Target {
             None => format!("currency: {currency}\n"),
         };
         let merged = prices::merged(&self.document, &lines, &head);
+        check_size(merged.as_ref().map_or(0, String::len))?;
         let merged = merged.filter(|merged| Plan::parse(merged).is_ok_and(|plan| plan == wanted));
         let merged = merged.ok_or_else(|| {
             Failure::failed(format!(

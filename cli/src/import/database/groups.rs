@@ -6,8 +6,10 @@ use holdfast_ledger::ids::TenantId;
 use holdfast_ledger::limits::LABELS_PER_PLAN_MAX;
 use holdfast_yaml::Node;
 
+use super::allowed::MODELS;
 use super::keys::Key;
 use super::{id_of, path_of_team};
+use crate::import::access::lists::{Holders, Listed};
 use crate::import::allowance::{Allowance, Tables};
 use crate::import::facts::Facts;
 use crate::import::names::{self, ORG, TAG, YES};
@@ -47,6 +49,14 @@ pub fn read_organizations(
         }
         let listed = organization.get("teams").map(Node::items).unwrap_or_default();
         of_team.extend(listed.iter().filter_map(|team| Some((team.word("team_id")?, id))));
+    }
+    for (entry, id) in organizations.iter().filter_map(|entry| Some((*entry, entry.word("organization_id")?)))
+    {
+        let listed = Listed { entry, key: MODELS, path: &format!("organization {id}") };
+        for (team, _) in of_team.iter().filter(|(team, own)| **own == id && team.parse::<TenantId>().is_ok())
+        {
+            facts.lists.add((Holders::Tenants, team), &listed, &facts.models, notes);
+        }
     }
     let unknown = "is part of an organization, whose limits are not in these files: save the answer of /organization/list, and name \
                    it with --organizations";

@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use holdfast_ledger::ids::{TenantId, UserId};
 use holdfast_yaml::Node;
 
+use super::allowed::MODELS;
 use super::name;
+use crate::import::access::lists::{Holders, Listed};
 use crate::import::allowance::{Allowance, Tables};
 use crate::import::budget::Kind;
 use crate::import::facts::{Credential, Facts, NO_TEAM, Tenant};
@@ -103,6 +105,8 @@ pub fn add(keys: Vec<Key<'_>>, facts: &mut Facts, notes: &mut Notes) {
             let text = "has limits for a model that its team limits too; in LiteLLM they replace the team's, and here both bind";
             notes.add(&key.node.at, &*key.path, text);
         }
+        let listed = Listed { entry: key.node, key: MODELS, path: &key.path };
+        facts.lists.add((Holders::Keys(key.tenant.clone()), &id), &listed, &facts.models, notes);
         facts.credentials.push(credential(key, id));
     }
     for ((tenant, name), mut own) in limits {

@@ -1,6 +1,7 @@
 //! What LiteLLM has in its database, from saved answers of its API. Teams and users are read here. Keys are in [`keys`], and what
 //! several teams share is in [`groups`].
 
+mod allowed;
 mod end_users;
 mod groups;
 mod keys;
@@ -14,6 +15,7 @@ use holdfast_yaml::{Node, Value};
 use keys::Key;
 pub use keys::{command, flag};
 
+use crate::import::access::unread;
 use crate::import::allowance::{self, Allowance, Tables};
 use crate::import::facts::{Facts, NO_TEAM, Tenant, User};
 use crate::import::notes::Notes;
@@ -37,21 +39,17 @@ pub struct Exports {
     pub tags: Vec<Node>,
     /// `/budget/list`
     pub budgets: Vec<Node>,
+    /// `/v1/access_group` and `/access_group/list`
+    pub access_groups: Vec<Node>,
     /// The teams that serve the end users. Empty: all.
     pub end_user_teams: Vec<String>,
 }
-
-/// Keys of entries that restrict callers and have no counterpart in a plan.
-const RESTRICTIONS: [(&str, &str); 2] = [
-    ("models", "the models that may be used are not imported"),
-    ("project_id", "projects and their budgets are not imported"),
-];
 
 /// Adds what the exports say.
 pub fn read(exports: &Exports, facts: &mut Facts, notes: &mut Notes) {
     let mut list = |pages, name| {
         let found = entries(pages, name, notes);
-        note_restrictions(&found, name, notes);
+        unread::note_entries(&found, name, notes);
         found
     };
     let (teams, users) = (list(&exports.teams, "teams"), list(&exports.users, "users"));
@@ -59,9 +57,12 @@ pub fn read(exports: &Exports, facts: &mut Facts, notes: &mut Notes) {
     let organizations = list(&exports.organizations, "organizations");
     let customers = list(&exports.end_users, "customers");
     let tables = Tables::new(&list(&exports.budgets, "budgets"));
+    facts.lists.read_groups(&list(&exports.access_groups, "access_groups"));
     for team in &teams {
         read_team(team, &tables, facts, notes);
     }
+    allowed::read_teams(&teams, &tables, facts, notes);
+    allowed::read_users(&users, facts, notes);
     let mut keys = keys::read(&keys, &tables, facts, notes);
     read_users(&users, &keys, &tables, facts, notes);
     free_ownerless(&keys, facts, notes);
@@ -104,19 +105,6 @@ fn name<T: std::str::FromStr>(node: &Node, key: &str, path: &str, notes: &mut No
     Some(name.to_owned())
 }
 
-/// One note for each kind of restriction, since there may be very many entries with it.
-fn note_restrictions(entries: &[&Node], name: &str, notes: &mut Notes) {
-    for (key, text) in RESTRICTIONS {
-        let is_for_all =
-            |model: &Node| matches!(model.text(), Some("all-proxy-models" | "all-team-models" | "*"));
-        let restricts = |value: &&Node| value.text().is_some() || !value.items().iter().all(is_for_all);
-        let mut found = entries.iter().filter_map(|entry| entry.get(key).filter(restricts));
-        if let Some(first) = found.next() {
-            notes.add(&first.at, format!("{name}.{key}"), format!("{text} (entries: {})", found.count() + 1));
-        }
-    }
-}
-
 /// How notes name a team.
 fn path_of_team(team: &Node) -> String {
     format!("team {}", team.word("team_alias").or(team.word("team_id")).unwrap_or("without a name"))
@@ -140,10 +128,11 @@ fn read_team(team: &Node, tables: &Tables<'_>, facts: &mut Facts, notes: &mut No
         return notes.add(&team.at, path, "appears twice; the first entry is used");
     }
     if team.get("blocked").is_some_and(Node::is_true) {
-        notes.add(&team.at, &*path, "is blocked in LiteLLM; `holdfast route freeze` does that here");
+        notes.add(&team.at, &*path, "is blocked in LiteLLM, so the plan allows it no model");
     }
     let mut tenant = Tenant { alias, is_listed: true, ..Tenant::new(&team.at) };
     tenant.own = tables.read(team, &path, notes);
+    facts.tenants.get(&id).inspect(|configured| tenant.own.join(&configured.own));
     tenant.of_users = read_default_of_members(team, &format!("{path}, each member"), tables, notes);
     for member in team.get("team_memberships").map(Node::items).unwrap_or_default() {
         let path = format!("{path}, member {}", member.word("user_id").unwrap_or_default());

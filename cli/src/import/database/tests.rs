@@ -38,6 +38,7 @@ impl Outcome {
             end_users: read("end_users"),
             tags: read("tags"),
             budgets: read("budgets"),
+            access_groups: read("access_groups"),
             end_user_teams: serde_json::from_value(lists["end_user_teams"].clone()).unwrap_or_default(),
         };
         let imported = import("config.yaml", &config, &exports, None, &mut notes);
@@ -142,7 +143,6 @@ fn a_key_has_all_its_limits() {
         "    scope: tenant+key\n    unit: micros\n    period: { limit: 3 USD, every: lifetime }\n",
     ]);
     found.assert_notes(&[
-        "keys.models: the models that may be used are not imported (entries: 1)",
         "key a.soft_budget: is not imported",
         "key b: names a budget that is not in these files",
         "key c.model_max_budget.m*: is left out",

@@ -1,0 +1,153 @@
+//! Notes for what limits spending or access in LiteLLM, and is not imported. It goes by the words in a key, so that it also finds the
+//! settings of later versions.
+
+use std::collections::BTreeMap;
+
+use holdfast_yaml::{At, Node};
+
+use crate::import::budget;
+use crate::import::notes::Notes;
+use crate::import::setting::Setting;
+
+/// Words in the keys of settings that restrict callers.
+const ACCESS_WORDS: [&str; 13] = [
+    "allowed",
+    "allowlist",
+    "block",
+    "banned",
+    "deny",
+    "denied",
+    "permission",
+    "enforce",
+    "access",
+    "guardrail",
+    "policies",
+    "custom_auth",
+    "jwt",
+];
+
+/// Words in keys that only look so.
+const OTHER_WORDS: [&str; 7] =
+    ["allowed_fails", "access_key", "access_token", "login", "ui_", "_params_list", "openai_params"];
+
+/// Keys that are read elsewhere, or that only report or manage.
+const KNOWN: [&str; 25] = [
+    "access_group",
+    "access_group_id",
+    "access_group_ids",
+    "access_group_name",
+    "access_groups",
+    "access_model_names",
+    "allow_team_guardrail_config",
+    "allowed_cache_controls",
+    "blocked",
+    "budget_id",
+    "budget_limits",
+    "budget_reset_at",
+    "default_api_key_rpm_limit",
+    "default_api_key_tpm_limit",
+    "litellm_budget_table",
+    "model_max_budget_usage",
+    "object_permission_id",
+    "rpm_limit_type",
+    "soft_budget_cooldown",
+    "team_member_budget_id",
+    "team_member_budget_table",
+    "team_member_permissions",
+    "temp_budget_expiry",
+    "tpm_limit_type",
+    "jwt_key_mappings",
+];
+
+const NO_COUNTERPART: &str = "is not imported: a plan has no counterpart";
+
+/// Keys of entries in the database that have a note of their own.
+const OF_ENTRIES: [(&str, &str); 9] = [
+    ("project_id", "projects with their budgets and models are not imported"),
+    ("agent_id", "agents with their limits and models are not imported"),
+    ("aliases", ALIASES),
+    ("model_aliases", ALIASES),
+    ("litellm_model_table", ALIASES),
+    ("default_model", "is not imported: a request names its model"),
+    (
+        "default_team_member_models",
+        "is not imported for new members: write a list in `allowed_models` for each",
+    ),
+    ("allowed_models", "is imported only as the list of a team's member"),
+    ("budget", "is not imported: write a limit with `match: { model: … }` for the models of the group"),
+];
+
+const ALIASES: &str = "are not imported: the `aliases` of an upstream are for all callers, so add them there";
+
+/// Whether a key restricts callers.
+pub fn is_about_access(key: &str) -> bool {
+    let has = |words: &[&str]| words.iter().any(|word| key.contains(word));
+    has(&ACCESS_WORDS) && !has(&OTHER_WORDS)
+}
+
+fn is_unread(key: &str) -> bool {
+    (budget::is_about_budgets(key) || is_about_access(key)) && !KNOWN.contains(&key) && !budget::is_read(key)
+}
+
+/// Whether a value says something.
+fn is_set(value: &Node) -> bool {
+    match value.scalar() {
+        Some(text) => !value.is_null() && !["", "false", "False", "{}", "[]"].contains(&text),
+        None => !value.items().is_empty() || value.entries().iter().any(|entry| is_set(&entry.node)),
+    }
+}
+
+/// Notes the keys of a mapping in the configuration. `is_read` knows further keys that are imported.
+pub fn note_settings(node: &Node, path: &str, is_read: fn(&str) -> bool, notes: &mut Notes) {
+    for entry in node.entries().iter().filter(|entry| is_set(&entry.node) && !is_read(&entry.key)) {
+        let text = match entry.key.as_str() {
+            "models" => "is not imported: write a list in `allowed_models` for each new team, user or key",
+            key if is_unread(key) => NO_COUNTERPART,
+            _ => continue,
+        };
+        notes.add(&entry.node.at, format!("{path}.{}", entry.key), text);
+    }
+}
+
+/// Notes the keys of the entries of a list: once for each key, since there may be very many entries with it.
+pub fn note_entries(entries: &[&Node], list: &str, notes: &mut Notes) {
+    let mut found: BTreeMap<&str, (&At, &str, usize)> = BTreeMap::new();
+    for entry in entries {
+        let more = ["metadata", "litellm_budget_table"].into_iter().filter_map(|key| entry.get(key));
+        for field in std::iter::once(*entry).chain(more).flat_map(Node::entries) {
+            let (key, value) = (field.key.as_str(), &field.node);
+            let text = match OF_ENTRIES.iter().find(|(known, _)| *known == key) {
+                // The rows of budgets are read where they are used.
+                _ if list == "budgets" && key == "allowed_models" => continue,
+                _ if key == "scim_active" && value.text() == Some("false") => {
+                    "is false, and a plan has no counterpart: create no keys for them"
+                }
+                _ if !is_set(value) => continue,
+                Some((_, text)) => *text,
+                None if key == "models" && ["customers", "tags"].contains(&list) => {
+                    "is not imported: callers choose this label themselves, so it cannot have a list of models"
+                }
+                None if is_unread(key) => NO_COUNTERPART,
+                None => continue,
+            };
+            found.entry(key).or_insert((&value.at, text, 0)).2 += 1;
+        }
+        let members = entry.get("team_memberships").map(Node::items).unwrap_or_default();
+        for spend in std::iter::once(*entry).chain(members).filter_map(spend_of) {
+            let text = "is not imported, so these budgets begin full: `holdfast adjust` with --set-used sets what is used";
+            found.entry("spend").or_insert((&spend.at, text, 0)).2 += 1;
+        }
+    }
+    for (key, (at, text, count)) in found {
+        notes.add(at, format!("{list}.{key}"), format!("{text} (entries: {count})"));
+    }
+}
+
+/// What an entry with a budget has spent of it.
+fn spend_of(entry: &Node) -> Option<&Node> {
+    let budgets = ["max_budget", "budget_limits", "model_max_budget", "budget_id", "litellm_budget_table"];
+    let has_budget = budgets.iter().any(|key| entry.get(key).is_some_and(is_set));
+    let is_spent =
+        |spend: &&Node| spend.text().is_some_and(|text| text.contains(|c| ('1'..='9').contains(&c)));
+    entry.get("spend").filter(is_spent).filter(|_| has_budget)
+}

@@ -1,0 +1,289 @@
+//! A price as a list gives it, and its shortest form in a plan.
+
+use std::collections::BTreeMap;
+
+use holdfast_ledger::limits::FACTOR_PERCENT_MAX;
+use holdfast_ledger::plan::{CLASSES, Conditions, TOKEN_PARTS};
+
+/// The option that names the service tier.
+pub const SERVICE_TIER: &str = "service_tier";
+/// The option that names the speed.
+pub const SPEED: &str = "speed";
+/// The option that names the mode of reasoning.
+pub const REASONING_MODE: &str = "reasoning_mode";
+
+/// Pictures that were made.
+pub const IMAGES: Item = Item::Each("images");
+/// Pictures in the request.
+pub const INPUT_IMAGES: Item = Item::Each("input_images");
+/// Pixels that were made.
+pub const PIXELS: Item = Item::PerMillion("pixels");
+/// Tokens of pictures that were made.
+pub const IMAGE_OUTPUT: Item = Item::PerMillion("image_output");
+
+/// What a price is for, in the order in which a plan lists it. The classes of tokens are in the order of [`CLASSES`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Item {
+    /// Tokens of the prompt.
+    Input,
+    /// Tokens of the completion.
+    Output,
+    /// Cached tokens.
+    Cached,
+    /// Reasoning tokens.
+    Reasoning,
+    /// Tokens written to the cache.
+    CacheWrite,
+    /// Tokens written to the cache for an hour or longer.
+    CacheWriteHour,
+    /// Audio tokens in the prompt.
+    AudioInput,
+    /// Audio tokens in the completion.
+    AudioOutput,
+    /// Another quantity, by the million.
+    PerMillion(&'static str),
+    /// Another quantity, by the piece. Factors do not change its price.
+    Each(&'static str),
+}
+
+/// Amounts in millionths of the plan's currency: for one piece of an [`Item::Each`], and for a million of all others.
+pub type Rates = BTreeMap<Item, u64>;
+
+/// The prices under one condition.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Table {
+    /// The prices.
+    pub rates: Rates,
+    /// Prices of requests whose prompt has more tokens than the key.
+    pub above: BTreeMap<u64, Rates>,
+}
+
+/// All prices of a model.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Price {
+    /// Those of a request without options.
+    pub base: Table,
+    /// Those of requests with options.
+    pub tables: BTreeMap<Conditions, Table>,
+    /// What requests with options cost, in percent.
+    pub factors: BTreeMap<Conditions, u32>,
+}
+
+/// The condition that an option has a value.
+pub fn when(option: &str, value: &str) -> Conditions {
+    [(option.to_owned(), value.to_owned())].into()
+}
+
+/// `amount` times `after` divided by `before`, rounded up.
+fn scaled(amount: u64, (after, before): (u64, u64)) -> u64 {
+    let product = u128::from(amount) * u128::from(after);
+    u64::try_from(product.div_ceil(before.max(1).into())).unwrap_or(u64::MAX)
+}
+
+impl Item {
+    /// The classes of tokens.
+    pub const CLASSES: [Item; 8] = [
+        Item::Input,
+        Item::Output,
+        Item::Cached,
+        Item::Reasoning,
+        Item::CacheWrite,
+        Item::CacheWriteHour,
+        Item::AudioInput,
+        Item::AudioOutput,
+    ];
+
+    /// Its name in a plan.
+    pub fn name(self) -> &'static str {
+        match self {
+            Item::PerMillion(name) | Item::Each(name) => name,
+            class => CLASSES[Item::CLASSES.iter().take_while(|other| **other != class).count()],
+        }
+    }
+
+    /// Whether it is a class of tokens.
+    pub fn is_class(self) -> bool {
+        !matches!(self, Item::PerMillion(_) | Item::Each(_))
+    }
+
+    /// The class whose price it has if it has none of its own.
+    fn parent(self) -> Option<Item> {
+        match self {
+            Item::Input | Item::Output | Item::Each(_) => None,
+            Item::Cached | Item::CacheWrite | Item::AudioInput => Some(Item::Input),
+            Item::Reasoning | Item::AudioOutput => Some(Item::Output),
+            Item::CacheWriteHour => Some(Item::CacheWrite),
+            Item::PerMillion(name) => {
+                let (_, class) = TOKEN_PARTS.iter().find(|(part, _)| *part == name)?;
+                Item::CLASSES.into_iter().find(|item| item.name() == *class)
+            }
+        }
+    }
+
+    fn is_of_completion(self) -> bool {
+        self == Item::Output || self.parent().is_some_and(Item::is_of_completion)
+    }
+}
+
+impl Table {
+    /// The prices above a length of the prompt, or the others.
+    pub fn at(&mut self, above: Option<u64>) -> &mut Rates {
+        match above {
+            Some(tokens) => self.above.entry(tokens).or_default(),
+            None => &mut self.rates,
+        }
+    }
+
+    /// What an item costs, by its own price or that of its class.
+    pub fn cost(&self, item: Item) -> Option<u64> {
+        self.rates.get(&item).copied().or_else(|| self.cost(item.parent()?))
+    }
+
+    /// The same for a long prompt. `None` also if the plan would compute the price.
+    fn cost_above(&self, tokens: u64, item: Item) -> Option<u64> {
+        let own = self.above.get(&tokens)?.get(&item).copied();
+        own.or_else(|| self.cost_above(tokens, item.parent().filter(|_| !self.rates.contains_key(&item))?))
+    }
+
+    /// Adds the prices that this service tier lacks and that a plan would leave as they are in `base`. They change as its other
+    /// prices do.
+    fn complete(&mut self, base: &Table) {
+        let ratio = |item| Some((*self.rates.get(&item)?, base.cost(item).filter(|cost| *cost > 0)?));
+        let (input, output) = (ratio(Item::Input), ratio(Item::Output));
+        let (Some(input), Some(output)) = (input.or(output), output.or(input)) else { return };
+        let fill = |own: &mut Rates, of_base: &Rates| {
+            for (item, amount) in of_base {
+                if matches!(item, Item::Input | Item::Output | Item::PerMillion(_)) {
+                    let ratio = if item.is_of_completion() { output } else { input };
+                    own.entry(*item).or_insert(scaled(*amount, ratio));
+                }
+            }
+        };
+        fill(&mut self.rates, &base.rates);
+        if !self.above.is_empty() {
+            base.above.iter().for_each(|(tokens, rates)| fill(self.above.entry(*tokens).or_default(), rates));
+        }
+    }
+
+    /// The whole percentage that makes these prices of those in `base`, if there is one.
+    fn percent_of(&self, base: &Table) -> Option<u32> {
+        let main = |item| Some((*self.rates.get(&item)?, base.cost(item).filter(|cost| *cost > 0)?));
+        let (own, of_base) = main(Item::Input).or_else(|| main(Item::Output))?;
+        let percent = u32::try_from(scaled(own, (200, of_base)) / 2).ok()?;
+        // Both amounts may have been rounded up to a millionth.
+        let noise = u64::from(percent.div_ceil(100));
+        let fits = |item: &Item, own: &u64, of_base: Option<u64>| match item {
+            Item::Each(_) => of_base == Some(*own),
+            _ => {
+                of_base.is_some_and(|of_base| scaled(of_base, (percent.into(), 100)).abs_diff(*own) <= noise)
+            }
+        };
+        let mut long = self.above.iter().flat_map(|(tokens, rates)| rates.iter().map(|rate| (*tokens, rate)));
+        let is_even = self.rates.iter().all(|(item, own)| fits(item, own, base.cost(*item)))
+            && long.all(|(tokens, (item, own))| fits(item, own, base.cost_above(tokens, *item)));
+        Some(percent).filter(|percent| is_even && *percent <= FACTOR_PERCENT_MAX)
+    }
+}
+
+impl Price {
+    /// The table of a condition; the base for none.
+    pub fn table(&mut self, conditions: Conditions) -> &mut Table {
+        if conditions.is_empty() { &mut self.base } else { self.tables.entry(conditions).or_default() }
+    }
+
+    /// Sets a price. Of two for the same thing, the higher one counts.
+    pub fn put(&mut self, conditions: Conditions, above: Option<u64>, item: Item, amount: u64) {
+        let known = self.table(conditions).at(above).entry(item).or_default();
+        *known = amount.max(*known);
+    }
+
+    /// The prices by which models are compared: input, output, and then all others in their order.
+    pub fn rank(&self) -> Vec<u64> {
+        let main = [Item::Input, Item::Output].map(|item| self.base.cost(item).unwrap_or(0));
+        let others = self.base.rates.iter().filter(|(item, _)| !item.is_class() && main == [0, 0]);
+        main.into_iter().chain(others.map(|(_, amount)| *amount)).collect()
+    }
+
+    /// Whether a request without options costs nothing.
+    pub fn is_free(&self) -> bool {
+        self.base.rates.values().all(|amount| *amount == 0)
+    }
+
+    /// How many amounts and factors it has.
+    pub fn details(&self) -> usize {
+        self.base.rates.len() + self.base.above.len() + self.tables.len() + self.factors.len()
+    }
+
+    fn all_rates(&mut self) -> impl Iterator<Item = &mut Rates> {
+        let tables = std::iter::once(&mut self.base).chain(self.tables.values_mut());
+        tables.flat_map(|table| std::iter::once(&mut table.rates).chain(table.above.values_mut()))
+    }
+
+    /// Keeps the amounts for which `is_kept` is true. Returns whether one above 0 was removed.
+    pub fn retain(&mut self, is_kept: impl Fn(Item, u64) -> bool) -> bool {
+        let mut is_changed = false;
+        for rates in self.all_rates() {
+            is_changed |= rates.iter().any(|(item, amount)| *amount > 0 && !is_kept(*item, *amount));
+            rates.retain(|item, amount| is_kept(*item, *amount));
+        }
+        for table in std::iter::once(&mut self.base).chain(self.tables.values_mut()) {
+            table.above.retain(|_, rates| !rates.is_empty());
+        }
+        self.tables.retain(|_, table| *table != Table::default());
+        is_changed
+    }
+
+    /// Multiplies all amounts that factors change. `millionths`: 1 100 000 adds a tenth.
+    pub fn scale(&mut self, millionths: u64) {
+        for (item, amount) in self.all_rates().flatten() {
+            if !matches!(item, Item::Each(_)) {
+                *amount = scaled(*amount, (millionths, 1_000_000));
+            }
+        }
+    }
+
+    /// Raises each price that is lower than in `other`, and adds the conditions that only `other` has.
+    pub fn raise_to(&mut self, other: &Price) {
+        let before = self.base.clone();
+        for item in before.rates.keys().chain(other.base.rates.keys()) {
+            self.base.rates.insert(*item, before.cost(*item).max(other.base.cost(*item)).unwrap_or(0));
+        }
+        for (conditions, percent) in other.factors.iter().filter(|(_, percent)| **percent > 100) {
+            if !self.tables.contains_key(conditions) {
+                let known = self.factors.entry(conditions.clone()).or_default();
+                *known = (*known).max(*percent);
+            }
+        }
+    }
+
+    /// Brings what a list says into the form of a plan: whole tables for service tiers, or factors where that is the same.
+    pub fn settle(&mut self) {
+        let is_tier = |conditions: &Conditions| {
+            [SERVICE_TIER, SPEED, REASONING_MODE].iter().any(|o| conditions.contains_key(*o))
+        };
+        // OpenAI has two names for this tier.
+        if let Some(table) = self.tables.get(&when(SERVICE_TIER, "priority")).cloned() {
+            self.tables.entry(when(SERVICE_TIER, "fast")).or_insert(table);
+        }
+        let (tiers, others): (BTreeMap<_, _>, BTreeMap<_, _>) =
+            std::mem::take(&mut self.tables).into_iter().partition(|(conditions, _)| is_tier(conditions));
+        for (conditions, mut table) in tiers {
+            // The table says what a factor for the same condition would say again.
+            self.factors.remove(&conditions);
+            table.complete(&self.base);
+            if let Some(percent) = table.percent_of(&self.base) {
+                self.factors.insert(conditions, percent);
+                continue;
+            }
+            // Only one table counts for a request, so each pair needs its own.
+            for (more, other) in &others {
+                let (mut both, mut joined) = (conditions.clone(), table.clone());
+                both.extend(more.clone());
+                joined.rates = other.rates.clone().into_iter().chain(joined.rates).collect();
+                self.tables.insert(both, joined);
+            }
+            self.tables.insert(conditions, table);
+        }
+        self.tables.extend(others);
+    }
+}

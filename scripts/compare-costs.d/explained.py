@@ -1,0 +1,97 @@
+"""The differences that docs/reference/price-lists.md explains.
+
+A difference counts as explained only if its reason applies, and if Holdfast's cost is what the manual's rules make of the list."""
+
+from dataclasses import dataclass
+
+from grid import PROMPT, Case, Entry, thresholds
+
+# For each kind of token: its fields, and the kind whose price it has without them.
+FIELDS = {
+    "input": (["input_cost_per_token"], None),
+    "output": (["output_cost_per_token"], None),
+    "cached": (["cache_read_input_token_cost"], "input"),
+    "cached_audio": (["cache_read_input_audio_token_cost"], "cached"),
+    "cache_write": (["cache_creation_input_token_cost"], "input"),
+    "cache_write_hour": (["cache_creation_input_token_cost_above_1hr", "cache_creation_input_token_cost_above_12hr"], "cache_write"),
+    "audio_input": (["input_cost_per_audio_token"], "input"),
+    "image_input": (["input_cost_per_image_token"], "input"),
+    "video_input": (["input_cost_per_video_token"], "input"),
+    "reasoning": (["output_cost_per_reasoning_token"], "output"),
+    "audio_output": (["output_cost_per_audio_token"], "output"),
+    "image_output": (["output_cost_per_image_token"], "output"),
+    "video_output": (["output_cost_per_video_token"], "output"),
+}
+PARTS = {"cached_audio", "image_input", "video_input", "image_output", "video_output"}
+ENDINGS = {"batch": "_batches", "fast": "_priority"}
+KINDS = ("left_out", "pictures_by_tokens", "in_proportion", "no_batch_price", "batch_classes", "search_per_prompt", "search_without_price")
+
+
+@dataclass
+class Rates:
+    """The prices of a case's tokens. It remembers whether one of them was not in the list."""
+
+    case: Case
+    is_derived: bool = False
+
+    def listed(self, kind: str, long: str, tier: str) -> float | None:
+        found = [self.case.entry.get(f"{name}{long}{tier}") for name in FIELDS[kind][0]]
+        return max((price for price in found if price or (price == 0 and "write" not in kind)), default=None)
+
+    def of(self, kind: str, long: str = "", tier: str = "") -> float:
+        if (price := self.listed(kind, long, tier)) is not None:
+            return price
+        parent = FIELDS[kind][1]
+        if parent and self.listed(kind, "", "") is None:
+            return self.of(parent, long, tier)
+        if not long and not tier:
+            others = ["audio_input"] if kind == "input" else ["image_output", "audio_output"]
+            return next((price for other in others if (price := self.listed(other, "", ""))), 0.0)
+        if not tier and (not parent or kind in PARTS):
+            return self.of(kind)
+        self.is_derived = True
+        main = "input" if kind in PROMPT else "output"
+        if not tier:
+            return self.of(kind) * self.of(parent or main, long) / self.of(parent or main)
+        if long and (not parent or kind in PARTS or self.listed("input", long, tier) is None):
+            return self.of(kind, long) * self.of(kind, "", tier) / (self.of(kind) or 1)
+        if not parent:
+            other = "output" if kind == "input" else "input"
+            return self.of(kind) * self.of(other, "", tier) / (self.of(other) or 1)
+        parent = main if kind in PARTS else parent
+        if long:
+            return self.of(kind, "", tier) * self.of(parent, long, tier) / self.of(parent, "", tier)
+        return self.of(kind) * self.of(parent, "", tier) / self.of(parent)
+
+
+def explain(case: Case, ours: int | None, entries: dict[str, Entry]) -> str | None:
+    """The kind of a difference. `ours`: Holdfast's cost in millionths, or None if the import has left the model out."""
+    entry, options = case.entry, case.options
+    if ours is None:
+        return None if entry.get("input_cost_per_token") or entry.get("output_cost_per_token") else "left_out"
+    if case.form == "pieces":
+        return "pictures_by_tokens" if entries.get(case.model, {}).get("output_cost_per_image_token") else None
+    name = options.get("service_tier", "")
+    tier = ENDINGS.get(name, f"_{name}")
+    tier = tier if f"input_cost_per_token{tier}" in entry or f"output_cost_per_token{tier}" in entry else ""
+    long = max((tokens for tokens in thresholds(entry) if case.count(*PROMPT) > tokens), default=0)
+    rates = Rates(case)
+    tokens = {kind: count for kind, count in case.counts.items() if kind in FIELDS}
+    dollars = sum(count * rates.of(kind, f"_above_{long // 1_000}k_tokens" if long else "", tier) for kind, count in tokens.items())
+    dollars *= entry.get(f"regional_processing_uplift_multiplier_{options.get('region')}", 1)
+    for option in ("speed", "inference_geo"):
+        dollars *= entry.get("provider_specific_entry", {}).get(options.get(option), 1)
+    fee = entry.get("search_context_cost_per_query", {}).get("search_context_size_medium", 0)
+    dollars += fee * case.count("searches")
+    # A derived price is rounded up to a millionth for a million tokens.
+    if abs(ours - dollars * 1e6) > 1.001 + rates.is_derived * sum(tokens.values()) / 1e6:
+        return None
+    is_gemini_search = case.count("searches") and case.provider == "gemini"
+    reasons = {
+        "no_batch_price": name == "batch" and not tier,
+        "batch_classes": name == "batch" and set(case.counts) - {"input", "output", "cached", "cache_write"},
+        "search_without_price": is_gemini_search and not fee,
+        "search_per_prompt": is_gemini_search and entry.get("web_search_billing_unit") != "per_query",
+        "in_proportion": rates.is_derived,
+    }
+    return next((kind for kind, applies in reasons.items() if applies), None)
