@@ -11,6 +11,7 @@ mod history;
 mod import;
 mod keys;
 mod labels;
+mod network;
 mod offline;
 mod operate;
 mod plans;

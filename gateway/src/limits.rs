@@ -164,6 +164,10 @@ pub const REFUSAL_BYTES_MAX: usize = 16 << 10;
 /// How long the gateway waits for the text of an upstream's error. The caller waits too.
 pub const REFUSAL_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// How long the beginning of a stream is kept back while it has no content. If it fails meanwhile because of the platform's
+/// account, another upstream can still answer.
+pub const OPENING_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// The maximum number of characters of an upstream's error that the log shows.
 pub const REFUSAL_CHARS_MAX: usize = 300;
 

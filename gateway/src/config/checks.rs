@@ -206,6 +206,11 @@ impl Upstream {
         }
         if let Some(problem) = self.wrong_url() {
             say("url", problem);
+        } else if let Err(problem) = self.proxy() {
+            say("url", format!("cannot be reached: {problem}"));
+        }
+        if let Err(problem) = self.trust() {
+            say("ca_file", problem);
         }
         for (at, pattern) in self.models.iter().enumerate() {
             if let Some(problem) = wrong_pattern(pattern) {

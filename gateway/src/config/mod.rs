@@ -179,6 +179,7 @@ impl Configuration for GatewayConfig {
     fn notes(&self) -> Vec<String> {
         self.notes_on_ids()
             .into_iter()
+            .chain(self.notes_on_network())
             .chain(self.note_on_missing_api())
             .chain(self.notes_on_charges())
             .collect()

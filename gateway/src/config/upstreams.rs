@@ -1,8 +1,10 @@
 //! Where requests are forwarded to: addresses, keys, models, and what an upstream takes.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 
 use axum::http::HeaderValue;
+use holdfast_https::{Proxy, Trust};
 use holdfast_proto::ledger::plan::{Match, pattern_matches};
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -36,6 +38,8 @@ pub struct Upstream {
     /// Environment variable with a secret that all gateways of the cluster share. It marks ids of stored responses as their
     /// tenant's. Empty: the upstream's API key serves as the secret.
     pub ids_secret_env: String,
+    /// A PEM file with further certificate authorities for this upstream; empty: none.
+    pub ca_file: PathBuf,
     /// Whether this upstream accepts `stream_options`. `None`: the gateway detects this.
     pub stream_options: Option<bool>,
     /// The field that limits a chat completion at this upstream. `None`: the gateway detects the field.
@@ -88,6 +92,7 @@ impl Default for Upstream {
             api_key_env: String::new(),
             tenant_keys: BTreeMap::new(),
             ids_secret_env: String::new(),
+            ca_file: PathBuf::new(),
             stream_options: None,
             completion_bound: None,
             use_reported_cost: false,
@@ -167,6 +172,26 @@ impl Upstream {
         Some(format!("is {url:?}; must be {base:?}, since the request path is appended to this URL"))
     }
 
+    /// The certificate authorities that its certificate may come from.
+    ///
+    /// # Errors
+    /// `ca_file` cannot be used.
+    pub(crate) fn trust(&self) -> Result<Trust, String> {
+        if self.ca_file.as_os_str().is_empty() {
+            Ok(Trust::default())
+        } else {
+            Trust::with_file(&self.ca_file)
+        }
+    }
+
+    /// The proxy that the environment names for it.
+    ///
+    /// # Errors
+    /// The variable has no usable URL. The message does not contain its value.
+    pub(super) fn proxy(&self) -> Result<Option<Proxy>, String> {
+        self.url.parse().map_or(Ok(None), |url| Proxy::of(&url))
+    }
+
     /// The API key from the environment.
     ///
     /// # Errors
@@ -231,6 +256,23 @@ impl GatewayConfig {
         }
         let key = |(at, upstream): (usize, _)| (format!("upstreams[{at}]"), upstream);
         self.upstreams.iter().enumerate().map(key).collect()
+    }
+
+    /// Notes on what the environment does to the connections: proxies, and certificate authorities that cannot be read.
+    pub(super) fn notes_on_network(&self) -> Vec<String> {
+        let upstreams = self.used_upstreams();
+        let proxied = upstreams.iter().filter_map(|(key, upstream)| {
+            let proxy = upstream.proxy().ok()??;
+            Some(format!("{key}.url is reached through the proxy {proxy}; to reach it directly, add its host to NO_PROXY"))
+        });
+        let has_tls = upstreams.iter().any(|(_, upstream)| upstream.url.starts_with("https:"));
+        let unread = if has_tls { Trust::problems_of_system() } else { &[] };
+        let unread = unread.iter().map(|problem| {
+            format!(
+                "some certificate authorities cannot be read; check SSL_CERT_FILE and SSL_CERT_DIR: {problem}"
+            )
+        });
+        proxied.chain(unread).collect()
     }
 }
 

@@ -9,6 +9,7 @@ use holdfast_client::{Amounts, ErrorReason, Failure, Labels, SentLabels, Unit};
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::RegionName;
 use holdfast_proto::ledger::labels::KEY;
+use holdfast_proto::ledger::limits::TEXT_NAME_BYTES_MAX;
 use holdfast_proto::ledger::plan::{LabelSource, Level, Plan};
 use quick_cache::sync::Cache;
 use sha2::{Digest, Sha256};
@@ -104,8 +105,9 @@ impl DescribedRequest {
             let detail = format!("no descriptor has the key {:?}, which names the tenant", names.tenant);
             Invalid::new("no_tenant", detail)
         })?;
-        let route = value(descriptors, &names.route)?;
-        let route = route.map_or_else(|| parse(&names.route, &names.default_route), Ok)?;
+        let route = value::<String>(descriptors, &names.route)?;
+        let route = route.as_deref().map_or(names.default_route.as_str(), |route| path_of(route, plan));
+        let route = parse(&names.route, route)?;
         let (user, model) = (value(descriptors, &names.user)?, value(descriptors, &names.model)?);
         let plan = plan.filter(|plan| plan.has_labels);
         let mut labels = plan.map_or(Ok(SentLabels::NONE), |plan| labels(names, plan, descriptors))?;
@@ -162,7 +164,7 @@ fn labels(names: &Envoy, plan: &Plan, descriptors: &[RateLimitDescriptor]) -> Re
                 "the credential; a descriptor can set it only with envoy.credential_labels"
             }
             _ => {
-                pairs.push((name, value));
+                pairs.push((name, shortened(&value).to_owned()));
                 continue;
             }
         };
@@ -170,6 +172,28 @@ fn labels(names: &Envoy, plan: &Plan, descriptors: &[RateLimitDescriptor]) -> Re
     }
     let labels = Labels::new(pairs).map_err(|error| Invalid::new("wrong_name", error.to_string()))?;
     Ok(plan.sort_labels(&labels))
+}
+
+/// A route that is an address counts as its path, since the caller chooses the query freely. A plan that has patterns with a query
+/// gets the whole address.
+fn path_of<'a>(route: &'a str, plan: Option<&Plan>) -> &'a str {
+    let reads_queries = |plan: &Plan| {
+        let of_limits = plan.limits.iter().map(|limit| &limit.matches);
+        let matches = plan.routes.iter().map(|route| &route.matches).chain(of_limits);
+        matches.flat_map(|matches| &matches.route).any(|pattern| pattern.contains('?'))
+    };
+    match route.split_once('?') {
+        Some((path, _)) if path.starts_with('/') && !plan.is_some_and(reads_queries) => shortened(path),
+        _ => shortened(route),
+    }
+}
+
+/// An address that is too long for a name counts as its beginning.
+fn shortened(value: &str) -> &str {
+    if value.len() <= TEXT_NAME_BYTES_MAX || !value.starts_with('/') {
+        return value;
+    }
+    (0..=TEXT_NAME_BYTES_MAX).rev().find_map(|end| value.get(..end)).unwrap_or(value).trim_end()
 }
 
 /// The first value of a key.
@@ -287,6 +311,17 @@ mod tests {
 
         let asked = read(&[&[("tenant", "acme")]]).unwrap();
         assert_eq!((asked.request.route.as_str(), asked.request.user), ("http", None));
+    }
+
+    #[test]
+    fn case_240_an_address_counts_as_its_path() {
+        let route = |text: &str| {
+            read(&[&[("tenant", "acme"), ("route", text)]]).map(|asked| asked.request.route.to_string()).ok()
+        };
+        assert_eq!(route(&format!("/login?next={}", "x".repeat(300))).unwrap(), "/login");
+        assert_eq!(route(&format!("/{}", "é".repeat(300))).unwrap(), format!("/{}", "é".repeat(127)));
+        assert_eq!(route("what?").unwrap(), "what?");
+        assert_eq!(route(&"x".repeat(300)), None);
     }
 
     #[test]

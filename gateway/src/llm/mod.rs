@@ -17,6 +17,7 @@
 //! what both APIs have in common: a request is a JSON object with `model` and `stream`, a stream consists of server-sent events,
 //! and `/v1/models` lists models in `data`.
 
+mod account;
 mod answer;
 mod anthropic;
 mod apis;
@@ -37,6 +38,7 @@ mod usage;
 #[cfg(test)]
 mod usage_tests;
 
+pub(crate) use account::{AccountError, is_opening, without_account_error};
 pub use answer::{Answer, is_error, read_answer};
 pub(crate) use answer::{AnswerNames, read_named_answer};
 pub(crate) use apis::{APIS, BACKGROUND_FORM, DEFAULT_API, MEDIA_FORM};

@@ -24,11 +24,12 @@ use super::exchange::{Caller, Counted};
 use super::replay::Replays;
 use super::request::Key;
 use super::stored::TenantIds;
+use super::upstream_errors::OF_ACCOUNT;
 use crate::answer::{ErrorAnswer, Standing};
 use crate::config::Upstream;
 use crate::lazy_timeout::lazy_timeout;
 use crate::limits::DONE_TIMEOUT;
-use crate::llm::{Events, Seen};
+use crate::llm::{Events, Seen, without_account_error};
 use crate::upstream::headers::for_caller;
 
 /// A part of a body, or an error if the body ends too early.
@@ -265,6 +266,7 @@ impl Answering {
             let mut part = BytesMut::with_capacity(bytes.len());
             while let Some(event) = events.next_event() {
                 let shown = seen.look(&event) || !hides_usage;
+                let event = hidden(event);
                 if seen.done {
                     // The end of the stream is kept back until the request is settled.
                     rest.extend_from_slice(&event);
@@ -295,10 +297,17 @@ impl Answering {
         let left = events.rest();
         if !left.is_empty() {
             seen.look(&left);
-            rest.extend_from_slice(&left);
+            rest.extend_from_slice(&hidden(left));
         }
         Passed { seen, rest: self.tagged(rest.freeze()), is_whole, first_token }
     }
+}
+
+/// An event without the provider's words about the platform's account.
+fn hidden(event: Bytes) -> Bytes {
+    let Some(hidden) = without_account_error(&event, OF_ACCOUNT) else { return event };
+    tracing::error!("a stream has failed because of this gateway's key or account at the upstream");
+    hidden
 }
 
 fn respond(status: StatusCode, headers: HeaderMap, body: Body) -> Response {

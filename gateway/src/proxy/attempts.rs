@@ -31,6 +31,8 @@ pub(super) enum Outcome {
     Answered,
     /// The attempt says nothing about the upstream: the caller hung up, the gateway is stopping, or the request cannot be sent.
     GivenUp,
+    /// The upstream has refused this request, and another one may take it. A caller can cause this, so it is no failure.
+    Declined,
     /// The upstream failed. The string is the label of the failure in metrics.
     Failed(&'static str),
 }
@@ -47,6 +49,7 @@ impl Outcome {
         match self {
             Outcome::Answered => "answered",
             Outcome::GivenUp => "given_up",
+            Outcome::Declined => "refused",
             Outcome::Failed(word) => word,
         }
     }
@@ -84,6 +87,7 @@ impl Job {
                     }
                     self.next_slot(ending.estimated, &mut last).await
                 }
+                Outcome::Declined => self.next_slot(ending.estimated, &mut last).await,
                 _ => None,
             };
             let next = next.and_then(|next| Some((next, last.take_caller()?)));
@@ -101,13 +105,14 @@ impl Job {
     /// run then, so this is still one attempt.
     async fn attempt(&mut self, upstream: &Upstream, mut caller: Caller) -> Attempt {
         self.take_models_of(upstream);
-        let mut added = self.body.added();
+        let lone_bound = self.body.lone_bound();
+        let mut added = self.body.added(upstream.ignores_bound());
         // Most requests have no such field.
         let has_added = added != Added::default();
         let mut takes = if has_added { upstream.takes_for(self.model()) } else { Takes::default() };
         let mut corrected = None;
         loop {
-            let body = self.body.with_files(with_models_of(upstream, self.body.for_upstream(takes)));
+            let body = self.body.with_files(with_models_of(upstream, self.body.for_upstream(takes, added)));
             if self.candidates.is_empty() && added == Added::default() {
                 // The body is not sent again, so its memory is freed right after sending.
                 self.body = Outgoing::default();
@@ -119,9 +124,21 @@ impl Job {
                 {
                     (caller, corrected) = (waiting, Some(takes));
                 }
-                _ => return attempt,
+                _ => {
+                    if lone_bound.is_some_and(|bound| self.has_overrun(bound)) {
+                        upstream.has_ignored_bound(self.model());
+                    }
+                    return attempt;
+                }
             }
         }
+    }
+
+    /// Whether the completions were clearly longer than their limit. What a stream has not reported is only an estimate.
+    fn has_overrun(&self, bound: u64) -> bool {
+        let most = bound.saturating_mul(self.parsed.estimate.choices);
+        let reported = self.tally.used.as_ref().map_or(0, |(tokens, _)| tokens.completion());
+        reported.max(self.unreported / 2) > most.saturating_add(most / 16).saturating_add(8)
     }
 
     /// Waits for a slot at the next upstream. `None` if the request must not go on, or if nobody waits for it any more.

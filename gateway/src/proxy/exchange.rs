@@ -128,6 +128,7 @@ impl Exchange {
             candidates,
             may_run_twice,
             may_run: false,
+            unreported: 0,
             background: None,
         });
         Ok(Some((job, running, slot)))

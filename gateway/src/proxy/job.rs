@@ -29,8 +29,8 @@ use super::request::ParsedRequest;
 use super::tally::UsageTally;
 use super::upstream_errors;
 use crate::answer::ErrorAnswer;
-use crate::limits::ANSWER_PARTS_WAITING;
-use crate::llm::{Api, Form, ResponseState, is_error};
+use crate::limits::{ANSWER_PARTS_WAITING, REFUSAL_BYTES_MAX};
+use crate::llm::{AccountError, Api, Form, ResponseState, is_error};
 use crate::upstream::{Candidates, NoAnswer, Takes, Upstream, UpstreamSlot};
 
 /// A request that runs upstream.
@@ -56,6 +56,8 @@ pub(super) struct Job {
     pub(super) may_run_twice: bool,
     /// Whether an upstream that has failed may still work on the request.
     pub(super) may_run: bool,
+    /// An estimate of the tokens that a stream has written and not reported.
+    pub(super) unreported: u64,
     /// Set if the provider has answered and still works on the request.
     pub(super) background: Option<RunsAt>,
     pub(super) tally: UsageTally,
@@ -135,7 +137,7 @@ impl Job {
         self.tally.facts.asks(&upstream.config.name);
         let sent = tokio::select! {
             biased;
-            sent = timeout(first_byte, upstream.send(&self.head, body, &self.tenant, self.api)) => sent,
+            sent = timeout(first_byte, upstream.send(&self.head, body.clone(), &self.tenant, self.api)) => sent,
             // The request may still run upstream, and its usage is unknown. The gateway can ask for a background response, but only
             // by the id in its answer.
             () = caller.closed(), if !self.parsed.is_background => {
@@ -143,7 +145,7 @@ impl Job {
             }
             () = proxy.cut.cancelled() => return Outcome::GivenUp.with(may_run(caller, stopping())),
         };
-        let answer = match sent {
+        let mut answer = match sent {
             Ok(Ok(answer)) => answer,
             Ok(Err(NoAnswer::NotSent(why))) => {
                 tracing::warn!(upstream = upstream.label(), why, "the upstream cannot be reached");
@@ -176,35 +178,76 @@ impl Job {
         }
         self.answering.answered_by(upstream.index);
         if !status.is_success() {
-            return self.whole(answer, caller, upstream).await;
+            return self.whole(answer, caller, upstream, body).await;
         }
         if let Some(takes) = corrected {
             upstream.learn(self.model(), takes);
         }
         let kind = answer.headers().get(CONTENT_TYPE).map(|value| value.as_bytes());
         let is_stream = kind.is_some_and(|kind| kind.starts_with(b"text/event-stream"));
+        // The id of a background response must reach the journal at once.
+        if is_stream
+            && self.may_fail_with_success()
+            && !self.parsed.is_background
+            && let Some(said) = Box::pin(upstream_errors::first_content(&mut answer)).await
+            && let Some(error) = upstream_errors::about_account(status, &said, &self.head, &body)
+        {
+            return self.refused_for(error, status, &said, caller, upstream);
+        }
         if is_stream || self.candidates.is_empty() || !self.may_run_twice {
             // The body is not sent again, so its memory is free.
             (self.body, self.memory) = (Outgoing::default(), None);
         }
         if self.relays(is_stream) {
+            drop(body);
             upstream.answered();
             (self.body, self.memory) = (Outgoing::default(), None);
             Outcome::Answered.with(Box::pin(self.relay(answer, caller, upstream)).await)
         } else if is_stream {
+            drop(body);
             upstream.answered();
             Outcome::Answered.with(Box::pin(self.stream(answer, caller, upstream)).await)
         } else {
-            self.whole(answer, caller, upstream).await
+            self.whole(answer, caller, upstream, body).await
         }
     }
 
-    /// Reads an answer that is not a stream.
+    /// Whether an answer with a good status can be an error. Other answers may be what a caller has stored, such as a file.
+    fn may_fail_with_success(&self) -> bool {
+        self.parsed.form != Form::Plain
+    }
+
+    /// Ends an attempt whose answer `said` speaks of the platform's account. The caller does not read it.
+    fn refused_for(
+        &self,
+        error: AccountError,
+        status: StatusCode,
+        said: &[u8],
+        caller: Caller,
+        upstream: &Upstream,
+    ) -> Attempt {
+        upstream_errors::log(status, said, upstream);
+        match error {
+            AccountError::Certain => {
+                upstream.log_refused_key(&self.tenant, status);
+                Outcome::Failed("refused").with(unused(caller, upstream_errors::of_account()))
+            }
+            AccountError::Likely => Outcome::Declined.with(unused(caller, upstream_errors::of_account())),
+            AccountError::Echo => {
+                let detail = "the upstream refused the request, with a text of the request that reads like an error of an account";
+                let ending = OperationEnd::used(self.tally.zero_tokens());
+                Outcome::Answered.with((ending, Last::Problem(caller, ErrorAnswer::invalid(detail))))
+            }
+        }
+    }
+
+    /// Reads an answer that is not a stream. `sent` is the body of the request.
     async fn whole(
         &mut self,
         answer: Response<PooledBody>,
         mut caller: Caller,
         upstream: &Upstream,
+        sent: Bytes,
     ) -> Attempt {
         let proxy = Arc::clone(&self.proxy);
         let (head, body) = answer.into_parts();
@@ -237,6 +280,12 @@ impl Job {
                 });
             }
         };
+        if (refused.is_some() || (self.may_fail_with_success() && body.len() <= REFUSAL_BYTES_MAX))
+            && let Some(error) = upstream_errors::about_account(head.status, &body, &self.head, &sent)
+        {
+            return self.refused_for(error, head.status, &body, caller, upstream);
+        }
+        drop(sent);
         if refused.is_some() {
             upstream_errors::log(head.status, &body, upstream);
         }
@@ -264,7 +313,7 @@ impl Job {
         let last = Last::Whole { caller, status: head.status, headers: head.headers, body };
         if is_forbidden {
             // Another upstream may allow the request that this upstream forbids.
-            return Outcome::Failed("refused").with((ending, last));
+            return Outcome::Declined.with((ending, last));
         }
         upstream.answered();
         Outcome::Answered.with((ending, last))
@@ -291,6 +340,7 @@ impl Job {
             self.answering.pass_on(body, &parts, hides_usage, is_background, &upstream.config, &proxy);
         let passed = passing.await;
         self.tally.first_token = passed.first_token;
+        self.unreported = passed.seen.completion_estimate();
         let mut ending = match self.parsed.form {
             // The request reserved no tokens, so the ledger would refuse token usage.
             Form::Plain => {

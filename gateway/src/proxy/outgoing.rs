@@ -3,6 +3,8 @@
 //! Not every provider accepts these fields. Some refuse `stream_options`, and some know only one of the two names for the
 //! completion limit. If a provider refuses a field that only the gateway has added, the gateway retries without the field or with
 //! the other name. It remembers the result for this upstream and model. The caller's own fields stay unchanged.
+//!
+//! Some servers ignore the newer name without a word. After one of them has overrun a limit, it gets the limit under both names.
 
 use axum::http::StatusCode;
 use bytes::Bytes;
@@ -16,11 +18,16 @@ use crate::upstream::Takes;
 /// The field of [`Takes::stream_options`].
 const STREAM_OPTIONS: &str = "stream_options";
 
+/// The name of the limit that all servers knew before `max_completion_tokens`.
+const OLDER_BOUND: &str = "max_tokens";
+
 /// Fields that the gateway has added.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Added {
     stream_options: bool,
     bound: bool,
+    /// The limit under its older name, beside the newer one.
+    second_bound: bool,
 }
 
 /// The body of a request.
@@ -31,6 +38,8 @@ pub(super) struct Outgoing {
     /// The files, if `bytes` has the fields of a multipart body.
     upload: Option<Box<Multipart>>,
     added: Added,
+    /// The limit of the completion, if only a server that knows the newer name keeps to it.
+    lone_bound: Option<u64>,
     /// True if the caller did not ask for the usage of its stream, and must not see it.
     pub(super) hides_usage: bool,
 }
@@ -53,13 +62,22 @@ impl Outgoing {
             bound: parsed.form.bound_fields().contains(&bound)
                 && !parsed.is_bounded
                 && body.raw(bound).is_some(),
+            second_bound: false,
         };
-        Ok(Outgoing { bytes: body.to_bytes(), upload: parsed.upload.take(), added, hides_usage })
+        let is_lone =
+            parsed.form.bound_fields().contains(&bound) && matches!(body.read_whole(OLDER_BOUND), Ok(None));
+        let lone_bound = body.read_whole(bound).ok().flatten().filter(|_| is_lone);
+        Ok(Outgoing { bytes: body.to_bytes(), upload: parsed.upload.take(), added, lone_bound, hides_usage })
     }
 
-    /// The fields that the gateway has added.
-    pub(super) fn added(&self) -> Added {
-        self.added
+    /// The fields that the gateway adds. `ignores_bound`: the upstream has ignored the newer name of the limit.
+    pub(super) fn added(&self, ignores_bound: bool) -> Added {
+        Added { second_bound: ignores_bound && self.lone_bound.is_some(), ..self.added }
+    }
+
+    /// The limit of each completion, if only a server that knows the newer name keeps to it.
+    pub(super) fn lone_bound(&self) -> Option<u64> {
+        self.lone_bound
     }
 
     /// The bytes to send: those of [`Outgoing::for_upstream`], with the files of an upload.
@@ -68,11 +86,12 @@ impl Outgoing {
     }
 
     /// The body for an upstream that accepts the fields in `takes`.
-    pub(super) fn for_upstream(&self, takes: Takes) -> Bytes {
+    pub(super) fn for_upstream(&self, takes: Takes, added: Added) -> Bytes {
         let usual = Takes::default();
         let without_options = self.added.stream_options && !takes.stream_options;
         let renames_bound = self.added.bound && takes.bound != usual.bound;
-        if !without_options && !renames_bound {
+        let second_bound = self.lone_bound.filter(|_| added.second_bound && takes.both_bounds);
+        if !without_options && !renames_bound && second_bound.is_none() {
             return self.bytes.clone();
         }
         // The gateway wrote this body itself, so parsing succeeds.
@@ -83,6 +102,8 @@ impl Outgoing {
         if renames_bound && let Ok(Some(most)) = body.read::<u64>(usual.bound.field()) {
             body.remove(usual.bound.field());
             body.set(takes.bound.field(), &most);
+        } else if let Some(most) = second_bound {
+            body.set(OLDER_BOUND, &most);
         }
         body.to_bytes()
     }
@@ -90,7 +111,7 @@ impl Outgoing {
 
 impl Takes {
     /// Changes what is sent if the upstream has refused a field that the gateway has added, and returns whether it did. Each field
-    /// changes once, so a request is repeated twice at most.
+    /// changes once, so a request is repeated three times at most.
     pub(super) fn correct(&mut self, added: &mut Added, status: StatusCode, said: &[u8]) -> bool {
         // Some servers answer 422 to fields that they do not know.
         if !matches!(status, StatusCode::BAD_REQUEST | StatusCode::UNPROCESSABLE_ENTITY) {
@@ -100,6 +121,15 @@ impl Takes {
         let names = |field: &str| said.windows(field.len()).any(|part| part == field.as_bytes());
         if added.stream_options && self.stream_options && names(STREAM_OPTIONS) {
             (self.stream_options, added.stream_options) = (false, false);
+            return true;
+        }
+        // A server that names both knows the newer one.
+        if added.second_bound
+            && self.both_bounds
+            && names(OLDER_BOUND)
+            && names(Takes::default().bound.field())
+        {
+            (self.both_bounds, added.second_bound) = (false, false);
             return true;
         }
         if added.bound && names(self.bound.field()) {
@@ -123,7 +153,8 @@ mod tests {
     use crate::llm::Form;
     use crate::llm::bound_completion;
 
-    const NOTHING: Takes = Takes { stream_options: false, bound: CompletionBound::MaxTokens };
+    const NOTHING: Takes =
+        Takes { stream_options: false, bound: CompletionBound::MaxTokens, both_bounds: true };
 
     /// The request after a plan has limited its completion to 50 tokens.
     fn outgoing(text: &'static str) -> Outgoing {
@@ -136,7 +167,9 @@ mod tests {
 
     #[test]
     fn case_116_only_what_the_gateway_has_added_is_left_out_or_renamed() {
-        let sent = |text, takes| String::from_utf8(outgoing(text).for_upstream(takes).to_vec()).unwrap();
+        let sent = |text, takes| {
+            String::from_utf8(outgoing(text).for_upstream(takes, Added::default()).to_vec()).unwrap()
+        };
         let bare = r#"{"model":"m","stream":true}"#;
         assert_eq!(
             sent(bare, Takes::default()),
@@ -153,7 +186,8 @@ mod tests {
         let refused = |takes: &mut Takes, added: &mut Added, status, said: &str| {
             takes.correct(added, StatusCode::from_u16(status).unwrap(), said.as_bytes())
         };
-        let (mut takes, mut added) = (Takes::default(), outgoing(r#"{"model":"m","stream":true}"#).added());
+        let (mut takes, mut added) =
+            (Takes::default(), outgoing(r#"{"model":"m","stream":true}"#).added(false));
         assert!(!refused(&mut takes, &mut added, 400, "messages: too short"));
         assert!(!refused(&mut takes, &mut added, 404, "stream_options"));
         assert!(refused(&mut takes, &mut added, 400, "Unknown field: stream_options"));
@@ -162,7 +196,8 @@ mod tests {
         assert_eq!(takes, NOTHING);
         assert!(!refused(&mut takes, &mut added, 400, "use max_completion_tokens instead of max_tokens"));
 
-        let mut own = outgoing(r#"{"max_tokens":9,"model":"m","stream":true,"stream_options":{}}"#).added();
+        let mut own =
+            outgoing(r#"{"max_tokens":9,"model":"m","stream":true,"stream_options":{}}"#).added(false);
         assert_eq!(own, Added::default());
         assert!(!refused(&mut Takes::default(), &mut own, 400, "stream_options, max_completion_tokens"));
     }

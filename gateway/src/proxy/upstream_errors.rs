@@ -1,24 +1,65 @@
-//! Errors of the upstream: what the log and the caller learn of them.
+//! Errors of the upstream: which ones are about the platform's account, and what the log and the caller learn of them.
 
-use axum::http::{HeaderMap, Response, StatusCode};
+use axum::http::header::CONTENT_ENCODING;
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, HeaderValue, Response, StatusCode};
 use holdfast_https::PooledBody;
 use http_body_util::BodyExt;
+use percent_encoding::percent_decode_str;
 use serde_json::Value;
 use tokio::time::{Instant, timeout_at};
 
 use crate::answer::ErrorAnswer;
-use crate::limits::{REFUSAL_BYTES_MAX, REFUSAL_CHARS_MAX, REFUSAL_TIMEOUT};
+use crate::limits::{
+    EVENT_BYTES_MAX, OPENING_TIMEOUT, REFUSAL_BYTES_MAX, REFUSAL_CHARS_MAX, REFUSAL_TIMEOUT,
+};
+use crate::llm::{AccountError, Events, data_of, is_opening};
 use crate::upstream::Upstream;
 
-/// Codes of providers whose customer, the platform, has no money or quota left. Waiting does not help.
-const SPENT: [&str; 6] = [
-    "insufficient_quota",
-    "insufficient_balance",
-    "insufficient_credits",
-    "billing_hard_limit_reached",
-    "billing_not_active",
-    "credits_exhausted",
-];
+/// What the caller reads instead of an error about the platform's account.
+pub(super) const OF_ACCOUNT: &str = "the upstream failed: it refuses the key that this gateway uses there, or that account has no \
+                                     quota left; tell the gateway's operator";
+
+/// The answer to such an error. Waiting does not help.
+pub(super) fn of_account() -> ErrorAnswer {
+    ErrorAnswer::new(StatusCode::BAD_GATEWAY, "upstream_failed", OF_ACCOUNT).with_should_retry(false)
+}
+
+/// Whether an answer or the data of an event is an error about the platform's account. `head` and `sent` are the request.
+pub(super) fn about_account(
+    status: StatusCode,
+    said: &[u8],
+    head: &Parts,
+    sent: &[u8],
+) -> Option<AccountError> {
+    let read = if status.is_success() { AccountError::despite_success } else { AccountError::of };
+    read(said, &[])?;
+    let address: Vec<u8> = percent_decode_str(&head.uri.to_string().replace('+', " ")).collect();
+    let request: Vec<&[u8]> =
+        [sent, &address].into_iter().chain(head.headers.values().map(HeaderValue::as_bytes)).collect();
+    read(said, &request)
+}
+
+/// The data of the first event that is more than an opening, if it comes soon. The stream keeps all its bytes.
+pub(super) async fn first_content(answer: &mut Response<PooledBody>) -> Option<Vec<u8>> {
+    if answer.headers().contains_key(CONTENT_ENCODING) {
+        return None;
+    }
+    let (until, mut events, mut kept) = (Instant::now() + OPENING_TIMEOUT, Events::default(), 0);
+    while kept < EVENT_BYTES_MAX {
+        let Some(bytes) = timeout_at(until, answer.body_mut().peek()).await.ok()? else {
+            // Some servers send an error as it is, or without the end of an event.
+            let rest = events.rest();
+            return Some(data_of(&rest).map_or_else(|| rest.to_vec(), |data| data.into_owned()));
+        };
+        kept += bytes.len();
+        events.push(&bytes);
+        if let Some(event) = std::iter::from_fn(|| events.next_event()).find(|event| !is_opening(event)) {
+            return Some(data_of(&event)?.into_owned());
+        }
+    }
+    None
+}
 
 /// Logs an error that the caller must not see, and completes the caller's answer: whether and when to try again.
 pub(super) async fn explain(
@@ -40,9 +81,8 @@ pub(super) fn log(status: StatusCode, body: &[u8], upstream: &Upstream) {
 }
 
 fn complete(problem: ErrorAnswer, status: StatusCode, headers: &HeaderMap, body: &[u8]) -> ErrorAnswer {
-    if is_spent(body) {
-        let detail = "the upstream failed: the account that this gateway uses there has no quota left; tell the gateway's operator";
-        return ErrorAnswer::new(StatusCode::BAD_GATEWAY, "upstream_failed", detail).with_should_retry(false);
+    if !matches!(status.as_u16(), 504 | 524) && AccountError::of(body, &[]).is_some() {
+        return of_account();
     }
     match status.as_u16() {
         // The platform's account or key has to be corrected first.
@@ -72,13 +112,6 @@ fn error_of(body: &[u8]) -> Option<Value> {
     let document: Value = serde_json::from_slice(body).ok()?;
     let document = document.get(0).unwrap_or(&document);
     Some(document.get("error").unwrap_or(document).clone())
-}
-
-fn is_spent(body: &[u8]) -> bool {
-    let Some(error) = error_of(body) else { return false };
-    let is_known =
-        |member: &str| error.get(member).and_then(Value::as_str).is_some_and(|code| SPENT.contains(&code));
-    is_known("code") || is_known("type")
 }
 
 /// The message of an error, or the text of the body if it has none.

@@ -7,6 +7,7 @@ mod selection;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use axum::http::header::{self, HeaderMap, HeaderValue};
@@ -52,6 +53,8 @@ pub(crate) struct Upstream {
     tenant_keys: BTreeMap<TenantId, ApiKey>,
     /// The fields that the upstream accepts for each model, if they differ from the default.
     learned: Cache<String, Takes>,
+    /// Whether it has overrun a limit in `max_completion_tokens`. This holds for all models, since some servers take any name.
+    ignores_bound: AtomicBool,
     /// `None` for the only upstream, which is always asked.
     breaker: Option<Mutex<Breaker>>,
     started: Instant,
@@ -62,11 +65,13 @@ pub(crate) struct Upstream {
 pub(crate) struct Takes {
     pub(crate) stream_options: bool,
     pub(crate) bound: CompletionBound,
+    /// Whether it accepts the limit under both names at once.
+    pub(crate) both_bounds: bool,
 }
 
 impl Default for Takes {
     fn default() -> Self {
-        Takes { stream_options: true, bound: CompletionBound::MaxCompletionTokens }
+        Takes { stream_options: true, bound: CompletionBound::MaxCompletionTokens, both_bounds: true }
     }
 }
 
@@ -94,17 +99,19 @@ impl Upstream {
             tenant_keys.insert(name, ApiKey::read(variable)?);
         }
         let url: Uri = config.url.parse().map_err(|error| format!("the URL: {error}"))?;
+        let trust = config.trust().map_err(|problem| format!("ca_file {problem}"))?;
         Ok(Upstream {
             index,
             provider: url.host().and_then(provider_at),
             polls: Scheduler::new(RESPONSE_QUESTIONS_MAX, usize::MAX),
             scheduler: Scheduler::new(config.slots as usize, config.waiting_max as usize),
-            pool: Pool::new(url.clone(), Duration::from_millis(config.connect_ms)),
+            pool: Pool::trusting(url.clone(), Duration::from_millis(config.connect_ms), trust),
             url,
             takes: config.takes(),
             key: config.api_key()?,
             tenant_keys,
             learned: Cache::new(UPSTREAM_MODELS_LEARNED_MAX),
+            ignores_bound: AtomicBool::new(false),
             breaker: None,
             started: Instant::now(),
             config: config.clone(),
@@ -213,12 +220,13 @@ impl Upstream {
         Takes {
             stream_options: self.config.stream_options.unwrap_or(learned.stream_options),
             bound: self.config.completion_bound.unwrap_or(learned.bound),
+            ..learned
         }
     }
 
     /// Remembers the fields that the upstream accepted for a model, after it refused other fields.
     pub(crate) fn learn(&self, model: &str, takes: Takes) {
-        let Takes { stream_options, bound } = takes;
+        let Takes { stream_options, bound, .. } = takes;
         let bound = bound.field();
         tracing::info!(
             upstream = self.label(),
@@ -228,6 +236,29 @@ impl Upstream {
             "the gateway has found out what the upstream takes"
         );
         self.learned.insert(model.to_owned(), takes);
+    }
+
+    /// Whether requests need their limit in `max_tokens` too.
+    pub(crate) fn ignores_bound(&self) -> bool {
+        self.ignores_bound.load(Ordering::Relaxed)
+    }
+
+    /// Records that a completion was longer than `max_completion_tokens` allowed.
+    pub(crate) fn has_ignored_bound(&self, model: &str) {
+        if self.config.completion_bound == Some(CompletionBound::MaxCompletionTokens) {
+            return;
+        }
+        if let Some(learned) = self.learned.get(model).filter(|learned| !learned.both_bounds) {
+            self.learned.insert(model.to_owned(), Takes { both_bounds: true, ..learned });
+        }
+        if !self.ignores_bound.swap(true, Ordering::Relaxed) {
+            tracing::warn!(
+                upstream = self.label(),
+                model,
+                "the upstream has ignored `max_completion_tokens`, and gets `max_tokens` too from now on; set \
+                 `completion_bound = \"max_tokens\"` so that this does not happen after each start"
+            );
+        }
     }
 
     /// Whether this upstream should get requests that others can also serve. False while it keeps failing.

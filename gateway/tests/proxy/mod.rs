@@ -1,5 +1,6 @@
 //! Tests of forwarded requests, with a real node and a stand-in provider, all in this process.
 
+mod accounts;
 mod background;
 mod errors;
 mod idempotency;

@@ -1,4 +1,5 @@
-//! Posts a delivery: HTTP/1.1, TLS if the address begins with `https`, no redirects, one deadline for the whole exchange.
+//! Posts a delivery: HTTP/1.1, TLS if the address begins with `https`, the proxy of the environment, no redirects, one deadline
+//! for the whole exchange.
 
 use std::time::Duration;
 
@@ -30,7 +31,7 @@ impl Poster {
     /// Why it does not count as delivered. The message does not contain the address.
     pub(super) async fn post(&self, url: &str, delivery: Delivery) -> Result<(), String> {
         let Delivery { id, timestamp_s, signature, body } = delivery;
-        let request = Request::post(url)
+        let mut request = Request::post(url)
             .header(CONTENT_TYPE, "application/json")
             .header(USER_AGENT, concat!("holdfast/", env!("CARGO_PKG_VERSION")))
             .header("webhook-id", id)
@@ -38,6 +39,7 @@ impl Poster {
             .header("webhook-signature", signature)
             .body(Full::new(Bytes::from(body)))
             .map_err(|error| format!("no request can be made: {error}"))?;
+        holdfast_https::authorize(&request.uri().clone(), request.headers_mut());
         match tokio::time::timeout(self.deadline, self.exchange(request)).await {
             Ok(Ok(status)) if status.is_success() => Ok(()),
             Ok(Ok(status)) => Err(format!("status {}", status.as_u16())),

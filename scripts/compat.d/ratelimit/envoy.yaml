@@ -10,6 +10,19 @@ static_resources:
               typed_config:
                 "@type": type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager
                 stat_prefix: callers
+                use_remote_address: true
+                # /a/../login, //login and /%6Cogin are /login, for the limits and for the service.
+                normalize_path: true
+                merge_slashes: true
+                path_with_escaped_slashes_action: UNESCAPE_AND_REDIRECT
+                # Reports with the same id count once, so the caller must not choose it. Envoy makes a new one.
+                early_header_mutation_extensions:
+                  - name: own_request_id
+                    typed_config:
+                      "@type": type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
+                      mutations: [{ remove: x-request-id }]
+                # Ends a request whose answer pauses for so long. The routes turn off the limit of 15 s for a whole answer.
+                stream_idle_timeout: 600s
                 route_config:
                   virtual_hosts:
                     - name: service
@@ -19,17 +32,28 @@ static_resources:
                       routes:
                         # A model. One entry asks, and the other one reports the tokens after the answer. Envoy sends such numbers
                         # only if the entries are in typed_per_filter_config.
-                        - match: { path: /v1/chat/completions }
-                          route: { cluster: service }
+                        - match: { safe_regex: { regex: "/v1/(chat/completions|completions|embeddings|responses)/?" } }
+                          route: { cluster: service, timeout: 0s }
+                          # The tokens cannot be read from a compressed answer.
+                          request_headers_to_add:
+                            - { header: { key: accept-encoding, value: identity }, append_action: OVERWRITE_IF_EXISTS_OR_ADD }
                           typed_per_filter_config:
+                            tokens:
+                              "@type": type.googleapis.com/envoy.config.route.v3.FilterConfig
+                              config: {}
                             envoy.filters.http.ratelimit:
                               "@type": type.googleapis.com/envoy.extensions.filters.http.ratelimit.v3.RateLimitPerRoute
                               rate_limits:
                                 - hits_addend: { number: 0 }
                                   actions: &who
                                     - request_headers: { header_name: x-tenant, descriptor_key: tenant }
-                                    - request_headers: { header_name: x-user, descriptor_key: user }
-                                    - request_headers: { header_name: ":path", descriptor_key: route }
+                                    - request_headers: { header_name: x-user, descriptor_key: user, skip_if_absent: true }
+                                    - extension: &path
+                                        name: path_without_query
+                                        typed_config:
+                                          "@type": type.googleapis.com/envoy.extensions.rate_limit_descriptors.expr.v3.Descriptor
+                                          descriptor_key: route
+                                          text: request.url_path
                                     - request_headers: { header_name: x-request-id, descriptor_key: request_id }
                                     - generic_key: { descriptor_key: usage, descriptor_value: tokens }
                                 - hits_addend: { format: "%DYNAMIC_METADATA(io.envoy.ai_gateway:llm_total_token)%" }
@@ -38,22 +62,15 @@ static_resources:
                         - match: { prefix: / }
                           route:
                             cluster: service
+                            timeout: 0s
                             rate_limits:
                               - actions:
                                   - request_headers: { header_name: x-tenant, descriptor_key: tenant }
                               - actions:
                                   - request_headers: { header_name: x-tenant, descriptor_key: tenant }
-                                  - request_headers: { header_name: x-user, descriptor_key: user }
-                                  - request_headers: { header_name: ":path", descriptor_key: route } # with the query
+                                  - request_headers: { header_name: x-user, descriptor_key: user, skip_if_absent: true }
+                                  - extension: *path
                 http_filters:
-                  # Finds the tokens in answers that are no streams. Envoy AI Gateway has its own filter, also for streams.
-                  - name: envoy.filters.http.json_to_metadata
-                    typed_config:
-                      "@type": type.googleapis.com/envoy.extensions.filters.http.json_to_metadata.v3.JsonToMetadata
-                      response_rules:
-                        rules:
-                          - selectors: [{ key: usage }, { key: total_tokens }]
-                            on_present: { metadata_namespace: io.envoy.ai_gateway, key: llm_total_token }
                   - name: envoy.filters.http.ratelimit
                     typed_config:
                       "@type": type.googleapis.com/envoy.extensions.filters.http.ratelimit.v3.RateLimit
@@ -63,6 +80,37 @@ static_resources:
                       rate_limit_service:
                         transport_api_version: V3
                         grpc_service: { envoy_grpc: { cluster_name: holdfast } }
+                  # Finds the tokens in an answer while it passes. Envoy AI Gateway has its own filter for this.
+                  # Until the answer names them, they are estimated: 1 for 3 bytes of the request, and 1 for each event of a stream.
+                  - name: tokens
+                    disabled: true # the route of the model turns it on
+                    typed_config:
+                      "@type": type.googleapis.com/envoy.extensions.filters.http.lua.v3.Lua
+                      default_source_code:
+                        inline_string: |
+                          local function note(handle, tokens)
+                            handle:streamInfo():dynamicMetadata():set("io.envoy.ai_gateway", "llm_total_token", tokens)
+                          end
+
+                          function envoy_on_request(handle)
+                            local bytes = 0
+                            for chunk in handle:bodyChunks() do bytes = bytes + chunk:length() end
+                            note(handle, math.ceil(bytes / 3))
+                          end
+
+                          function envoy_on_response(handle)
+                            if handle:headers():get(":status"):sub(1, 1) ~= "2" then return note(handle, 0) end
+                            local noted = handle:streamInfo():dynamicMetadata():get("io.envoy.ai_gateway")
+                            local estimate, told, before = noted and noted.llm_total_token or 0, 0, ""
+                            for chunk in handle:bodyChunks() do
+                              local text = chunk:getBytes(0, chunk:length())
+                              estimate = estimate + select(2, text:gsub("data:", ""))
+                              text = before .. text
+                              for tokens in text:gmatch('"total_tokens"%s*:%s*(%d+)') do told = math.max(told, tonumber(tokens)) end
+                              before = text:sub(-64)
+                              note(handle, told > 0 and told or estimate)
+                            end
+                          end
                   - name: envoy.filters.http.router
                     typed_config:
                       "@type": type.googleapis.com/envoy.extensions.filters.http.router.v3.Router

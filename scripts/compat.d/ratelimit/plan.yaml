@@ -1,9 +1,16 @@
-# Five requests and 100 tokens for each user. The buckets refill too slowly to affect the test.
+# Five requests, one login and 100 tokens for each user. The buckets refill too slowly to affect the test.
 schema: admissionBudget.v1
 routes:
+  - name: login
+    match: { route: /login }
   - name: api
     match: { route: ["/api/*", "/v1/*"] }
 limits:
+  logins:
+    scope: tenant+user
+    match: { route: /login }
+    unit: requests
+    bucket: { amount: 1, per: 24h }
   user-requests:
     scope: tenant+user
     unit: requests

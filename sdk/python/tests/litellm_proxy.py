@@ -11,7 +11,7 @@ import sys
 import threading
 import time
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
@@ -35,13 +35,10 @@ COSTS = {"input_cost_per_token": 0.001, "output_cost_per_token": 0.002}
 class Provider:
     """Its models: `usual` and `other`; `flaky` fails every other time; `slow` waits for `go`; and those of STATUSES."""
 
-    def __init__(self) -> None:
+    def __init__(self, handler: type[Handler] | None = None) -> None:
         self.asked: list[str] = []
         self.go = threading.Event()
-        provider = self
-
-        class Handler(_Handler):
-            played = provider
+        played = type("Played", (handler or Handler,), {"played": self})
 
         class Server(ThreadingHTTPServer):
             daemon_threads = True
@@ -50,12 +47,12 @@ class Provider:
             def handle_error(self, *_: object) -> None:
                 """Callers may hang up."""
 
-        self.server = Server(("127.0.0.1", 0), Handler)
+        self.server = Server(("127.0.0.1", 0), played)
         self.url = f"http://127.0.0.1:{self.server.server_port}/v1"
         threading.Thread(target=self.server.serve_forever, daemon=True).start()
 
 
-class _Handler(BaseHTTPRequestHandler):
+class Handler(BaseHTTPRequestHandler):
     played: Provider
 
     def do_POST(self) -> None:
@@ -109,7 +106,12 @@ class _Handler(BaseHTTPRequestHandler):
 
 @contextmanager
 def running_proxy(
-    folder: Path, gateway: str, provider: Provider, costs: Mapping[str, float] = COSTS, **general: str
+    folder: Path,
+    gateway: str,
+    provider: Provider,
+    costs: Mapping[str, float] = COSTS,
+    more_models: Sequence[Mapping[str, Any]] = (),
+    **general: Any,
 ) -> Iterator[str]:
     """The address of a proxy whose callback asks this gateway. `general` are its general settings."""
     names = ["usual", "other", "flaky", "slow", *STATUSES]
@@ -127,7 +129,7 @@ def running_proxy(
     ]
     settings = {"callbacks": "holdfast.litellm.callback", "num_retries": 1}
     document = {
-        "model_list": models,
+        "model_list": [*models, *more_models],
         "litellm_settings": settings,
         "router_settings": {"disable_cooldowns": True},
         "general_settings": {"master_key": KEY, **general},

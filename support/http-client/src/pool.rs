@@ -3,7 +3,7 @@
 //! A connection runs in the task of its request. With hyper-util's pool, which has a task for each connection, a gateway takes 5 % more
 //! CPU time in `holdfast bench --dev --http`.
 
-use std::error::Error;
+use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
 use std::sync::{Arc, Once, Weak};
@@ -13,46 +13,55 @@ use std::time::Duration;
 use bytes::Bytes;
 use http_body_util::Full;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
-use hyper::header::{HOST, HeaderValue};
+use hyper::header::{HOST, HeaderValue, PROXY_AUTHORIZATION};
 use hyper::{Request, Response, Uri};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::task::coop::poll_proceed;
-use tower::Service;
+use tokio::time::Instant;
 
+use crate::connector::Failure;
 use crate::driven::Driven;
-use crate::{Connector, with_causes};
+use crate::proxy::is_https;
+use crate::stream::is_unread;
+use crate::{Connector, Proxy, Trust, with_causes};
 
 /// How often the pool closes connections that the server has closed, or that were idle for too long.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Sweeps after which an idle connection is closed: 90 s.
-const IDLE_SWEEPS_MAX: u32 = 18;
+/// A connection that was idle for longer gets no request. Many servers close it after 5 s. If a proxy or a load balancer takes a
+/// request at that moment, nothing tells whether the server has got it.
+const IDLE_MAX: Duration = Duration::from_secs(4);
 
 /// The connections that no request uses.
 #[derive(Default)]
 struct Idle {
-    /// Each with the number of sweeps since its last request. The one that was used last is at the end.
-    connections: Mutex<Vec<(Driven, u32)>>,
+    /// Each with the end of its last request. The one that was used last is at the end.
+    connections: Mutex<Vec<(Driven, Instant)>>,
     returned: Notify,
 }
 
 impl Idle {
     fn take(&self) -> Option<Driven> {
-        self.connections.lock().pop().map(|(connection, _)| connection)
+        self.connections
+            .lock()
+            .pop_if(|(_, since)| since.elapsed() < IDLE_MAX)
+            .map(|(connection, _)| connection)
     }
 
     fn put(&self, connection: Driven) {
-        self.connections.lock().push((connection, 0));
+        self.connections.lock().push((connection, Instant::now()));
         self.returned.notify_one();
     }
 }
 
-/// Sends HTTP/1.1 requests to one server, and keeps the connections for later requests. It checks certificates as
-/// [`client`](crate::client) does.
+/// Sends HTTP/1.1 requests to one server, and keeps the connections for later requests. It uses the [`Proxy`] of the
+/// environment.
 pub struct Pool {
     server: Uri,
     host: Option<HeaderValue>,
+    /// A proxy that reads the requests, as opposed to one that makes a tunnel.
+    forwarder: Option<Proxy>,
     connector: Connector,
     idle: Arc<Idle>,
     sweeper: Once,
@@ -61,7 +70,7 @@ pub struct Pool {
 /// Why a request has no answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SendError {
-    /// The server has certainly got nothing.
+    /// The server has not got the request.
     NotSent(String),
     /// The connection broke. The server may have got the request.
     Lost(String),
@@ -72,6 +81,8 @@ pub struct PooledBody {
     /// Declared first, so that it is dropped before the connection returns to the pool.
     body: Incoming,
     lease: Lease,
+    /// What [`PooledBody::peek`] has read.
+    peeked: VecDeque<hyper::Result<Frame<Bytes>>>,
 }
 
 /// A connection that returns to the pool when it is dropped, if it can take another request.
@@ -83,47 +94,67 @@ struct Lease {
 impl Pool {
     /// Uses the scheme, host and port of `server`. A connection may take `connect` at most, with its TLS handshake.
     pub fn new(server: Uri, connect: Duration) -> Pool {
-        let host = host_of(&server).parse().ok();
-        Pool { server, host, connector: Connector::new(connect), idle: Arc::default(), sweeper: Once::new() }
+        Pool::trusting(server, connect, Trust::default())
+    }
+
+    /// As [`Pool::new`], with these certificate authorities.
+    pub fn trusting(server: Uri, connect: Duration, trust: Trust) -> Pool {
+        Pool {
+            host: host_of(&server).parse().ok(),
+            forwarder: Proxy::of(&server).ok().flatten().filter(|_| !is_https(&server)),
+            server,
+            connector: Connector::new(connect, trust),
+            idle: Arc::default(),
+            sweeper: Once::new(),
+        }
     }
 
     /// Sends a request whose address has only a path and a query. Returns as soon as the head of the answer is there. A request is
-    /// never sent twice.
+    /// sent again only if the server has closed an idle connection without reading it.
     pub async fn send(&self, mut request: Request<Full<Bytes>>) -> Result<Response<PooledBody>, SendError> {
         if let Some(host) = &self.host {
             request.headers_mut().insert(HOST, host.clone());
         }
+        if let Some(proxy) = &self.forwarder {
+            let whole = format!("http://{}{}", host_of(&self.server), request.uri()).parse::<Uri>();
+            *request.uri_mut() = whole.map_err(|error| SendError::NotSent(error.to_string()))?;
+            request
+                .headers_mut()
+                .extend(proxy.authorization().map(|value| (PROXY_AUTHORIZATION, value.clone())));
+        }
+        let mut needs_new = false;
         loop {
-            let (mut connection, is_new) = match self.idle.take() {
+            let (mut connection, is_new) = match if needs_new { None } else { self.idle.take() } {
                 Some(connection) => (connection, false),
-                None => Box::pin(self.next_connection()).await?,
+                None => Box::pin(self.next_connection(needs_new)).await?,
             };
+            let copy = (!is_new).then(|| request.clone());
             let mut answer = pin!(connection.sender.try_send_request(request));
             let mut failure =
                 match poll_fn(|task| connection.poll(task, |relay| answer.as_mut().poll(relay))).await {
                     Ok(answer) => {
                         let lease = Lease { connection: Some(connection), idle: Arc::clone(&self.idle) };
-                        return Ok(answer.map(|body| PooledBody { body, lease }));
+                        return Ok(answer.map(|body| PooledBody { body, lease, peeked: VecDeque::new() }));
                     }
                     Err(failure) => failure,
                 };
-            request = match failure.take_message() {
-                // The server has closed the connection while it was idle.
-                Some(unsent) if !is_new => unsent,
-                Some(_) => return Err(SendError::NotSent(with_causes(failure.error()))),
-                None => return Err(SendError::Lost(with_causes(failure.error()))),
-            };
+            // The server may be closing its other idle connections too.
+            needs_new = is_unread(failure.error());
+            if failure.take_message().is_none() && !needs_new {
+                return Err(SendError::Lost(with_causes(failure.error())));
+            }
+            request = copy.ok_or_else(|| SendError::NotSent(with_causes(failure.error())))?;
         }
     }
 
     /// A new connection (true), or one that another request returns sooner. In that case, the new one goes into the pool.
-    async fn next_connection(&self) -> Result<(Driven, bool), SendError> {
+    async fn next_connection(&self, needs_new: bool) -> Result<(Driven, bool), SendError> {
         self.sweeper.call_once(|| drop(tokio::spawn(sweep(Arc::downgrade(&self.idle)))));
         let mut connecting = Box::pin(connect(self.connector.clone(), self.server.clone()));
         loop {
             tokio::select! {
                 new = &mut connecting => return new.map(|new| (new, true)).map_err(|error| SendError::NotSent(with_causes(&*error))),
-                () = self.idle.returned.notified() => {}
+                () = self.idle.returned.notified(), if !needs_new => {}
             }
             if let Some(connection) = self.idle.take() {
                 let idle = Arc::clone(&self.idle);
@@ -134,10 +165,8 @@ impl Pool {
     }
 }
 
-async fn connect(mut connector: Connector, server: Uri) -> Result<Driven, Box<dyn Error + Send + Sync>> {
-    poll_fn(|task| connector.poll_ready(task)).await?;
-    let stream = connector.call(server).await?;
-    Ok(Driven::new(stream).await?)
+async fn connect(connector: Connector, server: Uri) -> Result<Driven, Failure> {
+    Ok(Driven::new(connector.connect(server).await?).await?)
 }
 
 /// The value of the header `Host`. It leaves out the usual port of the scheme.
@@ -155,9 +184,8 @@ async fn sweep(idle: Weak<Idle>) {
     loop {
         tokio::time::sleep(SWEEP_INTERVAL).await;
         let Some(idle) = idle.upgrade() else { return };
-        let is_over = |(connection, sweeps): &mut (Driven, u32)| {
-            *sweeps += 1;
-            *sweeps >= IDLE_SWEEPS_MAX || !connection.is_usable()
+        let is_over = |(connection, since): &mut (Driven, Instant)| {
+            since.elapsed() >= IDLE_MAX || !connection.is_usable()
         };
         let over: Vec<_> = idle.connections.lock().extract_if(.., is_over).collect();
         over.into_iter().for_each(|(connection, _)| connection.close());
@@ -172,12 +200,18 @@ impl Drop for Lease {
     }
 }
 
-impl Body for PooledBody {
-    type Data = Bytes;
-    type Error = hyper::Error;
+impl PooledBody {
+    /// The next bytes that this function has not returned yet. The body still yields them. `None` at the end, and after an error,
+    /// which the body yields too. Dropping the future loses nothing.
+    pub async fn peek(&mut self) -> Option<Bytes> {
+        let frame = poll_fn(|task| self.poll_new(task)).await?;
+        let bytes = frame.as_ref().ok().and_then(Frame::data_ref).cloned();
+        self.peeked.push_back(frame);
+        bytes
+    }
 
-    fn poll_frame(self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<Option<hyper::Result<Frame<Bytes>>>> {
-        let PooledBody { body, lease } = self.get_mut();
+    fn poll_new(&mut self, task: &mut Context<'_>) -> Poll<Option<hyper::Result<Frame<Bytes>>>> {
+        let PooledBody { body, lease, .. } = self;
         let Some(connection) = &mut lease.connection else { return Poll::Ready(None) };
         // Lets other tasks run, also if the server never pauses.
         let budget = ready!(poll_proceed(task));
@@ -185,13 +219,26 @@ impl Body for PooledBody {
         budget.made_progress();
         Poll::Ready(frame)
     }
+}
+
+impl Body for PooledBody {
+    type Data = Bytes;
+    type Error = hyper::Error;
+
+    fn poll_frame(self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<Option<hyper::Result<Frame<Bytes>>>> {
+        let this = self.get_mut();
+        match this.peeked.pop_front() {
+            Some(frame) => Poll::Ready(Some(frame)),
+            None => this.poll_new(task),
+        }
+    }
 
     fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
+        self.peeked.is_empty() && self.body.is_end_stream()
     }
 
     fn size_hint(&self) -> SizeHint {
-        self.body.size_hint()
+        if self.peeked.is_empty() { self.body.size_hint() } else { SizeHint::new() }
     }
 }
 

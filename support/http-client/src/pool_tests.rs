@@ -85,14 +85,49 @@ async fn an_answer_that_is_dropped_or_broken_ends_its_connection() {
 }
 
 #[tokio::test]
-async fn an_idle_connection_is_closed_after_90_s() {
+async fn case_235_a_connection_that_was_idle_for_long_gets_no_request() {
     let (listener, pool) = server().await;
-    let (_stream, _) = join!(accept(&listener, WHOLE), get(&pool));
+    let (mut first, _) = join!(accept(&listener, WHOLE), get(&pool));
     tokio::time::pause();
-    for (seconds, idle) in [(70, 1), (21, 0)] {
-        tokio::time::sleep(Duration::from_secs(seconds)).await;
-        assert_eq!(pool.idle.connections.lock().len(), idle);
+    tokio::time::advance(IDLE_MAX).await;
+    tokio::time::resume();
+    join!(accept(&listener, WHOLE), async { assert_eq!(get(&pool).await.unwrap(), "ok") });
+    tokio::time::pause();
+    tokio::time::sleep(SWEEP_INTERVAL * 2).await;
+    tokio::time::resume();
+    assert!(pool.idle.connections.lock().is_empty() && first.read_u8().await.is_err());
+}
+
+#[tokio::test]
+async fn case_235_a_request_that_meets_the_end_of_an_idle_connection_is_sent_again() {
+    for ends_first in [false, true] {
+        let (listener, mut pool) = server().await;
+        pool.connector.reset_delay = Duration::from_secs(30);
+        let (mut stream, _) = join!(accept(&listener, WHOLE), get(&pool));
+        let serve = async {
+            stream.peek(&mut [0]).await.unwrap();
+            if ends_first {
+                // Over a network, the end arrives a round trip before the reset.
+                stream.shutdown().await.unwrap();
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+            drop(stream);
+            accept(&listener, WHOLE).await
+        };
+        join!(serve, async { assert_eq!(get(&pool).await.unwrap(), "ok") });
     }
+}
+
+#[tokio::test]
+async fn what_was_peeked_is_still_in_the_body() {
+    let (listener, pool) = server().await;
+    let (stream, answer) = join!(accept(&listener, BEGUN), pool.send(Request::default()));
+    let mut body = answer.unwrap().into_body();
+    assert_eq!(body.peek().await.unwrap(), "ok");
+    drop(stream);
+    assert_eq!(body.peek().await, None);
+    assert_eq!(body.frame().await.unwrap().unwrap().into_data().unwrap(), "ok");
+    assert!(body.frame().await.unwrap().is_err());
 }
 
 #[tokio::test]

@@ -39,9 +39,9 @@ Details = Mapping[str, Any]
 """For the usage record: `model`, `upstream`, `status`, `provider_id`, `trace_id`, `tokens`, `fees`, `prices`, `factors`."""
 
 
-def ulid(at: float) -> str:
-    """A new id with this Unix time."""
-    number = int(at * 1000) << 80 | int.from_bytes(os.urandom(10), "big")
+def ulid(at: float, rest: bytes | None = None) -> str:
+    """An id with this Unix time, and with these 10 bytes or random ones."""
+    number = int(at * 1000) << 80 | int.from_bytes(rest or os.urandom(10), "big")
     return "".join(DIGITS[number >> shift & 31] for shift in range(125, -1, -5))
 
 

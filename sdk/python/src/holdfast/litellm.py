@@ -6,17 +6,19 @@ One line in its configuration turns them on:
       callbacks: holdfast.litellm.callback
 
 Each request is reserved before LiteLLM asks a provider, and settled with the usage and the cost that LiteLLM reports. Retries and
-fallbacks of a request belong to its one reservation.
+fallbacks of a request belong to its one reservation. A cost that LiteLLM reports without a request is booked too.
 """
 
 from __future__ import annotations
 
 import asyncio
 import functools
+import re
 import time
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
+import litellm
 from fastapi import HTTPException
 from litellm.integrations.custom_logger import CustomLogger
 
@@ -28,6 +30,7 @@ from ._litellm_details import details_of_failure, details_of_success
 from ._litellm_names import labels_of as labels_of  # noqa: PLC0414
 from ._litellm_names import tenant_of as tenant_of  # noqa: PLC0414
 from ._litellm_names import user_of as user_of  # noqa: PLC0414
+from ._litellm_reports import JOBS, Recent, book, book_job, job_of, key_of
 from ._requests import Labels
 from .asgi import told
 
@@ -54,6 +57,15 @@ MEDIA = frozenset(
 PROMPTS = ("messages", "prompt", "input", "system", "instructions", "tools", "contents")
 BOUNDS = ("max_tokens", "max_completion_tokens", "max_output_tokens")
 
+PASS_THROUGH = "pass_through_endpoint"  # noqa: S105
+PASSED_ERROR = "Upstream passthrough request failed"
+"""How LiteLLM begins the exception for an error that the provider of a pass-through path has answered."""
+
+READS = re.compile(
+    "^a?(get|list|retrieve|delete|cancel)_|_(list|retrieve|delete|status)$|(file|video)_content$"
+)
+"""Calls that begin no work at the provider. A tenant without quota can still fetch and cancel what it has paid for."""
+
 NOT_SENT = frozenset({"ConnectError", "ConnectTimeout"})
 STOPPED_WAITING = frozenset({499, 504, 520, 524, 598, 599})
 """Statuses of a proxy on the way. The provider may have run the request."""
@@ -64,9 +76,11 @@ PLATFORMS_FAULT = frozenset({401, 402, 407, 408, 429})
 class _Call:
     """A request of a caller."""
 
-    def __init__(self, reservation: AsyncReservation) -> None:
+    def __init__(self, reservation: AsyncReservation, *, is_passed: bool, uses_tokens: bool) -> None:
         self.reservation = reservation
-        self.has_reached_provider = False
+        # No hook tells when a pass-through request is sent.
+        self.has_reached_provider = self.is_passed = is_passed
+        self.uses_tokens = uses_tokens
 
 
 class Callback(CustomLogger):
@@ -75,7 +89,7 @@ class Callback(CustomLogger):
     - `tenant` and `user` get LiteLLM's `UserAPIKeyAuth`.
     - `labels` gets that and the request. Labels that the plan does not declare have no effect.
     - `currency_per_usd` converts LiteLLM's costs if the plan's currency is not USD.
-    - `open=True` lets requests pass uncounted while the limits cannot be checked. Otherwise they get 503.
+    - `open=True` lets requests pass while the limits cannot be checked, and books their cost later. Otherwise they get 503.
     - `client` is an `AsyncClient`. By default the callback makes one from HOLDFAST_URL and HOLDFAST_API_KEY.
     """
 
@@ -97,6 +111,7 @@ class Callback(CustomLogger):
         self._client = client
         # By the id that LiteLLM gives a request. Callers may choose it, so that several have the same.
         self._calls: dict[str, list[_Call]] = {}
+        self._reported = Recent()
 
     def __init_subclass__(cls) -> None:
         """LiteLLM only calls this hook if the class itself has it."""
@@ -107,30 +122,43 @@ class Callback(CustomLogger):
         self, user_api_key_dict: Any, cache: object, data: dict[str, Any], call_type: str
     ) -> None:
         """Reserves, before LiteLLM chooses a deployment."""
-        models = data.get("model")
-        if not isinstance(models, str):
+        if READS.search(call_type):
             return
-        id = str(data.get("litellm_call_id"))
+        id, models = _id_of(data, call_type), data.get("model")
         route, prompt, completion = estimate(data, call_type)
+        uses_tokens = route == "embeddings" or completion > 0
         labels = self._labels(user_api_key_dict, data)
+        minute = int(time.monotonic() // 60)
         # LiteLLM asks each model of a list, and reports one of them. The others count as held.
-        for model in models.split(","):
-            of_prompt, of_completion = prices(model.strip(), int(time.monotonic() // 60))
+        for name in models.split(",") if isinstance(models, str) else [""]:
+            model = name.strip()
+            of_prompt, of_completion = prices(model, minute)
+            usd = prompt * of_prompt + completion * of_completion
+            if not uses_tokens:
+                usd += sum(count * piece_price(model, piece, minute) for piece, count in pieces(data).items())
             reserve = functools.partial(
                 self._made_client().reserve,
                 self._tenant(user_api_key_dict),
                 route,
                 user=self._user(user_api_key_dict),
-                model=model.strip(),
+                model=model or None,
                 tokens=max(prompt + completion, 1),
-                micros=self._micros(prompt * of_prompt + completion * of_completion),
+                # A spent budget admits 0. That is right only for a model whose tokens are free.
+                micros=max(self._micros(usd), int(route == call_type)),
             )
             try:
-                self._add(id, _Call(await self._enter(reserve, labels)))
+                reservation = await self._enter(reserve, labels)
             except HoldfastError as error:
                 if not (self._open and is_outage(error)):
                     raise refusal(error) from error
-                log.warning("a request for the model %s passes uncounted: %s", model, error)
+                log.warning("a request for the model %s passes without a reservation: %s", model, error)
+                continue
+            call = _Call(reservation, is_passed=call_type == PASS_THROUGH, uses_tokens=uses_tokens)
+            if id is None:
+                # Its cost will come under an id that is not known yet, and is booked then.
+                await self._end(call, NOTHING)
+            else:
+                self._add(id, call)
 
     async def _enter(self, reserve: Callable[..., Reserve], labels: Labels) -> AsyncReservation:
         """Reserves with the labels. A gateway that knows no labels has no limit for them, and is asked again without."""
@@ -163,17 +191,51 @@ class Callback(CustomLogger):
     async def async_log_success_event(
         self, kwargs: dict[str, Any], response_obj: object, start_time: object, end_time: object
     ) -> None:
-        """Settles. Also called for streams that the caller has left, with the usage until then."""
-        id = str(kwargs.get("litellm_call_id"))
+        """Books a cost. Also called for streams that the caller has left, with the usage until then."""
+        id, kind = str(kwargs.get("litellm_call_id")), kwargs.get("call_type")
+        report: Mapping[str, Any] = kwargs.get("standard_logging_object") or {}
+        usd = report.get("response_cost") or kwargs.get("response_cost")
+        used = {"tokens": report.get("total_tokens") or 0, "micros": self._micros(usd)}
+        if report.get("cache_hit"):
+            used = {"tokens": 0, "micros": 0}
+        details = details_of_success(report, response_obj)
+        if kind in JOBS:
+            if not any(used.values()):
+                return
+            id = details["provider_id"] = job_of(report)
+            if not self._reported.add(id):
+                return
+        is_new = self._reported.add((id, report.get("id"), start_time))
         for call in self._calls.get(id, [])[:1]:
             self._forget(id, call)
-            report: Mapping[str, Any] = kwargs.get("standard_logging_object") or {}
-            tokens, micros = report.get("total_tokens") or 0, self._micros(report.get("response_cost"))
-            call.reservation.describe(details_of_success(report, response_obj))
-            if report.get("cache_hit"):
-                await self._end(call, {"tokens": 0, "micros": 0})
-            else:
-                await self._end(call, {"tokens": tokens, "micros": micros} if tokens else {})
+            call.reservation.describe(details)
+            is_known = any(used.values()) or report.get("cache_hit") or not call.uses_tokens
+            if not is_known and getattr(response_obj, "background", None):
+                # Its estimate counts until LiteLLM reports its cost.
+                job = job_of(report)
+                self._calls.setdefault(job, []).append(call)
+                asyncio.get_running_loop().call_later(CORRECTION_S, self._forget, job, call)
+            if await self._end(call, used if is_known else {}):
+                return
+        if is_new and any(used.values()):
+            self._book(kwargs, response_obj, {**used, "details": details})
+
+    def _book(self, event: Mapping[str, Any], response: object, report: dict[str, Any]) -> None:
+        """Books a cost that has no reservation, in the background."""
+        client, key, kind = self._made_client(), key_of(event), str(event.get("call_type"))
+        told = event.get("standard_logging_object") or {}
+        report.update(user=self._user(key), model=told.get("model_group") or told.get("model") or None)
+        if time.monotonic() >= self._sends_labels_at:
+            report["optional_labels"] = self._labels(key, event.get("litellm_params") or {})
+        tenant, route = self._tenant(key), estimate({}, kind)[0]
+        if kind in JOBS:
+            # The request that made the job was counted.
+            work = book_job(
+                client, tenant, route, getattr(response, "created_at", None), requests=0, **report
+            )
+        else:
+            work = book(client, tenant, route, **report)
+        client._begin(work, f"a cost of {tenant}")
 
     async def async_post_call_failure_hook(
         self,
@@ -183,9 +245,16 @@ class Callback(CustomLogger):
         traceback_str: str | None = None,
     ) -> None:
         """Settles what has failed for good. `async_log_failure_event` also comes before a retry, so it is not used."""
-        id = str(request_data.get("litellm_call_id"))
+        id = str(_id_of(request_data, None))
         for call in self._calls.get(id, [])[:1]:
-            used = used_by_failure(original_exception) if call.has_reached_provider else NOTHING
+            # LiteLLM adds this field when all hooks have let a pass-through request go.
+            is_sent = (
+                "passthrough_logging_payload" in request_data if call.is_passed else call.has_reached_provider
+            )
+            used = used_by_failure(original_exception) if is_sent else NOTHING
+            tokens, usd = billed_for_failure(request_data)
+            if usd:
+                used = {"tokens": tokens, "micros": self._micros(usd)}
             call.reservation.describe(details_of_failure(original_exception))
             if used:
                 self._forget(id, call)
@@ -193,8 +262,11 @@ class Callback(CustomLogger):
                 asyncio.get_running_loop().call_later(CORRECTION_S, self._forget, id, call)
             await self._end(call, used)
 
-    async def _end(self, call: _Call, used: dict[str, Any]) -> None:
-        """Settles what was used, or corrects the estimate. If `used` is empty, nobody knows, and it counts as held."""
+    async def _end(self, call: _Call, used: dict[str, Any]) -> bool:
+        """Settles what was used, or corrects the estimate. If `used` is empty, nobody knows, and it counts as held.
+
+        Returns False if the reservation had its last word before.
+        """
         reservation = call.reservation
         if not reservation.has_ended:
             if used:
@@ -207,6 +279,9 @@ class Callback(CustomLogger):
                 log.warning(
                     "the estimate of the reservation %s could not be corrected: %s", reservation.id, error
                 )
+        else:
+            return False
+        return True
 
     def _after(self, id: str, call: _Call) -> None:
         """The caller's request has ended. Not every cancelled one is reported."""
@@ -227,7 +302,17 @@ class Callback(CustomLogger):
             self._calls.pop(id, None)
 
     def _micros(self, usd: float | None) -> int:
-        return round((usd or 0) * self._rate * 1_000_000)
+        """Rounded, but a cost never becomes 0."""
+        return max(round(usd * self._rate * 1_000_000), 1) if usd and usd > 0 else 0
+
+
+def _id_of(data: Mapping[str, Any], call_type: str | None) -> str | None:
+    """The id under which LiteLLM will report a request. The fields of a pass-through request are the caller's."""
+    logging = data.get("litellm_logging_obj")
+    logged = getattr(logging, "litellm_call_id", None)
+    is_passed = PASS_THROUGH in (call_type, getattr(logging, "call_type", None))
+    id = logged if is_passed else data.get("litellm_call_id") or logged
+    return None if id is None else str(id)
 
 
 def refusal(error: HoldfastError) -> HTTPException:
@@ -250,11 +335,20 @@ def estimate(data: Mapping[str, Any], call_type: str) -> tuple[str, int, int]:
     prompt = sum(tokens_in(data.get(name)) for name in PROMPTS)
     if "embedding" in call_type:
         return "embeddings", prompt, 0
+    bounds = [data[name] for name in BOUNDS if isinstance(data.get(name), int)]
     if not any(word in call_type for word in ("completion", "responses", "messages", "generate_content")):
-        return call_type, prompt, 0
-    bounds = [data[name] for name in BOUNDS if isinstance(data.get(name), int)] or [COMPLETION_TOKENS]
-    choices = data["n"] if isinstance(data.get("n"), int) else 1
-    return "chat.generate", prompt, max(0, *bounds) * max(1, choices)
+        return call_type, prompt, max([0, *bounds]) if call_type == PASS_THROUGH else 0
+    return "chat.generate", prompt, max(0, *bounds or [COMPLETION_TOKENS]) * _choices(data)
+
+
+def _choices(data: Mapping[str, Any]) -> int:
+    return max(data["n"], 1) if isinstance(data.get("n"), int) else 1
+
+
+def pieces(data: Mapping[str, Any]) -> dict[str, int]:
+    """What a request without tokens may be charged for, by the names in LiteLLM's prices."""
+    text = data.get("input")
+    return {"image": _choices(data), "character": len(text) if isinstance(text, str) else 0, "query": 1}
 
 
 def tokens_in(prompt: object) -> int:
@@ -284,8 +378,42 @@ def prices(model: str, minute: int) -> tuple[float, float]:
         group = proxy_server.llm_router.get_model_group_info(model)
         return group.input_cost_per_token or 0.0, group.output_cost_per_token or 0.0
     except Exception as error:
+        # Pass-through requests name a model of the provider.
+        log.debug("LiteLLM has no deployment of the model %s: %s", model, error)
+        listed = litellm.model_cost.get(model) or {}
+        return listed.get("input_cost_per_token") or 0.0, listed.get("output_cost_per_token") or 0.0
+
+
+@functools.lru_cache(maxsize=1000)
+def piece_price(model: str, piece: str, minute: int) -> float:
+    """What one of the `pieces` costs in USD at the dearest deployment, in this minute. 0 if LiteLLM has no price."""
+    from litellm.proxy import proxy_server  # noqa: PLC0415
+
+    router, names = proxy_server.llm_router, (f"input_cost_per_{piece}", f"output_cost_per_{piece}")
+    try:
+        listed = [
+            router.get_deployment_model_info(one["model_info"]["id"], one["litellm_params"]["model"]) or {}
+            for one in router.get_model_list(model)
+        ]
+        return max(float(one.get(name) or 0) for one in listed for name in names)
+    except Exception as error:
         log.debug("LiteLLM has no price for the model %s: %s", model, error)
-        return 0.0, 0.0
+        return 0.0
+
+
+def billed_for_failure(request: Mapping[str, Any]) -> tuple[int, float]:
+    """The tokens and the USD that LiteLLM reports for a failed request, such as a stream that broke off."""
+    # A caller can send fields with these names, but no objects with attributes.
+    parts = [(request.get("combined_usage_object"), request.get("response_cost"))]
+    earlier = request.get("billed_failed_attempts")
+    if isinstance(earlier, tuple):
+        parts += [(attempt.usage, attempt.response_cost) for attempt in earlier]
+    billed = [
+        (usage.total_tokens or 0, usd)
+        for usage, usd in parts
+        if hasattr(usage, "total_tokens") and isinstance(usd, (int, float)) and usd > 0
+    ]
+    return sum(tokens for tokens, _ in billed), sum(usd for _, usd in billed)
 
 
 def used_by_failure(exception: BaseException) -> dict[str, int]:
@@ -294,7 +422,8 @@ def used_by_failure(exception: BaseException) -> dict[str, int]:
     if causes & NOT_SENT:
         return NOTHING
     status = getattr(exception, "status_code", None)
-    if "HTTPStatusError" not in causes or not isinstance(status, int) or status in STOPPED_WAITING:
+    is_answer = "HTTPStatusError" in causes or str(getattr(exception, "detail", "")).startswith(PASSED_ERROR)
+    if not is_answer or not isinstance(status, int) or status in STOPPED_WAITING:
         return {}
     return NOTHING if status in PLATFORMS_FAULT or status >= 500 else {"tokens": 0, "micros": 0}
 

@@ -1,0 +1,306 @@
+//! Errors about the platform's account at a provider: it cannot pay, or its key is wrong.
+//!
+//! Providers send them with any status, also with 200, and some tell them from a caller's mistakes only by their message. A message
+//! may repeat what the caller wrote, so it is compared with the request.
+
+use bytes::Bytes;
+use memchr::memmem;
+use serde_json::{Value, json};
+
+use super::events::data_of;
+use super::stream::Seen;
+
+/// Values of `code`, `type` or `reason`, in lower case.
+const CODES: &[&str] = &[
+    "401",
+    "402",
+    "access_terminated",
+    "account_deactivated",
+    "accountoverdueerror",
+    "api_key_expired",
+    "api_key_invalid",
+    "arrearage",
+    "authentication_error",
+    "billing_disabled",
+    "billing_error",
+    "billing_hard_limit_reached",
+    "billing_limit_user_error",
+    "billing_not_active",
+    "blocked_api_access",
+    "budget_exceeded",
+    "consumer_suspended",
+    "credit_limit",
+    "credits_exhausted",
+    "exceeded_current_quota_error",
+    "insufficient_balance",
+    "insufficient_credits",
+    "insufficient_funds",
+    "insufficient_quota",
+    "insufficient_user_quota",
+    "invalid_api_key",
+    "invalidapikey",
+    "payment_required",
+    "readonlydisabledsubscription",
+];
+
+/// Messages that only a provider writes, in lower case. Another gateway on the way may put its own words before them.
+const SENTENCES: &[&str] = &[
+    "your credit balance is too low",
+    "you have reached your specified api usage limits",
+    "you have reached your specified workspace api usage limits",
+    "this organization has been disabled",
+    "billing hard limit has been reached",
+    "has either used all available credits",
+    "team doesn't have any credits",
+    "your prepayment credits are depleted",
+    "exceeded its monthly spending cap",
+    "this api method requires billing to be enabled",
+    "free tier is not available in your country",
+    "your api key was reported as leaked",
+    "access denied due to invalid subscription key",
+];
+
+/// Beginnings of messages, in lower case. Later in a message, they may be the words of a caller's own tool.
+const BEGINNINGS: &[&str] = &[
+    "api key expired",
+    "api key not found",
+    "api key not valid",
+    "incorrect api key",
+    "insufficient balance",
+    "insufficient credits",
+    "invalid api key",
+    "invalid x-api-key",
+    "key limit exceeded",
+    "out of call volume quota",
+    "please pass a valid api key",
+    "your account balance is insufficient",
+];
+
+/// Types of events that come before an answer has any content.
+const OPENINGS: [&str; 5] =
+    ["ping", "message_start", "response.created", "response.queued", "response.in_progress"];
+
+/// How sure it is that an error is about the platform's account.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum AccountError {
+    /// No caller can have caused these words.
+    Certain,
+    /// A caller might have.
+    Likely,
+    /// The message begins with a text of the request.
+    Echo,
+}
+
+impl AccountError {
+    /// Reads a whole answer or the data of an event. `request` has the body, and the other texts that the caller has sent.
+    pub(crate) fn of(answer: &[u8], request: &[&[u8]]) -> Option<AccountError> {
+        let document = may_have_error(answer).then(|| serde_json::from_slice::<Value>(answer).ok())??;
+        let document = document.get(0).unwrap_or(&document);
+        let error = error_in(document);
+        // OpenRouter passes the error of the provider behind it as a text.
+        let inner = || AccountError::of(error.pointer("/metadata/raw")?.as_str()?.as_bytes(), request);
+        if has_code(error) || has_code(document) {
+            return Some(AccountError::Certain);
+        }
+        let message = error.as_str().or_else(|| error.get("message").or(error.get("detail"))?.as_str());
+        message.and_then(|message| by_message(&message.trim().to_lowercase(), request)).or_else(inner)
+    }
+
+    /// As [`AccountError::of`], for an answer with a good status. If the provider has billed something, it is none.
+    pub(crate) fn despite_success(answer: &[u8], request: &[&[u8]]) -> Option<AccountError> {
+        let document = names_error(answer).then(|| serde_json::from_slice::<Value>(answer).ok())??;
+        let told = document.get("response").unwrap_or(&document);
+        let has_used = told.pointer("/usage/total_tokens").is_some_and(|tokens| tokens != 0);
+        AccountError::of(answer, request).filter(|_| !has_used)
+    }
+}
+
+/// The member that describes the error, or the document itself.
+fn error_in(document: &Value) -> &Value {
+    let places = ["/error", "/response/error", "/choices/0/error"];
+    places
+        .iter()
+        .find_map(|place| document.pointer(place).filter(|error| !error.is_null()))
+        .unwrap_or(document)
+}
+
+fn may_have_error(answer: &[u8]) -> bool {
+    matches!(answer.trim_ascii_start().first(), Some(b'{' | b'['))
+}
+
+/// Whether JSON has the text `"error"`, other than as a member that is null. Quick enough for every event.
+fn names_error(json: &[u8]) -> bool {
+    const NAME: &[u8] = b"\"error\"";
+    memmem::find_iter(json, NAME).any(|at| {
+        let value = json[at + NAME.len()..].trim_ascii_start().strip_prefix(b":");
+        !value.is_some_and(|value| value.trim_ascii_start().starts_with(b"null"))
+    })
+}
+
+fn has_code(error: &Value) -> bool {
+    let reasons =
+        error.get("details").and_then(Value::as_array).into_iter().flatten().map(|detail| &detail["reason"]);
+    [&error["code"], &error["type"]].into_iter().chain(reasons).any(|code| match code {
+        Value::String(code) => CODES.contains(&code.to_lowercase().as_str()),
+        code => *code == 401 || *code == 402,
+    })
+}
+
+fn by_message(message: &str, request: &[&[u8]]) -> Option<AccountError> {
+    let first = SENTENCES.iter().chain(BEGINNINGS).find(|words| message.starts_with(**words));
+    let words = first.or_else(|| SENTENCES.iter().find(|words| message.contains(**words)))?;
+    let quotes: Vec<String> = request.iter().flat_map(|part| quotes(part, words)).collect();
+    match (first.is_some(), quotes.is_empty()) {
+        (true, true) => Some(AccountError::Certain),
+        (true, false) if quotes.iter().any(|quote| message.starts_with(quote.trim_end())) => {
+            Some(AccountError::Echo)
+        }
+        (true, false) | (false, true) => Some(AccountError::Likely),
+        (false, false) => None,
+    }
+}
+
+/// The texts and names in a part of a request that contain `words`, each from there to its end.
+fn quotes(part: &[u8], words: &str) -> Vec<String> {
+    let document =
+        serde_json::from_slice(part).unwrap_or_else(|_| Value::from(String::from_utf8_lossy(part)));
+    let (mut found, mut left) = (Vec::new(), vec![&document]);
+    let mut look = |text: &str| {
+        let text = text.split_whitespace().collect::<Vec<_>>().join(" ").to_lowercase();
+        found.extend(text.find(words).map(|at| text[at..].to_owned()));
+    };
+    while let Some(value) = left.pop() {
+        match value {
+            Value::String(text) => look(text),
+            Value::Array(items) => left.extend(items),
+            Value::Object(members) => {
+                members.keys().for_each(|name| look(name));
+                left.extend(members.values());
+            }
+            _ => {}
+        }
+    }
+    found
+}
+
+/// Whether an event only opens a stream or keeps it alive, so that another upstream could still answer instead.
+pub(crate) fn is_opening(event: &[u8]) -> bool {
+    let Some(data) = data_of(event) else { return true };
+    let mut seen = Seen::default();
+    seen.look(event);
+    !seen.has_written
+        && serde_json::from_slice::<Value>(&data).is_ok_and(|chunk| match chunk["choices"].as_array() {
+            Some(choices) => {
+                seen.usage.is_none() && choices.iter().all(|choice| choice["finish_reason"].is_null())
+            }
+            None => chunk["type"].as_str().is_some_and(|kind| OPENINGS.contains(&kind)),
+        })
+}
+
+/// The event with `message` in place of its error, if that is about the platform's account.
+pub(crate) fn without_account_error(event: &[u8], message: &str) -> Option<Bytes> {
+    let data = names_error(event).then(|| data_of(event))??;
+    AccountError::of(&data, &[])?;
+    let mut document: Value = serde_json::from_slice(&data).ok()?;
+    let error = json!({"type": "api_error", "code": "upstream_failed", "message": message});
+    let mut is_flat = true;
+    for place in ["/error", "/response/error", "/choices/0/error"] {
+        if let Some(told) = document.pointer_mut(place).filter(|told| !told.is_null()) {
+            (*told, is_flat) = (error.clone(), false);
+        }
+    }
+    if is_flat {
+        document = json!({"type": "error", "code": "upstream_failed", "message": message});
+    }
+    let name = String::from_utf8_lossy(event)
+        .lines()
+        .find(|line| line.starts_with("event:"))
+        .map(|line| format!("{line}\n"));
+    Some(format!("{}data: {document}\n\n", name.unwrap_or_default()).into())
+}
+
+#[cfg(test)]
+mod tests {
+    use rand::{RngExt, SeedableRng};
+    use rand_chacha::ChaCha8Rng;
+
+    use super::AccountError::{Certain, Echo, Likely};
+    use super::*;
+
+    fn told(message: &str, request: &Value) -> Option<AccountError> {
+        let answer = json!({"error": {"type": "invalid_request_error", "message": message}}).to_string();
+        AccountError::of(answer.as_bytes(), &[request.to_string().as_bytes()])
+    }
+
+    #[test]
+    fn case_234_the_providers_forms_are_known() {
+        let low = "Your credit balance is too low to access the Anthropic API.";
+        let raw = json!({"error": {"message": low}}).to_string();
+        for (answer, wanted) in [
+            (
+                json!({"type": "error", "error": {"type": "invalid_request_error", "message": low}}),
+                Some(Certain),
+            ),
+            (json!({"error": {"code": "billing_hard_limit_reached"}}), Some(Certain)),
+            (json!([{"error": {"code": 400, "details": [{"reason": "API_KEY_INVALID"}]}}]), Some(Certain)),
+            (
+                json!({"code": "Client specified an invalid argument", "error": "Incorrect API key provided: a"}),
+                Some(Certain),
+            ),
+            (json!({"error": {"code": 402, "message": "more"}}), Some(Certain)),
+            (
+                json!({"error": {"code": 400, "message": "Provider returned error", "metadata": {"raw": raw}}}),
+                Some(Certain),
+            ),
+            (json!({"code": "Arrearage", "message": "Access denied"}), Some(Certain)),
+            (
+                json!({"type": "response.failed", "response": {"error": {"code": "insufficient_quota"}}}),
+                Some(Certain),
+            ),
+            (
+                json!({"error": "Your team 1 has either used all available credits or reached its limit"}),
+                Some(Likely),
+            ),
+            (json!({"error": {"message": "the MCP server said: Invalid API key"}}), None),
+            (json!({"error": {"code": 429, "message": "You exceeded your current quota"}}), None),
+            (json!({"error": {"code": "invalid_value", "param": "insufficient_quota"}}), None),
+            (json!([]), None),
+        ] {
+            assert_eq!(AccountError::of(answer.to_string().as_bytes(), &[]), wanted, "{answer}");
+        }
+    }
+
+    #[test]
+    fn case_234_a_conversation_about_the_error_does_not_get_to_read_it() {
+        let low = "Your credit balance is too low to access the API.";
+        assert_eq!(
+            told(low, &json!({"input": "What does 'Your credit balance is too low' mean?"})),
+            Some(Likely)
+        );
+        assert_eq!(told(low, &json!({"input": "Your credit balance is too low"})), Some(Echo));
+    }
+
+    #[test]
+    fn no_text_of_the_caller_is_certain() {
+        for seed in 0..2_000 {
+            let mut random = ChaCha8Rng::seed_from_u64(seed);
+            let all = [SENTENCES, BEGINNINGS, CODES].concat();
+            let words = all[random.random_range(0..all.len())];
+            let words: String =
+                words.chars().map(|it| if random.random() { it.to_ascii_uppercase() } else { it }).collect();
+            let mut pick = |parts: [&'static str; 4]| parts[random.random_range(0..4_usize)];
+            let (before, after) = (pick(["", " ", "İ/", "a\n"]), pick(["", ".", " é", "\""]));
+            let message = format!(
+                "{}{words}{after}{}",
+                pick(["", "'", "Unknown: ", " "]),
+                pick(["", ": extra", " is no model", "…"])
+            );
+            let text = format!("{before}{words}{after}");
+            for request in [json!({"model": text}), json!({"a": [{ text: 1 }]})] {
+                assert!(matches!(told(&message, &request), None | Some(Echo)), "seed {seed}: {message}");
+            }
+        }
+        let answer = br#"{"error":{"message":"Invalid API key: extra"}}"#;
+        assert_eq!(AccountError::of(answer, &[br#"{"\u0049nvalid API key":1}"#]), Some(Echo));
+    }
+}
