@@ -120,7 +120,7 @@ mod tests {
             "/openai",
             "/openai/",
             "/openai/v1",
-            "/openai/files",
+            "/openai/videos",
             "/openai/deployments",
             "/openai/deployments/large",
             "/openai/deployments/chat/completions/",

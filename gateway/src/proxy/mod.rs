@@ -56,7 +56,7 @@ use crate::upstream::{FreeSlot, Target};
 use exchange::Exchange;
 use models::Models;
 use replay::{Begun, InProgress};
-use request::{Key};
+use request::Key;
 
 pub(crate) use azure::make_usual;
 pub(crate) use background::resume;

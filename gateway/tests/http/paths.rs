@@ -31,7 +31,7 @@ async fn only_what_is_configured_is_forwarded() {
         assert_eq!(status(method, "/v1/models/large").await, 405, "{method}");
     }
     assert_eq!(status("GET", "/v1/chat/completions").await, 405);
-    assert_eq!(status("GET", "/v1/files").await, 404);
+    assert_eq!(status("GET", "/v1/videos").await, 404);
     assert_eq!(world.seen.count(), 0, "no completion has run");
     assert_eq!(world.line("acme", None, "requests").await.used, 1);
 }
@@ -93,7 +93,7 @@ async fn azures_paths_are_other_names_of_the_usual_ones() {
     let wrong = door.post(&format!("/v1{deployment}"), &acme, &chat(json!({}))).await;
     let message = wrong.document()["error"]["message"].as_str().unwrap().to_owned();
     assert!(message.ends_with("the right path is /openai/deployments/small/chat/completions"), "{message}");
-    assert_eq!(door.post("/openai/deployments/small/audio/speech", &acme, &json!({})).await.status, 404);
+    assert_eq!(door.post("/openai/deployments/small/videos", &acme, &json!({})).await.status, 404);
 
     // A configured path is forwarded as it is.
     let own = PathRule {

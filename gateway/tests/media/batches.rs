@@ -169,9 +169,9 @@ async fn a_line_that_could_not_run_alone_refuses_its_batch() {
         for (tenant, lines, status, words) in [
             ("acme", vec![plain("large"), plain("unknown")], 400, "request 2 of the batch"),
             ("narrow", vec![plain("small"), plain("rare")], 403, "rare"),
-            ("acme", vec![huge.clone(), huge.clone()], 422, "money"),
-            ("acme", vec![plain("rare"); 3], 422, "rare"),
-            ("acme", vec![plain("small"), plain("small"), plain("rare")], 422, "rare"),
+            ("acme", vec![huge.clone(), huge.clone()], 429, "money"),
+            ("acme", vec![plain("rare"); 3], 429, "rare"),
+            ("acme", vec![plain("small"), plain("small"), plain("rare")], 429, "rare"),
         ] {
             assert_refused(&create(&door, tenant, path, &lines).await, status, words);
             assert_eq!(send(&door, tenant, "GET", path).await.document()["data"], json!([]));

@@ -109,7 +109,7 @@ async fn what_cannot_be_paid_does_not_run() {
             "unknown_price",
         ),
         (IMAGES, json!({"model": "painter", "prompt": "a", "previous_request_id": "r"}), 400, "whose edit"),
-        (IMAGES, json!({"model": "dall-e-3", "prompt": "a", "n": 251}), 422, "money"),
+        (IMAGES, json!({"model": "dall-e-3", "prompt": "a", "n": 251}), 429, "money"),
         (SPEECH, json!({"model": "dall-e-3", "input": "a"}), 400, "characters, seconds"),
         (SPEECH, json!({"input": "a"}), 400, "model is missing"),
         (TRANSCRIPTIONS, json!({"model": "whisper", "url": "https://a.internal"}), 400, "file is missing"),

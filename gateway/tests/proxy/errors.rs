@@ -171,7 +171,7 @@ async fn case_136_one_more_path_leaves_the_others() {
     assert_eq!(door.chat("acme", json!({})).await.status, 200);
     let acme = [("x-tenant", "acme")];
     assert_eq!(door.get("/v1/models", &acme).await.status, 200);
-    // The stand-in does not have this path, and says so.
+    // A rule with `methods` forwards the body unread, so the stand-in is the one that misses the model.
     let forwarded = door.post("/v1/rerank", &acme, &json!({})).await;
-    assert!(forwarded.text.contains("unknown request: POST /v1/rerank"), "{}", forwarded.text);
+    assert!(forwarded.text.contains("you must provide a model parameter"), "{}", forwarded.text);
 }

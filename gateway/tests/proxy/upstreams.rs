@@ -185,7 +185,7 @@ async fn the_next_upstream_answers_and_the_caller_pays_once() {
     let stream = json!({"model": "m-error", "stream": true, "max_tokens": 5});
     assert!(door.chat("streams", stream).await.events(true).len() >= 5);
     // After several failures in a row, the upstream is not asked any more.
-    for name in ["error", "forbidden", "broken"] {
+    for name in ["error", "refused", "broken"] {
         let bad = &failing[name];
         eventually("the upstream is passed over", async || {
             let before = bad.seen.count();
