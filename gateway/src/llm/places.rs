@@ -80,7 +80,8 @@ impl Body {
     /// Replaces each model for which `other` gives a name. Returns whether there was one.
     pub(crate) fn rename_models<'a>(&mut self, other: impl Fn(&str) -> Option<&'a str>) -> bool {
         let rename = |model: &str| Ok::<_, ()>(other(model).map(Value::from));
-        MODELS.iter().fold(false, |earlier, place| self.replace_at(place, rename) == Ok(true) || earlier)
+        // Each place is changed, so this must not stop at the first.
+        MODELS.iter().filter(|place| self.replace_at(place, rename) == Ok(true)).count() > 0
     }
 }
 

@@ -48,7 +48,8 @@ async fn case_236_a_thread_and_a_container_belong_to_their_tenant() {
     assert_eq!(first["content"], call);
 
     let thread = |id: &Value| json!({"thread": {"type": "continue", "previous_message_id": id}});
-    let uses: [(&dyn Fn(&Value) -> Value, _, _); 3] = [
+    type Naming<'a> = &'a dyn Fn(&Value) -> Value;
+    let uses: [(Naming, _, _); 3] = [
         (&thread, &first["id"], json!("msg_1")),
         (&|id| json!({"container": id}), &plain["container"]["id"], json!("container_1")),
         (&|id| json!({"container": {"id": id}}), &plain["container"]["id"], json!("container_1")),

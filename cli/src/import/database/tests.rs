@@ -148,6 +148,7 @@ fn a_key_has_all_its_limits() {
         "key c.model_max_budget.m*: is left out",
         "key c.model_max_budget.old: is not a mapping",
         "model large: has several names",
+        "model smart: gets no alias",
     ]);
 }
 
