@@ -58,6 +58,7 @@ impl Drop for Demo {
 #[test]
 fn a_key_a_run_and_a_department_reach_their_limits_and_the_suggested_commands_work() {
     let mut demo = Demo::start(&[]);
+    demo.line(&["The console: http://127.0.0.1:", "/console/ (with demo data)"]);
     demo.line(&["mobile-ci", "refused after 5 requests: the key mobile-ci has reached its limit key-month"]);
     demo.line(&[
         "grace-agent",
@@ -82,7 +83,7 @@ fn a_key_a_run_and_a_department_reach_their_limits_and_the_suggested_commands_wo
             ][..],
         ),
         (" quota ", &["team-month", "key-month", " 5 USD"]),
-        (" top ", &["engineering", "research", "sales", " 30 USD"]),
+        (" top ", &["engineering", "research", "sales", " USD"]),
     ] {
         let shown = demo.follow(command);
         assert!(parts.iter().all(|part| shown.contains(part)), "{command}: {shown}");
@@ -104,7 +105,7 @@ fn a_key_a_run_and_a_department_reach_their_limits_and_the_suggested_commands_wo
 
 #[test]
 fn with_json_the_keys_and_the_traffic_are_documents() {
-    let mut demo = Demo::start(&["--json"]);
+    let mut demo = Demo::start(&["--json", "--days", "0"]);
     let mut document = |part: &str| serde_json::from_str::<Value>(&demo.line(&[part])).unwrap();
     let (ready, refused) = (document(r#""ready":true"#), document(r#""limit":"key-month""#));
     assert_eq!((&refused["outcome"], &refused["key"]), (&"refused".into(), &"mobile-ci".into()));

@@ -22,6 +22,9 @@ struct SavedLayout {
     format: u32,
     /// Whether the cluster was founded. It must never be founded twice.
     founded: bool,
+    /// Whether it began with made-up usage.
+    #[serde(default)]
+    demo_data: bool,
     ports: Ports,
 }
 
@@ -66,6 +69,8 @@ pub struct Layout {
     _temporary: Option<TempDir>,
     /// Whether the cluster was founded already.
     pub founded: bool,
+    /// Whether it began with made-up usage.
+    pub has_demo_data: bool,
     ports: Ports,
     /// They keep the ports from other programs, for example while a node is stopped.
     _held: Vec<HeldPort>,
@@ -118,9 +123,17 @@ impl Layout {
             NodePlace { id, ports: *ports, data: root.join(format!("node-{id}")) }
         };
         let nodes = ports.nodes.iter().enumerate().map(place).collect();
-        let founded = kept.is_some_and(|kept| kept.founded);
-        let mut layout =
-            Layout { root, _temporary: temporary, founded, ports, _held: held, nodes, certificates: None };
+        let (founded, has_demo_data) = kept.map_or((false, false), |kept| (kept.founded, kept.demo_data));
+        let mut layout = Layout {
+            root,
+            _temporary: temporary,
+            founded,
+            has_demo_data,
+            ports,
+            _held: held,
+            nodes,
+            certificates: None,
+        };
         layout.save()?;
         if wanted.tls {
             let directory = layout.root.join("certificates");
@@ -146,7 +159,12 @@ impl Layout {
     }
 
     fn save(&self) -> Outcome {
-        let kept = SavedLayout { format: FORMAT, founded: self.founded, ports: self.ports.clone() };
+        let kept = SavedLayout {
+            format: FORMAT,
+            founded: self.founded,
+            demo_data: self.has_demo_data,
+            ports: self.ports.clone(),
+        };
         let text = serde_json::to_string_pretty(&kept)
             .map_err(|e| Failure::failed(format!("cannot write {FILE}: {e}")))?;
         write_whole(&self.root.join(FILE), &text)
@@ -220,7 +238,7 @@ pub fn write_whole(path: &Path, text: &str) -> Outcome {
         .map_err(|e| cannot("write", path, &e))
 }
 
-fn cannot(what: &str, path: &Path, error: &std::io::Error) -> Failure {
+pub(super) fn cannot(what: &str, path: &Path, error: &std::io::Error) -> Failure {
     Failure::failed(format!("cannot {what} {}: {error}", path.display()))
 }
 

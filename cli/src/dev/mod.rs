@@ -6,9 +6,11 @@ mod demo;
 mod fleet;
 mod gateway;
 mod layout;
+mod month;
 mod ports;
 mod ready;
 mod running;
+mod sample;
 mod starts;
 mod stop;
 
@@ -17,4 +19,5 @@ pub use demo::demo;
 pub use gateway::DevGateway;
 pub use layout::Wanted;
 pub use running::{FirstPlan, Running};
+pub use sample::Sample;
 pub use stop::StopSignal;

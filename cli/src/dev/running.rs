@@ -9,7 +9,9 @@ use serde_json::{Value, json};
 use super::fleet::{Death, Fleet};
 use super::gateway::DevGateway;
 use super::layout::{Layout, NodePlace, Wanted};
+use super::month;
 use super::ready::until_ready;
+use super::sample::Sample;
 use super::stop::StopSignal;
 use crate::bench::Process;
 use crate::calls;
@@ -29,6 +31,8 @@ pub enum FirstPlan {
     Publish(String),
     /// Go on with the plan that is in force. Without one, publish this document.
     OrElse(String),
+    /// Begin a new cluster with this sample plan, and with so many days of made-up usage.
+    WithPast(Sample, u16),
 }
 
 /// The running cluster.
@@ -49,6 +53,9 @@ impl Running {
     /// Starts the nodes, waits until the cluster serves, and applies the plan.
     pub async fn start(wanted: &Wanted, plan: FirstPlan, stop: &mut StopSignal) -> Outcome<Running> {
         let mut layout = Layout::open(wanted)?;
+        if let FirstPlan::WithPast(sample, days) = plan {
+            month::found(&mut layout, sample, days)?;
+        }
         let admin = layout.certificates.as_ref().map(|certificates| certificates.admin());
         let certificates = admin.map(|files| Certificates::read(&files)).transpose();
         let certificates = certificates.map_err(|error| Failure::failed(error.to_string()))?;
@@ -88,6 +95,17 @@ impl Running {
     /// The gateway's address.
     pub fn gateway(&self) -> String {
         self.layout.gateway()
+    }
+
+    /// The URL of the console.
+    pub fn console(&self) -> String {
+        let scheme = if self.certificates.is_some() { "https" } else { "http" };
+        format!("{scheme}://{}/console/", self.gateway())
+    }
+
+    /// Whether the cluster began with made-up usage.
+    pub fn has_demo_data(&self) -> bool {
+        self.layout.has_demo_data
     }
 
     /// The address of the stand-in behind the gateway.
@@ -186,6 +204,7 @@ impl Running {
 /// Publishes the first plan or keeps the plan in force. Returns the generation if the plan was kept.
 async fn put_in_force(client: &Client, plan: FirstPlan) -> Outcome<Option<u64>> {
     let document = match plan {
+        FirstPlan::WithPast(..) => return Ok(None),
         FirstPlan::Publish(document) => document,
         FirstPlan::OrElse(document) => {
             let known = client.plans().await.map_err(|error| calls::failure("plan list", error))?;

@@ -52,7 +52,9 @@ impl Layout {
             ..GatewayConfig::default()
         };
         let path = self.write_config("gateway", &config)?;
-        Ok(self.start("gateway", vec!["gateway".into(), "--config".into(), path.into()]))
+        let mut arguments = vec!["gateway".into(), "--config".into(), path.into()];
+        arguments.extend(self.has_demo_data.then(|| "--demo-data".into()));
+        Ok(self.start("gateway", arguments))
     }
 
     fn start(&self, name: &str, arguments: Vec<OsString>) -> Start {
@@ -94,7 +96,7 @@ impl Layout {
     }
 }
 
-fn member(node: &NodePlace) -> Member {
+pub(super) fn member(node: &NodePlace) -> Member {
     Member { id: node.id, peer: node.peer(), client: node.client(), http: node.http() }
 }
 

@@ -75,6 +75,10 @@ pub struct GatewayConfig {
     #[doc(hidden)]
     #[serde(skip)]
     pub clock_skew_ms: i64,
+    /// Whether the ledger has made-up usage. `holdfast dev` sets it, and the console says so.
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub demo_data: bool,
     /// The certificates for callers and Envoy. Empty: no TLS.
     pub tls: holdfast_tls::ServerSettings,
     /// The upstream that requests are forwarded to, if there is only one.
@@ -113,6 +117,7 @@ impl Default for GatewayConfig {
             traffic_round_ms: TRAFFIC_ROUND_MS,
             response_pause_ms: RESPONSE_PAUSE_MS,
             clock_skew_ms: 0,
+            demo_data: false,
             tls: holdfast_tls::ServerSettings::default(),
             upstream: Upstream::default(),
             upstreams: Vec::new(),

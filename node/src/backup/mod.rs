@@ -13,6 +13,7 @@
 mod error;
 mod file;
 mod head;
+mod past;
 mod restore;
 mod rows;
 mod send;
@@ -20,5 +21,6 @@ mod send;
 pub use error::BackupError;
 pub use file::{Contents, inspect, verify};
 pub use head::encode_head;
+pub use past::Past;
 pub use restore::restore;
 pub(crate) use send::{Backups, Sending};

@@ -37,6 +37,7 @@ pub use leadership::MemberRules;
 pub use reads::ReadError;
 pub use settings::RaftSettings;
 pub use snapshot::Offload;
+pub(crate) use snapshot::restored::write_founder;
 pub use snapshot::restored::write_restored;
 pub use start::{NodeParts, RaftStartMode, StartError, start};
 pub use status::{MemberStatus, NodeStatus, Role};

@@ -5,29 +5,13 @@ use std::path::PathBuf;
 use serde_json::{Value, json};
 
 use crate::commands::plan;
-use crate::dev::{self, Company, DevGateway, FirstPlan, Running, StopSignal, Wanted};
+use crate::dev::{self, Company, DevGateway, FirstPlan, Running, Sample, StopSignal, Wanted};
 use crate::failure::{Failure, Outcome};
 use crate::output::Rows;
 use crate::settings::Settings;
 
-/// The sample plans.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
-enum Sample {
-    /// Everybody, each tenant and each user have a rate and a total
-    #[default]
-    ThreeLevel,
-    /// Budgets in money for departments, teams, people, keys and agent runs. It comes with keys
-    Company,
-}
-
-impl Sample {
-    fn plan(self) -> &'static str {
-        match self {
-            Sample::ThreeLevel => include_str!("../../../plans/three-level.yaml"),
-            Sample::Company => include_str!("../../../plans/company.yaml"),
-        }
-    }
-}
+/// A little more than a month, so that "the last 30 days" are full.
+const DAYS_DEFAULT: u16 = 35;
 
 /// Options of `dev`.
 #[derive(Debug, clap::Args)]
@@ -57,9 +41,21 @@ pub struct Args {
     /// Send no demo traffic
     #[arg(long)]
     no_traffic: bool,
+    /// Begin a new cluster with so many days of made-up usage [default: 35 if there is demo traffic, and neither --data nor --plan]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(0..=92), conflicts_with = "plan")]
+    days: Option<u16>,
     /// Stop when standard input closes, so that the cluster ends with the program that started it
     #[arg(long, hide = true)]
     stop_with_stdin: bool,
+}
+
+impl Args {
+    /// Programs and kept clusters get made-up usage only if they ask for it.
+    fn days(&self, settings: &Settings) -> u16 {
+        let has_traffic =
+            !self.no_traffic && (self.sample == Some(Sample::Company) || !settings.output.is_json());
+        self.days.unwrap_or(if has_traffic && self.data.is_none() { DAYS_DEFAULT } else { 0 })
+    }
 }
 
 /// Runs until it is stopped.
@@ -68,7 +64,9 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
     if args.print_plan {
         return settings.output.show(&json!({"document": sample}), || sample.to_owned());
     }
+    let days = args.days(settings);
     let plan = match &args.plan {
+        None if days > 0 => FirstPlan::WithPast(args.sample.unwrap_or_default(), days),
         None if args.sample.is_some() => FirstPlan::Publish(sample.to_owned()),
         None => FirstPlan::OrElse(sample.to_owned()),
         Some(file) => {
@@ -138,6 +136,8 @@ fn ready_line(running: &Running, company: Option<&Company>) -> Value {
         "ready": true,
         "nodes": running.nodes_document(),
         "gateway": running.dev_gateway().map(DevGateway::gateway_document),
+        "console": running.console(),
+        "demo_data": running.has_demo_data(),
         "upstream": running.dev_gateway().map(DevGateway::upstream_document),
         "tls": running.files().map(|files| json!({"ca": files.ca, "cert": files.cert, "key": files.key})),
     });
@@ -173,7 +173,7 @@ impl Shell {
     }
 }
 
-/// `has_sample`: a sample plan is in force, and nobody has used anything yet.
+/// `has_sample`: a sample plan is in force, and its tenants have not used anything yet.
 fn welcome(running: &Running, company: Option<&Company>, has_sample: bool) -> String {
     let mut rows = Rows::new(["node", "client", "peer", "http", "pid", "data"]);
     for row in running.node_rows() {
@@ -182,9 +182,12 @@ fn welcome(running: &Running, company: Option<&Company>, has_sample: bool) -> St
     let shell = Shell::of(running);
     let tries =
         company.map_or_else(|| tries_with_tenants(&shell, has_sample), |company| tries_in(company, &shell));
+    let demo_data = if running.has_demo_data() { " (with demo data)" } else { "" };
     format!(
-        "\n{}\nThe gateway listens on {}; a stand-in for a model answers behind it. {tries}\nCtrl-C stops everything.\n\n",
+        "\n{}\nThe console: {}{demo_data}\n\n\
+         The gateway listens on {}; a stand-in for a model answers behind it. {tries}\nCtrl-C stops everything.\n\n",
         rows.text(),
+        running.console(),
         running.gateway()
     )
 }

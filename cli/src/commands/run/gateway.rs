@@ -40,6 +40,9 @@ pub struct Args {
     /// Stop the gateway when standard input closes. For programs that start gateways and must not leave them running
     #[arg(long, hide = true)]
     stop_with_stdin: bool,
+    /// Let the console say that the usage is made up. For `holdfast dev`
+    #[arg(long, hide = true)]
+    demo_data: bool,
 }
 
 /// Checks the configuration, or runs the gateway until it is asked to stop.
@@ -58,7 +61,8 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
             answer["uncharged_paths"] = config.uncharged_paths().into();
         },
     )?;
-    let Some(config) = config else { return Ok(()) };
+    let Some(mut config) = config else { return Ok(()) };
+    config.demo_data = args.demo_data;
     service::log_to_stderr(&config.log_level)?;
     let mut stop = StopSignal::listen(args.stop_with_stdin)?;
     let failed = |error: ServeError| Failure::failed(format!("the gateway: {error}"));

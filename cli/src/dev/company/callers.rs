@@ -30,7 +30,7 @@ pub const CI: Key = Key { id: "mobile-ci", department: "engineering", team: "mob
 /// The key of an agent with two runs.
 pub const AGENT: Key =
     Key { id: "grace-agent", department: "research", team: "agents", person: Some("grace") };
-/// A key of the department that gets a budget of `DEPARTMENT_USD`.
+/// A key of the department that has `DEPARTMENT_USD` left.
 pub const CRM: Key = Key { id: "crm-bot", department: "sales", team: "accounts", person: None };
 /// The key of another team of that department.
 pub const NEWSLETTER: Key = Key { id: "newsletter", department: "sales", team: "marketing", person: None };
@@ -40,7 +40,7 @@ pub const KEYS: [Key; 5] = [ADA, CI, AGENT, CRM, NEWSLETTER];
 
 /// The budget of one key, which lasts for 5 s.
 pub const KEY_USD: u64 = 5;
-/// The budget of one department, which lasts for 15 s.
+/// What one department has left, which lasts for 15 s.
 pub const DEPARTMENT_USD: u64 = 30;
 /// The run that reaches the plan's cap, after 10 s.
 pub const LOOPING_RUN: &str = "fix-bug-42";

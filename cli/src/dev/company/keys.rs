@@ -98,6 +98,6 @@ impl Company {
 }
 
 /// Reads a name of the demo.
-pub(super) fn name<T: FromStr<Err: Display>>(text: &str) -> Outcome<T> {
+pub fn name<T: FromStr<Err: Display>>(text: &str) -> Outcome<T> {
     text.parse().map_err(|error| Failure::failed(format!("the demo's name {text}: {error}")))
 }

@@ -108,7 +108,7 @@ pub fn preface() -> String {
         "Demo traffic. Four callers ask for long answers at 1 USD each, and three budgets run out:\n\n\
          \x20 a key         {} got a budget of {KEY_USD} USD for this demo\n\
          \x20 a run         {} is in a loop in its run {LOOPING_RUN}, and the plan has a cap for each run\n\
-         \x20 a department  {} got {DEPARTMENT_USD} USD for this demo, which its two teams share\n\n\
+         \x20 a department  {} has {DEPARTMENT_USD} USD left for this demo, which its two teams share\n\n\
          The others are not affected. A line appears when a caller's outcome changes, also after you raise a limit:\n\n",
         CI.id, AGENT.id, CRM.department
     )

@@ -32,7 +32,8 @@ impl Company {
         output: Output,
     ) -> Outcome {
         set_budget(client, "key-month", Some(CI.team), (KEY, CI.id), KEY_USD).await?;
-        set_budget(client, "department-month", None, ("department", CRM.department), DEPARTMENT_USD).await?;
+        let usd = spent_usd(client, "department-month", CRM.team).await? + DEPARTMENT_USD;
+        set_budget(client, "department-month", None, ("department", CRM.department), usd).await?;
         if !output.is_json() {
             print(&preface())?;
         }
@@ -49,6 +50,13 @@ impl Company {
         }
         Ok(())
     }
+}
+
+/// What is used of a limit that applies to a team, in whole USD.
+async fn spent_usd(client: &Client, limit: &str, team: &str) -> Outcome<u64> {
+    let quota = client.quota(team, None).await;
+    let quota = quota.map_err(|error| calls::failure(&format!("quota of {team}"), error))?;
+    Ok(quota.lines.iter().find(|line| line.limit_id == limit).map_or(0, |line| line.used / USD))
 }
 
 /// Does what `holdfast limit set` does.

@@ -1,13 +1,15 @@
 //! The data of a node that begins a new cluster with a restored book.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use holdfast_ledger::BookSnapshot;
 
 use super::{encode_meta, encoded};
 use crate::raft::start::StartError;
-use crate::raft::types::{GROUP, Member, RaftMembership, RaftSnapshotMeta, RaftStoredMembership, log_id};
+use crate::raft::types::{
+    GROUP, Member, NodeId, RaftMembership, RaftSnapshotMeta, RaftStoredMembership, log_id,
+};
 use crate::storage::log::{Log, LogConfig, LogPosition, LogVote};
 use crate::storage::snapshot::SnapshotStore;
 use crate::storage::{Disk, Identity};
@@ -25,11 +27,21 @@ pub fn write_restored(
     addresses: Member,
     book: &BookSnapshot,
 ) -> Result<(), StartError> {
+    write_founder(disk, identity, BTreeMap::from([(identity.node_id, addresses)]), book)
+}
+
+/// As [`write_restored`], for one of several voters. Each of them must get the same members and the same book.
+pub(crate) fn write_founder(
+    disk: &Arc<dyn Disk>,
+    identity: &Identity,
+    members: BTreeMap<NodeId, Member>,
+    book: &BookSnapshot,
+) -> Result<(), StartError> {
     let header = book.header();
     // The log of a new cluster begins with its membership, so the first command is in a later entry.
     let (term, index) = (header.term.max(1), header.index.max(1));
     let id = identity.node_id;
-    let membership = RaftMembership::new(vec![BTreeSet::from([id])], BTreeMap::from([(id, addresses)]));
+    let membership = RaftMembership::new(vec![members.keys().copied().collect()], members);
     let membership = membership.map_err(|error| StartError::State(error.to_string()))?;
     let last = log_id(term, index);
     let meta = RaftSnapshotMeta {

@@ -1,0 +1,89 @@
+//! Budgets that fit the made-up usage. Those of the sample plans are for much more, or for much less.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use holdfast_ledger::labels::{LineageId, SetAmount};
+use holdfast_ledger::plan::Override;
+use holdfast_ledger::record::{Lane, LineageKey};
+use holdfast_ledger::{Book, Command, Labels, Plan};
+
+use super::cast::{Caller, TEAMS};
+use super::play::{OPERATOR, amounts_of, labels};
+use super::schedule::{DAY_MS, Schedule, Step};
+use crate::dev::company::name;
+use crate::failure::Outcome;
+
+/// The money of a team, in either sample plan.
+const TEAM_MONEY: [&str; 2] = ["team-month", "tenant-money-month"];
+/// The budget of a department and that of the company, in percent of what they use in 30 days.
+const GROUP_ROOM_PERCENT: u64 = 150;
+/// Each budget in money has at least this much beyond 30 days of use, in millionths: the live traffic needs it.
+const MONEY_ROOM_MIN: u64 = 60_000_000;
+
+/// Whose budget it is: a limit, with a team, a person and a department as far as the limit has them.
+type Subject = (&'static str, Option<&'static str>, Option<&'static str>, Option<&'static str>);
+
+/// The budgets of teams, departments and the company, as far as the plan has such limits.
+pub fn for_all(plan: &Plan, schedule: &Schedule) -> Outcome<Vec<Command>> {
+    let mut used: BTreeMap<&str, (u64, u64)> = BTreeMap::new();
+    for (_, step) in &schedule.steps {
+        if let Step::Call(call) = step {
+            let (tokens, micros) = amounts_of(plan, call.model, call.tokens);
+            let sum = used.entry(call.caller.team.name).or_default();
+            *sum = (sum.0 + tokens, sum.1 + micros);
+        }
+    }
+    let days = ((schedule.time_ms.end - schedule.time_ms.start) / DAY_MS).max(1);
+    let mut budgets: BTreeMap<Subject, u64> = BTreeMap::new();
+    for team in &TEAMS {
+        let (tokens, micros) =
+            used.get(team.name).map_or((0, 0), |sum| (sum.0 * 30 / days, sum.1 * 30 / days));
+        let money = |percent: u64| (micros * percent / 100).max(micros + MONEY_ROOM_MIN);
+        let mut add = |subject: Subject, amount: u64| *budgets.entry(subject).or_default() += amount;
+        for limit in TEAM_MONEY {
+            add((limit, Some(team.name), None, None), money(team.room_percent));
+        }
+        add(("tenant-tokens-month", Some(team.name), None, None), (tokens * 3).max(5_000_000));
+        add(("department-month", None, None, Some(team.department)), money(GROUP_ROOM_PERCENT));
+        add(("company-month", None, None, None), money(GROUP_ROOM_PERCENT));
+    }
+    budgets.retain(|subject, _| plan.limits.iter().any(|limit| limit.id.as_str() == subject.0));
+    budgets.into_iter().map(|(subject, amount)| set(subject, round_up(amount))).collect()
+}
+
+/// See [`Step::Tighten`]. `None`: nothing is spent yet in this month.
+pub fn tightened(book: &Book, caller: &Caller, percent: u64, at_ms: u64) -> Outcome<Option<Command>> {
+    let user = caller.person.map(name).transpose()?;
+    let lines = book.quota(&name(caller.team.name)?, user.as_ref(), at_ms);
+    let own = caller.person.map(|person| ("person-month", Some(person)));
+    let found = own.into_iter().chain(TEAM_MONEY.map(|limit| (limit, None))).find_map(|(limit, person)| {
+        let line = lines.iter().find(|line| line.limit.as_str() == limit && line.used > 0)?;
+        Some(((limit, Some(caller.team.name), person, None), line.used * 100 / percent))
+    });
+    found.map(|(subject, amount)| set(subject, amount.next_multiple_of(1_000_000))).transpose()
+}
+
+fn set((limit, team, person, department): Subject, amount: u64) -> Outcome<Command> {
+    let (tenant, user) = (team.map(name).transpose()?, person.map(name).transpose()?);
+    let key = LineageKey {
+        limit: name(limit)?,
+        tenant,
+        user,
+        route: None,
+        model: None,
+        region: None,
+        lane: Lane::Enforced,
+    };
+    let labels = department.map_or(Ok(Labels::NONE), |department| labels("department", department))?;
+    Ok(Command::SetAmount(SetAmount {
+        subject: Arc::new(LineageId::new(&key, &labels)),
+        amount: Some(Override::Amount { amount, burst: None }),
+        actor: name(OPERATOR)?,
+    }))
+}
+
+/// To a figure that a person would choose: 230 becomes 250, and 1 730 becomes 2 000.
+fn round_up(amount: u64) -> u64 {
+    amount.next_multiple_of((10_u64.pow(amount.max(1).ilog10()) / 2).max(1))
+}
