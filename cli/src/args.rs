@@ -151,6 +151,9 @@ pub enum Command {
     Adjust(commands::plan::adjust::Args),
     /// Show events, and follow new ones
     Events(commands::usage::events::Args),
+    /// Send the events and alerts of the whole platform to a URL or to Slack
+    #[command(subcommand)]
+    Webhook(commands::plan::webhook::PlatformCommand),
     /// Show the usage of accounting epochs that have ended
     Statements(commands::usage::statements::Args),
     /// Show the state of every member: role, term, log, lag and clock

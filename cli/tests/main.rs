@@ -1,6 +1,7 @@
 //! Tests of the `holdfast` program. They are one program, so that their shared code is compiled once.
 #![allow(clippy::unwrap_used)]
 
+mod alerts;
 mod cluster;
 mod common;
 mod company;

@@ -568,7 +568,7 @@ pub struct Unfreeze {
 /// See [`Command::SetWebhook`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SetWebhook {
-    /// The tenant.
+    /// The tenant, or [`TenantId::platform`].
     pub tenant: TenantId,
     /// Where its events go; `None` removes the webhook.
     pub webhook: Option<Webhook>,
@@ -579,7 +579,7 @@ pub struct SetWebhook {
 /// See [`Command::AdvanceWebhook`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AdvanceWebhook {
-    /// The tenant.
+    /// The tenant, or [`TenantId::platform`].
     pub tenant: TenantId,
     /// The number of the last event that was sent or need not be sent.
     pub cursor: u64,

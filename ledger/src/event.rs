@@ -27,6 +27,26 @@ pub struct Event {
     pub kind: EventKind,
 }
 
+/// The `percent` of the [`EventKind::Crossed`] which tells that a lineage will run out. No threshold is 0.
+pub const FORECAST: u8 = 0;
+
+/// How far a lineage was at an event of its ladder.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Progress {
+    /// The lineage's unit.
+    pub unit: Unit,
+    /// The plan's currency, if the unit is money.
+    pub currency: Option<String>,
+    /// What the ladder counts as used. Holds are part of it.
+    pub used: u64,
+    /// What the lineage may use in its epoch.
+    pub allowed: u64,
+    /// End of the epoch, ms; `None`: it has none.
+    pub epoch_end_ms: Option<u64>,
+    /// The [forecast](crate::plan::runs_out_ms), ms.
+    pub runs_out_ms: Option<u64>,
+}
+
 /// What happened.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum EventKind {
@@ -36,10 +56,12 @@ pub enum EventKind {
         lineage: Arc<LineageId>,
         /// Start of its accounting epoch, ms; `None` = `continuous`.
         epoch_start_ms: Option<u64>,
-        /// The threshold, percent.
+        /// The threshold, percent; or [`FORECAST`].
         percent: u8,
-        /// The tier that begins there.
+        /// The tier that begins there; [`Tier::Normal`]: none does.
         tier: Tier,
+        /// The amounts; `None` before [`crate::rules::NEIGHBOURS`].
+        progress: Option<Box<Progress>>,
     },
     /// A lineage went into debt: its subjects are suspended until it is repaid.
     Indebted {
@@ -145,9 +167,9 @@ pub enum EventKind {
         /// Who did it.
         actor: ActorName,
     },
-    /// A tenant's webhook was set, changed or removed. The event has neither address nor key.
+    /// A webhook was set, changed or removed. The event has neither address nor key.
     WebhookSet {
-        /// The tenant.
+        /// The tenant, or [`TenantId::platform`].
         tenant: TenantId,
         /// Whether it was removed.
         removed: bool,
@@ -230,9 +252,9 @@ impl EventKind {
             | EventKind::Unfrozen { scope, .. }
             | EventKind::Frozen { scope, .. } => Some(&scope.tenant),
             EventKind::UnknownResolved { tenant, .. }
-            | EventKind::WebhookSet { tenant, .. }
             | EventKind::TenantLabelsSet { tenant, .. }
             | EventKind::TenantSet { tenant, .. } => Some(tenant),
+            EventKind::WebhookSet { tenant, .. } => Some(tenant).filter(|tenant| !tenant.is_platform()),
             EventKind::AmountSet(version) => version.subject.tenant.as_ref(),
             EventKind::CredentialSet { tenant, .. } => tenant.as_ref(),
             EventKind::Dispute(event) => Some(&event.tenant),

@@ -306,6 +306,21 @@ ulid!(
     AdjustmentId
 );
 
+impl TenantId {
+    /// The text of [`TenantId::platform`]. No tenant can have this name, since it begins with `{`.
+    pub const PLATFORM: &str = "{platform}";
+
+    /// The owner of the webhook that gets the events of all tenants, and those without a tenant. It is valid only there.
+    pub fn platform() -> Self {
+        TenantId(Self::PLATFORM.into())
+    }
+
+    /// Whether this is [`TenantId::platform`].
+    pub fn is_platform(&self) -> bool {
+        self.as_str() == Self::PLATFORM
+    }
+}
+
 impl RouteName {
     /// A value that sorts before every name. It is not a valid name itself.
     pub(crate) fn before_all() -> Self {

@@ -218,6 +218,9 @@ pub const LEGS_MAX: usize = 32;
 /// Most limits of one plan.
 pub const LIMITS_PER_PLAN_MAX: usize = 256;
 
+/// Most thresholds in the `notify` of a ladder. One request can cross them all, and each is an event.
+pub const NOTIFY_THRESHOLDS_MAX: usize = 8;
+
 /// Most routes of one plan.
 pub const ROUTES_PER_PLAN_MAX: usize = 256;
 

@@ -314,7 +314,8 @@ pub struct Lineage {
     pub past_used: i128,
     /// The running epoch's overdraft issued minus repaid on its earlier accounts.
     pub past_debt: i128,
-    /// Thresholds that were crossed in the running epoch, also those of an earlier ladder: bit p = p percent.
+    /// Thresholds that were crossed in the running epoch, also those of an earlier ladder: bit p = p percent. Bit 0: the
+    /// forecast was told.
     pub crossed: u128,
     /// Overdraft issued minus repaid on archived accounts of all epochs.
     pub archived_debt: i128,

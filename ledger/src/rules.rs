@@ -20,7 +20,8 @@
 //! | 8 | an entry serves half as many timers, and checks half as many unused lineages |
 //! | 9 | an entry replays half as many old plans; its first timer work counts toward the work for its new rows |
 //! | 10 | reports; disputed usage; a gateway's own reservations; a tenant's share of each ceiling; unknown usage ends;
-//! |   | labels; amounts for one subject; options of keys, and a million of them; the usage record |
+//! |   | labels; amounts for one subject; options of keys, and a million of them; the usage record;
+//! |   | the plan key `notify`; amounts in the events of a ladder; the platform's webhook; webhooks in Slack's form |
 
 use std::borrow::Cow;
 use std::fmt;
@@ -102,6 +103,10 @@ pub static RECORD_NEED: Need = Need { rules_version: NEIGHBOURS, what: Cow::Borr
 
 static KEY_NEED: Need =
     Need { rules_version: NEIGHBOURS, what: Cow::Borrowed("a key with options or amounts") };
+static PLATFORM_NEED: Need =
+    Need { rules_version: NEIGHBOURS, what: Cow::Borrowed("the webhook of the platform") };
+static SLACK_NEED: Need =
+    Need { rules_version: NEIGHBOURS, what: Cow::Borrowed("a webhook in Slack's form") };
 static LABELS_NEED: Need = Need { rules_version: NEIGHBOURS, what: Cow::Borrowed("a label") };
 static AMOUNTS_NEED: Need =
     Need { rules_version: NEIGHBOURS, what: Cow::Borrowed("an amount for one subject") };
@@ -212,6 +217,7 @@ impl Command {
                 let (tenant, user, route) = (tenant.as_ref(), user.as_ref(), route.as_ref());
                 need_of_names(tenant, user, route, model.as_ref(), region.as_ref())
             }
+            Command::SetWebhook(set) if set.tenant.is_platform() => None,
             Command::SetWebhook(set) => need_of_names(Some(&set.tenant), None, None, None, None),
             Command::AdvanceWebhook(advance) => need_of_names(Some(&advance.tenant), None, None, None, None),
             Command::SetCredential(set) => match &set.credential.holder {
@@ -267,6 +273,11 @@ impl Command {
             Command::Report(_) => Some(&USAGE_REPORTS_NEED),
             Command::ResolveDispute(_) => Some(&DISPUTES_NEED),
             Command::SetKey(_) => Some(&KEY_NEED),
+            Command::SetWebhook(set) if set.tenant.is_platform() => Some(&PLATFORM_NEED),
+            Command::AdvanceWebhook(advance) if advance.tenant.is_platform() => Some(&PLATFORM_NEED),
+            Command::SetWebhook(set) if set.webhook.as_ref().is_some_and(|hook| hook.url.is_marked()) => {
+                Some(&SLACK_NEED)
+            }
             Command::SetAmount(_) => Some(&AMOUNTS_NEED),
             Command::SetTenantLabels(_) => Some(&LABELS_NEED),
             Command::RetireMember(_) => Some(&RETIREMENTS_NEED),

@@ -1,4 +1,4 @@
-//! Webhooks: where the events of a tenant are sent.
+//! Webhooks: where the events of a tenant, or of the whole platform, are sent.
 
 use std::fmt;
 use std::sync::Arc;
@@ -6,8 +6,15 @@ use std::sync::Arc;
 use crate::ids::{ActorName, TenantId};
 use crate::limits::{WEBHOOK_SECRET_BYTES_MAX, WEBHOOK_SECRET_BYTES_MIN, WEBHOOK_URL_BYTES_MAX};
 
+/// Stands before the address of a receiver that takes Slack's form of message.
+const SLACK_MARK: &str = "slack+";
+
+/// How Slack's own incoming webhooks begin. They take no other form, so they need no mark.
+const SLACK_ADDRESSES: [&str; 2] =
+    ["https://hooks.slack.com/services/", "https://hooks.slack-gov.com/services/"];
+
 /// An address that events are sent to. Only its form is checked here: visible ASCII, not too long, beginning with `http://` or
-/// `https://`. The sender parses it as a URL.
+/// `https://`, possibly after `slack+`. The sender parses it as a URL.
 #[derive(Clone, PartialEq, Eq)]
 pub struct WebhookUrl(Arc<str>);
 
@@ -31,6 +38,7 @@ impl WebhookUrl {
     /// # Errors
     /// What is wrong with it.
     pub fn new(text: &str) -> Result<Self, UrlError> {
+        let (whole, text) = (text, text.strip_prefix(SLACK_MARK).unwrap_or(text));
         if text.len() > WEBHOOK_URL_BYTES_MAX {
             return Err(UrlError::TooLong(text.len()));
         }
@@ -40,19 +48,46 @@ impl WebhookUrl {
         if !text.starts_with("https://") && !text.starts_with("http://") {
             return Err(UrlError::Scheme);
         }
-        Ok(WebhookUrl(text.into()))
+        Ok(WebhookUrl(whole.into()))
     }
 
     /// The text as it was given.
     pub fn as_str(&self) -> &str {
         &self.0
     }
+
+    /// The URL to post to.
+    pub fn target(&self) -> &str {
+        self.0.strip_prefix(SLACK_MARK).unwrap_or(&self.0)
+    }
+
+    /// The same address, for a receiver that takes Slack's form of message.
+    #[must_use]
+    pub fn for_slack(self) -> Self {
+        if self.is_slack() { self } else { WebhookUrl([SLACK_MARK, &self.0].concat().into()) }
+    }
+
+    /// Whether the receiver takes Slack's form of message.
+    pub fn is_slack(&self) -> bool {
+        self.is_marked() || SLACK_ADDRESSES.iter().any(|beginning| self.0.starts_with(beginning))
+    }
+
+    pub(crate) fn is_marked(&self) -> bool {
+        self.0.starts_with(SLACK_MARK)
+    }
+
+    /// The address for operators. Whoever has the path of a Slack address can post there, so it ends after the host.
+    pub fn shown(&self) -> &str {
+        let target = self.target();
+        let end = target.match_indices(['/', '?', '#']).nth(2).filter(|_| self.is_slack());
+        end.map_or(target, |(at, _)| &target[..at])
+    }
 }
 
-/// Shows the address without its query, which may contain a credential.
+/// Shows the address without the parts that may contain a credential.
 impl fmt::Debug for WebhookUrl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.0.split(['?', '#']).next().unwrap_or_default())
+        f.write_str(self.shown().split(['?', '#']).next().unwrap_or_default())
     }
 }
 
@@ -88,10 +123,10 @@ pub struct Webhook {
     pub secret: WebhookSecret,
 }
 
-/// A tenant's webhook and how far it has been served.
+/// A webhook and how far it has been served.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WebhookRow {
-    /// The tenant.
+    /// The tenant, or [`TenantId::platform`].
     pub tenant: TenantId,
     /// The address and the key.
     pub webhook: Webhook,
@@ -119,6 +154,22 @@ mod tests {
         assert!(WebhookSecret::new(&[7; WEBHOOK_SECRET_BYTES_MIN]).is_some());
         assert!(WebhookSecret::new(&[7; WEBHOOK_SECRET_BYTES_MIN - 1]).is_none());
         assert!(WebhookSecret::new(&[7; WEBHOOK_SECRET_BYTES_MAX + 1]).is_none());
+    }
+
+    #[test]
+    fn case_251_a_slack_address_is_known_and_its_path_is_not_shown() -> Result<(), UrlError> {
+        let own = WebhookUrl::new("https://hooks.slack.com/services/T0/B0/hidden")?;
+        assert!(own.is_slack() && own.clone().for_slack() == own);
+        assert_eq!(format!("{own:?}"), "https://hooks.slack.com");
+        for address in ["http://chat.internal:81/hooks/hidden", "http://chat.internal:81?hidden"] {
+            let plain = WebhookUrl::new(address)?;
+            assert_eq!((plain.is_slack(), plain.shown()), (false, address));
+            let marked = WebhookUrl::new(plain.for_slack().as_str())?;
+            assert_eq!((marked.is_slack(), marked.target()), (true, address));
+            assert_eq!(marked.shown(), "http://chat.internal:81");
+        }
+        assert_eq!(WebhookUrl::new("slack+slack+https://chat.internal"), Err(UrlError::Scheme));
+        Ok(())
     }
 
     #[test]

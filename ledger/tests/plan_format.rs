@@ -428,6 +428,26 @@ fn each_fault_of_a_limit_has_its_answer() {
             "is 101%; at most 100% is possible",
         ),
         (
+            "unit: tokens, scope: global, period: {limit: 1, every: day}, ladder: {notify: [50%, 101%]}",
+            ".ladder.notify[1]",
+            "is 101%; at most 100% is possible",
+        ),
+        (
+            "unit: tokens, scope: global, period: {limit: 1, every: day}, ladder: {notify: [forcast]}",
+            ".ladder.notify[0]",
+            "must be a percentage such as 50%, or forecast, is \"forcast\"",
+        ),
+        (
+            "unit: tokens, scope: global, period: {limit: 1, every: lifetime}, ladder: {notify: forecast}",
+            ".ladder.notify",
+            "is forecast, which needs a period that ends",
+        ),
+        (
+            "unit: tokens, scope: global, period: {limit: 1, every: day}, ladder: {notify: [1, 2, 3, 4, 5, 6, 7, 8, 9]}",
+            ".ladder.notify",
+            "has too many thresholds; at most 8 are possible",
+        ),
+        (
             "unit: tokens, scope: global, bucket: {amount: 1}, ladder: {alert: 50}",
             ".ladder",
             "does not apply to a bucket, which has no total",

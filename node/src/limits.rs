@@ -253,6 +253,13 @@ pub const WEBHOOK_PAUSE_MS_MAX: u64 = 300_000;
 /// the book keeps. With a larger lag a new leader might have to report missed events.
 pub const WEBHOOK_CURSOR_LAG_MAX: u64 = holdfast_ledger::limits::EVENTS_KEPT_MAX as u64 / 4;
 
+/// Pause between two messages in Slack's form, ms. Slack takes one message a second.
+pub const WEBHOOK_SLACK_PAUSE_MS: u64 = 1_000;
+
+/// Most events that wait for all webhooks together. The book's events fill at most half, since each waits for at most two
+/// webhooks. The rest is for events that later ones have pushed out of the book.
+pub const WEBHOOK_EVENTS_WAITING_MAX: usize = 4 * holdfast_ledger::limits::EVENTS_KEPT_MAX;
+
 /// Shortest time between two log entries that record cursors: at most four small entries a second.
 pub const WEBHOOK_RECORD_PAUSE: Duration = Duration::from_millis(250);
 

@@ -1,6 +1,6 @@
 //! Figures about quotas that the command line and gateways share.
 
-use holdfast_ledger::plan::{Level, Limit, Override, Period, Plan, Rule, TenantRecord};
+use holdfast_ledger::plan::{Level, Limit, Override, Period, Plan, Rule, TenantRecord, at_this_pace_ms};
 use holdfast_ledger::rules::TRAFFIC_REPORTS;
 use holdfast_ledger::unit::Unit;
 
@@ -103,13 +103,7 @@ pub fn main_line<'a>(lines: impl Iterator<Item = &'a v1::QuotaLine> + Clone) -> 
 /// amount.
 pub fn used_up_at_ms(line: &v1::QuotaLine, now_ms: u64) -> Option<u64> {
     let (start_ms, reset_ms, remaining) = (line.epoch_start_ms?, line.reset_at_ms?, line.remaining?);
-    let used = u128::from(line.used) + u128::from(line.held);
-    let left_ms = match remaining {
-        0 => 0,
-        _ => (u128::from(remaining) * u128::from(now_ms.saturating_sub(start_ms))).checked_div(used)?,
-    };
-    let at_ms = now_ms.saturating_add(u64::try_from(left_ms).unwrap_or(u64::MAX));
-    (at_ms < reset_ms).then_some(at_ms)
+    at_this_pace_ms(line.used.saturating_add(line.held), remaining, start_ms..reset_ms, now_ms)
 }
 
 #[cfg(test)]

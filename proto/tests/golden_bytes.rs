@@ -201,6 +201,8 @@ fn webhooks() {
         "08011a41ca013e0a0461636d6512310a1568747470733a2f2f61636d652e6578616d706c652f12180707070707070707070707070707070707070707070707071a036f7073",
     );
     check(Command::SetWebhook(SetWebhook { webhook: None, ..set }), "08011a0eca010b0a0461636d651a036f7073");
+    let of_platform = AdvanceWebhook { tenant: holdfast_ledger::ids::TenantId::platform(), cursor: 300 };
+    check(Command::AdvanceWebhook(of_platform), "08011a12d2010f0a0a7b706c6174666f726d7d10ac02");
     let advance = AdvanceWebhook { tenant: "acme".parse().unwrap(), cursor: 300 };
     check(Command::AdvanceWebhook(advance), "08011a0cd201090a0461636d6510ac02");
 }

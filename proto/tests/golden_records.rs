@@ -8,11 +8,11 @@ use holdfast_ledger::adjust::{AdjustmentReceipt, AdjustmentRow, Boost, Operated,
 use holdfast_ledger::answer::{Correction, Estimate, Extras, Reason, State, Tier};
 use holdfast_ledger::credential::{Credential, CredentialRow, Holder, SecretHash};
 use holdfast_ledger::dispute::{Dispute, DisputedLeg};
-use holdfast_ledger::event::{Event, EventKind, Statement};
+use holdfast_ledger::event::{Event, EventKind, FORECAST, Progress, Statement};
 use holdfast_ledger::ids::TenantId;
 use holdfast_ledger::labels::{AmountVersion, LineageId, LiveValue, TenantLabels};
 use holdfast_ledger::member::RetiredMember;
-use holdfast_ledger::plan::{Calendar, Ladder, Level, Override, Period, Plan, Rule};
+use holdfast_ledger::plan::{Calendar, Ladder, Level, Notify, Override, Period, Plan, Rule};
 use holdfast_ledger::query::{PublishedPlan, TenantVersion};
 use holdfast_ledger::record::{
     Account, CalendarRow, ClosedAccount, Columns, Freeze, FreezeCause, FreezeScope, Header, Lane, Leg,
@@ -23,6 +23,7 @@ use holdfast_ledger::traffic::{AnsweredKey, AnsweredSums, RefusedKey, TrafficHou
 use holdfast_ledger::webhook::{Webhook, WebhookRow, WebhookSecret, WebhookUrl};
 use holdfast_ledger::{Adjust, Adjustment, AdjustmentId, Amounts, Labels, ReservationId, Unit};
 use holdfast_proto::records::{decode_record, encode_record};
+use holdfast_proto::v1;
 
 const PLAN: &str = include_str!("../../scripts/plans/three-level.yaml");
 const ID: ReservationId = ReservationId(0x0123_4567_89ab_cdef_0011_2233_4455_6677);
@@ -93,7 +94,7 @@ fn lineage(rule: Rule) -> Record {
         unit: Unit::Tokens,
         kind: LimitKind::Total,
         rule: Some(rule),
-        ladder: Some(Ladder { alert_percent: 80, degrade_percent: 95 }),
+        ladder: Some(Ladder::default()),
         overdraft_max: Some(1),
         seen_generation: 2,
         replayed_ms: 3,
@@ -489,6 +490,13 @@ fn traffic() {
 }
 
 #[test]
+fn ladder_with_further_events() {
+    let ladder = Ladder { notify: Notify::new([99, 50], true).unwrap(), ..Ladder::default() };
+    let bytes = prost::Message::encode_to_vec(&v1::StoredLadder::from(ladder));
+    assert_eq!(bytes, [0x08, 80, 0x10, 95, 0x18, 0xb2, 0xc6, 0x01, 0x20, 1]);
+}
+
+#[test]
 fn removed_members() {
     let removed = RetiredMember { node_id: 3, disk_id: ID.0, at_ms: 9 };
     check(Record::RetiredMember(removed), "ba0316080312100123456789abcdef00112233445566771809");
@@ -503,10 +511,30 @@ fn events() {
         epoch_start_ms: Some(1),
         percent: 80,
         tier: Tier::DegradedLight,
+        progress: None,
     };
     check(
         event(crossed),
         "5233080110021803222b0a230a06746f6b656e73120461636d651a0275312204636861742a056c6172676532026575100118502002",
+    );
+    let progress = Progress {
+        unit: Unit::Micros,
+        currency: Some("EUR".into()),
+        used: 5,
+        allowed: 9,
+        epoch_end_ms: Some(7),
+        runs_out_ms: Some(6),
+    };
+    let forecast = EventKind::Crossed {
+        lineage: lineage.clone(),
+        epoch_start_ms: Some(1),
+        percent: FORECAST,
+        tier: Tier::Normal,
+        progress: Some(Box::new(progress)),
+    };
+    check(
+        event(forecast),
+        "5242080110021803223a0a230a06746f6b656e73120461636d651a0275312204636861742a056c6172676532026575100120012a0f080412034555521805200928073006",
     );
     check(
         event(EventKind::Indebted { lineage: lineage.clone(), reservation: Some(ID) }),

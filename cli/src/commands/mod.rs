@@ -56,6 +56,7 @@ fn run_one(settings: &Settings, command: Command) -> Outcome {
         Command::Limit(command) => wait(limit::run(settings, command)),
         Command::Explain(args) => wait(limit::explain::run(settings, args)),
         Command::Tenant(command) => wait(plan::tenant::run(settings, command)),
+        Command::Webhook(command) => wait(plan::webhook::run_for_platform(settings, command)),
         Command::Key(command) => wait(access::key::run(settings, command)),
         Command::Cert(command) => access::cert::run(settings, command),
         Command::History(args) => wait(usage::history::run(settings, args)),

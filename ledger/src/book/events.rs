@@ -2,20 +2,17 @@
 
 use std::sync::Arc;
 
-use smallvec::SmallVec;
 use xxhash_rust::xxh3::xxh3_128;
 
-use crate::answer::Tier;
 use crate::book::accounts::adjustments::write_receipt;
 use crate::book::accounts::lineage::write_key;
 use crate::book::neighbours::NEWER_EVENTS;
 use crate::book::plans::amounts::write_amount;
-use crate::book::reservations::judge::{ratio, tier_of};
 use crate::book::store::bytes::RowBytes;
 use crate::book::store::hashing::write_scope;
 use crate::book::{Book, Counted, Kept};
 use crate::dispute::DisputeEvent;
-use crate::event::{Effect, Event, EventKind};
+use crate::event::{Effect, Event, EventKind, Progress};
 use crate::exact::Exact;
 use crate::ids::{RouteName, TenantId, UserId};
 use crate::limits::{EVENTS_KEPT_MAX, EVENTS_KEPT_MS};
@@ -92,34 +89,6 @@ impl Book {
         let passed = usize::try_from(sequence.saturating_sub(self.first_event())).unwrap_or(usize::MAX);
         self.events.range(passed.min(self.events.len())..)
     }
-
-    /// Writes an event for each threshold that a lineage has reached, once per epoch.
-    pub(crate) fn announce_crossings(&mut self, slot: u32) {
-        let Some(row) = self.lineages.find(slot) else { return };
-        let Some(ladder) = row.ladder else { return };
-        let steps =
-            [(ladder.alert_percent, Tier::DegradedLight), (ladder.degrade_percent, Tier::DegradedHeavy)];
-        let all = steps.iter().fold(0, |all, (percent, _)| all | bit(*percent));
-        if row.crossed & all == all {
-            return;
-        }
-        let Some(ratio) = ratio(row, 0) else { return };
-        let reached = tier_of(&ladder, ratio);
-        let fresh =
-            steps.into_iter().filter(|(percent, tier)| *tier <= reached && row.crossed & bit(*percent) == 0);
-        let fresh: SmallVec<[(u8, Tier); 2]> = fresh.collect();
-        let (lineage, epoch_start_ms) = (Arc::clone(&row.key), row.current.epoch_start_ms);
-        for (percent, tier) in fresh {
-            self.lineages.get_mut(slot).crossed |= bit(percent);
-            let lineage = Arc::clone(&lineage);
-            self.push_event(EventKind::Crossed { lineage, epoch_start_ms, percent, tier });
-        }
-    }
-}
-
-/// The bit of a threshold in [`crate::record::Lineage::crossed`].
-fn bit(percent: u8) -> u128 {
-    1 << percent.min(127)
 }
 
 pub(crate) fn hash_event(event: &Event) -> u128 {
@@ -134,12 +103,20 @@ pub(crate) fn hash_event(event: &Event) -> u128 {
 
 fn write_kind(kind: &EventKind, out: &mut RowBytes) {
     match kind {
-        EventKind::Crossed { lineage, epoch_start_ms, percent, tier } => {
+        EventKind::Crossed { lineage, epoch_start_ms, percent, tier, progress } => {
             out.put_u8(1);
             write_key(lineage, out);
             out.put_option(*epoch_start_ms);
             out.put_u8(*percent);
             out.put_u8(*tier as u8);
+            if let Some(Progress { unit, currency, used, allowed, epoch_end_ms, runs_out_ms }) =
+                progress.as_deref()
+            {
+                out.put_u8(*unit as u8);
+                out.put_optional_text(currency.as_deref());
+                out.put_words([*used, *allowed]);
+                out.put_options([*epoch_end_ms, *runs_out_ms]);
+            }
         }
         EventKind::Indebted { lineage, reservation } => {
             out.put_u8(2);

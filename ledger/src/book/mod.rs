@@ -85,6 +85,7 @@ use store::prefetch::{LineagesAhead, PREFETCH_COMMANDS};
 pub(crate) use store::shared_map::SharedMap;
 
 pub(crate) mod accounts;
+mod alerts;
 mod check;
 mod credentials;
 mod events;

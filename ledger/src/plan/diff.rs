@@ -319,8 +319,9 @@ fn limit_facts(limit: &Limit) -> Facts {
         Rule::Period { limit, .. } | Rule::Concurrency { limit } => put(&mut facts, "amount", Some(limit)),
         Rule::Unlimited { .. } => put(&mut facts, "amount", Some("unlimited")),
     }
-    let ladder = limit.ladder.map(|Ladder { alert_percent, degrade_percent }| {
-        format!("alert {alert_percent}%, degrade {degrade_percent}%")
+    let ladder = limit.ladder.map(|Ladder { alert_percent, degrade_percent, notify }| {
+        let notify = if notify.is_empty() { String::new() } else { format!(", notify {notify}") };
+        format!("alert {alert_percent}%, degrade {degrade_percent}%{notify}")
     });
     put(&mut facts, "ladder", Some(ladder.as_deref().unwrap_or("none")));
     put(&mut facts, "overdraft_max", limit.overdraft_max);

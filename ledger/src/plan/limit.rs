@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::ids::LimitId;
 use crate::labels::{MODEL, REGION, ROUTE};
-use crate::plan::{Audience, Calendar, Match};
+use crate::plan::{Audience, Calendar, Match, Notify};
 use crate::unit::Unit;
 
 /// One rule on one unit at one scope.
@@ -185,10 +185,12 @@ pub struct Ladder {
     pub alert_percent: u8,
     /// From here on the tier is DEGRADED_HEAVY; default 95.
     pub degrade_percent: u8,
+    /// Further events, which change no tier; default none.
+    pub notify: Notify,
 }
 
 impl Default for Ladder {
     fn default() -> Self {
-        Ladder { alert_percent: 80, degrade_percent: 95 }
+        Ladder { alert_percent: 80, degrade_percent: 95, notify: Notify::default() }
     }
 }

@@ -8,6 +8,7 @@ use crate::ids::{TenantId, TierId};
 use crate::labels::Labels;
 use crate::rules::Needs;
 
+mod alerts;
 mod bill;
 mod calendar;
 mod ceilings;
@@ -25,6 +26,8 @@ mod rollout;
 mod route;
 mod tenant;
 
+pub(crate) use alerts::is_forecast_worth_telling;
+pub use alerts::{Notify, at_this_pace_ms, runs_out_ms};
 pub use bill::{Bill, BillItem, Metered, TOKEN_PARTS};
 pub use calendar::{Calendar, Period};
 pub use ceilings::Ceilings;

@@ -12,6 +12,7 @@ use holdfast_ledger::command::{
 };
 use holdfast_ledger::credential::{Credential, Holder, SecretHash};
 use holdfast_ledger::dispute::{ResolveDispute, Verdict};
+use holdfast_ledger::ids::TenantId;
 use holdfast_ledger::plan::{Calendar, Period, Plan, TenantRecord};
 use holdfast_ledger::query::QuerySubject;
 use holdfast_ledger::record::{FreezeScope, Lane};
@@ -28,6 +29,11 @@ pub type Transition = (String, String);
 
 /// The default start time of a script.
 const START: &str = "2026-07-01T12:00:00Z";
+
+/// Whose webhook it is.
+fn owner(word: &str) -> TenantId {
+    if word == TenantId::PLATFORM { TenantId::platform() } else { word.parse().unwrap() }
+}
 
 pub struct Run {
     name: String,
@@ -492,11 +498,11 @@ impl Run {
                     url: WebhookUrl::new(url).unwrap(),
                     secret: WebhookSecret::new(words.option("secret").unwrap().as_bytes()).unwrap(),
                 });
-                let tenant = words.plain[0].parse().unwrap();
+                let tenant = owner(&words.plain[0]);
                 Command::SetWebhook(SetWebhook { tenant, webhook, actor: actor() })
             }
             "delivered" => Command::AdvanceWebhook(AdvanceWebhook {
-                tenant: words.plain[0].parse().unwrap(),
+                tenant: owner(&words.plain[0]),
                 cursor: words.plain[1].parse().unwrap(),
             }),
             "credential" => {

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use holdfast_ledger::adjust::{Adjustment, AdjustmentReceipt, Standing};
-use holdfast_ledger::answer::{Answer, Receipt, Refusal, Rejection};
+use holdfast_ledger::answer::{Answer, Receipt, Refusal, Rejection, Tier};
 use holdfast_ledger::credential::{Credential, CredentialRow, Holder};
 use holdfast_ledger::dispute::Dispute;
-use holdfast_ledger::event::EventKind;
+use holdfast_ledger::event::{EventKind, FORECAST, Progress};
 use holdfast_ledger::loss::LimitLoss;
 use holdfast_ledger::query::{Drain, EpochStatement, QuotaLine, RolledBack};
 use holdfast_ledger::record::{Account, Columns, Lane, Record};
@@ -289,6 +289,16 @@ pub fn accounts(book: &mut Book) -> BTreeMap<(String, u32), String> {
 
 pub fn event(kind: &EventKind) -> String {
     match kind {
+        // The events of `notify`, with their amounts.
+        EventKind::Crossed { lineage, percent, tier: Tier::Normal, progress: Some(progress), .. } => {
+            let Progress { unit, currency, used, allowed, runs_out_ms, .. } = progress.as_ref();
+            let what =
+                if *percent == FORECAST { "forecast".to_owned() } else { format!("crossed {percent}%") };
+            let unit = currency.as_ref().map_or_else(|| unit.to_string(), |code| format!("{unit} {code}"));
+            let runs_out =
+                runs_out_ms.map_or_else(String::new, |at_ms| format!(", runs out {}", time::show(at_ms)));
+            format!("{what}, {lineage}: {used} of {allowed} {unit}{runs_out}")
+        }
         EventKind::Crossed { lineage, percent, tier, .. } => {
             format!("crossed {percent}% {}, {lineage}", tier.as_str())
         }

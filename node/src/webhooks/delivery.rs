@@ -23,17 +23,22 @@ pub(super) struct Delivery {
     pub(super) body: String,
 }
 
-/// Makes the delivery of an event. `missed` has the first and last number of events that the book removed before their
-/// delivery.
+/// Makes the delivery of the event with this number.
 pub(super) fn delivery(
     cluster_id: &str,
     secret: &WebhookSecret,
-    event: &Event,
-    missed: Option<(u64, u64)>,
+    sequence: u64,
+    body: String,
     now_ms: u64,
 ) -> Delivery {
-    let id = format!("{cluster_id}-{}", event.sequence);
+    let id = format!("{cluster_id}-{sequence}");
     let timestamp_s = now_ms / 1_000;
+    let signature = sign(secret, &format!("{id}.{timestamp_s}.{body}"));
+    Delivery { id, timestamp_s, signature, body }
+}
+
+/// The body for programs. `missed` has the first and last number of events that were lost before their delivery.
+pub(super) fn standard_body(event: &Event, missed: Option<(u64, u64)>) -> String {
     let wire = encode_event(event);
     let mut body = Map::new();
     body.insert("type".into(), format!("holdfast.{}", wire.kind.to_lowercase()).into());
@@ -42,9 +47,7 @@ pub(super) fn delivery(
     if let Some((first, last)) = missed {
         body.insert("missed".into(), json!({"first": first, "last": last}));
     }
-    let body = Value::from(body).to_string();
-    let signature = sign(secret, &format!("{id}.{timestamp_s}.{body}"));
-    Delivery { id, timestamp_s, signature, body }
+    Value::from(body).to_string()
 }
 
 fn sign(secret: &WebhookSecret, content: &str) -> String {
@@ -83,7 +86,7 @@ mod tests {
     #[test]
     fn an_event_is_sent_with_what_the_stream_of_events_says_of_it() {
         let secret = WebhookSecret::new(&[7; 32]).unwrap();
-        let sent = delivery("prod", &secret, &event(), None, 1_796_083_201_999);
+        let sent = delivery("prod", &secret, 42, standard_body(&event(), None), 1_796_083_201_999);
         assert_eq!((sent.id.as_str(), sent.timestamp_s), ("prod-42", 1_796_083_201));
         let body: Value = serde_json::from_str(&sent.body).unwrap();
         assert_eq!(body["type"], "holdfast.tenant_set");
@@ -91,7 +94,7 @@ mod tests {
         assert_eq!(body["data"]["sequence"], 42);
         assert_eq!(body["data"]["tenant"], "acme");
         assert_eq!(body.get("missed"), None);
-        let later = delivery("prod", &secret, &event(), Some((3, 40)), 1_796_083_301_999);
+        let later = delivery("prod", &secret, 42, standard_body(&event(), Some((3, 40))), 1_796_083_301_999);
         assert_eq!(later.id, sent.id);
         assert_ne!(later.signature, sent.signature, "each attempt is signed with its own time");
         let body: Value = serde_json::from_str(&later.body).unwrap();

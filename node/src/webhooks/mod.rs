@@ -1,14 +1,18 @@
-//! Sends the events of tenants to their webhooks, while this node leads.
+//! Sends the events of tenants and of the platform to their webhooks, while this node leads.
 //!
-//! [`schedule`] decides which event is due for which webhook. [`delivery`] makes and signs the request. [`post`] sends it.
-//! [`sender`] is the task that connects them with the book.
+//! [`audience`] says which events a webhook gets, and [`schedule`] which of them is due. [`delivery`] makes and signs the
+//! request, for people with the body from [`slack`]. [`post`] sends it. [`sender`] is the task that connects them with the book.
 //!
 //! The book stores a cursor for each webhook. If a leader loses leadership before it stores a cursor, the next leader
 //! delivers some events again. So each event is delivered at least once.
 
+pub(crate) mod audience;
+mod backlog;
 mod delivery;
 mod post;
 mod schedule;
 mod sender;
+mod slack;
+mod slack_text;
 
 pub(crate) use sender::{Deliveries, Sender};

@@ -10,15 +10,16 @@ use holdfast_ledger::Command;
 use holdfast_ledger::command::AdvanceWebhook;
 use holdfast_ledger::event::{Event, EventKind};
 use holdfast_ledger::ids::TenantId;
-use holdfast_proto::convert::events::tenant_of;
+use holdfast_ledger::limits::EVENTS_KEPT_MS;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::delivery::{Delivery, delivery};
-use super::post::Poster;
+use super::delivery::{Delivery, delivery, standard_body};
+use super::post::{Poster, Undelivered};
 use super::schedule::{DueEvent, Schedule};
+use super::slack;
 use crate::api::{Context, on_raft};
 use crate::limits::{WEBHOOK_POLL, WEBHOOK_RECORD_PAUSE};
 
@@ -48,7 +49,7 @@ impl Deliveries {
 
 /// The result of a background task.
 enum TaskResult {
-    Delivery(DueEvent, Result<(), String>),
+    Delivery(DueEvent, Result<(), Undelivered>),
     /// The cursors that the book has stored. `None` if that failed.
     Recorded(Option<Vec<(TenantId, u64)>>),
 }
@@ -136,10 +137,8 @@ impl Sender {
     }
 
     fn begin(&mut self) {
-        let schedule = self.cx.node.replica().read(|book| {
-            let cursors = book.webhooks().map(|row| (row.tenant.clone(), row.cursor));
-            Schedule::begin(cursors, book.first_event())
-        });
+        let schedule =
+            self.cx.node.replica().read(|book| Schedule::begin(book.webhooks(), book.first_event()));
         self.schedule = Some(schedule);
     }
 
@@ -169,11 +168,12 @@ impl Sender {
         }
         for event in events {
             if let EventKind::WebhookSet { tenant, .. } = &event.kind {
-                let cursor = replica.read(|book| book.webhook(tenant).map(|row| row.cursor));
-                schedule.on_webhook(tenant, cursor);
+                let row = replica.read(|book| book.webhook(tenant).cloned());
+                schedule.on_webhook(tenant, row.as_ref());
             }
-            schedule.on_event(event.sequence, tenant_of(&event.kind));
+            schedule.on_event(&event);
         }
+        schedule.shed(first);
     }
 
     /// Starts the deliveries that are due.
@@ -190,7 +190,7 @@ impl Sender {
                     };
                     self.under_way.spawn(post.boxed());
                 }
-                PreparedDelivery::Forgotten => schedule.on_forgotten(&due.tenant, due.sequence),
+                PreparedDelivery::Forgotten => schedule.on_forgotten(&due),
                 PreparedDelivery::Nowhere => schedule.on_webhook(&due.tenant, None),
             }
         }
@@ -234,16 +234,17 @@ impl Sender {
                 if let Some((first, last)) = due.missed {
                     self.cx.deliveries.missed.fetch_add(last - first + 1, Ordering::Relaxed);
                 }
-                schedule.on_delivered(&due.tenant, due.sequence);
+                schedule.on_delivered(&due, now_ms);
             }
-            TaskResult::Delivery(DueEvent { tenant, sequence, .. }, Err(problem)) => {
+            TaskResult::Delivery(DueEvent { tenant, event, .. }, Err(why)) => {
                 self.cx.deliveries.failed.fetch_add(1, Ordering::Relaxed);
                 tracing::info!(
                     ?tenant,
-                    event = sequence,
-                    "cannot deliver an event to the tenant's webhook, will try again: {problem}"
+                    event = event.sequence,
+                    "cannot deliver an event to a webhook, will try again: {}",
+                    why.problem
                 );
-                schedule.on_failed(&tenant, problem, now_ms, rand::random());
+                schedule.on_failed(&tenant, why, now_ms, rand::random());
             }
             TaskResult::Recorded(cursors) => {
                 self.recording = false;
@@ -254,11 +255,7 @@ impl Sender {
 
     fn tell(&self) {
         let Some(schedule) = &self.schedule else { return };
-        let since_ms = schedule.oldest_waiting().map_or(0, |sequence| {
-            let replica = self.cx.node.replica();
-            replica.read(|book| book.events_from(sequence).next().map_or(0, |event| event.at_ms))
-        });
-        self.cx.deliveries.tell(schedule.problems(), since_ms);
+        self.cx.deliveries.tell(schedule.problems(), schedule.waiting_since_ms().unwrap_or(0));
     }
 
     fn pause(&self) -> Duration {
@@ -271,24 +268,27 @@ impl Sender {
 /// The request for a due event, or the reason why there is none.
 enum PreparedDelivery {
     Delivery(String, Delivery),
-    /// The book has removed the event.
+    /// The event is older than the plan keeps events.
     Forgotten,
     /// The webhook was removed.
     Nowhere,
 }
 
 fn prepare(cx: &Context, due: &DueEvent) -> PreparedDelivery {
-    let (row, event) = cx.node.replica().read(|book| {
-        let event = book.events_from(due.sequence).next().cloned();
-        (book.webhook(&due.tenant).cloned(), event.filter(|event| event.sequence == due.sequence))
+    let DueEvent { tenant, event, missed } = due;
+    let (row, plan, clock_ms) = cx.node.replica().read(|book| {
+        let plan = book.plan().map(|published| Arc::clone(&published.plan));
+        (book.webhook(tenant).cloned(), plan, book.clock_ms())
     });
-    match (row, event) {
-        (None, _) => PreparedDelivery::Nowhere,
-        (Some(_), None) => PreparedDelivery::Forgotten,
-        (Some(row), Some(event)) => {
-            let secret = &row.webhook.secret;
-            let delivery = delivery(&cx.cluster_id, secret, &event, due.missed, cx.node.now_ms());
-            PreparedDelivery::Delivery(row.webhook.url.as_str().to_owned(), delivery)
-        }
+    let Some(row) = row else { return PreparedDelivery::Nowhere };
+    let kept_ms = plan.as_ref().map_or(EVENTS_KEPT_MS, |plan| plan.events_kept_ms);
+    if event.at_ms.saturating_add(kept_ms) <= clock_ms {
+        return PreparedDelivery::Forgotten;
     }
+    let body = match row.webhook.url.is_slack() {
+        true => slack::body(event, plan.as_deref(), missed.is_some()),
+        false => standard_body(event, *missed),
+    };
+    let delivery = delivery(&cx.cluster_id, &row.webhook.secret, event.sequence, body, cx.node.now_ms());
+    PreparedDelivery::Delivery(row.webhook.url.target().to_owned(), delivery)
 }

@@ -1,7 +1,8 @@
 //! Events as messages for the event stream, webhooks and the history index.
 
 use holdfast_ledger::adjust::{Adjust, Adjustment, AdjustmentReceipt};
-use holdfast_ledger::event::{Event, EventKind};
+use holdfast_ledger::answer::Tier;
+use holdfast_ledger::event::{Event, EventKind, FORECAST, Progress};
 use holdfast_ledger::ids::{ActorName, TenantId};
 use holdfast_ledger::labels::{AmountVersion, Labels, LineageId};
 use holdfast_ledger::plan::Override;
@@ -34,13 +35,9 @@ pub fn tenant_of(kind: &EventKind) -> Option<&TenantId> {
 /// All fields except the sequence number, revision and time.
 fn described(kind: &EventKind) -> v1::Event {
     match kind {
-        EventKind::Crossed { lineage, epoch_start_ms, percent, tier } => v1::Event {
-            kind: "CROSSED".into(),
+        EventKind::Crossed { lineage, epoch_start_ms, percent, tier, progress } => v1::Event {
             epoch_start_ms: *epoch_start_ms,
-            percent: Some((*percent).into()),
-            tier: tier.number(),
-            text: format!("{percent} % used: {} begins", tier.as_str()),
-            ..about(lineage)
+            ..crossed(lineage, *percent, *tier, progress.as_deref())
         },
         EventKind::Indebted { lineage, reservation } => v1::Event {
             kind: "INDEBTED".into(),
@@ -125,9 +122,9 @@ fn described(kind: &EventKind) -> v1::Event {
         },
         EventKind::WebhookSet { tenant, removed, actor } => v1::Event {
             kind: if *removed { "WEBHOOK_REMOVED" } else { "WEBHOOK_SET" }.into(),
-            tenant: Some(tenant.to_string()),
+            tenant: kind.tenant().map(ToString::to_string),
             actor: Some(actor.to_string()),
-            text: format!("by {actor}"),
+            text: format!("{}by {actor}", if tenant.is_platform() { "of the platform, " } else { "" }),
             ..Default::default()
         },
         EventKind::CredentialSet { id, tenant, removed, actor } => v1::Event {
@@ -190,6 +187,30 @@ fn described(kind: &EventKind) -> v1::Event {
             ..Default::default()
         },
     }
+}
+
+/// An event of a ladder: a threshold or the forecast.
+fn crossed(lineage: &LineageId, percent: u8, tier: Tier, progress: Option<&Progress>) -> v1::Event {
+    let mut wire = about(lineage);
+    let mut says = Vec::new();
+    wire.kind = if percent == FORECAST { "FORECAST" } else { "CROSSED" }.into();
+    wire.percent = (percent != FORECAST).then_some(percent.into());
+    if tier != Tier::Normal {
+        wire.tier = tier.number();
+        says.push(format!("{percent} % used: {} begins", tier.as_str()));
+    } else if percent != FORECAST {
+        says.push(format!("{percent} % used"));
+    }
+    if let Some(Progress { unit, currency, used, allowed, epoch_end_ms, runs_out_ms }) = progress.cloned() {
+        (wire.unit, wire.currency) = (unit.number(), currency);
+        (wire.used, wire.allowed) = (Some(used), Some(allowed));
+        (wire.epoch_end_ms, wire.runs_out_at_ms) = (epoch_end_ms, runs_out_ms);
+        says.extend(
+            runs_out_ms
+                .map(|at_ms| format!("at this pace it runs out at {}", instant(at_ms - at_ms % 1_000))),
+        );
+    }
+    v1::Event { text: says.join("; "), ..wire }
 }
 
 fn amount_set(AmountVersion { subject, generation, amount, actor, .. }: &AmountVersion) -> v1::Event {

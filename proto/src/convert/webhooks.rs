@@ -3,6 +3,7 @@
 use std::fmt;
 
 use holdfast_ledger::command::SetWebhook;
+use holdfast_ledger::ids::TenantId;
 use holdfast_ledger::limits::{WEBHOOK_SECRET_BYTES_MAX, WEBHOOK_SECRET_BYTES_MIN};
 use holdfast_ledger::webhook::{Webhook, WebhookRow, WebhookSecret, WebhookUrl};
 use sha2::{Digest, Sha256};
@@ -11,10 +12,16 @@ use tonic::codegen::http::Uri;
 use crate::field::{FieldError, InField, name, required};
 use crate::v1;
 
+/// Whose webhook a message is about: a tenant's or the platform's.
+pub fn owner(field: &str, text: &str) -> Result<TenantId, FieldError> {
+    if text == TenantId::PLATFORM { Ok(TenantId::platform()) } else { name(field, text) }
+}
+
 /// Leaves out the key, and parts of the URL that may be secret.
 impl fmt::Debug for v1::Webhook {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let shown = self.url.split(['?', '#', '@']).next().unwrap_or_default();
+        let end = self.url.match_indices('/').nth(2).map_or(self.url.len(), |(at, _)| at);
+        let shown = self.url[..end].split(['?', '#', '@']).next().unwrap_or_default();
         f.debug_struct("Webhook").field("url", &shown).finish_non_exhaustive()
     }
 }
@@ -45,7 +52,7 @@ impl TryFrom<&v1::Webhook> for Webhook {
 /// another release has written.
 fn check_address(url: &WebhookUrl) -> Result<(), FieldError> {
     let wrong = |problem: &str| Err(FieldError::new("url", problem.to_owned()));
-    let Ok(uri) = url.as_str().parse::<Uri>() else { return wrong("is not a URL") };
+    let Ok(uri) = url.target().parse::<Uri>() else { return wrong("is not a URL") };
     let Some(authority) = uri.authority().filter(|authority| !authority.host().is_empty()) else {
         return wrong("has no host");
     };
@@ -80,7 +87,7 @@ impl TryFrom<&v1::SetWebhookRequest> for SetWebhook {
         if let Some(webhook) = &webhook {
             check_address(&webhook.url).in_field("webhook")?;
         }
-        Ok(SetWebhook { tenant: name("tenant", &wire.tenant)?, webhook, actor: name("actor", &wire.actor)? })
+        Ok(SetWebhook { tenant: owner("tenant", &wire.tenant)?, webhook, actor: name("actor", &wire.actor)? })
     }
 }
 
@@ -102,7 +109,7 @@ impl TryFrom<v1::StoredWebhook> for WebhookRow {
     fn try_from(wire: v1::StoredWebhook) -> Result<Self, FieldError> {
         let webhook = required("webhook", wire.webhook.as_ref())?;
         Ok(WebhookRow {
-            tenant: name("tenant", &wire.tenant)?,
+            tenant: owner("tenant", &wire.tenant)?,
             webhook: webhook.try_into().in_field("webhook")?,
             cursor: wire.cursor,
             set_at_ms: wire.set_at_ms,
@@ -117,7 +124,8 @@ pub fn encode_webhook(row: &WebhookRow) -> v1::WebhookEntry {
     let digest = Sha256::digest(webhook.secret.expose());
     v1::WebhookEntry {
         tenant: tenant.as_str().to_owned(),
-        url: webhook.url.as_str().to_owned(),
+        url: webhook.url.shown().to_owned(),
+        slack: webhook.url.is_slack(),
         secret_fingerprint: digest[..8].iter().map(|byte| format!("{byte:02x}")).collect(),
         cursor: *cursor,
         set_at_ms: *set_at_ms,
@@ -166,7 +174,7 @@ mod tests {
 
     #[test]
     fn the_wire_shows_no_secret() {
-        let url = "https://my.internal/?key=hidden".to_owned();
+        let url = "https://my.internal/hidden?key=hidden".to_owned();
         let shown = format!("{:?}", v1::Webhook { url, secret: b"hidden"[..].into() });
         assert!(shown.contains("my.internal") && !shown.contains("hidden"), "{shown}");
     }

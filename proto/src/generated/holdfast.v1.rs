@@ -971,7 +971,7 @@ pub struct Event {
     /// Start of the accounting epoch.
     #[prost(uint64, optional, tag = "12")]
     pub epoch_start_ms: ::core::option::Option<u64>,
-    /// CROSSED: the threshold, and the tier that begins there.
+    /// CROSSED: the threshold, and the tier that begins there, if one does.
     #[prost(uint32, optional, tag = "13")]
     pub percent: ::core::option::Option<u32>,
     #[prost(enumeration = "Tier", tag = "14")]
@@ -1021,6 +1021,19 @@ pub struct Event {
     /// The labels of the subject. TENANT_LABELS_SET: all labels of the tenant.
     #[prost(message, repeated, tag = "70")]
     pub labels: ::prost::alloc::vec::Vec<Label>,
+    /// CROSSED and FORECAST, since rules version 10: what is used or held, and what may be used in the epoch, in `unit`.
+    #[prost(uint64, optional, tag = "80")]
+    pub used: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "81")]
+    pub allowed: ::core::option::Option<u64>,
+    /// Their currency, if they are money.
+    #[prost(string, optional, tag = "82")]
+    pub currency: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(uint64, optional, tag = "83")]
+    pub epoch_end_ms: ::core::option::Option<u64>,
+    /// When the limit runs out at the pace of its epoch. Absent: not before the end, or it is too early to say.
+    #[prost(uint64, optional, tag = "84")]
+    pub runs_out_at_ms: ::core::option::Option<u64>,
 }
 #[derive(Eq, Hash)]
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -4301,7 +4314,7 @@ pub struct ListTenantsResponse {
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 #[prost(skip_debug)]
 pub struct Webhook {
-    /// http or https, with a host, without credentials and fragment.
+    /// http or https, with a host, without credentials and fragment. After `slack+`: the receiver takes Slack's form of message.
     #[prost(string, tag = "1")]
     pub url: ::prost::alloc::string::String,
     /// The key of the signatures, 24 to 64 bytes.
@@ -4310,6 +4323,7 @@ pub struct Webhook {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetWebhookRequest {
+    /// `{platform}`: the webhook that gets all events.
     #[prost(string, tag = "1")]
     pub tenant: ::prost::alloc::string::String,
     /// Absent: removes the webhook.
@@ -4328,7 +4342,7 @@ pub struct SetWebhookResponse {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListWebhooksRequest {
-    /// Only the webhook of this tenant.
+    /// Only the webhook of this tenant. `{platform}`: the platform's, which no other list has.
     #[prost(string, optional, tag = "1")]
     pub tenant: ::core::option::Option<::prost::alloc::string::String>,
     #[prost(bool, tag = "2")]
@@ -4351,6 +4365,7 @@ pub struct ListWebhooksResponse {
 pub struct WebhookEntry {
     #[prost(string, tag = "1")]
     pub tenant: ::prost::alloc::string::String,
+    /// With `slack`, only scheme and host.
     #[prost(string, tag = "2")]
     pub url: ::prost::alloc::string::String,
     /// The first 8 bytes of the secret's SHA-256, in hexadecimal digits, to tell secrets apart.
@@ -4374,6 +4389,9 @@ pub struct WebhookEntry {
     pub failures: u32,
     #[prost(string, optional, tag = "10")]
     pub problem: ::core::option::Option<::prost::alloc::string::String>,
+    /// The receiver gets Slack's form of message.
+    #[prost(bool, tag = "11")]
+    pub slack: bool,
 }
 /// A credential with the hash of its secret. No call returns this message; see CredentialEntry.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -15142,6 +15160,11 @@ pub struct StoredLadder {
     pub alert_percent: u32,
     #[prost(uint32, tag = "2")]
     pub degrade_percent: u32,
+    /// The thresholds of `notify`, a byte each, ascending from the lowest byte.
+    #[prost(uint64, tag = "3")]
+    pub notify_percents: u64,
+    #[prost(bool, tag = "4")]
+    pub notify_forecast: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StoredAccount {
@@ -15603,10 +15626,30 @@ pub struct EventCrossed {
     pub lineage: ::core::option::Option<StoredLineageKey>,
     #[prost(uint64, optional, tag = "2")]
     pub epoch_start_ms: ::core::option::Option<u64>,
+    /// 0: the forecast.
     #[prost(uint32, tag = "3")]
     pub percent: u32,
+    /// NORMAL: no tier begins.
     #[prost(enumeration = "Tier", tag = "4")]
     pub tier: i32,
+    /// Since rules version 10.
+    #[prost(message, optional, tag = "5")]
+    pub progress: ::core::option::Option<StoredProgress>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StoredProgress {
+    #[prost(enumeration = "Unit", tag = "1")]
+    pub unit: i32,
+    #[prost(string, optional, tag = "2")]
+    pub currency: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(uint64, tag = "3")]
+    pub used: u64,
+    #[prost(uint64, tag = "4")]
+    pub allowed: u64,
+    #[prost(uint64, optional, tag = "5")]
+    pub epoch_end_ms: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "6")]
+    pub runs_out_ms: ::core::option::Option<u64>,
 }
 #[derive(Eq, Hash)]
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -2,6 +2,7 @@
 
 mod receipt;
 mod refusal;
+mod webhook;
 pub mod words;
 
 use holdfast_ledger::answer::Tier;
@@ -15,6 +16,7 @@ use crate::words::Word;
 
 pub use receipt::{RECEIPT_SCHEMA, receipt_document, tombstone_document};
 pub use refusal::refusal_members;
+pub use webhook::{webhook_document, webhook_format};
 
 ///  Adds a number under `name`. Over 2^53 it also adds the text under `name_str`, since JavaScript would round the number.
 pub fn put_u64(object: &mut Map<String, Value>, name: &str, value: u64) {
@@ -54,6 +56,7 @@ pub fn event_document(event: &v1::Event) -> Value {
         ("actor", &event.actor),
         ("reason", &event.reason),
         ("amount", &event.amount),
+        ("currency", &event.currency),
     ];
     for (name, value) in names {
         if let Some(value) = value {
@@ -71,6 +74,13 @@ pub fn event_document(event: &v1::Event) -> Value {
     }
     if let Some(percent) = event.percent {
         object.insert("percent".into(), percent.into());
+    }
+    if let (Some(used), Some(allowed)) = (event.used, event.allowed) {
+        put_u64(&mut object, "used", used);
+        put_u64(&mut object, "allowed", allowed);
+    }
+    for (name, at_ms) in [("resets_at", event.epoch_end_ms), ("runs_out_at", event.runs_out_at_ms)] {
+        object.extend(at_ms.map(|at_ms| (name.to_owned(), instant(at_ms).into())));
     }
     if let Some(generation) = event.generation {
         put_u64(&mut object, "generation", generation);

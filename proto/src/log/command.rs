@@ -19,6 +19,7 @@ use crate::convert::credentials::decode_key;
 use crate::convert::labels::{decode_sent, encode_labels};
 use crate::convert::operators::decode_scope;
 use crate::convert::tenants::optional_record;
+use crate::convert::webhooks::owner;
 use crate::field::{FieldError, InField, fixed, name, optional_name, required};
 use crate::usage::decode_details;
 use crate::v1;
@@ -258,12 +259,12 @@ fn decode(wire: &Wire) -> Result<Command, FieldError> {
         }),
         Wire::Adjust(wire) => Command::Adjust(Box::new(wire.try_into()?)),
         Wire::SetWebhook(wire) => Command::SetWebhook(SetWebhook {
-            tenant: name("tenant", &wire.tenant)?,
+            tenant: owner("tenant", &wire.tenant)?,
             webhook: wire.webhook.as_ref().map(Webhook::try_from).transpose().in_field("webhook")?,
             actor: name("actor", &wire.actor)?,
         }),
         Wire::AdvanceWebhook(wire) => Command::AdvanceWebhook(AdvanceWebhook {
-            tenant: name("tenant", &wire.tenant)?,
+            tenant: owner("tenant", &wire.tenant)?,
             cursor: wire.cursor,
         }),
         Wire::SetCredential(wire) => Command::SetCredential(decode_set(wire)?),

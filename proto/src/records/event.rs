@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use holdfast_ledger::AdjustmentId;
-use holdfast_ledger::event::{Event, EventKind};
+use holdfast_ledger::event::{Event, EventKind, Progress};
 use holdfast_ledger::record::Lane;
 use holdfast_ledger::shard::{RunTwice, ShardEvent, ShardKeyId};
 
@@ -15,6 +15,7 @@ use crate::convert::amounts::{amounts_or_none, none_if_empty};
 use crate::convert::labels::{decode_labels, encode_labels};
 use crate::convert::operators::{decode_scope, decode_scope_labels, encode_scope};
 use crate::convert::shards::{decode_shard_id, encode_shard_id};
+use crate::convert::webhooks::owner;
 use crate::field::{FieldError, InField, fixed, name, optional_name, required};
 use crate::log::{decode_id, encode_id};
 use crate::v1;
@@ -43,12 +44,15 @@ impl TryFrom<v1::StoredEvent> for Event {
 
 fn encode_kind(kind: &EventKind) -> Wire {
     match kind {
-        EventKind::Crossed { lineage, epoch_start_ms, percent, tier } => Wire::Crossed(v1::EventCrossed {
-            lineage: Some(lineage.as_ref().into()),
-            epoch_start_ms: *epoch_start_ms,
-            percent: (*percent).into(),
-            tier: tier.number(),
-        }),
+        EventKind::Crossed { lineage, epoch_start_ms, percent, tier, progress } => {
+            Wire::Crossed(v1::EventCrossed {
+                lineage: Some(lineage.as_ref().into()),
+                epoch_start_ms: *epoch_start_ms,
+                percent: (*percent).into(),
+                tier: tier.number(),
+                progress: progress.as_deref().map(encode_progress),
+            })
+        }
         EventKind::Indebted { lineage, reservation } => Wire::Indebted(v1::EventIndebted {
             lineage: Some(lineage.as_ref().into()),
             reservation: reservation.map(encode_id).unwrap_or_default(),
@@ -181,6 +185,17 @@ fn encode_kind(kind: &EventKind) -> Wire {
     }
 }
 
+fn encode_progress(progress: &Progress) -> v1::StoredProgress {
+    let Progress { unit, currency, used, allowed, epoch_end_ms, runs_out_ms } = progress.clone();
+    v1::StoredProgress { unit: unit.number(), currency, used, allowed, epoch_end_ms, runs_out_ms }
+}
+
+fn decode_progress(wire: v1::StoredProgress) -> Result<Box<Progress>, FieldError> {
+    let v1::StoredProgress { unit, currency, used, allowed, epoch_end_ms, runs_out_ms } = wire;
+    let unit = word("crossed.progress.unit", unit)?;
+    Ok(Box::new(Progress { unit, currency, used, allowed, epoch_end_ms, runs_out_ms }))
+}
+
 fn decode_kind(wire: Wire) -> Result<EventKind, FieldError> {
     Ok(match wire {
         Wire::Crossed(wire) => EventKind::Crossed {
@@ -188,6 +203,7 @@ fn decode_kind(wire: Wire) -> Result<EventKind, FieldError> {
             epoch_start_ms: wire.epoch_start_ms,
             percent: small("crossed.percent", wire.percent)?,
             tier: word("crossed.tier", wire.tier)?,
+            progress: wire.progress.map(decode_progress).transpose()?,
         },
         Wire::Indebted(wire) => EventKind::Indebted {
             lineage: decode_key("lineage", wire.lineage).in_field("indebted")?,
@@ -237,7 +253,7 @@ fn decode_kind(wire: Wire) -> Result<EventKind, FieldError> {
             boost: AdjustmentId(u128::from_be_bytes(fixed("boost_ended.boost", &wire.boost)?)),
         },
         Wire::WebhookSet(wire) => EventKind::WebhookSet {
-            tenant: name("webhook_set.tenant", &wire.tenant)?,
+            tenant: owner("webhook_set.tenant", &wire.tenant)?,
             removed: wire.removed,
             actor: name("webhook_set.actor", &wire.actor)?,
         },

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use holdfast_ledger::plan::{Calendar, Ladder, Rule};
+use holdfast_ledger::plan::{Calendar, Ladder, Notify, Rule};
 
 use crate::field::{FieldError, InField, required};
 use crate::v1;
@@ -56,8 +56,13 @@ fn decode_calendar(wire: &v1::Calendar) -> Result<Arc<Calendar>, FieldError> {
 }
 
 impl From<Ladder> for v1::StoredLadder {
-    fn from(Ladder { alert_percent, degrade_percent }: Ladder) -> Self {
-        v1::StoredLadder { alert_percent: alert_percent.into(), degrade_percent: degrade_percent.into() }
+    fn from(Ladder { alert_percent, degrade_percent, notify }: Ladder) -> Self {
+        v1::StoredLadder {
+            alert_percent: alert_percent.into(),
+            degrade_percent: degrade_percent.into(),
+            notify_percents: notify.packed(),
+            notify_forecast: notify.has_forecast(),
+        }
     }
 }
 
@@ -65,9 +70,12 @@ impl TryFrom<v1::StoredLadder> for Ladder {
     type Error = FieldError;
 
     fn try_from(wire: v1::StoredLadder) -> Result<Self, FieldError> {
+        let percents = wire.notify_percents.to_le_bytes().into_iter().filter(|percent| *percent > 0);
         Ok(Ladder {
             alert_percent: small("alert_percent", wire.alert_percent)?,
             degrade_percent: small("degrade_percent", wire.degrade_percent)?,
+            notify: Notify::new(percents, wire.notify_forecast)
+                .ok_or_else(|| FieldError::new("notify_percents", "has a threshold above 100"))?,
         })
     }
 }

@@ -18,11 +18,13 @@ use holdfast_ledger::command::{
     Start, Unfreeze,
 };
 use holdfast_ledger::credential::{Credential, CredentialRow, Holder, SecretHash};
-use holdfast_ledger::event::{Event, EventKind, Statement};
-use holdfast_ledger::ids::IdError;
+use holdfast_ledger::event::{Event, EventKind, Progress, Statement};
+use holdfast_ledger::ids::{IdError, TenantId};
 use holdfast_ledger::loss::{LimitLoss, LossyChange};
 use holdfast_ledger::member::{RetireMember, RetiredMember};
-use holdfast_ledger::plan::{Calendar, Ladder, Level, Override, Overrides, Period, Plan, Rule, TenantRecord};
+use holdfast_ledger::plan::{
+    Calendar, Ladder, Level, Notify, Override, Overrides, Period, Plan, Rule, TenantRecord,
+};
 use holdfast_ledger::query::{PublishedPlan, QuotaLine, RolledBack, TenantVersion};
 use holdfast_ledger::record::{
     Account, CalendarRow, ClosedAccount, Columns, Freeze as FreezeRow, FreezeCause, FreezeScope, Header,
@@ -315,13 +317,38 @@ impl Random {
     }
 
     pub fn set_webhook(&mut self) -> SetWebhook {
-        SetWebhook { tenant: self.name(), webhook: self.maybe(Random::webhook), actor: self.name() }
+        SetWebhook { tenant: self.owner(), webhook: self.maybe(Random::webhook), actor: self.name() }
+    }
+
+    fn owner(&mut self) -> TenantId {
+        if self.flip() { TenantId::platform() } else { self.name() }
+    }
+
+    fn notify(&mut self) -> Notify {
+        let percents: Vec<u8> =
+            (0..self.0.random_range(0..=8)).map(|_| self.0.random_range(1..=100)).collect();
+        Notify::new(percents, self.flip()).unwrap()
+    }
+
+    fn progress(&mut self) -> Box<Progress> {
+        Box::new(Progress {
+            unit: self.unit(),
+            currency: self.flip().then(|| "EUR".to_owned()),
+            used: self.number(),
+            allowed: self.number(),
+            epoch_end_ms: self.maybe(Random::number),
+            runs_out_ms: self.maybe(Random::number),
+        })
     }
 
     fn webhook(&mut self) -> Webhook {
         let key: Vec<u8> = (0..self.0.random_range(24..=64)).map(|_| self.0.random()).collect();
         let url = format!("https://{}.example/{}", self.0.random::<u32>(), self.0.random::<u32>());
-        Webhook { url: WebhookUrl::new(&url).unwrap(), secret: WebhookSecret::new(&key).unwrap() }
+        let url = WebhookUrl::new(&url).unwrap();
+        Webhook {
+            url: if self.flip() { url.for_slack() } else { url },
+            secret: WebhookSecret::new(&key).unwrap(),
+        }
     }
 
     pub fn set_credential(&mut self) -> SetCredential {
@@ -354,7 +381,7 @@ impl Random {
             17 => Command::SetCredential(self.set_credential()),
             18 => Command::RemoveCredential(RemoveCredential { id: self.name(), actor: self.name() }),
             15 => Command::SetWebhook(self.set_webhook()),
-            16 => Command::AdvanceWebhook(AdvanceWebhook { tenant: self.name(), cursor: self.number() }),
+            16 => Command::AdvanceWebhook(AdvanceWebhook { tenant: self.owner(), cursor: self.number() }),
             0 => Command::PublishPlan(self.publish()),
             1 => Command::SetTenant(self.set_tenant()),
             2 => Command::Unfreeze(self.unfreeze()),
@@ -620,6 +647,7 @@ impl Random {
             ladder: self.maybe(|random| Ladder {
                 alert_percent: random.0.random(),
                 degrade_percent: random.0.random(),
+                notify: random.notify(),
             }),
             overdraft_max: self.maybe(Random::number),
             seen_generation: self.number(),
@@ -699,13 +727,14 @@ impl Random {
                 actor: self.name(),
             },
             12 => EventKind::BoostEnded { lineage, boost: self.adjustment_id() },
-            11 => EventKind::WebhookSet { tenant: self.name(), removed: self.flip(), actor: self.name() },
+            11 => EventKind::WebhookSet { tenant: self.owner(), removed: self.flip(), actor: self.name() },
             10 => EventKind::Adjusted(self.adjustment_receipt()),
             0 => EventKind::Crossed {
                 lineage,
                 epoch_start_ms: self.maybe(Random::number),
                 percent: self.0.random(),
                 tier: self.one_of(&TIERS),
+                progress: self.maybe(Random::progress),
             },
             1 => EventKind::Indebted { lineage, reservation: self.maybe(Random::id) },
             2 => EventKind::Repaid { lineage },
@@ -807,7 +836,7 @@ impl Random {
                 actor: self.name(),
             }),
             12 => Record::Webhook(WebhookRow {
-                tenant: self.name(),
+                tenant: self.owner(),
                 webhook: self.webhook(),
                 cursor: self.number(),
                 set_at_ms: self.number(),

@@ -1,4 +1,4 @@
-//! `holdfast tenant webhook`: URLs that receive the events of tenants.
+//! `holdfast tenant webhook` and `holdfast webhook`: URLs that receive the events of a tenant, or of the whole platform.
 
 use std::iter::once_with;
 use std::path::{Path, PathBuf};
@@ -10,6 +10,7 @@ use holdfast_ledger::command::SetWebhook;
 use holdfast_ledger::ids::TenantId;
 use holdfast_ledger::limits::{WEBHOOK_SECRET_BYTES_MAX, WEBHOOK_SECRET_BYTES_MIN};
 use holdfast_ledger::webhook::{Webhook, WebhookSecret, WebhookUrl};
+use holdfast_proto::json::{webhook_document, webhook_format};
 use holdfast_proto::v1;
 use serde_json::{Map, Value};
 
@@ -34,12 +35,8 @@ pub enum Command {
     Set {
         /// The tenant
         tenant: TenantId,
-        /// The URL, http or https
-        #[arg(long)]
-        url: String,
-        /// File with the secret: whsec_ and base64, or the plain bytes [default: a new secret, which is printed once]
-        #[arg(long, value_name = "FILE")]
-        secret_file: Option<PathBuf>,
+        #[command(flatten)]
+        receiver: Receiver,
     },
     /// Show a tenant's webhook and how many events wait for delivery
     Get {
@@ -55,24 +52,96 @@ pub enum Command {
     List,
 }
 
+/// Commands on the webhook of the platform.
+#[derive(Debug, clap::Subcommand)]
+pub enum PlatformCommand {
+    /// Send the events of all tenants, groups and global limits to a URL from now on (see docs/guides/webhooks.md)
+    Set(Receiver),
+    /// Show the platform's webhook and how many events wait for delivery
+    Get,
+    /// Stop sending the platform's events. The webhooks of tenants stay
+    Remove,
+}
+
+/// Where events go.
+#[derive(Debug, clap::Args)]
+pub struct Receiver {
+    /// The URL, http or https
+    #[arg(long, required_unless_present = "url_file", conflicts_with = "url_file")]
+    url: Option<String>,
+    /// File with the URL, for one that is a secret; - is standard input
+    #[arg(long, value_name = "FILE")]
+    url_file: Option<PathBuf>,
+    /// The form of the messages [default: slack for Slack's own addresses, else standard]
+    #[arg(long, value_enum)]
+    format: Option<Format>,
+    /// File with the secret: whsec_ and base64, or the plain bytes [default: a new secret, which is printed once]
+    #[arg(long, value_name = "FILE")]
+    secret_file: Option<PathBuf>,
+}
+
+#[derive(Clone, Copy, Debug, clap::ValueEnum)]
+enum Format {
+    /// Every event as signed JSON, for a program
+    Standard,
+    /// Alerts as text, for people
+    Slack,
+}
+
+impl Receiver {
+    /// The webhook, and the text of a new secret that the receiver needs.
+    fn read(self) -> Outcome<(Webhook, Option<String>)> {
+        let (flag, text) = match self.url_file {
+            Some(file) => ("--url-file: the URL", super::read_document(&file)?.trim().to_owned()),
+            None => ("--url", self.url.unwrap_or_default()),
+        };
+        let url = WebhookUrl::new(&text).map_err(|error| Failure::usage(format!("{flag} {error}")))?;
+        let url = match self.format {
+            Some(Format::Slack) => url.for_slack(),
+            Some(Format::Standard) if url.is_slack() => {
+                return Err(Failure::usage("this URL takes only Slack's form; leave out --format"));
+            }
+            Some(Format::Standard) | None => url,
+        };
+        let (secret, made) = match self.secret_file {
+            Some(file) => (read_secret(&file)?, None),
+            None => {
+                let (secret, text) = make_secret();
+                // Slack checks no signature.
+                (secret, Some(text).filter(|_| !url.is_slack()))
+            }
+        };
+        Ok((Webhook { url, secret }, made))
+    }
+}
+
 /// Runs the command.
 pub async fn run(settings: &Settings, client: &Client, command: Command) -> Outcome {
     match command {
-        Command::Set { tenant, url, secret_file } => {
-            let url = WebhookUrl::new(&url).map_err(|error| Failure::usage(format!("--url {error}")))?;
-            let (secret, made) = match secret_file {
-                Some(file) => (read_secret(&file)?, None),
-                None => {
-                    let (secret, text) = make_secret();
-                    (secret, Some(text))
-                }
-            };
-            set(settings, client, tenant, Some(Webhook { url, secret }), made).await
+        Command::Set { tenant, receiver } => {
+            let (webhook, made) = receiver.read()?;
+            set(settings, client, tenant, Some(webhook), made).await
         }
         Command::Remove { tenant } => set(settings, client, tenant, None, None).await,
         Command::Get { tenant } => get(settings, client, &tenant).await,
         Command::List => list(settings, client).await,
     }
+}
+
+/// Runs a command on the webhook of the platform.
+pub async fn run_for_platform(settings: &Settings, command: PlatformCommand) -> Outcome {
+    let tenant = TenantId::platform();
+    let command = match command {
+        PlatformCommand::Set(receiver) => Command::Set { tenant, receiver },
+        PlatformCommand::Get => Command::Get { tenant },
+        PlatformCommand::Remove => Command::Remove { tenant },
+    };
+    run(settings, &calls::client(settings)?, command).await
+}
+
+/// The name of a command, for its errors.
+fn command_name(tenant: &TenantId, verb: &str) -> String {
+    format!("{}webhook {verb}", if tenant.is_platform() { "" } else { "tenant " })
 }
 
 async fn set(
@@ -83,9 +152,9 @@ async fn set(
     made: Option<String>,
 ) -> Outcome {
     let actor = named_actor()?;
-    let what = if webhook.is_some() { "tenant webhook set" } else { "tenant webhook remove" };
+    let what = command_name(&tenant, if webhook.is_some() { "set" } else { "remove" });
     let set = SetWebhook { tenant, webhook, actor };
-    let answer = client.set_webhook(&set).await.map_err(|error| calls::failure(what, error))?;
+    let answer = client.set_webhook(&set).await.map_err(|error| calls::failure(&what, error))?;
     let mut object = Map::new();
     object.insert("changed".into(), answer.changed.into());
     put_u64(&mut object, "revision", answer.revision);
@@ -93,8 +162,11 @@ async fn set(
         object.insert("secret".into(), secret.clone().into());
     }
     settings.output.show(&Value::from(object), || {
-        let tenant = &set.tenant;
+        let tenant = if set.tenant.is_platform() { "the platform" } else { set.tenant.as_str() };
         let done = match (set.webhook.is_some(), answer.changed) {
+            (true, true) if set.webhook.as_ref().is_some_and(|webhook| webhook.url.is_slack()) => {
+                format!("webhook set; alerts of {tenant} are sent there from now on, a greeting first\n")
+            }
             (true, true) => {
                 format!("webhook set; events of {tenant} are sent there from now on, WEBHOOK_SET first\n")
             }
@@ -111,11 +183,12 @@ async fn set(
 
 async fn get(settings: &Settings, client: &Client, tenant: &TenantId) -> Outcome {
     let answer = client.webhooks(Some(tenant.as_str())).await;
-    let answer = answer.map_err(|error| calls::failure("tenant webhook get", error))?;
+    let answer = answer.map_err(|error| calls::failure(&command_name(tenant, "get"), error))?;
     let Some(entry) = answer.webhooks.first() else {
-        return Err(Failure::failed(format!("tenant {tenant} has no webhook")));
+        let owner = if tenant.is_platform() { "the platform".to_owned() } else { format!("tenant {tenant}") };
+        return Err(Failure::failed(format!("{owner} has no webhook")));
     };
-    settings.output.show(&document(entry), || {
+    settings.output.show(&webhook_document(entry), || {
         let mut rows = Rows::new(["webhook", "value"]);
         for (name, value) in facts(entry) {
             rows.add_fact(name, value);
@@ -132,7 +205,7 @@ async fn list(settings: &Settings, client: &Client) -> Outcome {
         let page = client.webhooks_page(None, &after).await;
         let page = page.map_err(|error| calls::failure("tenant webhook list", error))?;
         for entry in &page.webhooks {
-            list.add(|| document(entry), once_with(|| row(entry)));
+            list.add(|| webhook_document(entry), once_with(|| row(entry)));
         }
         after = page.next;
         if !list.end_page()? || after.is_empty() {
@@ -157,6 +230,7 @@ fn facts(entry: &v1::WebhookEntry) -> Vec<(&'static str, String)> {
     let mut facts = vec![
         ("tenant", entry.tenant.clone()),
         ("url", entry.url.clone()),
+        ("format", webhook_format(entry).to_owned()),
         ("secret's fingerprint", entry.secret_fingerprint.clone()),
         ("set", format!("{} by {}", instant(entry.set_at_ms), entry.actor)),
         ("delivered up to", grouped(entry.cursor)),
@@ -170,21 +244,6 @@ fn facts(entry: &v1::WebhookEntry) -> Vec<(&'static str, String)> {
         facts.push(("last problem", problem.clone()));
     }
     facts
-}
-
-fn document(entry: &v1::WebhookEntry) -> Value {
-    let mut object = Map::new();
-    object.insert("tenant".into(), entry.tenant.clone().into());
-    object.insert("url".into(), entry.url.clone().into());
-    object.insert("secret_fingerprint".into(), entry.secret_fingerprint.clone().into());
-    object.insert("set_at".into(), instant(entry.set_at_ms).into());
-    object.insert("actor".into(), entry.actor.clone().into());
-    put_u64(&mut object, "cursor", entry.cursor);
-    put_u64(&mut object, "waiting", entry.waiting);
-    object.insert("waiting_since".into(), entry.waiting_since_ms.map(instant).into());
-    object.insert("failures".into(), entry.failures.into());
-    object.insert("problem".into(), entry.problem.clone().into());
-    object.into()
 }
 
 fn read_secret(file: &Path) -> Outcome<WebhookSecret> {

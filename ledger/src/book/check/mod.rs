@@ -57,6 +57,13 @@ impl Before {
         }
     }
 
+    fn spent(&self) -> u128 {
+        match self {
+            Before::Plain([_, _, _, _, spent, _]) => u128::from(*spent),
+            Before::Whole(columns) => columns.spent,
+        }
+    }
+
     fn columns(&self) -> Columns {
         match self {
             Before::Plain(plain) => {
@@ -171,7 +178,8 @@ impl Book {
         let may_wake = known.wakes || row.may_wake();
         let is_dated = (row.debt > 0) == (row.debt_generation > 0);
         if row.ladder.is_some() {
-            self.announce_crossings(known.slot);
+            let has_spent = row.current.columns.spent > before.spent();
+            self.announce_crossings(known.slot, has_spent);
         }
         if !is_dated {
             self.date_debt(known.slot);

@@ -280,19 +280,24 @@ pub(crate) fn ratio(lineage: &Lineage, extra: u64) -> Option<(u128, u128)> {
     (fraction.1 > 0).then_some(fraction)
 }
 
-/// The tier that a ladder gives for a ratio.
-pub(crate) fn tier_of(ladder: &Ladder, (used, allowance): (u128, u128)) -> Tier {
+/// Whether a ratio has reached a threshold.
+#[inline]
+pub(crate) fn reaches(percent: u8, (used, allowance): (u128, u128)) -> bool {
     // The usual case is fast: products of 64-bit numbers fit into 128 bits, so they need no overflow check.
-    let reaches = |percent: u8| match (u64::try_from(used), u64::try_from(allowance)) {
+    match (u64::try_from(used), u64::try_from(allowance)) {
         (Ok(used), Ok(allowance)) => {
             u128::from(used) * 100 >= u128::from(allowance).times(u128::from(percent))
         }
         _ => used.times(100) >= allowance.times(u128::from(percent)),
-    };
+    }
+}
+
+/// The tier that a ladder gives for a ratio.
+pub(crate) fn tier_of(ladder: &Ladder, ratio: (u128, u128)) -> Tier {
     // A plan's ladder never degrades before it alerts.
-    if !reaches(ladder.alert_percent) {
+    if !reaches(ladder.alert_percent, ratio) {
         Tier::Normal
-    } else if reaches(ladder.degrade_percent) {
+    } else if reaches(ladder.degrade_percent, ratio) {
         Tier::DegradedHeavy
     } else {
         Tier::DegradedLight

@@ -10,8 +10,8 @@ use super::rules::read_rule;
 use super::scalars::{read_amount, read_percent, read_word};
 use crate::ids::LimitId;
 use crate::labels::KEY;
-use crate::limits::LIMITS_PER_PLAN_MAX;
-use crate::plan::{LabelSource, Ladder, Level, Limit, Scope, Shape};
+use crate::limits::{LIMITS_PER_PLAN_MAX, NOTIFY_THRESHOLDS_MAX};
+use crate::plan::{LabelSource, Ladder, Level, Limit, Notify, Period, Scope, Shape};
 use crate::rules::{NEIGHBOURS, Need};
 use crate::unit::Unit;
 
@@ -146,7 +146,7 @@ fn set_once(flag: &mut bool) -> bool {
     !std::mem::replace(flag, true)
 }
 
-/// `none`, or `{alert: 80%, degrade: 95%}`. Period limits have a ladder by default.
+/// `none`, or `{alert: 80%, degrade: 95%, notify: [50%, forecast]}`. Period limits have a ladder by default.
 fn read_ladder(fields: &Fields<'_>, problems: &mut Problems, shape: Option<&Shape>) -> Option<Ladder> {
     let Some(place) = fields.get("ladder") else {
         return matches!(shape, Some(Shape::Period { .. })).then(Ladder::default);
@@ -158,7 +158,9 @@ fn read_ladder(fields: &Fields<'_>, problems: &mut Problems, shape: Option<&Shap
     if let Some(Shape::Bucket { .. }) = shape {
         place.complain(problems, "does not apply to a bucket, which has no total");
     }
-    let inner = place.fields(problems, &["alert", "degrade"]);
+    let inner = place.fields(problems, &["alert", "degrade", "notify"]);
+    let notify = inner.get_since(problems, "notify", NEIGHBOURS);
+    let notify = notify.and_then(|place| read_notify(place, problems, shape)).unwrap_or_default();
     let mut percent =
         |key, default| inner.get(key).map_or(Some(default), |place| read_percent(place, problems, 1));
     let usual = Ladder::default();
@@ -167,5 +169,31 @@ fn read_ladder(fields: &Fields<'_>, problems: &mut Problems, shape: Option<&Shap
     if alert_percent > degrade_percent {
         place.complain(problems, format!("has alert {alert_percent}% above degrade {degrade_percent}%"));
     }
-    Some(Ladder { alert_percent, degrade_percent })
+    Some(Ladder { alert_percent, degrade_percent, notify })
+}
+
+/// A list of percentages and the word `forecast`.
+fn read_notify(place: &Place<'_>, problems: &mut Problems, shape: Option<&Shape>) -> Option<Notify> {
+    const WANTED: &str = "a percentage such as 50%, or forecast";
+    let ends = |shape: &Shape| shape.calendar().is_some_and(|calendar| calendar.period != Period::Lifetime);
+    let (mut percents, mut forecast) = (Vec::new(), false);
+    for item in place.items() {
+        match item.scalar(problems, WANTED) {
+            Some(("forecast", _)) if shape.is_none_or(ends) => forecast = true,
+            Some(("forecast", _)) => item.complain(problems, "is forecast, which needs a period that ends"),
+            Some((text, _)) if text.starts_with(|first: char| first.is_ascii_digit()) => {
+                percents.extend(read_percent(&item, problems, 1));
+            }
+            Some((text, _)) => item.complain(problems, format!("must be {WANTED}, is {:?}", shorten(text))),
+            None => {}
+        }
+    }
+    let notify = Notify::new(percents, forecast);
+    if notify.is_none() {
+        place.complain(
+            problems,
+            format!("has too many thresholds; at most {NOTIFY_THRESHOLDS_MAX} are possible"),
+        );
+    }
+    notify
 }

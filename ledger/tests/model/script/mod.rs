@@ -249,7 +249,8 @@ impl Script {
         let document = if has_prices { priced::document } else { plans::document };
         let document = |variant| {
             let text = document(shape, variant, scale).replace("name: r0,", ends);
-            if has_labels { labelled::add_to(&text, shape, variant, scale) } else { text }
+            let text = if has_labels { labelled::add_to(&text, shape, variant, scale) } else { text };
+            if (seed + u64::from(variant)).is_multiple_of(2) { with_notify(&text) } else { text }
         };
         let documents = (0..VARIANTS).map(document).collect();
         let mut script = Script { documents, shape, scale, steps: Vec::new() };
@@ -824,4 +825,13 @@ fn scope_of(subject: &Asker, of_user: bool) -> FreezeScope {
         model: subject.model_name(),
         region: subject.region_name(),
     }
+}
+
+/// The plan with further events for each total that resets. They must change no decision.
+fn with_notify(document: &str) -> String {
+    let line = |line: &str| match line.contains("lifetime") {
+        true => line.to_owned(),
+        false => line.replace(" period: {", " ladder: { notify: [10%, 80%, 100%, forecast] }, period: {"),
+    };
+    document.split_inclusive('\n').map(line).collect()
 }

@@ -7,13 +7,13 @@ use holdfast_ledger::ids::TenantId;
 use holdfast_ledger::webhook::WebhookRow;
 use holdfast_ledger::{Book, Command};
 use holdfast_proto::convert::answers::encode_webhook_set;
-use holdfast_proto::convert::events::tenant_of;
-use holdfast_proto::convert::webhooks::encode_webhook;
+use holdfast_proto::convert::webhooks::{encode_webhook, owner};
 use holdfast_proto::{Failure, v1};
 use tonic::Request;
 
 use super::plans::PlansService;
-use crate::api::{deadline, fields, pages};
+use crate::api::{deadline, pages};
+use crate::webhooks::audience::{gets, owners};
 
 impl PlansService {
     pub(super) async fn propose_webhook(
@@ -32,10 +32,13 @@ impl PlansService {
     ) -> Result<v1::ListWebhooksResponse, Failure> {
         let at = deadline::of_call(request.metadata(), self.cx.bounds.deadline)?;
         let v1::ListWebhooksRequest { tenant, stale, page } = request.into_inner();
-        let tenant = tenant.map(|tenant| fields::name::<TenantId>("tenant", &tenant)).transpose()?;
+        let tenant = tenant.map(|tenant| owner("tenant", &tenant)).transpose()?;
         let after = pages::after::<TenantId>(page.as_ref())?;
         self.cx.point(stale, at).await?;
-        let wanted = |row: &WebhookRow| tenant.as_ref().is_none_or(|tenant| *tenant == row.tenant);
+        let wanted = |row: &WebhookRow| match &tenant {
+            Some(tenant) => *tenant == row.tenant,
+            None => !row.tenant.is_platform(),
+        };
         // Reads one row more than a page holds, to find out whether there are more.
         let rows_max = page.as_ref().map_or(usize::MAX, |page| self.cx.entries_max(page.entries_max) + 1);
         let (revision, mut webhooks) = self.cx.replica().read(|book| {
@@ -59,10 +62,12 @@ impl PlansService {
 fn count_waiting(book: &Book, webhooks: &mut BTreeMap<TenantId, v1::WebhookEntry>) {
     let from = webhooks.values().map(|entry| entry.cursor.saturating_add(1)).min().unwrap_or(u64::MAX);
     for event in book.events_from(from) {
-        let entry = tenant_of(&event.kind).and_then(|tenant| webhooks.get_mut(tenant));
-        if let Some(entry) = entry.filter(|entry| event.sequence > entry.cursor) {
-            entry.waiting += 1;
-            entry.waiting_since_ms.get_or_insert(event.at_ms);
+        for owner in owners(&event.kind) {
+            let Some(entry) = webhooks.get_mut(&owner) else { continue };
+            if event.sequence > entry.cursor && gets(&owner, entry.slack, &event.kind) {
+                entry.waiting += 1;
+                entry.waiting_since_ms.get_or_insert(event.at_ms);
+            }
         }
     }
 }

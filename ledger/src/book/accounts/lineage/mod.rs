@@ -352,6 +352,11 @@ impl Row for Lineage {
         ]);
         operated::write(self.operated.as_deref(), out);
         write_shards(self.in_shards, out);
+        // Nothing is written without `notify`, so that such a book has the same digest as under earlier rules versions.
+        if let Some(ladder) = self.ladder.filter(|ladder| !ladder.notify.is_empty()) {
+            out.put_u8(80);
+            out.put_words([ladder.notify.packed(), u64::from(ladder.notify.has_forecast())]);
+        }
     }
 }
 

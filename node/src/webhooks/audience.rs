@@ -1,0 +1,30 @@
+//! Which events a webhook gets.
+
+use holdfast_ledger::dispute::DisputeStep;
+use holdfast_ledger::event::EventKind;
+use holdfast_ledger::ids::TenantId;
+use holdfast_ledger::record::Lane;
+use holdfast_ledger::shard::ShardStep;
+
+/// The owners of the webhooks that may see an event: its tenant, and the platform. Events of global and group limits have no
+/// tenant, so no tenant learns their numbers.
+pub(crate) fn owners(kind: &EventKind) -> impl Iterator<Item = TenantId> {
+    kind.tenant().cloned().into_iter().chain([TenantId::platform()])
+}
+
+/// Whether the webhook of one of these owners gets the event. One in Slack's form gets only what people should read.
+pub(crate) fn gets(owner: &TenantId, is_slack: bool, kind: &EventKind) -> bool {
+    let is_for_people = match kind {
+        EventKind::Crossed { lineage, .. }
+        | EventKind::Indebted { lineage, .. }
+        | EventKind::Repaid { lineage } => lineage.lane == Lane::Enforced,
+        EventKind::Breached { lane, .. } => *lane == Lane::Enforced,
+        EventKind::Frozen { .. } | EventKind::Unfrozen { .. } => true,
+        EventKind::Dispute(event) => event.step == DisputeStep::Opened,
+        EventKind::Shard(event) => event.step == ShardStep::Lost,
+        // It shows that the address works.
+        EventKind::WebhookSet { tenant, removed, .. } => tenant == owner && !removed,
+        _ => false,
+    };
+    is_for_people || !is_slack
+}

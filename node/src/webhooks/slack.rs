@@ -1,0 +1,184 @@
+//! An event as a message for people, in the form that Slack's incoming webhooks take.
+
+use holdfast_ledger::event::{Event, EventKind, FORECAST, Progress};
+use holdfast_ledger::plan::Plan;
+use holdfast_ledger::unit::{Amounts, Unit};
+use holdfast_proto::convert::events::encode_event;
+use holdfast_proto::v1;
+use jiff::Timestamp;
+use jiff::tz::TimeZone;
+use serde_json::json;
+
+use super::slack_text::Text;
+
+/// In an epoch up to this length, a date has the time of day too, ms.
+const SHORT_EPOCH_MS: u64 = 3 * 86_400_000;
+
+/// The body of the request. `plan` is the one in force. `has_missed`: earlier events may have been lost.
+pub(super) fn body(event: &Event, plan: Option<&Plan>, has_missed: bool) -> String {
+    let mut text = message(event, plan);
+    if has_missed {
+        text.words("\nEarlier alerts may be missing here. The usage record has all events.");
+    }
+    // Slack shows the block, and uses `text` for notifications. Other chat servers show only `text`.
+    let section =
+        json!({"type": "section", "text": {"type": "mrkdwn", "text": text.block(), "verbatim": true}});
+    json!({"text": text.plain(), "blocks": [section], "unfurl_links": false, "unfurl_media": false})
+        .to_string()
+}
+
+fn message(event: &Event, plan: Option<&Plan>) -> Text {
+    let wire = encode_event(event);
+    let currency = plan.and_then(|plan| plan.currency.as_deref());
+    let about = |title: &str| heading(title, &wire);
+    match &event.kind {
+        EventKind::Crossed { lineage, epoch_start_ms, percent, progress, .. } => {
+            let mut text =
+                about(&if *percent == FORECAST { "Forecast".into() } else { format!("{percent} % used") });
+            if let Some(progress) = progress {
+                let calendar = plan.and_then(|plan| plan.limit(&lineage.limit)?.shape.calendar());
+                let zone = calendar.and_then(|calendar| TimeZone::get(&calendar.zone).ok());
+                text.words(&progress_text(progress, *epoch_start_ms, &zone.unwrap_or(TimeZone::UTC)));
+            }
+            text
+        }
+        EventKind::Indebted { .. } => about("In debt").and("Requests are refused until the debt is repaid."),
+        EventKind::Repaid { .. } => about("Debt repaid").and("This limit admits requests again."),
+        EventKind::Breached { limit: Some(_), .. } => {
+            about("Breach").and("A request went past the largest debt.")
+        }
+        EventKind::Breached { limit: None, .. } => {
+            about("Breach").and("A request went past the execution hard cap.")
+        }
+        EventKind::Frozen { actor, reason, .. } | EventKind::Unfrozen { actor, reason, .. } => {
+            let mut text =
+                about(if matches!(event.kind, EventKind::Frozen { .. }) { "Frozen" } else { "Unfrozen" });
+            text.words("By ").name(actor.as_str()).words(": ").name(reason);
+            text
+        }
+        EventKind::Dispute(dispute) => {
+            let disputed = amounts(&dispute.amounts, currency);
+            about("Disputed usage").and(&format!("An operator must confirm or void {disputed}."))
+        }
+        EventKind::Shard(shard) => {
+            let unknown = amounts(&shard.unknown, currency);
+            about("Emergency shard lost")
+                .and(&format!("Nobody reported its usage. Counted as used: {unknown}."))
+        }
+        EventKind::WebhookSet { actor, .. } => {
+            let mut text = about("Alerts of Holdfast arrive here");
+            text.words("Set by ").name(actor.as_str());
+            text
+        }
+        // It waited already when the webhook had the other form.
+        _ => {
+            let mut text = about(&wire.kind);
+            text.name(&wire.text);
+            text
+        }
+    }
+}
+
+/// The first line: what happened, to which limit, and whose it is.
+fn heading(title: &str, event: &v1::Event) -> Text {
+    let mut text = Text::default();
+    text.title(title).words(": ");
+    if let Some(limit) = &event.limit {
+        text.name(limit).words(" of ");
+    }
+    fn named<'a>((what, name): (&'a str, &'a Option<String>)) -> Option<(&'a str, &'a str)> {
+        Some((what, name.as_deref()?))
+    }
+    let who = [("tenant", &event.tenant), ("user", &event.user)].into_iter().filter_map(named);
+    let labels = event.labels.iter().map(|label| (label.name.as_str(), label.value.as_str()));
+    let place = [("route", &event.route), ("model", &event.model), ("region", &event.region)];
+    let mut comma = "";
+    if event.tenant.is_none() && event.labels.is_empty() {
+        text.words("the whole platform");
+        comma = ", ";
+    }
+    for (what, name) in who.chain(labels).chain(place.into_iter().filter_map(named)) {
+        text.words(comma).words(what).words(" ").name(name);
+        comma = ", ";
+    }
+    text.words("\n");
+    text
+}
+
+/// `80.00 EUR of 100.00 EUR. At this pace it runs out on 21 December. It resets on 1 January.`
+fn progress_text(progress: &Progress, epoch_start_ms: Option<u64>, zone: &TimeZone) -> String {
+    let shown = |number| amount(progress.unit, number, progress.currency.as_deref());
+    let mut text = format!("{} of {}.", shown(progress.used), shown(progress.allowed));
+    let is_short = |(start_ms, end_ms): (u64, u64)| end_ms.saturating_sub(start_ms) <= SHORT_EPOCH_MS;
+    let form = if epoch_start_ms.zip(progress.epoch_end_ms).is_some_and(is_short) {
+        "%-d %B at %H:%M %Z"
+    } else {
+        "%-d %B"
+    };
+    let dates = [("At this pace it runs out", progress.runs_out_ms), ("It resets", progress.epoch_end_ms)];
+    for (what, at_ms) in dates {
+        if let Some(at) = at_ms.and_then(|at_ms| Timestamp::from_millisecond(i64::try_from(at_ms).ok()?).ok())
+        {
+            text += &format!(" {what} on {}.", at.to_zoned_datetime(zone.clone()).strftime(form));
+        }
+    }
+    text
+}
+
+fn amounts(amounts: &Amounts, currency: Option<&str>) -> String {
+    amounts.iter().map(|(unit, number)| amount(unit, number, currency)).collect::<Vec<_>>().join(", ")
+}
+
+/// `50 000 tokens`, `1 250.50 EUR`. Money is cut to hundredths, unless it is less than 1.
+fn amount(unit: Unit, number: u64, currency: Option<&str>) -> String {
+    let Some(currency) = currency.filter(|_| unit == Unit::Micros) else {
+        return format!("{} {unit}", grouped(number));
+    };
+    let (whole, part) = (number / 1_000_000, format!("{:06}", number % 1_000_000));
+    let part = if whole > 0 { &part[..2] } else { part.trim_end_matches('0') };
+    format!("{}.{part:0<2} {currency}", grouped(whole))
+}
+
+fn grouped(number: u64) -> String {
+    match number / 1_000 {
+        0 => number.to_string(),
+        thousands => format!("{} {:03}", grouped(thousands), number % 1_000),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn money_is_money() {
+        let shown =
+            [0, 1_200, 999_999, 1_250_509_999].map(|number| amount(Unit::Micros, number, Some("EUR")));
+        assert_eq!(shown, ["0.00 EUR", "0.0012 EUR", "0.999999 EUR", "1 250.50 EUR"]);
+        assert_eq!(amount(Unit::Tokens, 1_050_000, Some("EUR")), "1 050 000 tokens");
+    }
+
+    #[test]
+    fn dates_are_those_of_the_limits_zone() {
+        let ms = |text: &str| u64::try_from(text.parse::<Timestamp>().unwrap().as_millisecond()).ok();
+        let progress = Progress {
+            unit: Unit::Tokens,
+            currency: None,
+            used: 8,
+            allowed: 10,
+            epoch_end_ms: ms("2026-12-31T15:00:00Z"),
+            runs_out_ms: ms("2026-12-20T16:30:00Z"),
+        };
+        let tokyo = TimeZone::get("Asia/Tokyo").unwrap();
+        assert_eq!(
+            progress_text(&progress, ms("2026-11-30T15:00:00Z"), &tokyo),
+            "8 tokens of 10 tokens. At this pace it runs out on 21 December. It resets on 1 January."
+        );
+        let of_a_day = Progress { runs_out_ms: None, ..progress };
+        assert_eq!(
+            progress_text(&of_a_day, ms("2026-12-30T15:00:00Z"), &tokyo),
+            "8 tokens of 10 tokens. It resets on 1 January at 00:00 JST."
+        );
+    }
+}

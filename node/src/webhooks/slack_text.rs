@@ -1,0 +1,129 @@
+//! Text for Slack in which users' names stay text: they mention nobody, make no link and format nothing.
+
+/// Slack refuses a section of more than 3000 characters. A part that would pass this many bytes is left out.
+const BYTES_MAX: usize = 2_900;
+
+/// A longer name is cut, so that it leaves room for the amounts.
+const NAME_BYTES_MAX: usize = 300;
+
+/// Invisible. It splits `@here`, `#general`, `https://` and `a.com`, which chat servers find in plain text by themselves.
+const SPLIT: char = '\u{200b}';
+
+/// One message in two forms.
+#[derive(Debug, Default)]
+pub(super) struct Text {
+    /// For a block with `verbatim`, in which Slack finds nothing by itself. Names can be copied from it.
+    block: String,
+    /// For the field `text`.
+    plain: String,
+}
+
+impl Text {
+    pub(super) fn block(&self) -> &str {
+        self.block.trim_end()
+    }
+
+    pub(super) fn plain(&self) -> &str {
+        self.plain.trim_end()
+    }
+
+    /// Adds words of this program or of the plan.
+    pub(super) fn words(&mut self, words: &str) -> &mut Text {
+        let words = escaped(words);
+        self.push(&words, &words)
+    }
+
+    /// As [`Text::words`].
+    pub(super) fn and(mut self, words: &str) -> Text {
+        self.words(words);
+        self
+    }
+
+    /// Adds words in bold.
+    pub(super) fn title(&mut self, words: &str) -> &mut Text {
+        let words = escaped(words);
+        self.push(&format!("*{words}*"), &words)
+    }
+
+    /// Adds text that anybody may have chosen, as code on one line.
+    pub(super) fn name(&mut self, name: &str) -> &mut Text {
+        let (mut block, mut plain) = (String::new(), String::new());
+        for character in name.chars() {
+            if block.len() >= NAME_BYTES_MAX {
+                block.push('…');
+                plain.push('…');
+                break;
+            }
+            let shown = match character {
+                '`' => '\'',
+                // These begin a line or turn the direction of the text.
+                '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => ' ',
+                control if control.is_control() => ' ',
+                other => other,
+            };
+            let shown = escaped(shown.encode_utf8(&mut [0; 4]));
+            block += &shown;
+            plain += &shown;
+            plain.extend(matches!(character, '@' | '#' | ':' | '.').then_some(SPLIT));
+        }
+        self.push(&format!("`{block}`"), &format!("`{plain}`"))
+    }
+
+    fn push(&mut self, block: &str, plain: &str) -> &mut Text {
+        if self.block.len() + block.len() <= BYTES_MAX {
+            self.block += block;
+            self.plain += plain;
+        }
+        self
+    }
+}
+
+/// Slack's mentions and links stand between `<` and `>`.
+fn escaped(text: &str) -> String {
+    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
+}
+
+#[cfg(test)]
+mod tests {
+    use rand::seq::IndexedRandom;
+    use rand::{RngExt, SeedableRng};
+
+    use super::*;
+
+    #[test]
+    fn no_name_mentions_links_or_leaves_its_quotes() {
+        let parts = [
+            "<!channel>",
+            "<https://a.internal|b>",
+            "@here",
+            "#all",
+            "https://a.internal",
+            "`",
+            "\n",
+            "&",
+            "\u{202e}",
+            "ü",
+        ];
+        for seed in 0..200 {
+            let mut random = rand::rngs::StdRng::seed_from_u64(seed);
+            let mut text = Text::default();
+            for _ in 0..random.random_range(1..30) {
+                let length = random.random_range(1..80);
+                let name: String = (0..length).filter_map(|_| parts.choose(&mut random).copied()).collect();
+                text.name(&name).words(" | ");
+            }
+            assert!(text.block().chars().count() <= 3_000, "seed {seed}");
+            for form in [text.block(), text.plain()] {
+                assert!(!form.contains(['<', '>', '\n', '\u{202e}']), "seed {seed}: {form}");
+                let mut outside = form.split('`').step_by(2);
+                assert!(
+                    outside.all(|words| words.trim_matches([' ', '|']).is_empty()),
+                    "seed {seed}: {form}"
+                );
+            }
+            for found in ["@here", "#all", "://", "a.internal"] {
+                assert!(!text.plain().contains(found), "seed {seed}: {}", text.plain());
+            }
+        }
+    }
+}
