@@ -1,6 +1,7 @@
 //! The door for the paths that the gateway answers itself: reservations, quotas, usage, operators' corrections,
 //! health checks, metrics and the API description.
 
+mod console;
 mod csv;
 mod labels;
 mod page;
@@ -55,6 +56,11 @@ pub(crate) fn routes(forwarded: &[PathRule]) -> Router<Arc<JsonApi>> {
 /// The health checks, which need no credential.
 pub(crate) fn probes() -> Router<Arc<JsonApi>> {
     Router::new().route("/livez", get(probes::live)).route("/readyz", get(probes::ready))
+}
+
+/// The console's files, which need no credential.
+pub(crate) fn console() -> Router<Arc<JsonApi>> {
+    console::routes()
 }
 
 /// The ledger refuses old ids, so the examples get new ones: they work as they are.

@@ -66,7 +66,7 @@ fn router(
     let rules = config.forwarded();
     let guard = Guard { mode: config.access.mode, credentials };
     let guarded = api::routes(&rules).route_layer(middleware::from_fn_with_state(guard, access::check));
-    let mut router = guarded.merge(api::probes()).with_state(api);
+    let mut router = guarded.merge(api::probes()).merge(api::console()).with_state(api);
     for rule in &rules {
         router = router.route(&pattern(rule), forwarded(rule.clone()));
     }

@@ -1,0 +1,137 @@
+// Changes of one subject's limit: its amount, a boost, an adjustment.
+
+import { toQuery } from "../app/address.js";
+import { send } from "../app/api.js";
+import { isOperator, now } from "../app/session.js";
+import { field, input, select } from "../parts/controls.js";
+import { ask } from "../parts/dialog.js";
+import { h } from "../parts/dom.js";
+import { sum } from "../parts/plot.js";
+import { queryOf, whoText } from "../text/names.js";
+import { DAY_MS, HOUR_MS } from "../text/times.js";
+import { fromTyped, toTyped, unitName, withUnit } from "../text/units.js";
+import { newUlid, reasonField } from "./common.js";
+
+/** @import { Line, Subject } from "../app/types.js" */
+
+/** @param {Line} line */
+const standing = (line) => h("p", { class: "soft" }, `${withUnit(line.used, line.unit)} of ${withUnit(line.limit, line.unit)} are used.`);
+
+/** @param {Line} line */
+const titleOf = (line) => `${line.id} of ${whoText(line.subject)}`;
+
+/**
+ * @param {Line} line
+ * @param {string} label
+ * @param {string} [value]
+ * @param {string} [hint]
+ */
+function amountField(line, label, value = "", hint = "") {
+  const box = input(value, { required: true });
+  box.addEventListener("focus", () => box.select());
+  return { element: field(`${label} (${unitName(line.unit)})`, box, hint), read: () => fromTyped(box.value, line.unit) };
+}
+
+/** @param {Line} line */
+export function raise(line) {
+  // A boost ends by itself, so it must not become a part of the amount.
+  const own = line.limit === null ? null : BigInt(line.limit) - sum((line.boosts ?? []).map(({ amount }) => BigInt(amount)));
+  const bound = isOperator() ? "Write “unlimited” for no limit." : "It can be at most the tenant’s own amount.";
+  const amount = amountField(
+    line,
+    "New amount",
+    toTyped(own, line.unit),
+    `It stays until somebody changes it, and may also be lower. ${bound}`,
+  );
+  const act = async () => {
+    await send("PUT", "amounts", { subject: line.subject, amount: amount.read() });
+    return `${titleOf(line)} is now ${amount.read()}.`;
+  };
+  ask({ title: `Raise ${titleOf(line)}`, content: [standing(line), amount.element], confirm: "Set amount", act });
+}
+
+/** @param {Subject} subject */
+export function removeAmount(subject) {
+  const { limit, route, model, region } = subject;
+  const act = async () => {
+    await send("DELETE", `amounts${toQuery({ ...queryOf(subject), limit, route, model, region })}`);
+    return "The amount is removed.";
+  };
+  const content = h("p", {}, "The amount of the plan counts again, or one that was set for a wider subject. What is used stays used.");
+  ask({ title: `Remove the amount of ${limit} for ${whoText(subject)}`, content, confirm: "Remove amount", act });
+}
+
+/**
+ * Books an adjustment. Its id stays the same while its content does, so a second try after a lost answer books nothing twice.
+ * @param {Line} line
+ */
+function booking(line) {
+  let [id, last] = ["", ""];
+  /** @param {Record<string, string>} what */
+  return (what) => {
+    if (JSON.stringify(what) !== last) [id, last] = [newUlid(now()), JSON.stringify(what)];
+    return send("POST", "adjustments", { id, subject: line.subject, ...what });
+  };
+}
+
+/** @param {Line} line */
+export function boost(line) {
+  const amount = amountField(line, "More");
+  /** @type {[number, string][]} */
+  const spans = [
+    [HOUR_MS, "for an hour"],
+    [DAY_MS, "for a day"],
+    [7 * DAY_MS, "for a week"],
+  ];
+  /** @type {[string, string][]} */
+  const ends = spans.map(([ms, text]) => [new Date(now() + ms).toISOString(), text]);
+  if (line.reset_at && line.epoch !== "continuous") ends.push([line.reset_at, "until the limit resets"]);
+  const until = select(ends, ends[1][0]);
+  const reason = reasonField();
+  const book = booking(line);
+  const act = async () => {
+    await book({ boost: amount.read(), until: until.value, reason: reason.read() });
+    return `${titleOf(line)} is boosted by ${amount.read()}.`;
+  };
+  const fields = h("div", { class: "fields" }, amount.element, field("How long", until));
+  ask({ title: `Boost ${titleOf(line)}`, content: [standing(line), fields, reason.element], confirm: "Boost", act });
+}
+
+/**
+ * @param {Line} line
+ * @param {string} id
+ */
+export function endBoost(line, id) {
+  const reason = reasonField();
+  const book = booking(line);
+  const act = async () => {
+    await book({ end_boost: id, reason: reason.read() });
+    return "The boost has ended.";
+  };
+  const content = [h("p", {}, "What is left of the boost goes. What was used of it stays used."), reason.element];
+  ask({ title: `End the boost of ${titleOf(line)}`, content, confirm: "End boost", act });
+}
+
+/** @param {Line} line */
+export function adjust(line) {
+  const kind = select([
+    ["grant", "Grant more for this period"],
+    ["take", "Take from what this period gives"],
+    ["charge", "Charge usage"],
+    ["correct", "Take back usage"],
+    ["set_used", "Set the usage to"],
+  ]);
+  const amount = amountField(line, "Amount");
+  const reason = reasonField();
+  const book = booking(line);
+  const act = async () => {
+    await book({ [kind.value]: amount.read(), reason: reason.read() });
+    return `${titleOf(line)} is adjusted.`;
+  };
+  ask({
+    title: `Adjust ${titleOf(line)}`,
+    content: [standing(line), field("What", kind), amount.element, reason.element],
+    confirm: "Book",
+    act,
+  });
+}

@@ -1,0 +1,64 @@
+// What an operator decides about disputed and unknown usage.
+
+import { send } from "../app/api.js";
+import { field, input } from "../parts/controls.js";
+import { ask } from "../parts/dialog.js";
+import { h } from "../parts/dom.js";
+import { capital, whoText } from "../text/names.js";
+import { fromTyped, toTyped, unitName } from "../text/units.js";
+import { reasonField } from "./common.js";
+
+/** @import { Amount, Who } from "../app/types.js" */
+/** @typedef {Who & { id: string, at: string, bookings: number, amounts: { limit: string, unit: string, amount: Amount }[] }} Dispute */
+/** @typedef {Who & { id: string, since: string, reserved: Record<string, Amount> }} Unknown */
+
+/** @param {Dispute} dispute */
+export function confirmDispute(dispute) {
+  const reason = reasonField();
+  const act = async () => {
+    await send("POST", `disputes/${dispute.id}/confirm`, { bookings: dispute.bookings, reason: reason.read() });
+    return "The usage is confirmed.";
+  };
+  const about = h("p", {}, "The usage was real. The limits that others share book it, and may then refuse everybody.");
+  ask({
+    title: `Confirm the usage of ${whoText(dispute)}`,
+    content: [about, reason.element],
+    confirm: "Confirm usage",
+    isGrave: true,
+    act,
+  });
+}
+
+/** @param {Dispute} dispute */
+export function voidDispute(dispute) {
+  const reason = reasonField();
+  const act = async () => {
+    await send("POST", `disputes/${dispute.id}/void`, { reason: reason.read() });
+    return "The usage is void.";
+  };
+  const about = h(
+    "p",
+    {},
+    "The number was wrong, and shared limits never book its disputed part. Then adjust the subject’s own limits, and lift its freeze.",
+  );
+  ask({ title: `Void the usage of ${whoText(dispute)}`, content: [about, reason.element], confirm: "Void usage", act });
+}
+
+/** @param {Unknown} unknown */
+export function resolveUnknown(unknown) {
+  const units = Object.keys(unknown.reserved).filter((unit) => unit === "tokens" || unit === "micros");
+  const boxes = units.map((unit) => ({ unit, box: input(toTyped(unknown.reserved[unit], unit), { required: true }) }));
+  const reason = reasonField();
+  const act = async () => {
+    const actual = Object.fromEntries(boxes.map(({ unit, box }) => [unit, fromTyped(box.value, unit)]));
+    await send("POST", `unknown/${unknown.id}/resolve`, { actual, reason: reason.read() });
+    return "The usage is booked.";
+  };
+  const about = h("p", {}, "Say what the request used, for example from the provider’s bill. The fields begin with what it has reserved.");
+  const fields = h(
+    "div",
+    { class: "fields" },
+    boxes.map(({ unit, box }) => field(capital(unitName(unit)), box)),
+  );
+  ask({ title: `Resolve a request of ${whoText(unknown)}`, content: [about, fields, reason.element], confirm: "Book usage", act });
+}

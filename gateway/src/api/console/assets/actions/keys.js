@@ -1,0 +1,125 @@
+// Makes, rotates and removes keys.
+
+import { refresh } from "../app/address.js";
+import { send } from "../app/api.js";
+import { isOperator, labelNames, me, now } from "../app/session.js";
+import { clientSettings } from "../panels/settings.js";
+import { callout } from "../parts/blocks.js";
+import { button, field, input, select } from "../parts/controls.js";
+import { ask, openDialog } from "../parts/dialog.js";
+import { h } from "../parts/dom.js";
+import { snippet } from "../parts/snippet.js";
+import { counted } from "../text/amounts.js";
+import { capital, legible } from "../text/names.js";
+import { DAY_MS } from "../text/times.js";
+
+/** @import { Key, Who } from "../app/types.js" */
+
+/**
+ * The secret is in this dialog only: not in the address, and not in the browser's storage.
+ * @param {Key & { secret: string }} key
+ */
+function showSecret({ secret }) {
+  /** @param {() => void} close */
+  const content = (close) => [
+    callout("warn", "Copy the key now. Nobody can show it to you again."),
+    snippet("Secret", secret),
+    clientSettings(secret),
+    h("div", { class: "row end" }, button("Done", close, { class: "primary" })),
+  ];
+  openDialog("Your new key", content, true).addEventListener("close", refresh);
+}
+
+/** @param {boolean} isOwn */
+function endField(isOwn) {
+  const daysMax = isOperator() && !isOwn ? null : me.key_days_max;
+  const days = [1, 7, 30, 90, 365].filter((some) => daysMax === null || some < daysMax);
+  /** @type {[string, string][]} */
+  const options = days.map((some) => [String(some), `in ${counted(some, "day")}`]);
+  // Without an end in the request, the gateway takes the latest that it allows.
+  const list = select([...options, ["", daysMax === null ? "never" : `in ${counted(daysMax, "day")}`]], "");
+  return {
+    element: field("Ends", list),
+    read: () => (list.value ? new Date(now() + Number(list.value) * DAY_MS).toISOString() : undefined),
+  };
+}
+
+/**
+ * @param {string} title
+ * @param {import("../parts/dom.js").Child} content
+ * @param {() => object} read
+ */
+function askForKey(title, content, read) {
+  const act = async () => {
+    /** @type {Key & { secret: string }} */
+    const key = await send("POST", "keys", read());
+    return () => showSecret(key);
+  };
+  ask({ title, content, confirm: "Create key", act });
+}
+
+export function createOwnKey() {
+  const name = input("", { required: true, placeholder: "laptop" });
+  const end = endField(true);
+  const about = h(
+    "p",
+    { class: "soft" },
+    "All your keys share your budget. Make one for each machine or program, so that you can remove it alone.",
+  );
+  askForKey("New key", [about, field("Name", name), end.element], () => ({ name: name.value.trim(), expires_at: end.read() }));
+}
+
+/** @param {Who} who */
+export function createKeyFor({ tenant, user }) {
+  const boxes = {
+    name: input("", { required: true, placeholder: "ci" }),
+    tenant: input(tenant ?? "", { required: true }),
+    user: input(user ?? ""),
+    description: input(),
+  };
+  const labels = labelNames("credential").map((label) => ({ label, box: input() }));
+  const end = endField(false);
+  const content = [
+    field("Name", boxes.name),
+    !tenant && field("Tenant", boxes.tenant, "A name that is new makes a new tenant."),
+    !user && field("User", boxes.user, "Leave it empty for a service. With a user, the key spends that user’s budget."),
+    field("Description", boxes.description),
+    labels.map(({ label, box }) => field(capital(label), box)),
+    end.element,
+  ];
+  /** @param {[string, HTMLInputElement][]} entries */
+  const filledIn = (entries) => Object.fromEntries(entries.map(([name, box]) => [name, box.value.trim()]).filter(([, value]) => value));
+  const read = () => {
+    const { name, ...holder } = filledIn(Object.entries(boxes));
+    const stated = filledIn(labels.map(({ label, box }) => [label, box]));
+    // An operator chooses the whole name. A lead's key gets a prefix.
+    return {
+      [isOperator() ? "id" : "name"]: name,
+      ...holder,
+      labels: Object.keys(stated).length > 0 ? stated : undefined,
+      expires_at: end.read(),
+    };
+  };
+  askForKey(tenant ? `New key for ${legible(user ?? tenant)}` : "New key", content, read);
+}
+
+/** @param {Key} key */
+export function rotateKey(key) {
+  const act = async () => {
+    /** @type {Key & { secret: string }} */
+    const rotated = await send("POST", `keys/${encodeURIComponent(key.id)}/rotate`, {});
+    return () => showSecret(rotated);
+  };
+  const content = h("p", {}, "The key gets a new secret, and the old one stops working. Its name, its budget and its usage stay.");
+  ask({ title: `Rotate the key ${legible(key.id)}`, content, confirm: "Rotate key", isGrave: true, act });
+}
+
+/** @param {Key} key */
+export function removeKey(key) {
+  const act = async () => {
+    await send("DELETE", `keys/${encodeURIComponent(key.id)}`);
+    return "The key is removed.";
+  };
+  const content = h("p", {}, "Programs that use it are refused from now on. Its requests stay in the record. You cannot undo this.");
+  ask({ title: `Remove the key ${legible(key.id)}`, content, confirm: "Remove key", isGrave: true, act });
+}

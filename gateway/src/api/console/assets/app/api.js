@@ -1,0 +1,128 @@
+// Calls to the gateway. The credential is in a cookie that scripts cannot read.
+
+import { toQuery } from "./address.js";
+
+/** @import { Query } from "./address.js" */
+
+/** An answer that says no, or no answer. */
+export class Problem extends Error {
+  /**
+   * @param {number} status 0 without an answer.
+   * @param {{ code?: string, detail?: string, problems?: { line: number | null, problem: string }[] }} document
+   */
+  constructor(status, document) {
+    super(document.detail ?? `the gateway answered with the status ${status}`);
+    this.status = status;
+    this.code = document.code ?? "";
+    this.problems = document.problems ?? [];
+  }
+}
+
+/**
+ * Takes the text of a number that JavaScript would round.
+ * @this {Record<string, unknown>}
+ * @param {string} name
+ * @param {unknown} value
+ */
+function exactly(name, value) {
+  return typeof value === "number" ? (this[`${name}_str`] ?? value) : value;
+}
+
+/**
+ * @param {string} method
+ * @param {string} path From /console/, so that a proxy may put a prefix before all paths.
+ * @param {unknown} [body]
+ * @param {Record<string, string>} [headers]
+ */
+export async function call(method, path, body, headers = {}) {
+  const content = body === undefined ? undefined : { "Content-Type": "application/json" };
+  const request = { method, headers: { "X-Holdfast-Console": "1", ...content, ...headers }, body: JSON.stringify(body) };
+  const response = await fetch(path, request).catch(() => {
+    throw new Problem(0, { code: method === "GET" ? "no_answer" : "outcome_unknown", detail: "the gateway does not answer" });
+  });
+  if (response.ok) return response;
+  if (response.status === 401 && path.startsWith("../api/admin/")) dispatchEvent(new Event("signed-out"));
+  throw new Problem(response.status, await response.json().catch(() => ({})));
+}
+
+/**
+ * @template T
+ * @param {Promise<Response>} response
+ * @returns {Promise<T>}
+ */
+export async function documentOf(response) {
+  return JSON.parse(await (await response).text(), exactly);
+}
+
+/**
+ * @template T
+ * @param {string} path Below /api/admin/.
+ * @param {Query} [query]
+ * @returns {Promise<T>}
+ */
+export function get(path, query = {}) {
+  return documentOf(call("GET", `../api/admin/${path}${toQuery(query)}`));
+}
+
+/**
+ * @template T
+ * @param {string} method
+ * @param {string} path Below /api/admin/.
+ * @param {unknown} [body]
+ * @param {Record<string, string>} [headers]
+ * @returns {Promise<T>}
+ */
+export function send(method, path, body, headers) {
+  return documentOf(call(method, `../api/admin/${path}`, body, headers));
+}
+
+/**
+ * @template T
+ * @typedef {{ entries: T[], next: string | null, total?: number }} Page
+ */
+
+/** A search may pass many entries that do not fit. After so many empty pages, the person decides whether it goes on. */
+const EMPTY_PAGES_MAX = 10;
+
+/**
+ * The next page of a list that has entries.
+ * @template T
+ * @param {string} path
+ * @param {Query} [query]
+ * @returns {Promise<Page<T>>}
+ */
+export async function page(path, query = {}) {
+  const name = path.slice(path.lastIndexOf("/") + 1);
+  for (let after = query.after, tries = 1; ; tries++) {
+    /** @type {Record<string, T[]> & { next?: string | null, more?: boolean, total?: number }} */
+    const answer = await get(path, { ...query, after });
+    const next = answer.more === false ? null : (answer.next ?? null);
+    if (answer[name].length > 0 || !next || tries === EMPTY_PAGES_MAX) return { entries: answer[name], next, total: answer.total };
+    after = next;
+  }
+}
+
+/**
+ * For `catch`: what does not exist, or is not for this person, is `undefined`.
+ * @param {unknown} error
+ */
+export function absent(error) {
+  if (error instanceof Problem && (error.status === 403 || error.status === 404)) return undefined;
+  throw error;
+}
+
+/**
+ * Saves an answer as a file. A transfer that breaks saves nothing.
+ * @param {string} name
+ * @param {string} path
+ * @param {Query} query
+ */
+export async function download(name, path, query) {
+  const response = await call("GET", `../api/admin/${path}${toQuery(query)}`);
+  const content = await response.blob().catch(() => {
+    throw new Problem(0, { detail: "the transfer broke, so nothing was saved; try again, or with fewer days" });
+  });
+  const link = Object.assign(document.createElement("a"), { download: name, href: URL.createObjectURL(content) });
+  link.click();
+  setTimeout(() => URL.revokeObjectURL(link.href), 60_000);
+}

@@ -1,0 +1,65 @@
+// Who has signed in, and what they may do. This only decides what the console offers: the nodes enforce it.
+
+import { call, documentOf, page } from "./api.js";
+
+/** @import { Me, Who } from "./types.js" */
+
+/** @type {Me} */
+export let me;
+
+/** @type {Set<string> | undefined} */
+let tenantsLed;
+let clockAheadMs = 0;
+
+/** Asks who the person is, and what they have left. */
+export async function readMe() {
+  /** @type {Me} */
+  const answer = await documentOf(call("GET", "../api/me"));
+  if (answer.name !== me?.name) tenantsLed = undefined;
+  me = answer;
+  clockAheadMs = Date.parse(me.now) - Date.now();
+  tenantsLed ??= await readTenantsLed();
+}
+
+async function readTenantsLed() {
+  const names = new Set(me.leads.tenants);
+  for (const { label, value } of me.leads.groups) {
+    /** @type {string | null} */
+    let after = null;
+    do {
+      /** @type {import("./api.js").Page<{ tenant: string }>} */
+      const { entries, next } = await page("tenants", { label: `${label}=${value}`, most: 1000, after });
+      for (const { tenant } of entries) names.add(tenant);
+      after = next;
+    } while (after);
+  }
+  return names;
+}
+
+/** The ledger's time. The browser's clock may be wrong. */
+export const now = () => Date.now() + clockAheadMs;
+
+/** @param {string} operation Its id in /openapi.json. */
+export const may = (operation) => me.may.includes(operation);
+
+export const isOperator = () => may("applyPlan");
+
+/** @param {string | null | undefined} tenant */
+export const manages = (tenant) => isOperator() || (tenant != null && Boolean(tenantsLed?.has(tenant)));
+
+/**
+ * Whether the person sees all members of a tenant.
+ * @param {string | null | undefined} tenant
+ */
+export const oversees = (tenant) => may("getCluster") || manages(tenant);
+
+/**
+ * Whether the person may change a subject's amounts, or freeze it. A lead does so only below the tenant.
+ * @param {Who} who
+ */
+export function mayChange({ tenant, user, labels = {} }) {
+  return isOperator() || (manages(tenant) && (user != null || Object.keys(labels).length > 0));
+}
+
+/** @param {string} [from] `tenant`, `credential` or `caller`. */
+export const labelNames = (from) => (me.plan?.labels ?? []).filter((label) => !from || label.from === from).map(({ name }) => name);

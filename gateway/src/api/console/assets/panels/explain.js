@@ -1,0 +1,144 @@
+// "Would this request pass?" The question is in the address, and asking it changes nothing.
+
+import { change } from "../app/address.js";
+import { send } from "../app/api.js";
+import { labelNames, may, me } from "../app/session.js";
+import { badge, callout, card, row, soft, stack } from "../parts/blocks.js";
+import { field, form, input } from "../parts/controls.js";
+import { h, newId } from "../parts/dom.js";
+import { loaded } from "../parts/loading.js";
+import { facts, table } from "../parts/table.js";
+import { capital, sentence, whoLink } from "../text/names.js";
+import { time } from "../text/times.js";
+import { figure, leftText } from "../text/units.js";
+
+/** @import { Amount, Line, Subject } from "../app/types.js" */
+
+/**
+ * @typedef {object} Explanation
+ * @property {boolean} admitted
+ * @property {string} lane
+ * @property {{ message: string, limit?: string, reset_at?: string | null } | null} refusal
+ * @property {(Subject & { quota: Omit<Line, "subject"> | null, asked: Amount | null, refuses: string | null })[]} limits
+ * @property {{ limit: string, why: string }[]} skipped
+ */
+
+/** The route of chats, unless the gateway's configuration names another. */
+const USUAL_ROUTE = "chat.generate";
+
+/** The labels that a question may state. The ledger knows those of the tenant. */
+const askedLabels = () => [...labelNames("credential"), ...labelNames("caller")];
+
+/**
+ * The parameters of the address that ask about a request.
+ * @param {Record<string, string | null | undefined>} values
+ */
+export function question(values) {
+  const names = ["tenant", "user", "key", "model", "input", "output", "route", ...askedLabels().map((label) => `label:${label}`)];
+  return { try: 1, ...Object.fromEntries(names.map((name) => [`try.${name}`, values[name] || null])) };
+}
+
+/**
+ * Asks in the view of refusals, which then has the answer at its top.
+ * @param {Record<string, string | null | undefined>} values
+ */
+export function askAbout(values) {
+  scrollTo(0, 0);
+  change(question(values));
+}
+
+/** @param {Record<string, string>} values */
+function bodyOf(values) {
+  const labels = Object.fromEntries(
+    askedLabels()
+      .map((label) => [label, values[`label:${label}`]])
+      .filter(([, value]) => value),
+  );
+  const who = values.key ? { key: values.key } : { tenant: values.tenant || undefined, user: values.user || undefined };
+  const [prompt, answer] = [Number(values.input), Number(values.output)];
+  return {
+    ...who,
+    route: values.route,
+    model: values.model || undefined,
+    labels,
+    amounts: { tokens: prompt + answer },
+    prompt_tokens: prompt,
+  };
+}
+
+/** @param {Explanation} explanation */
+function verdict({ admitted, lane, refusal, limits, skipped }) {
+  const shadow = lane === "shadow" && h("span", {}, "This is the decision of the shadow lane, which refuses nothing.");
+  const until = refusal?.reset_at && h("span", {}, "The limit resets ", time(refusal.reset_at, "minute"), ".");
+  const said = admitted
+    ? callout("good", h("b", {}, "It would pass."), shadow)
+    : callout(
+        "bad",
+        h("b", {}, refusal?.limit ? `It would be refused by ${refusal.limit}.` : "It would be refused."),
+        refusal && h("span", {}, sentence(refusal.message)),
+        until,
+        shadow,
+      );
+  const rows = table("Limits of this request", limits, [
+    { title: "Limit", cell: (line) => line.limit },
+    { title: "For", kind: "minor", cell: (line) => (line.tenant || line.labels ? whoLink(line) : "all tenants") },
+    { title: "Left", kind: "number", cell: ({ quota }) => quota && leftText(quota.remaining, quota.unit) },
+    { title: "Asked", kind: "number", cell: ({ quota, asked }) => quota && asked !== null && figure(asked, quota.unit) },
+    {
+      title: "Verdict",
+      kind: "number",
+      cell: ({ refuses, asked }) =>
+        refuses ? badge(`refuses: ${refuses}`, "bad") : asked === null ? soft("not asked") : badge("fits", "good"),
+    },
+  ]);
+  const others = h("details", {}, h("summary", {}, "Limits that do not apply"), facts(skipped.map(({ limit, why }) => [limit, why])));
+  return [said, limits.length > 0 && rows, skipped.length > 0 && others];
+}
+
+/** @param {URLSearchParams} parameters */
+export function explainCard(parameters) {
+  if (!may("explain")) return null;
+  const isAsked = parameters.has("try");
+  const models = me.plan?.models.filter((model) => !model.includes("*")) ?? [];
+  const list = h(
+    "datalist",
+    { id: newId() },
+    models.map((value) => h("option", { value })),
+  );
+  const tokens = { type: "number", min: 0, max: 1e12, required: true };
+  /** @type {[name: string, title: string, usual: string | null | undefined, attributes?: import("../parts/dom.js").Attributes][]} */
+  const all = [
+    ["tenant", "Tenant", isAsked ? "" : me.tenant],
+    ["user", "User", isAsked ? "" : me.user],
+    ["key", "Or a key’s name", ""],
+    ["model", "Model", models.find((model) => !model.includes("embed")), { list: list.id }],
+    ["input", "Input tokens", "2000", tokens],
+    ["output", "Output tokens", "1000", tokens],
+    ["route", "Route", USUAL_ROUTE, { required: true }],
+    ...askedLabels().map((label) => /** @type {[string, string, string]} */ ([`label:${label}`, capital(label), ""])),
+  ];
+  const boxes = all.map(([name, title, usual, attributes]) => ({
+    name,
+    title,
+    box: input(parameters.get(`try.${name}`) ?? usual ?? "", attributes),
+  }));
+  const values = () => Object.fromEntries(boxes.map(({ name, box }) => [name, box.value.trim()]));
+  const fields = h(
+    "div",
+    { class: "fields" },
+    boxes.map(({ title, box }) => field(title, box)),
+    list,
+  );
+  const submit = row(
+    h("button", { type: "submit", class: "primary" }, "Check"),
+    h("small", {}, "This only asks. It sends no request and books nothing."),
+  );
+  const answer = isAsked && loaded(async () => verdict(await send("POST", "explain", bodyOf(values()))));
+  return card(
+    "Would this request pass?",
+    stack(
+      form({ class: "stack" }, () => askAbout(values()), fields, submit),
+      h("div", { role: "status" }, answer),
+    ),
+  );
+}

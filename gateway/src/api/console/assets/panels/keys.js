@@ -1,0 +1,51 @@
+// A table of keys.
+
+import { removeKey, rotateKey } from "../actions/keys.js";
+import { isOperator, manages, may, me } from "../app/session.js";
+import { badge, soft } from "../parts/blocks.js";
+import { rowButton } from "../parts/controls.js";
+import { h, joined } from "../parts/dom.js";
+import { table } from "../parts/table.js";
+import { legible, name, pairs, whoLink } from "../text/names.js";
+import { time } from "../text/times.js";
+
+/** @import { Key } from "../app/types.js" */
+
+/**
+ * What the person called their own key, without the prefix that makes its name unique.
+ * @param {Key} key
+ */
+const shortName = ({ id }) => (me.key_prefix && id.startsWith(me.key_prefix) ? id.slice(me.key_prefix.length) : id);
+
+/** @param {Key} key */
+export function keyTools(key) {
+  const isOwn = key.user !== null && key.tenant === me.tenant && key.user === me.user;
+  if (!may("removeKey") || !(isOwn || manages(key.tenant))) return null;
+  // Only operators give a new secret to a key that an operator has made. The keys of members and leads have a prefix.
+  const mayRotate = isOperator() || (key.forward_only && key.id.startsWith("sso-"));
+  const target = `key ${legible(shortName(key))}`;
+  return [
+    mayRotate && !key.expired && rowButton("Rotate", target, () => rotateKey(key)),
+    rowButton("Remove", target, () => removeKey(key)),
+  ];
+}
+
+/** @param {Key} key */
+export const keyEnd = (key) => (key.expired ? badge("ended", "bad") : key.expires_at ? time(key.expires_at) : soft("never"));
+
+/** @param {Key[]} keys */
+export function keyTable(keys) {
+  /** @param {Key} key */
+  const title = (key) => [
+    key.tenant ? whoLink({ tenant: key.tenant, labels: { key: key.id } }, shortName(key)) : name(key.id),
+    h("small", {}, joined([key.tenant === null && key.role, name(key.description), ...pairs(key.labels).map(name)])),
+  ];
+  const hasOthers = keys.some(({ user }) => user !== null && user !== me.user);
+  return table("Keys", keys, [
+    { title: "Key", cell: title },
+    hasOthers && { title: "User", kind: "minor", cell: (key) => name(key.user) },
+    { title: "Made", kind: "minor", cell: (key) => time(key.created_at) },
+    { title: "Ends", cell: keyEnd },
+    may("removeKey") && { title: "Actions", kind: "tools", cell: keyTools },
+  ]);
+}

@@ -1,0 +1,154 @@
+// Limits as bars, each with what is left and until when.
+
+import { adjust, boost, endBoost, raise } from "../actions/amounts.js";
+import { isOperator, mayChange } from "../app/session.js";
+import { meter } from "../parts/bars.js";
+import { badge, row, soft } from "../parts/blocks.js";
+import { rowButton } from "../parts/controls.js";
+import { h, joined } from "../parts/dom.js";
+import { percent } from "../text/amounts.js";
+import { name, partsOf, whoInTenant, whoLink, whoText } from "../text/names.js";
+import { time } from "../text/times.js";
+import { exact, figure, leftText, shortFigure, withUnit } from "../text/units.js";
+
+/** @import { Child } from "../parts/dom.js" */
+/** @import { Amount, Line } from "../app/types.js" */
+
+/** A limit is near its end from here on, also if the plan gives it no thresholds. */
+const NEAR = 0.8;
+
+/** @param {Line} line */
+export const isTotal = (line) => line.epoch !== "continuous";
+
+/** @param {Line} line */
+const isUsedUp = (line) => line.remaining !== null && BigInt(line.remaining) === 0n;
+
+/**
+ * @param {Line} line
+ * @returns {import("../parts/blocks.js").Tone}
+ */
+export function toneOf(line) {
+  if (line.frozen || isUsedUp(line) || line.tier === "DEGRADED_HEAVY" || line.ratio >= 0.95) return "bad";
+  return line.ratio >= NEAR || line.tier === "DEGRADED_LIGHT" || line.forecast?.runs_out_at ? "warn" : "";
+}
+
+/** @param {Line} line */
+export function limitMeter(line) {
+  /** @param {Amount} amount */
+  const part = (amount) => (line.limit === null ? 0 : Math.min(1, Number(amount) / Math.max(1, Number(line.limit))));
+  const [used, held] = [isUsedUp(line) ? 1 - part(line.held) : part(line.used), part(line.held)];
+  return meter(toneOf(line), { used, held, expected: part(line.forecast?.at_reset ?? 0) - used - held });
+}
+
+/**
+ * What will happen to a limit, in a few words.
+ * @param {Line} line
+ * @param {boolean} [isShort] Says only the most urgent.
+ */
+export function outlook(line, isShort = false) {
+  const resets = isTotal(line) && (line.reset_at ? ["resets ", time(line.reset_at)] : "never resets");
+  /** @param {Child} text */
+  const urgent = (text) => joined([h("b", { class: `toned ${toneOf(line)}` }, text), !isShort && resets]);
+  if (line.frozen) return urgent("frozen");
+  if (BigInt(line.debt) > 0n) return urgent(`${withUnit(line.debt, line.unit)} in debt`);
+  if (isUsedUp(line)) return urgent(BigInt(line.held) > 0n ? "the rest is held" : "used up");
+  if (line.forecast?.runs_out_at) return urgent(["runs out ", time(line.forecast.runs_out_at)]);
+  const expected = line.forecast?.at_reset;
+  if (expected && line.reset_at) return [`about ${shortFigure(expected, line.unit)} by `, time(line.reset_at)];
+  return resets || (line.unit === "slots" ? "at the same time" : "refills all the time");
+}
+
+/** @param {Line} line */
+export const usedOf = (line) => [
+  h("b", {}, exact(line.used, line.unit)),
+  soft(" of ", withUnit(line.limit, line.unit).replace(/\.00\b/, "")),
+];
+
+/**
+ * What tells a line from the others on its page.
+ * @param {Line} line
+ */
+export const lineText = (line) => `${line.id} of ${whoText(line.subject)}`;
+
+/** @param {Line} line */
+function tools(line) {
+  if (!mayChange(line.subject) || line.lane === "shadow") return null;
+  const target = lineText(line);
+  return h(
+    "div",
+    { class: "row tools" },
+    rowButton("Raise", target, () => raise(line)),
+    line.limit !== null && rowButton("Boost", target, () => boost(line)),
+    isOperator() && isTotal(line) && rowButton("Adjust", target, () => adjust(line)),
+  );
+}
+
+/** @param {Line} line */
+function boosts(line) {
+  return (line.boosts ?? []).map((one) => {
+    const end = mayChange(line.subject) && rowButton("End", `the boost of ${lineText(line)}`, () => endBoost(line, one.id));
+    return row(badge([`+ ${withUnit(one.amount, line.unit)} until `, time(one.until)], "good"), end);
+  });
+}
+
+/**
+ * @param {Line} line
+ * @param {Child} title
+ * @param {Child} about
+ * @param {Child} beside What stands beside the figures.
+ * @param {Child} [below]
+ */
+function bar(line, title, about, beside, below) {
+  const { model, route, region } = line.subject;
+  const named = h("h3", {}, title, " ", h("small", {}, joined([about, name(model), name(route), name(region)])));
+  const share = line.limit !== null && h("b", { class: `toned ${toneOf(line)}` }, percent(line.ratio));
+  return h(
+    "li",
+    { class: "limit" },
+    h("div", { class: "top" }, named, share),
+    limitMeter(line),
+    row(h("span", {}, usedOf(line)), beside),
+    below,
+  );
+}
+
+/**
+ * The limits that apply to one subject, with all that can be done to them.
+ * @param {Line[]} lines
+ */
+export function limitBars(lines) {
+  const bars = lines.map((line) => {
+    const { unit, remaining } = line;
+    const rest = [
+      remaining !== null && !isUsedUp(line) && `${leftText(remaining, unit)} left`,
+      BigInt(line.held) > 0n && `${figure(line.held, unit)} held`,
+      BigInt(line.disputed) > 0n && `${figure(line.disputed, unit)} disputed`,
+      outlook(line),
+    ];
+    return bar(line, line.id, name(whoText(line.subject)), tools(line), [h("small", {}, joined(rest)), boosts(line)]);
+  });
+  return h("ul", { class: "limits" }, bars);
+}
+
+/**
+ * Limits of many subjects, each with a link to its subject.
+ * @param {Line[]} lines
+ */
+export function subjectBars(lines) {
+  /** @param {Line} line */
+  const title = ({ subject }) => (subject.tenant ? whoInTenant(subject) : whoLink(subject, partsOf(subject)[0].text));
+  return h(
+    "ul",
+    { class: "limits" },
+    lines.map((line) => bar(line, title(line), line.id, h("small", {}, outlook(line, true)))),
+  );
+}
+
+/**
+ * A limit in a cell of a table.
+ * @param {Line | null | undefined} line
+ */
+export function limitCell(line) {
+  if (!line) return soft("nothing used");
+  return h("div", { class: "limit" }, row(h("span", {}, usedOf(line)), h("small", { class: "minor" }, line.id)), limitMeter(line));
+}

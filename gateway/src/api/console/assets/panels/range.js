@@ -1,0 +1,130 @@
+// The days that a view is about. They are days of UTC, so that everybody who opens an address sees the same sums.
+
+import { change } from "../app/address.js";
+import { now } from "../app/session.js";
+import { inline, input, menu } from "../parts/controls.js";
+import { LOCALE } from "../text/amounts.js";
+import { DAY_MS, HOUR_MS } from "../text/times.js";
+
+/**
+ * @typedef {object} Range
+ * @property {string} id One of the presets, or `custom`.
+ * @property {number} fromMs
+ * @property {number} untilMs The end of the last day.
+ */
+
+/** @type {import("../parts/controls.js").Options} */
+const PRESETS = [
+  ["1d", "Today"],
+  ["7d", "Last 7 days"],
+  ["30d", "Last 30 days"],
+  ["90d", "Last 90 days"],
+  ["month", "This month"],
+  ["last-month", "Last month"],
+  ["custom", "Other dates"],
+];
+
+/** @param {number} ms */
+const dayOf = (ms) => new Date(ms).toISOString().slice(0, 10);
+
+/**
+ * The start of the month that is `later` months after that of `ms`.
+ * @param {number} ms
+ * @param {number} later
+ */
+const monthStart = (ms, later) => Date.UTC(new Date(ms).getUTCFullYear(), new Date(ms).getUTCMonth() + later);
+
+/** @param {string | null} text */
+const readDay = (text) => (text && /^2\d{3}-\d\d-\d\d$/.test(text) ? Date.parse(text) : NaN);
+
+/**
+ * @param {URLSearchParams} parameters
+ * @returns {Range}
+ */
+export function rangeOf(parameters) {
+  const [from, to] = [readDay(parameters.get("from")), readDay(parameters.get("to"))];
+  if (!Number.isNaN(from + to)) return { id: "custom", fromMs: Math.min(from, to), untilMs: Math.max(from, to) + DAY_MS };
+  const id = PRESETS.find(([known]) => known !== "custom" && known === parameters.get("range"))?.[0] ?? "30d";
+  if (id === "month") return { id, fromMs: monthStart(now(), 0), untilMs: monthStart(now(), 1) };
+  if (id === "last-month") return { id, fromMs: monthStart(now(), -1), untilMs: monthStart(now(), 0) };
+  const untilMs = Date.parse(dayOf(now())) + DAY_MS;
+  return { id, fromMs: untilMs - parseInt(id) * DAY_MS, untilMs };
+}
+
+/**
+ * For the API.
+ * @param {Range} range
+ */
+export const rangeQuery = ({ fromMs, untilMs }) => ({ from: dayOf(fromMs), until: dayOf(untilMs) });
+
+/**
+ * For the address of another view.
+ * @param {Range} range
+ */
+export function rangeParameters({ id, fromMs, untilMs }) {
+  if (id === "custom") return { range: null, from: dayOf(fromMs), to: dayOf(untilMs - DAY_MS) };
+  return { range: id === "30d" ? null : id, from: null, to: null };
+}
+
+/** @param {Intl.DateTimeFormatOptions} options */
+const inUtc = (options) => new Intl.DateTimeFormat(LOCALE, { ...options, timeZone: "UTC" });
+
+/** @param {Range} range */
+export function rangeText({ fromMs, untilMs }) {
+  return `${inUtc({ dateStyle: "medium" }).formatRange(fromMs, untilMs - DAY_MS)} (UTC)`;
+}
+
+/** @param {Range} range */
+export function rangePicker(range) {
+  const presets = menu("Dates", PRESETS, range.id, (id) => change(rangeParameters({ ...range, id })));
+  if (range.id !== "custom") return presets;
+  const days = rangeParameters(range);
+  /**
+   * @param {string} label
+   * @param {"from" | "to"} end
+   */
+  const day = (label, end) => {
+    const box = input(days[end] ?? "", { type: "date", min: "2000-01-01", max: "2999-12-31" });
+    const take = () => box.value !== days[end] && !Number.isNaN(readDay(box.value)) && change({ [end]: box.value });
+    // While somebody types, each digit makes another date. So typing ends with Enter, or with leaving the field.
+    let isTyped = false;
+    box.addEventListener("keydown", ({ key }) => (key === "Enter" ? take() : (isTyped = true)));
+    box.addEventListener("change", () => isTyped || take());
+    box.addEventListener("blur", take);
+    return inline(label, box);
+  };
+  return [presets, day("From", "from"), day("To", "to")];
+}
+
+/** @type {Record<string, { keyLength: number, next: (ms: number) => number, short: Intl.DateTimeFormatOptions, long: Intl.DateTimeFormatOptions }>} */
+const STEPS = {
+  hour: { keyLength: 13, next: (ms) => ms + HOUR_MS, short: { timeStyle: "short" }, long: { dateStyle: "medium", timeStyle: "short" } },
+  day: {
+    keyLength: 10,
+    next: (ms) => ms + DAY_MS,
+    short: { month: "short", day: "numeric" },
+    long: { weekday: "short", month: "short", day: "numeric" },
+  },
+  month: {
+    keyLength: 7,
+    next: (ms) => monthStart(ms, 1),
+    short: { month: "short", year: "numeric" },
+    long: { month: "long", year: "numeric" },
+  },
+};
+
+/**
+ * The columns of a plot. A report's value for the step begins with the key of its column.
+ * @param {Range} range
+ */
+export function columnsOf({ fromMs, untilMs }) {
+  const days = (untilMs - fromMs) / DAY_MS;
+  const step = days <= 2 ? "hour" : days <= 124 ? "day" : "month";
+  const { keyLength, next } = STEPS[step];
+  const [short, long] = [inUtc(STEPS[step].short), inUtc(STEPS[step].long)];
+  const columns = [];
+  for (let ms = fromMs; ms < untilMs; ms = next(ms)) {
+    columns.push({ key: new Date(ms).toISOString().slice(0, keyLength), short: short.format(ms), long: long.format(ms) });
+  }
+  return { step, keyLength, columns };
+}

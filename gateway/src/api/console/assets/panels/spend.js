@@ -1,0 +1,146 @@
+// What was used over time, and by whom: the sums, a plot, and a ranking in the same colours.
+
+import { addressOf, change } from "../app/address.js";
+import { download } from "../app/api.js";
+import { me, now } from "../app/session.js";
+import { ranking } from "../parts/bars.js";
+import { callout, card, empty, tiles } from "../parts/blocks.js";
+import { button, choices, menu } from "../parts/controls.js";
+import { ask } from "../parts/dialog.js";
+import { h } from "../parts/dom.js";
+import { loaded } from "../parts/loading.js";
+import { columnPlot, sum } from "../parts/plot.js";
+import { table } from "../parts/table.js";
+import { count, money, percent, shortCount } from "../text/amounts.js";
+import { capital, name } from "../text/names.js";
+import { DAY_MS } from "../text/times.js";
+import { exact } from "../text/units.js";
+import { narrowed, selection } from "./filters.js";
+import { columnsOf, rangeParameters, rangeQuery, rangeText } from "./range.js";
+import { SERIES_MAX, grouped, isForeign, plotOf, report, total } from "./sums.js";
+
+/** @import { Measure, Sums } from "../app/types.js" */
+/** @import { Filters } from "./filters.js" */
+/** @import { Range } from "./range.js" */
+
+const TABLE_ROWS_MAX = 100;
+
+/**
+ * @param {Sums[]} lines
+ * @param {Range} range
+ * @param {Filters} filters
+ */
+function spendTiles(lines, range, filters) {
+  const [micros, requests, tokens, refused] = /** @type {Measure[]} */ (["micros", "requests", "tokens", "refused"]).map((of) =>
+    total(lines, of),
+  );
+  const days = BigInt(Math.max(1, Math.ceil((Math.min(now(), range.untilMs) - range.fromMs) / DAY_MS)));
+  /** @type {(view: string, text: string) => Node} */
+  const link = (view, text) => h("a", { href: addressOf(view, { ...filters, ...rangeParameters(range) }) }, text);
+  return tiles([
+    me.currency !== null && {
+      title: "Spend",
+      figure: exact(micros, "micros"),
+      note: days > 1n && `${money(micros / days, me.currency)} a day`,
+    },
+    { title: "Requests", figure: count(requests), note: link("requests", "See the requests") },
+    {
+      title: "Tokens",
+      figure: exact(tokens, "tokens", shortCount(tokens)),
+      note: requests > 0n && `${count(tokens / requests)} a request`,
+    },
+    {
+      title: "Refused",
+      figure: count(refused),
+      note:
+        refused > 0n
+          ? link("refusals", `${percent(Number(refused) / Number(refused + requests))} of all: see why`)
+          : "No limit has refused",
+    },
+  ]);
+}
+
+/**
+ * More values than the ranking has, and all of them as a file.
+ * @param {Range} range
+ * @param {Filters} filters
+ * @param {string} column
+ * @param {string} title
+ */
+function showTable(range, filters, column, title) {
+  const content = loaded(async () => {
+    const groups = grouped(await report(range, filters, [column], TABLE_ROWS_MAX), column, me.currency ? "micros" : "tokens");
+    /** @type {(title: string, of: Measure) => import("../parts/table.js").Column<(typeof groups)[number]>} */
+    const figures = (title, of) => ({ title, kind: "number", cell: ({ lines }) => exact(total(lines, of), of) });
+    return table(`Usage by ${title}`, groups, [
+      { title: capital(title), cell: (group) => name(group.name) },
+      me.currency !== null && figures("Spend", "micros"),
+      figures("Requests", "requests"),
+      figures("Tokens", "tokens"),
+      figures("Refused", "refused"),
+    ]);
+  });
+  const act = async () => {
+    const days = rangeQuery(range);
+    await download(`usage-by-${title}-${days.from}.csv`, "usage/report", { ...days, ...selection(filters), by: column, format: "csv" });
+    return "The file is saved.";
+  };
+  ask({
+    title: `Usage by ${title}`,
+    content: [h("p", { class: "soft" }, rangeText(range)), content],
+    confirm: "Download all as CSV",
+    isWide: true,
+    act,
+  });
+}
+
+/**
+ * @param {object} chosen
+ * @param {URLSearchParams} chosen.parameters Of the view. `by` and `measure` are those of this panel.
+ * @param {Range} chosen.range
+ * @param {Filters} chosen.filters
+ * @param {[string, string][]} chosen.splits The columns to split by, with their titles. The first is the default.
+ * @param {string} chosen.advice What to do if nothing was used.
+ * @param {(filters: Filters) => string} [chosen.open] Where a name in the ranking leads. By default, to its requests.
+ */
+export function spendPanel({ parameters, range, filters, splits, advice, open }) {
+  /** @type {[Measure, string][]} */
+  const all = [
+    ["micros", "Spend"],
+    ["tokens", "Tokens"],
+    ["requests", "Requests"],
+  ];
+  const measures = me.currency ? all : all.slice(1);
+  const [measure, measured] = measures.find(([id]) => id === parameters.get("measure")) ?? measures[0];
+  const [column, title] = splits.find(([id]) => id === parameters.get("by")) ?? splits[0];
+  const { step } = columnsOf(range);
+  const lines = report(range, filters, [step, column], SERIES_MAX);
+  const leadTo = open ?? ((own) => addressOf("requests", { ...own, ...rangeParameters(range) }));
+
+  const plotted = loaded(async () => {
+    const plot = plotOf(measured, range, await lines, column, measure);
+    const note =
+      (await lines).some(isForeign) &&
+      callout("warn", "Some of this usage was booked in another currency. The sums of money leave it out; the CSV file has it.");
+    return [note, plot.series.length > 0 ? columnPlot(plot) : empty("Nothing was used on these days", advice)];
+  });
+  const ranked = loaded(async () => {
+    const { series } = plotOf(measured, range, await lines, column, measure);
+    const entries = series.map(({ value, name: text, total: own, colour }) => {
+      const label = value ? h("a", { href: leadTo(narrowed(filters, column, value)) }, name(value)) : text;
+      return { name: label, value: own, shown: exact(own, measure), colour };
+    });
+    return entries.length > 0 ? ranking(entries, sum(entries.map(({ value }) => value))) : empty("Nothing to rank", "Choose other dates.");
+  });
+  const tools = [
+    choices("Measure", measures, measure, (id) => change({ measure: id })),
+    menu("Split by", splits, column, (id) => change({ by: id })),
+  ];
+  const more = button("Show all", () => showTable(range, filters, column, title), { class: "quiet" });
+  // If the sums cannot be read, the plot says why.
+  const figures = loaded(() => lines.then((all) => spendTiles(all, range, filters)).catch(() => null));
+  return [
+    figures,
+    h("div", { class: "columns uneven" }, card(`${measured} by ${step}`, plotted, tools), card(`By ${title}`, ranked, more)),
+  ];
+}

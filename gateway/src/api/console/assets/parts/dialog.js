@@ -1,0 +1,70 @@
+// Dialogs. The browser keeps the focus inside, closes them on Escape, and gives the focus back.
+
+import { refresh } from "../app/address.js";
+import { notify, stack } from "./blocks.js";
+import { button, form } from "./controls.js";
+import { h, newId, replace } from "./dom.js";
+import { problemBox } from "./loading.js";
+
+/** @import { Child } from "./dom.js" */
+
+/**
+ * @param {string} title
+ * @param {(close: () => void) => Child} content
+ * @param {boolean} [isWide]
+ */
+export function openDialog(title, content, isWide = false) {
+  const id = newId();
+  const dialog = h("dialog", { "aria-labelledby": id, class: isWide && "wide" });
+  const close = () => dialog.close();
+  dialog.append(stack(h("h2", { id }, title), content(close)));
+  dialog.addEventListener("close", () => {
+    dialog.remove();
+    removeEventListener("hashchange", close);
+  });
+  addEventListener("hashchange", close);
+  document.body.append(dialog);
+  dialog.showModal();
+  return dialog;
+}
+
+/**
+ * @typedef {object} Question
+ * @property {string} title
+ * @property {Child} content
+ * @property {string} confirm The text of the button.
+ * @property {boolean} [isGrave] The change stops somebody's requests, or cannot be undone.
+ * @property {boolean} [isWide]
+ * @property {() => Promise<string | (() => void)>} act Gives what to tell the person, or what comes after the dialog.
+ */
+
+/**
+ * Asks before a change. If the change fails, the dialog stays, with what the person has typed.
+ * @param {Question} question
+ */
+export function ask({ title, content, confirm, isGrave, isWide, act }) {
+  const said = h("div", { role: "alert", hidden: true });
+  const yes = h("button", { type: "submit", class: isGrave ? "primary bad" : "primary" }, confirm);
+  /** @param {() => void} close */
+  const submit = async (close) => {
+    if (yes.ariaDisabled) return;
+    yes.ariaDisabled = "true";
+    try {
+      const next = await act();
+      close();
+      if (typeof next !== "string") return next();
+      notify(next);
+      refresh();
+    } catch (error) {
+      said.hidden = false;
+      replace(said, problemBox(error));
+      said.scrollIntoView({ block: "nearest" });
+    } finally {
+      yes.ariaDisabled = null;
+    }
+  };
+  /** @param {() => void} close */
+  const body = (close) =>
+    form({ class: "stack" }, () => submit(close), content, said, h("div", { class: "row end" }, button("Cancel", close), yes));
+  openDialog(title, body, isWide);
+}

@@ -1,0 +1,91 @@
+// Applies an edit, or rolls back. Both name the plan that the person has seen, so that nobody's change is overwritten.
+
+import { refresh } from "../app/address.js";
+import { Problem, get, send } from "../app/api.js";
+import { may } from "../app/session.js";
+import { notify } from "../parts/blocks.js";
+import { button, inline, input } from "../parts/controls.js";
+import { ask, openDialog } from "../parts/dialog.js";
+import { h } from "../parts/dom.js";
+import { problemBox } from "../parts/loading.js";
+import { effects, textDifference } from "./difference.js";
+import { keepDraft } from "./draft.js";
+
+/** @import { Difference } from "./difference.js" */
+/** @typedef {{ generation: number, published_at: string, actor: string, restored: number | null }} Version */
+/** @typedef {Version & { document: string, etag: string }} Plan */
+
+/**
+ * @param {string} title
+ * @param {import("../parts/dom.js").Child} content
+ */
+function tell(title, content) {
+  openDialog(title, (close) => [content, h("div", { class: "row end" }, button("Close", close))], true);
+}
+
+/**
+ * For `catch`. The view is read again, and then shows what the other person has changed.
+ * @param {unknown} error
+ */
+function ifOvertaken(error) {
+  if (!(error instanceof Problem && error.status === 412)) throw error;
+  return "Somebody else has changed the plan meanwhile. Nothing was applied.";
+}
+
+/** @param {import("./draft.js").Draft} draft */
+export async function review({ text, base, etag }) {
+  try {
+    /** @type {[Plan | undefined, Difference | undefined]} */
+    const [inForce, difference] =
+      etag === null ? [undefined, undefined] : await Promise.all([get("plan"), send("POST", "plan/diff", { document: text })]);
+    if (inForce && inForce.etag !== etag) {
+      notify("Somebody else has changed the plan meanwhile. Your edit is kept.");
+      return refresh();
+    }
+    const content = [difference && effects(difference), textDifference(base, text)];
+    if (!may("applyPlan")) return tell("Changes to the plan", [content, h("p", { class: "soft" }, "Only an operator can apply them.")]);
+    const force = input("", { type: "checkbox", required: true });
+    const isGrave = Boolean(difference?.destructive.length);
+    /** @type {Record<string, string>} */
+    const condition = etag === null ? { "If-None-Match": "*" } : { "If-Match": etag };
+    const apply = async () => {
+      await send("PUT", "plan", { document: text, force: force.checked }, condition);
+      keepDraft(null);
+      return "The plan is in force.";
+    };
+    const consent = isGrave && inline("Remove them all the same", force);
+    ask({
+      title: "Changes to the plan",
+      content: [content, consent],
+      confirm: "Apply plan",
+      isGrave,
+      isWide: true,
+      act: () => apply().catch(ifOvertaken),
+    });
+  } catch (error) {
+    tell("Changes to the plan", problemBox(error));
+  }
+}
+
+/**
+ * @param {Plan} inForce
+ * @param {number} to
+ */
+export async function rollBack(inForce, to) {
+  const title = `Back to generation ${to}`;
+  try {
+    /** @type {[Plan, Difference]} */
+    const [earlier, difference] = await Promise.all([get(`plans/${to}`), send("POST", "plan/diff", { to })]);
+    const content = [effects(difference), earlier.document !== inForce.document && textDifference(inForce.document, earlier.document)];
+    if (!may("rollBackPlan")) return tell(title, content);
+    const act = () =>
+      send("POST", "plan/rollback", { to }, { "If-Match": inForce.etag }).then(
+        () => `The plan of generation ${to} is in force again.`,
+        ifOvertaken,
+      );
+    const about = h("p", { class: "soft" }, "Its plan becomes a new generation. Amounts that were set for one subject stay.");
+    ask({ title, content: [about, content], confirm: "Roll back", isGrave: true, isWide: true, act });
+  } catch (error) {
+    tell(title, problemBox(error));
+  }
+}

@@ -1,0 +1,107 @@
+// Amounts as text. Money is counted in whole millionths, and never passes through a float on its way to a figure.
+
+/** @import { Amount } from "../app/types.js" */
+
+/** The console is in English, so its numbers and dates are too: in the browser's kind of English, if it has one. */
+export const LOCALE = globalThis.navigator?.languages?.find((language) => /^en(-[A-Z]{2})?$/.test(language)) ?? "en-GB";
+
+const MILLION = 1_000_000n;
+const CENT = 10_000n;
+const WHOLE = new Intl.NumberFormat(LOCALE);
+const SHORT = new Intl.NumberFormat("en-US", { notation: "compact", maximumSignificantDigits: 3 });
+
+/** @param {Amount} amount */
+export const count = (amount) => WHOLE.format(BigInt(amount));
+
+/**
+ * Such as `1.25M`.
+ * @param {Amount} amount
+ */
+export const shortCount = (amount) => SHORT.format(Number(amount));
+
+/**
+ * @param {Amount} amount
+ * @param {string} noun Its plural has an s.
+ */
+export const counted = (amount, noun) => `${count(amount)} ${noun}${BigInt(amount) === 1n ? "" : "s"}`;
+
+/**
+ * Millionths as a decimal number with all its digits, and at least two after the point: `1234.50`.
+ * @param {Amount} micros
+ */
+export function decimal(micros) {
+  const value = BigInt(micros);
+  const size = value < 0n ? -value : value;
+  const fraction = String(size % MILLION)
+    .padStart(6, "0")
+    .replace(/0{1,4}$/, "");
+  return `${value < 0n ? "-" : ""}${size / MILLION}.${fraction}`;
+}
+
+/** @type {Map<string, string>} */
+const signs = new Map();
+
+/**
+ * @param {string} figure
+ * @param {string | null | undefined} currency
+ */
+function inCurrency(figure, currency) {
+  if (!currency) return figure;
+  if (!signs.has(currency)) {
+    const parts = /^[A-Z]{3}$/.test(currency) ? new Intl.NumberFormat("en-US", { style: "currency", currency }).formatToParts(0) : [];
+    signs.set(currency, parts.find(({ type }) => type === "currency")?.value ?? currency);
+  }
+  const sign = signs.get(currency);
+  return sign === currency ? `${figure}\u00a0${currency}` : figure.replace(/^-?/, (minus) => minus + sign);
+}
+
+/**
+ * A decimal number of any length as money, with all its digits.
+ * @param {string} digits
+ * @param {string | null | undefined} currency
+ * @param {number} [placesMin] In a column, the same number of places puts the points below each other.
+ */
+export function price(digits, currency, placesMin = 2) {
+  const [, minus, whole, fraction] = /^(-?)(\d+)\.?(\d*?)0*$/.exec(digits) ?? [];
+  return whole ? inCurrency(`${minus}${count(whole)}.${fraction.padEnd(placesMin, "0")}`, currency) : digits;
+}
+
+/**
+ * @param {Amount} micros
+ * @param {string | null | undefined} currency
+ */
+export const exactMoney = (micros, currency) => price(decimal(micros), currency);
+
+/**
+ * Money to the cent. Below one whole unit it has all its digits, since a request often costs less than a cent.
+ * @param {Amount} micros
+ * @param {string | null | undefined} currency
+ */
+export function money(micros, currency) {
+  const value = BigInt(micros);
+  if (value > -MILLION && value < MILLION) return exactMoney(value, currency);
+  const half = value < 0n ? -CENT / 2n : CENT / 2n;
+  return exactMoney(((value + half) / CENT) * CENT, currency);
+}
+
+/**
+ * What is left of a budget, cut to the cent: it never seems more than it is.
+ * @param {Amount} micros
+ */
+export const spendable = (micros) => (BigInt(micros) < MILLION ? BigInt(micros) : (BigInt(micros) / CENT) * CENT);
+
+/**
+ * For an axis or a forecast: `$1.5K`.
+ * @param {Amount} micros
+ * @param {string | null | undefined} currency
+ */
+export const shortMoney = (micros, currency) => inCurrency(SHORT.format(Number(micros) / 1e6), currency);
+
+/**
+ * It says 100% only for the whole, and 0% only for nothing.
+ * @param {number} part
+ */
+export function percent(part) {
+  if (part > 0 && part < 0.01) return "<1%";
+  return `${part < 1 ? Math.min(99, Math.round(100 * part)) : Math.round(100 * part)}%`;
+}

@@ -1,0 +1,84 @@
+// Names that users have chosen, and the subjects that they make up.
+
+import { addressOf } from "../app/address.js";
+import { h, joined } from "../parts/dom.js";
+
+/** @import { Labels, Who } from "../app/types.js" */
+
+const LETTERS_MAX = 80;
+
+/**
+ * Cuts a long name, and shows characters that turn the direction of writing as `\u202e`.
+ * @param {string} text
+ */
+export function legible(text) {
+  const turned = text.replace(/\p{Bidi_Control}/gu, (mark) => `\\u${mark.charCodeAt(0).toString(16).padStart(4, "0")}`);
+  const letters = Array.from(turned);
+  return letters.length > LETTERS_MAX ? `${letters.slice(0, LETTERS_MAX - 1).join("")}…` : turned;
+}
+
+/** @param {string | null | undefined} text */
+export const name = (text) => text && h("bdi", { title: legible(text) !== text && text }, legible(text));
+
+/** @param {string} text */
+export const capital = (text) => text.charAt(0).toUpperCase() + text.slice(1);
+
+/**
+ * The gateway's messages begin with a small letter, and have no full stop.
+ * @param {string} text
+ */
+export const sentence = (text) => capital(text) + (/[.?]$/.test(text) ? "" : ".");
+
+/**
+ * Each label as `NAME=VALUE`.
+ * @param {Labels | undefined} labels
+ */
+export const pairs = (labels) => Object.entries(labels ?? {}).map(([label, value]) => `${label}=${value}`);
+
+/**
+ * @param {string[]} texts Each is `NAME=VALUE`.
+ * @returns {Labels}
+ */
+export function labelsOf(texts) {
+  const split = texts.filter((text) => text.includes("=")).map((text) => text.split(/=(.*)/s, 2));
+  return Object.fromEntries(split);
+}
+
+/**
+ * The parameters that name a subject, in the console's addresses as in the API.
+ * @param {Who} who
+ */
+export const queryOf = ({ tenant, user, labels }) => ({ tenant, user, label: pairs(labels) });
+
+/**
+ * What a subject is made of, the narrowest part first.
+ * @param {Who} who
+ * @returns {{ kind: string, text: string }[]}
+ */
+export function partsOf({ tenant, user, labels }) {
+  const all = [...Object.entries(labels ?? {}), ["user", user], ["tenant", tenant]];
+  const parts = all.flatMap(([kind, text]) => (kind && text ? [{ kind, text }] : []));
+  return parts.length > 0 ? parts : [{ kind: "", text: "all tenants" }];
+}
+
+/**
+ * Such as `ada`, `web` or `key ci`.
+ * @param {Who} who
+ */
+export function whoText(who) {
+  const [{ kind, text }] = partsOf(who);
+  return legible(["", "user", "tenant"].includes(kind) ? text : `${kind} ${text}`);
+}
+
+/**
+ * A link to the view of a subject.
+ * @param {Who} who
+ * @param {string} [text]
+ */
+export const whoLink = (who, text = whoText(who)) => h("a", { href: addressOf("subject", queryOf(who)) }, name(text));
+
+/**
+ * The link, and the tenant that the subject is in.
+ * @param {Who} who
+ */
+export const whoInTenant = (who) => joined([whoLink(who), partsOf(who).length > 1 && name(who.tenant)], " in ");

@@ -1,0 +1,46 @@
+// Instants as text, in the browser's time zone.
+
+import { now } from "../app/session.js";
+import { h } from "../parts/dom.js";
+import { LOCALE, counted } from "./amounts.js";
+
+export const HOUR_MS = 3_600_000;
+export const DAY_MS = 24 * HOUR_MS;
+
+/** @type {Intl.DateTimeFormatOptions} */
+const DAY = { month: "short", day: "numeric" };
+/** @type {Intl.DateTimeFormatOptions} */
+const CLOCK = { hour: "2-digit", minute: "2-digit", hourCycle: "h23" };
+const FORMATS = {
+  day: new Intl.DateTimeFormat(LOCALE, DAY),
+  year: new Intl.DateTimeFormat(LOCALE, { ...DAY, year: "numeric" }),
+  minute: new Intl.DateTimeFormat(LOCALE, { ...DAY, ...CLOCK }),
+  second: new Intl.DateTimeFormat(LOCALE, { ...DAY, ...CLOCK, second: "2-digit" }),
+  whole: new Intl.DateTimeFormat(LOCALE, { ...DAY, ...CLOCK, year: "numeric", second: "2-digit", timeZoneName: "short" }),
+};
+
+/**
+ * An instant. Without a format, the nearer it is, the more exact is its text.
+ * @param {string} instant
+ * @param {keyof typeof FORMATS} [format]
+ */
+export function time(instant, format) {
+  const at = Date.parse(instant);
+  if (Number.isNaN(at)) return instant;
+  const days = Math.abs(at - now()) / DAY_MS;
+  const text = FORMATS[format ?? (days < 2 ? "minute" : days < 180 ? "day" : "year")].format(at);
+  return h("time", { datetime: instant, title: FORMATS.whole.format(at) }, text);
+}
+
+/**
+ * Such as `in 5 days` or `2 hours ago`.
+ * @param {string} instant
+ */
+export function distance(instant) {
+  const ms = Date.parse(instant) - now();
+  const size = Math.abs(ms);
+  if (!(size >= 60_000)) return ms > 0 ? "in under a minute" : "just now";
+  const [unitMs, unit] = size < 2 * HOUR_MS ? [60_000, "minute"] : size < 2 * DAY_MS ? [HOUR_MS, "hour"] : [DAY_MS, "day"];
+  const text = counted(Math.round(size / unitMs), unit);
+  return ms > 0 ? `in ${text}` : `${text} ago`;
+}

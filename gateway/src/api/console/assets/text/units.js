@@ -1,0 +1,68 @@
+// Amounts in the unit of a limit, with money in the plan's currency.
+
+import { me } from "../app/session.js";
+import { h } from "../parts/dom.js";
+import { count, decimal, exactMoney, money, shortCount, shortMoney, spendable } from "./amounts.js";
+
+/** @import { Amount } from "../app/types.js" */
+
+/**
+ * @param {Amount | null} amount
+ * @param {string} unit
+ */
+export function figure(amount, unit) {
+  if (amount === null) return "unlimited";
+  return unit === "micros" ? money(amount, me.currency) : count(amount);
+}
+
+/**
+ * @param {Amount} amount
+ * @param {string} unit
+ */
+export const shortFigure = (amount, unit) => (unit === "micros" ? shortMoney(amount, me.currency) : shortCount(amount));
+
+/**
+ * @param {Amount | null} amount
+ * @param {string} unit
+ */
+export const withUnit = (amount, unit) => figure(amount, unit) + (unit === "micros" || amount === null ? "" : ` ${unit}`);
+
+/**
+ * What is left of a limit.
+ * @param {Amount | null} amount
+ * @param {string} unit
+ */
+export const leftText = (amount, unit) => withUnit(amount !== null && unit === "micros" ? spendable(amount) : amount, unit);
+
+/**
+ * A figure that shows all its digits under the pointer.
+ * @param {Amount} amount
+ * @param {string} unit
+ * @param {string} [text]
+ */
+export function exact(amount, unit, text = figure(amount, unit)) {
+  return h("span", { title: unit === "micros" ? exactMoney(amount, me.currency) : count(amount) }, text);
+}
+
+/** @param {string} unit */
+export const unitName = (unit) => (unit === "micros" ? (me.currency ?? "millionths") : unit);
+
+/**
+ * An amount as a person would type it.
+ * @param {Amount | null} amount
+ * @param {string} unit
+ */
+export function toTyped(amount, unit) {
+  if (amount === null) return "unlimited";
+  return unit === "micros" && me.currency ? decimal(amount).replace(/\.00$/, "") : String(amount);
+}
+
+/**
+ * What a person has typed, as the API takes it. The gateway reads the digits, and says what is wrong with them.
+ * @param {string} text
+ * @param {string} unit
+ */
+export function fromTyped(text, unit) {
+  const typed = text.trim();
+  return unit === "micros" && me.currency && /[\d.]$/.test(typed) ? `${typed} ${me.currency}` : typed;
+}

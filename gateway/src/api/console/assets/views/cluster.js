@@ -1,0 +1,185 @@
+// The health of the cluster, and the usage that waits for an operator.
+
+import { confirmDispute, resolveUnknown, voidDispute } from "../actions/decisions.js";
+import { refresh } from "../app/address.js";
+import { get, send } from "../app/api.js";
+import { may } from "../app/session.js";
+import { eventsCard } from "../panels/events.js";
+import { freezeItem } from "../panels/freezes.js";
+import { badge, callout, card, columns, empty, heading, items, soft, tiles } from "../parts/blocks.js";
+import { button, rowButton } from "../parts/controls.js";
+import { openDialog } from "../parts/dialog.js";
+import { h, joined } from "../parts/dom.js";
+import { loaded, paged } from "../parts/loading.js";
+import { table } from "../parts/table.js";
+import { count, counted } from "../text/amounts.js";
+import { name, whoInTenant, whoLink } from "../text/names.js";
+import { distance, time } from "../text/times.js";
+import { withUnit } from "../text/units.js";
+
+/** @import { Dispute, Unknown } from "../actions/decisions.js" */
+/** @import { Amount, Freeze } from "../app/types.js" */
+
+/**
+ * @typedef {object} Member
+ * @property {number} id
+ * @property {string} client
+ * @property {boolean} voter
+ * @property {boolean} reachable
+ * @property {string | null} role
+ * @property {string | null} version
+ * @property {Amount | null} lag
+ * @property {number | null} clock_off_ms
+ * @property {{ at: string, ok: boolean, violations: number } | null} last_audit
+ */
+
+/** @typedef {{ cluster_id: string, leader: number | null, rules_version: number | null, members: Member[], notes: string[] }} Cluster */
+/** @typedef {{ holder: string, tenant: string, state: string, amounts: Record<string, Amount>, expires_at: string }} Shard */
+
+const PAGE = { most: 10 };
+
+/** @param {Record<string, Amount>} amounts */
+const amountsText = (amounts) =>
+  Object.entries(amounts)
+    .map(([unit, amount]) => withUnit(amount, unit))
+    .join(", ");
+
+/** @param {Cluster} cluster */
+function health({ leader, members, notes, rules_version }) {
+  const answering = members.filter(({ reachable }) => reachable).length;
+  const audits = members.flatMap(({ last_audit }) => last_audit ?? []).sort((one, other) => Date.parse(other.at) - Date.parse(one.at));
+  const hasFailed = audits.some(({ ok }) => !ok);
+  const lag = Math.max(0, ...members.map((member) => Number(member.lag ?? 0)));
+  const rows = table("Members", members, [
+    { title: "Node", cell: ({ id, client }) => [h("b", {}, String(id)), " ", soft(name(client))] },
+    {
+      title: "Role",
+      cell: ({ reachable, role }) => (reachable ? badge(role, role === "leader" ? "good" : "") : badge("no answer", "bad")),
+    },
+    { title: "Version", kind: "minor", cell: ({ version }) => version },
+    {
+      title: "Last audit",
+      kind: "minor",
+      cell: ({ last_audit: audit }) => audit && (audit.ok ? time(audit.at) : badge(counted(audit.violations, "violation"), "bad")),
+    },
+    { title: "Clock", kind: "number minor", cell: ({ clock_off_ms: ms }) => ms != null && `${ms < 0 ? "" : "+"}${ms} ms` },
+    { title: "Lag", kind: "number", cell: (member) => member.lag != null && count(member.lag) },
+  ]);
+  return [
+    tiles([
+      {
+        title: "Leader",
+        figure: leader === null ? "None" : `Node ${leader}`,
+        tone: leader === null ? "bad" : "",
+        note: rules_version !== null && `Rules version ${rules_version}`,
+      },
+      {
+        title: "Members that answer",
+        figure: `${answering} of ${members.length}`,
+        tone: answering < members.length ? "bad" : "",
+        note: "More than half must answer",
+      },
+      { title: "Largest lag", figure: count(lag), note: "Entries behind the leader" },
+      {
+        title: "Last audit",
+        figure: audits.length === 0 ? "None" : hasFailed ? "Failed" : "Passed",
+        tone: hasFailed ? "bad" : "",
+        note: audits.length > 0 ? distance(audits[0].at) : "Since the nodes started",
+      },
+    ]),
+    notes.map((note) => callout("warn", note)),
+    card("Members", rows),
+  ];
+}
+
+function audit() {
+  const result = loaded(async () => {
+    /** @type {{ ok: boolean, problems: string[], nodes: { node: number, ok: boolean, accounts?: Amount, problem?: string }[] }} */
+    const { ok, problems, nodes } = await send("POST", "audit");
+    const verdict = ok
+      ? callout("good", h("b", {}, "Every account adds up, and the members agree."))
+      : callout(
+          "bad",
+          h("b", {}, "The audit has found problems."),
+          problems.map((problem) => h("span", {}, problem)),
+        );
+    return [
+      verdict,
+      items(
+        nodes.map((node) => ({
+          tone: node.ok ? "good" : "bad",
+          text: `Node ${node.node}`,
+          detail: node.problem ?? counted(node.accounts ?? 0, "account"),
+        })),
+      ),
+    ];
+  });
+  const dialog = openDialog("Audit", (close) => [
+    h("div", { role: "status" }, result),
+    h("div", { class: "row end" }, button("Close", close)),
+  ]);
+  dialog.addEventListener("close", refresh);
+}
+
+/** @param {Dispute[]} all */
+function disputes(all) {
+  if (all.length === 0) return empty("Nothing is disputed", "Usage far past the plan’s maximums waits here for your decision.");
+  /** @param {Dispute} one */
+  const item = (one) => ({
+    text: whoInTenant(one),
+    detail: joined([time(one.at), ...one.amounts.map(({ limit, unit, amount }) => `${withUnit(amount, unit)} of ${limit}`)]),
+    tools: may("voidDispute") && [
+      rowButton("Confirm", one.id, () => confirmDispute(one)),
+      rowButton("Void", one.id, () => voidDispute(one)),
+    ],
+  });
+  return items(all.map(item));
+}
+
+/** @param {Unknown[]} all */
+function unknown(all) {
+  if (all.length === 0) return empty("All usage is known", "A request that started and was never settled waits here.");
+  /** @param {Unknown} one */
+  const item = (one) => ({
+    text: whoInTenant({ tenant: one.tenant, user: one.user }),
+    detail: joined([["Since ", time(one.since)], `holds ${amountsText(one.reserved)}`, h("code", {}, one.id)]),
+    tools: may("resolveUnknown") && rowButton("Resolve", one.id, () => resolveUnknown(one)),
+  });
+  return items(all.map(item));
+}
+
+/** @param {{ name: string, boot_epoch: Amount, registered_at: string }[]} all */
+function gateways(all) {
+  if (all.length === 0) return empty("No gateway has registered", "A gateway registers when it starts, if it may have emergency shards.");
+  return table("Gateways", all, [
+    { title: "Gateway", cell: (gateway) => name(gateway.name) },
+    { title: "Started", cell: (gateway) => time(gateway.registered_at) },
+    { title: "Starts", kind: "number", cell: (gateway) => count(gateway.boot_epoch) },
+  ]);
+}
+
+/** @param {Shard[]} all */
+function shards(all) {
+  if (all.length === 0)
+    return empty("No shard is out", "With “emergency” on a route of the plan, gateways get capacity for a time without the ledger.");
+  return table("Emergency shards", all, [
+    { title: "Tenant", cell: ({ tenant, holder }) => [whoLink({ tenant }), h("small", {}, "at ", name(holder))] },
+    { title: "Holds", kind: "prose", cell: ({ amounts }) => amountsText(amounts) },
+    { title: "State", kind: "minor", cell: ({ state }) => badge(state.toLowerCase()) },
+    { title: "Ends", cell: ({ expires_at }) => time(expires_at) },
+  ]);
+}
+
+/** @param {Freeze[]} all */
+const freezes = (all) =>
+  all.length > 0 ? items(all.map(freezeItem)) : empty("Nobody is frozen", "The view of a tenant, user, key or run can freeze it.");
+
+export function cluster() {
+  return [
+    heading("Cluster", "The nodes of the ledger, and what waits for an operator.", may("audit") && button("Run audit", audit)),
+    loaded(async () => health(await get("cluster"))),
+    columns(card("Disputed usage", paged("disputes", PAGE, disputes)), card("Unknown usage", paged("unknown", PAGE, unknown))),
+    columns(card("Gateways", paged("gateways", PAGE, gateways)), card("Emergency shards that are out", paged("shards", PAGE, shards))),
+    columns(card("Freezes", paged("freezes", PAGE, freezes)), eventsCard()),
+  ];
+}

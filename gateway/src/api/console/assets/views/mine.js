@@ -1,0 +1,85 @@
+// What I have left, what I have used, and my keys.
+
+import { createOwnKey } from "../actions/keys.js";
+import { addressOf } from "../app/address.js";
+import { may, me } from "../app/session.js";
+import { filtersFor, labelColumns } from "../panels/filters.js";
+import { freezeNotes } from "../panels/freezes.js";
+import { keyTable } from "../panels/keys.js";
+import { limitBars, toneOf } from "../panels/limits.js";
+import { rangeOf, rangePicker } from "../panels/range.js";
+import { clientSettings } from "../panels/settings.js";
+import { spendPanel } from "../panels/spend.js";
+import { card, columns, empty, heading, stack } from "../parts/blocks.js";
+import { button } from "../parts/controls.js";
+import { h, joined } from "../parts/dom.js";
+import { paged } from "../parts/loading.js";
+import { name } from "../text/names.js";
+import { distance, time } from "../text/times.js";
+import { exact, leftText } from "../text/units.js";
+
+/** @import { Key, Line } from "../app/types.js" */
+
+/** The total that ends first: of money if there is one. */
+function tightest() {
+  const totals = me.limits.filter(({ epoch, remaining }) => epoch !== "continuous" && remaining !== null);
+  return totals.find(({ id }) => id === me.left?.limit) ?? totals.sort((one, other) => other.ratio - one.ratio).at(0);
+}
+
+/** @param {Line | undefined} line */
+function whatIsLeft(line) {
+  if (!line || line.remaining === null) return null;
+  const runsOut = line.forecast?.runs_out_at;
+  const isSpent = BigInt(line.remaining) === 0n;
+  const until = line.reset_at ? ["left until ", time(line.reset_at), `, ${distance(line.reset_at)}`] : "left, and it never resets";
+  const pace = runsOut ? ["At your pace, it runs out ", time(runsOut), "."] : line.forecast && "At your pace, it lasts.";
+  return h(
+    "div",
+    { class: `left ${toneOf(line)}` },
+    h(
+      "p",
+      {},
+      h("b", { class: "figure" }, exact(line.remaining, line.unit, leftText(line.remaining, line.unit))),
+      " ",
+      h("span", {}, until),
+    ),
+    h("p", { class: "soft" }, isSpent ? "Requests are refused now. Your lead or an operator can raise the limit." : pace),
+  );
+}
+
+function keysCard() {
+  if (!may("listKeys")) return null;
+  const mayCreate = may("createKey") && me.key_prefix !== null;
+  /** @param {Key[]} keys */
+  const show = (keys) =>
+    keys.length > 0 ? keyTable(keys) : empty("You have no key yet", "Make one with “New key”, and paste it into your SDK or agent.");
+  return card(
+    "My keys",
+    paged("keys", { tenant: me.tenant, user: me.user }, show),
+    mayCreate && button("New key", createOwnKey, { class: "primary" }),
+  );
+}
+
+/** @param {URLSearchParams} parameters */
+export function mine(parameters) {
+  if (me.tenant === null) {
+    const start = may("listBalances") && h("a", { class: "button", href: addressOf("overview") }, "Go to the overview");
+    return [heading("Mine", ""), empty("You have no budget of your own", "This view is for people who belong to a tenant.", start)];
+  }
+  const range = rangeOf(parameters);
+  const filters = filtersFor({ tenant: me.tenant, user: me.user });
+  const advice = "Send a request with one of your keys. It appears here when it ends.";
+  const spend = spendPanel({ parameters, range, filters, splits: [["model", "model"], ["key", "key"], ...labelColumns()], advice });
+  const own = me.limits.toSorted((one, other) => Number(!one.subject.user) - Number(!other.subject.user));
+  const limits =
+    own.length > 0
+      ? stack(whatIsLeft(tightest()), limitBars(own))
+      : empty("No limit is your own", "Limits that you share with others may still apply.");
+  return [
+    heading("Mine", joined([name(me.user), name(me.tenant)], " in "), rangePicker(range)),
+    freezeNotes(me.freezes),
+    card("What I have left", limits),
+    spend,
+    columns(keysCard(), card("Settings to paste", clientSettings())),
+  ];
+}

@@ -1,0 +1,85 @@
+// Spend, forecasts, who is near a limit, and what needs a person.
+
+import { addressOf, addressWith } from "../app/address.js";
+import { absent, get } from "../app/api.js";
+import { may, me } from "../app/session.js";
+import { attentionCard } from "../panels/attention.js";
+import { chips, filterButton, filtersOf, labelColumns } from "../panels/filters.js";
+import { isTotal, subjectBars, toneOf } from "../panels/limits.js";
+import { rangeOf, rangePicker, rangeText } from "../panels/range.js";
+import { spendPanel } from "../panels/spend.js";
+import { card, empty, heading } from "../parts/blocks.js";
+import { h } from "../parts/dom.js";
+import { loaded } from "../parts/loading.js";
+
+/** @import { Line, Quota } from "../app/types.js" */
+
+const BARS_MAX = 5;
+
+/** The widest totals that the person oversees: those of all tenants and of groups, or else those of tenants. */
+async function widest() {
+  const asked = may("getCluster") ? [undefined] : me.leads.groups.map(({ label, value }) => `${label}=${value}`);
+  /** @type {(Quota | undefined)[]} */
+  const quotas = await Promise.all(asked.map((label) => get("quota", { label }).catch(absent)));
+  const shared = quotas.flatMap((quota) => quota?.limits ?? []).filter(isTotal);
+  const isGroup = (/** @type {Line} */ line) => Number(line.subject.labels !== undefined);
+  if (shared.length > 0) return shared.sort((one, other) => isGroup(one) - isGroup(other) || other.ratio - one.ratio);
+  const limits = me.plan?.limits.filter(({ level, total }) => level === "tenant" && total) ?? [];
+  const limit = (limits.find(({ unit }) => unit === "micros") ?? limits.at(0))?.id;
+  /** @type {{ balances: Line[] }} */
+  const { balances } = limit ? await get("balances", { limit, order: "largest", most: BARS_MAX }) : { balances: [] };
+  return balances;
+}
+
+function forecasts() {
+  const content = loaded(async () => {
+    const lines = await widest();
+    if (lines.length === 0) return empty("No budget is in use", "A limit with a period in the plan gets a forecast here.");
+    return subjectBars(lines.slice(0, BARS_MAX));
+  });
+  return card(
+    "Budgets and forecasts",
+    content,
+    may("getCluster") && h("a", { class: "button quiet", href: addressOf("subject") }, "All shared limits"),
+  );
+}
+
+function nearLimits() {
+  const content = loaded(async () => {
+    /** @type {{ balances: Line[] }} */
+    const { balances } = await get("balances", { most: 200 });
+    const near = balances.filter((line) => line.subject.tenant && toneOf(line));
+    // A run that has reached its cap stays full until it ends. Such runs must not hide the budgets that people live on.
+    const lines = [...near.filter(({ reset_at }) => reset_at), ...near.filter(({ reset_at }) => !reset_at)].slice(0, BARS_MAX);
+    return lines.length > 0
+      ? subjectBars(lines)
+      : empty("Nobody is near a limit", "Whoever has used 80%, or will run out early, appears here.");
+  });
+  return card("Near a limit", content);
+}
+
+/** @param {URLSearchParams} parameters */
+export function overview(parameters) {
+  const range = rangeOf(parameters);
+  const filters = filtersOf(parameters);
+  /** @type {[string, string][]} */
+  const all = [["tenant", "tenant"], ["model", "model"], ["user", "user"], ["key", "key"], ...labelColumns(), ["upstream", "upstream"]];
+  // After a click on a name, the plot is split by the first column that can still differ.
+  const isFixed = (/** @type {[string, string]} */ [column]) => Number(filters[column]?.length === 1);
+  const splits = all.sort((one, other) => isFixed(one) - isFixed(other));
+  const advice = may("createKey") ? "Choose other dates, or make a key under Tenants and send a request with it." : "Choose other dates.";
+  const spend = spendPanel({ parameters, range, filters, splits, advice, open: (own) => addressWith({ ...own, by: null }) });
+  const first = may("applyPlan") && h("a", { class: "button primary", href: addressOf("plan") }, "Write the first plan");
+  return [
+    heading("Overview", rangeText(range), filterButton(filters), rangePicker(range)),
+    me.plan === null &&
+      h(
+        "div",
+        { class: "card" },
+        empty("No plan is in force", "A plan has the limits and the prices. Without one, no request is admitted.", first),
+      ),
+    chips(filters),
+    spend,
+    h("div", { class: "columns three" }, forecasts(), nearLimits(), attentionCard()),
+  ];
+}

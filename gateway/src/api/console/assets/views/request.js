@@ -1,0 +1,123 @@
+// One request: who sent it, the arithmetic of its price, and the limits that booked it.
+
+import { addressOf } from "../app/address.js";
+import { absent, get } from "../app/api.js";
+import { card, columns, empty, heading, stack, tiles } from "../parts/blocks.js";
+import { h, joined } from "../parts/dom.js";
+import { loaded } from "../parts/loading.js";
+import { sum } from "../parts/plot.js";
+import { facts, table } from "../parts/table.js";
+import { count, exactMoney, price } from "../text/amounts.js";
+import { capital, name, pairs, whoInTenant, whoLink, whoText } from "../text/names.js";
+import { time } from "../text/times.js";
+import { outcome } from "./requests.js";
+
+/** @import { Amount, Row, Subject } from "../app/types.js" */
+
+/**
+ * @typedef {object} Arithmetic
+ * @property {{ name: string, quantity: Amount, per_million: string | null, amount: string | null }[]} lines
+ * @property {string} sum
+ * @property {{ name: string, percent: number }[]} factors
+ * @property {string} cost
+ */
+
+/** @typedef {Row & { arithmetic?: Arithmetic, legs?: (Subject & { unit: string, change: Amount })[] }} WholeRow */
+
+/** @param {string | undefined} id */
+const code = (id) => id && h("code", {}, id);
+
+/**
+ * @param {Arithmetic} arithmetic
+ * @param {string | undefined} currency
+ */
+function priceTable({ lines, sum: all, factors, cost }, currency) {
+  const money = (/** @type {string | null} */ digits, places = 6) => (digits === null ? "no price" : price(digits, currency, places));
+  const rows = [
+    ...lines.map((line) => [
+      capital(line.name.replaceAll("_", " ")),
+      count(line.quantity),
+      `× ${money(line.per_million, 2)}`,
+      money(line.amount),
+    ]),
+    ...(factors.length > 0 ? [["Sum", "", "", money(all)]] : []),
+    ...factors.map((factor) => [capital(factor.name), "", "", `× ${factor.percent}%`]),
+  ];
+  return table("Price", rows, [
+    { title: "Item", cell: ([item]) => name(item), sum: "Cost" },
+    { title: "Quantity", kind: "number", cell: (cells) => cells[1] },
+    { title: "Price of a million", kind: "number", cell: (cells) => cells[2] },
+    { title: "Amount", kind: "number", cell: (cells) => cells[3], sum: money(cost) },
+  ]);
+}
+
+/** @param {WholeRow} row */
+function details(row) {
+  const { tenant, user, key } = row;
+  return facts([
+    ["Who", tenant && whoInTenant({ tenant, user })],
+    ["Key", key && whoLink({ tenant, labels: { key } }, key)],
+    ["Labels", pairs(row.labels).length > 0 && joined(pairs(row.labels).map(name))],
+    ["Model asked for", name(row.model)],
+    ["Model that answered", name(row.answered_model)],
+    ["Route", name(row.route)],
+    ["Region", name(row.region)],
+    ["Upstream", name(row.upstream)],
+    ["Gateway", name(row.gateway)],
+    ["Started", row.started_at && time(row.started_at, "whole")],
+    ["Provider’s id", code(row.provider_id)],
+    ["Trace id", code(row.trace_id)],
+    ["Lane", row.lane === "shadow" && "shadow"],
+    ["Booked by", name(row.actor)],
+  ]);
+}
+
+/** @param {WholeRow[]} rows The oldest first. A correction has the details of the whole request, and the difference in its amounts. */
+function show(rows) {
+  /** @type {WholeRow} */
+  const whole = Object.assign({}, ...rows);
+  const { currency, started_at, ended_at } = whole;
+  const added = (/** @type {"micros" | "tokens"} */ unit) => sum(rows.map((row) => BigInt(row[unit] ?? 0)));
+  const tookMs = started_at && ended_at ? Date.parse(ended_at) - Date.parse(started_at) : undefined;
+  const isEstimate = rows.at(-1)?.source === "estimated";
+  const noPrice = isEstimate
+    ? empty("This usage is an estimate", "The provider reported no usage. If it does so later, a correction has the arithmetic.")
+    : empty("No prices were recorded", "The caller reported only the amounts, or the plan has no price for this model.");
+  const rounding = h("small", {}, "The prices are those of the plan that admitted the request. The cost is rounded up to a millionth.");
+  const legs = rows.flatMap((row) => (row.legs ?? []).map((leg) => ({ row, leg })));
+  const booked = table("Bookings", legs, [
+    { title: "Time", kind: "minor", cell: ({ row }) => time(row.at, "second") },
+    { title: "Row", kind: "minor", cell: ({ row }) => row.kind.replace("_", " ") },
+    { title: "Limit", cell: ({ leg }) => leg.limit },
+    { title: "Of", cell: ({ leg }) => (leg.tenant ? whoLink(leg) : whoText(leg)) },
+    {
+      title: "Booked",
+      kind: "number",
+      cell: ({ leg }) => (leg.unit === "micros" ? exactMoney(leg.change, currency) : `${count(leg.change)} ${leg.unit}`),
+    },
+  ]);
+  return [
+    tiles([
+      currency !== undefined && { title: "Cost", figure: exactMoney(added("micros"), currency), note: isEstimate && "estimated" },
+      { title: "Tokens", figure: count(added("tokens")) },
+      tookMs !== undefined && { title: "Took", figure: tookMs < 1000 ? `${tookMs} ms` : `${(tookMs / 1000).toFixed(1)} s` },
+      { title: "Booked", figure: time(rows[0].at, "minute"), note: [whole.status !== undefined && "Status ", outcome(whole)] },
+    ]),
+    columns(
+      card("How the price comes about", whole.arithmetic ? stack(priceTable(whole.arithmetic, currency), rounding) : noPrice),
+      card("Details", details(whole)),
+    ),
+    legs.length > 0 && card("Booked on these limits", booked),
+  ];
+}
+
+/** @param {URLSearchParams} parameters */
+export function request(parameters) {
+  const id = parameters.get("id") ?? "";
+  const content = loaded(async () => {
+    /** @type {{ rows: WholeRow[] } | undefined} */
+    const found = await get(`usage/requests/${encodeURIComponent(id)}`).catch(absent);
+    return found ? show(found.rows) : empty("The record has no such request for you", "Check the id. A request gets its row when it ends.");
+  });
+  return [heading("Request", code(id), h("a", { class: "button", href: addressOf("requests") }, "All requests")), content];
+}

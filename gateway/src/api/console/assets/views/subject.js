@@ -1,0 +1,158 @@
+// One tenant, user, key, run or group, or all tenants together: its limits, its usage, and what is below it.
+
+import { removeAmount } from "../actions/amounts.js";
+import { freeze } from "../actions/freezes.js";
+import { changeGroups } from "../actions/groups.js";
+import { createKeyFor } from "../actions/keys.js";
+import { addressOf, remember } from "../app/address.js";
+import { absent, get, page } from "../app/api.js";
+import { isOperator, labelNames, manages, may, mayChange, me, oversees } from "../app/session.js";
+import { eventsCard } from "../panels/events.js";
+import { question } from "../panels/explain.js";
+import { filtersFor, labelColumns } from "../panels/filters.js";
+import { freezeNotes } from "../panels/freezes.js";
+import { keyEnd, keyTable, keyTools } from "../panels/keys.js";
+import { limitBars } from "../panels/limits.js";
+import { membersCard, runsCard } from "../panels/members.js";
+import { rangeOf, rangePicker } from "../panels/range.js";
+import { spendPanel } from "../panels/spend.js";
+import { groupLinks, tenantList } from "../panels/tenant-list.js";
+import { card, empty, heading, items, row } from "../parts/blocks.js";
+import { button, rowButton } from "../parts/controls.js";
+import { h, joined } from "../parts/dom.js";
+import { load, loaded, paged, searched } from "../parts/loading.js";
+import { facts } from "../parts/table.js";
+import { capital, labelsOf, name, pairs, partsOf, queryOf, whoLink, whoText } from "../text/names.js";
+import { time } from "../text/times.js";
+import { withUnit } from "../text/units.js";
+
+/** @import { Amount, Key, Labels, Line, Quota, Subject, Who } from "../app/types.js" */
+/** @typedef {{ subject: Subject, amount: Amount | null, set_at: string, actor: string }} SetAmount */
+
+/** @param {Who} who */
+const identity = (who) => JSON.stringify(partsOf(who));
+
+/**
+ * The amounts that somebody has set for exactly this subject.
+ * @param {Who} who
+ */
+async function amountsSet(who) {
+  /** @type {import("../app/api.js").Page<SetAmount> | undefined} */
+  const found = may("listAmounts") ? await page("amounts", { ...queryOf(who), most: 1000 }).catch(absent) : undefined;
+  const own = found?.entries.filter(({ subject }) => identity(subject) === identity(who)) ?? [];
+  const all = own.map(({ subject, amount, set_at, actor }) => {
+    const unit = me.plan?.limits.find(({ id }) => id === subject.limit)?.unit ?? "units";
+    const tools = mayChange(subject) && rowButton("Remove", `the amount of ${subject.limit}`, () => removeAmount(subject));
+    return { text: h("small", {}, `${subject.limit} was set to ${withUnit(amount, unit)} by `, name(actor), ", ", time(set_at)), tools };
+  });
+  return all.length > 0 && h("div", { class: "amounts" }, items(all));
+}
+
+/**
+ * @param {Who} who
+ * @param {Promise<Key | undefined>} key Its user and its labels bring more limits.
+ */
+function limitsCard(who, key) {
+  const content = loaded(async () => {
+    const known = await key;
+    const asked = { ...who, user: who.user ?? known?.user, labels: { ...known?.labels, ...who.labels } };
+    /** @type {[Quota, import("../parts/dom.js").Child]} */
+    const [quota, amounts] = await Promise.all([get("quota", queryOf(asked)), amountsSet(who)]);
+    const isOwn = (/** @type {Line} */ line) => Number(identity(line.subject) === identity(who));
+    const lines = quota.limits.toSorted((one, other) => isOwn(other) - isOwn(one));
+    const none = empty("No limit is its own", "Limits that it shares with others may still apply. An operator adds limits in the plan.");
+    const cut = quota.next && h("small", {}, "There are more limits. “holdfast quota” shows all of them.");
+    return [freezeNotes(quota.freezes ?? []), lines.length > 0 ? limitBars(lines) : none, amounts, cut];
+  });
+  return card("Limits", content);
+}
+
+/**
+ * @param {Who} who
+ * @param {URLSearchParams} parameters
+ */
+function keysCard(who, parameters) {
+  /** @type {(text: string) => (keys: Key[]) => Node} */
+  const show = (text) => (keys) => {
+    if (keys.length > 0) return keyTable(keys);
+    return text
+      ? empty("No key has this name", "Try a shorter part of the name.")
+      : empty("No keys yet", "People make their own after they sign in. A lead or an operator makes those of services.");
+  };
+  const find = (/** @type {string} */ text) =>
+    paged("keys", { tenant: who.tenant, user: who.user, search: text || null, most: 10 }, show(text));
+  const { box, results } = searched("Search keys", parameters.get("keys") ?? "", find);
+  box.addEventListener("input", () => remember({ keys: box.value || null }));
+  return card("Keys", results, !who.user && box, manages(who.tenant) && button("New key", () => createKeyFor(who)));
+}
+
+/** @param {Promise<Key | undefined>} found */
+function keyCard(found) {
+  const content = loaded(async () => {
+    const key = await found;
+    if (!key) return empty("There is no such key now", "It was removed, or it is not yours to see. Its requests stay in the record.");
+    const about = facts([
+      ["User", key.user && whoLink({ tenant: key.tenant, user: key.user })],
+      ["Description", name(key.description)],
+      ["Labels", pairs(key.labels).length > 0 && joined(pairs(key.labels).map(name))],
+      ["Made", [time(key.created_at), " by ", name(key.actor)]],
+      ["Ends", keyEnd(key)],
+    ]);
+    return [about, row(keyTools(key))];
+  });
+  return card("Key", content);
+}
+
+/** @param {string} tenant */
+function groupsOf(tenant) {
+  return load(h("span", { class: "groups" }), async () => {
+    /** @type {{ labels: Labels } | undefined} */
+    const record = await get(`tenants/${encodeURIComponent(tenant)}`).catch(() => undefined);
+    const mayMove = record && isOperator() && labelNames("tenant").length > 0;
+    return (
+      record && [
+        groupLinks(record.labels),
+        mayMove && button("Change groups", () => changeGroups(tenant, record.labels), { class: "quiet" }),
+      ]
+    );
+  });
+}
+
+/** @param {URLSearchParams} parameters */
+export function subject(parameters) {
+  const [tenant, user] = [parameters.get("tenant") || undefined, parameters.get("user") || undefined];
+  const labels = labelsOf(parameters.getAll("label"));
+  const who = { tenant, user, labels };
+  const [{ kind, text }] = partsOf(who);
+  const hasLabels = pairs(labels).length > 0;
+  const isTenant = tenant !== undefined && !user && !hasLabels;
+  /** @type {Promise<Key | undefined>} */
+  const key = labels.key && may("getKey") ? get(`keys/${encodeURIComponent(labels.key)}`).catch(absent) : Promise.resolve(undefined);
+
+  const range = rangeOf(parameters);
+  const filters = filtersFor(who);
+  /** @type {[string, string][]} */
+  const all = [["tenant", "tenant"], ["model", "model"], ["user", "user"], ["key", "key"], ...labelColumns()];
+  const splits = all.filter(([column, title]) => !filters[column]?.length && !(title in labels));
+  const spend = spendPanel({ parameters, range, filters, splits, advice: "Check the name, or choose other dates." });
+
+  const about = !kind
+    ? "The limits that all tenants share, and those of groups"
+    : [capital(kind), tenant && !isTenant && [" in ", whoLink({ tenant })]];
+  const stated = Object.fromEntries(Object.entries(labels).map(([label, value]) => [`label:${label}`, value]));
+  const check =
+    tenant &&
+    may("explain") &&
+    h("a", { class: "button", href: addressOf("refusals", question({ ...stated, tenant, user, key: labels.key })) }, "Check a request");
+  const stop = tenant && mayChange(who) && button("Freeze", () => freeze(who), { "aria-label": `Freeze ${whoText(who)}` });
+  return [
+    heading(kind ? name(text) : "All tenants", [about, isTenant && oversees(tenant) && groupsOf(tenant)], check, stop, rangePicker(range)),
+    limitsCard(who, key),
+    spend,
+    labels.key && keyCard(key),
+    !tenant && hasLabels && may("listTenants") && card("Tenants", tenantList({ label: pairs(labels) })),
+    isTenant && oversees(tenant) && [membersCard(tenant, parameters), runsCard(tenant)],
+    tenant && !hasLabels && may("listKeys") && keysCard(who, parameters),
+    isTenant && oversees(tenant) && eventsCard(tenant),
+  ];
+}

@@ -1,0 +1,97 @@
+// The console's arithmetic, which needs no browser: node --test gateway/tests/api/console.test.mjs
+
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import test from "node:test";
+
+// By their text, since Node.js 20 takes a file that ends in .js for CommonJS.
+const imported = (name) => {
+  const text = readFileSync(new URL(`../../src/api/console/assets/text/${name}`, import.meta.url));
+  return import(`data:text/javascript;base64,${text.toString("base64")}`);
+};
+const { exactMoney, money, percent, price } = await imported("amounts.js");
+const { hunks, merge, patched } = await imported("lines.js");
+
+/** Numbers below a bound, the same for the same seed. */
+function seeded(seed) {
+  return (bound) => (seed = (seed * 48271) % 2147483647) % bound;
+}
+
+test("money is rounded to the cent only from one unit on", () => {
+  for (const [micros, currency, wanted] of [
+    [0, "USD", "$0.00"],
+    [1, "USD", "$0.000001"],
+    [999_999, "EUR", "€0.999999"],
+    [1_004_999, "USD", "$1.00"],
+    [1_005_000, "USD", "$1.01"],
+    [-1_005_000, "USD", "-$1.01"],
+    [1_234_500_000, "CHF", "1,234.50\u00a0CHF"],
+    [2_000_000, "credits", "2.00\u00a0credits"],
+    ["18446744073709551615", "USD", "$18,446,744,073,709.55"],
+  ]) {
+    assert.equal(money(micros, currency), wanted);
+  }
+  assert.equal(price("0.000000000125", "USD"), "$0.000000000125");
+  assert.equal(price("100", "USD"), "$100.00");
+});
+
+test("exact money loses no digit", () => {
+  const below = seeded(37);
+  for (let round = 0; round < 2000; round++) {
+    const micros = BigInt(Array.from({ length: 1 + below(24) }, () => below(10)).join("")) * (below(2) ? 1n : -1n);
+    const [whole, fraction] = exactMoney(micros, "USD").replace(/[$,]/g, "").split(".");
+    assert.equal(BigInt(whole + fraction.padEnd(6, "0")), micros);
+  }
+});
+
+test("only a limit that is used up is at 100%", () => {
+  assert.deepEqual([0, 0.0001, 0.5, 0.9999, 1, 1.2].map(percent), ["0%", "<1%", "50%", "99%", "100%", "120%"]);
+});
+
+test("the changes between two texts make the second of the first, and are the fewest", () => {
+  const below = seeded(38);
+  const some = () => Array.from({ length: below(14) }, () => "abcd"[below(4)]);
+  for (let round = 0; round < 3000; round++) {
+    const [before, after] = [some(), some()];
+    const changes = hunks(before, after);
+    assert.deepEqual(patched(before, changes), after);
+    // The longest common subsequence, by the table of the textbooks.
+    let common = Array.from({ length: after.length + 1 }, () => 0);
+    for (const line of before) {
+      const next = [0];
+      after.forEach((other, at) => next.push(line === other ? common[at] + 1 : Math.max(common[at + 1], next[at])));
+      common = next;
+    }
+    const edits = changes.reduce((all, { start, end, lines }) => all + end - start + lines.length, 0);
+    assert.equal(edits, before.length + after.length - 2 * common.at(-1));
+  }
+});
+
+test("a merge loses no line that either person has written", () => {
+  const below = seeded(39);
+  const base = Array.from({ length: 12 }, (_, at) => `line ${at}`);
+  const edit = (who) => base.flatMap((line, at) => [[], [`${who} ${at}`], [line, `${who} ${at}`]][below(16)] ?? [line]);
+  let clean = 0;
+  for (let round = 0; round < 3000; round++) {
+    const [mine, theirs] = [edit("mine"), edit("theirs")];
+    const { text, conflicts } = merge(...[base, mine, theirs].map((lines) => lines.join("\n")));
+    const merged = text.split("\n");
+    const wanted = (line) => !base.includes(line) || (mine.includes(line) && theirs.includes(line));
+    for (const line of [...mine, ...theirs].filter(wanted)) assert.ok(merged.includes(line), `${line} is not in\n${text}`);
+    assert.equal(merged.filter((line) => line.startsWith("<<<<<<<")).length, conflicts);
+    if (conflicts > 0) continue;
+    clean++;
+    assert.deepEqual(
+      merged.filter((line) => !wanted(line)),
+      [],
+      "a line that somebody removed came back",
+    );
+  }
+  assert.ok(clean > 500, String(clean));
+});
+
+test("two changes of one line are both kept, between marks", () => {
+  const { text, conflicts } = merge("a\nb\nc", "a\nmine\nc", "A\ntheirs\nc");
+  assert.equal(conflicts, 1);
+  assert.equal(text, "<<<<<<< yours\na\nmine\n=======\nA\ntheirs\n>>>>>>> in force\nc");
+});
