@@ -41,6 +41,8 @@ pub struct Client {
     pinned: Option<Arc<Peer>>,
     /// If set, calls outside of the stream have this credential.
     pub(crate) token: Option<MetadataValue<Ascii>>,
+    /// See [`Client::on_behalf`].
+    pub(crate) is_strict: bool,
     /// If set, commands on reservations say who sends them.
     pub(crate) sender: Option<Sender>,
     /// See [`Client::with_labels`].
@@ -99,6 +101,7 @@ impl Client {
             options,
             pinned: None,
             token: None,
+            is_strict: false,
             sender: None,
             labels: SentLabels::NONE,
             details: Details::NONE,
@@ -291,6 +294,10 @@ impl Client {
         attempts: u32,
         ask: Ask<T>,
     ) -> Result<T, CallError> {
+        if self.is_strict {
+            let problem = "is one on a reservation, which cannot be sent on behalf of another caller";
+            return Err(FieldError::new("command", problem).into());
+        }
         let undo = match command.as_ref() {
             Command::Reserve(reserve) => Some(Undo::new(self, reserve.id, ask.start.clone())),
             _ => None,

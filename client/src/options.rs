@@ -221,6 +221,18 @@ impl Client {
         client.token = Some(bearer(token)?);
         Ok(client)
     }
+
+    /// As [`Client::with_token`], but the handle has no rights beyond those of `token`: members check its calls even if their
+    /// access is open, and commands on reservations are *invalid*. Members of releases before rules version 10 check only if
+    /// their access is closed.
+    ///
+    /// # Errors
+    /// *Invalid* if the credential cannot be sent in a header.
+    pub fn on_behalf(&self, token: &str) -> Result<Client, CallError> {
+        let mut client = self.with_token(token)?;
+        client.is_strict = true;
+        Ok(client)
+    }
 }
 
 /// The value of `authorization` for a credential.

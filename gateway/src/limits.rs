@@ -104,6 +104,21 @@ pub const CREDENTIAL_TTL: Duration = Duration::from_secs(30);
 /// How long an unknown credential is refused without asking the ledger again.
 pub const UNKNOWN_CREDENTIAL_TTL: Duration = Duration::from_secs(1);
 
+/// How long a browser keeps a key with which somebody has signed in at the console.
+pub const KEY_SESSION_LIFE: Duration = Duration::from_secs(12 * 3_600);
+
+/// How long somebody may take to sign in at the identity provider.
+pub const SIGN_IN_LIFE: Duration = Duration::from_secs(15 * 60);
+
+/// Most bytes of the value of one cookie. Browsers take 4 096 with the name.
+pub const COOKIE_BYTES_MAX: usize = 4_000;
+
+/// Most cookies of one session: enough for the longest token.
+pub const SESSION_COOKIES_MAX: usize = holdfast_oidc::limits::TOKEN_BYTES_MAX.div_ceil(COOKIE_BYTES_MAX);
+
+/// Most bytes of the address to which a browser returns after the sign-in. It must fit into a cookie, as Base64.
+pub const RETURN_BYTES_MAX: usize = 2_048;
+
 /// Longest pause before the gateway asks again for a plan that it could not get.
 pub const POLICY_RETRY_MAX: Duration = Duration::from_secs(5);
 

@@ -15,6 +15,7 @@ use futures_util::future::BoxFuture;
 use holdfast_ceiling::Seats;
 use holdfast_client::{Client, ClientBuilder};
 use holdfast_config::Configuration;
+use holdfast_oidc::Verifier;
 use holdfast_tls::{Acceptor, Callers, Protocol, report_permissions};
 use hyper_util::server::graceful::GracefulShutdown;
 use tokio::net::TcpListener;
@@ -137,12 +138,11 @@ impl Gateway {
         let (latest, policy) = watch::channel(None);
         let accounting = Accounting::open(&config, client, policy, receipts)?;
         let Accounting { client, reach, journal, metrics, tasks, .. } = &accounting;
-        let credentials = Arc::new(Credentials::new(
-            client,
-            Arc::clone(reach),
-            config.dev_identity,
-            certificates.cluster(),
-        ));
+        config.client_secret().map_err(wrong)?;
+        let tokens = Verifier::open(&config.oidc, &config.data_dir).map_err(wrong)?;
+        let credentials =
+            Credentials::new(client, Arc::clone(reach), config.dev_identity, certificates.cluster());
+        let credentials = Arc::new(credentials.with_tokens(tokens.clone()));
         let admission = Arc::new(Admission::new(&accounting, Arc::clone(reach)));
         let api = Arc::new(JsonApi::new(
             config.clone(),
@@ -174,6 +174,9 @@ impl Gateway {
         );
         begin(following.boxed());
         begin(Arc::clone(reach).watch(stop.clone()).boxed());
+        if let Some(tokens) = tokens {
+            begin(stop.clone().run_until_cancelled_owned(tokens.follow_keys()).map(drop).boxed());
+        }
         proxy::resume(&proxy);
         begin(Arc::clone(&accounting.operations).reconcile(stop.clone()).boxed());
         begin(Arc::clone(&accounting.shards).keep(stop.clone()).boxed());

@@ -160,6 +160,20 @@ pub const EXPIRIES_PAUSE_PER_CREDENTIAL: Duration = Duration::from_micros(20);
 /// How often a node checks that the credential of an open stream is still valid.
 pub const CREDENTIAL_CHECK: Duration = Duration::from_secs(2);
 
+/// How many changes a member or a lead can make at once, and the pause between further ones. So one person fills at most
+/// 4 200 of the book's 65 536 places for adjustments in an hour.
+pub(crate) const PERSON_CHANGES_AT_ONCE: u32 = 600;
+pub(crate) const PERSON_CHANGE_PAUSE: Duration = Duration::from_secs(1);
+
+/// Most keys of a tenant, and most amounts of one of its limits, to which a lead can add one.
+pub(crate) const LEAD_ROWS_MAX: usize = 10_000;
+
+/// How much later than `oidc.key_days_max` allows a key may end, ms: its maker has counted the days by another clock.
+pub(crate) const KEY_END_LEEWAY_MS: u64 = 5 * 60_000;
+
+/// Most credentials that a list reads while it holds the book.
+pub(crate) const CREDENTIALS_PER_LOOK: usize = 4_096;
+
 /// The number of refusals for one address before further refusals are delayed. This allows a person or a program a few failed
 /// attempts.
 pub const REFUSED_FREE: u32 = 10;

@@ -101,209 +101,320 @@ impl fmt::Display for May {
     }
 }
 
-/// Every role but that of members.
-const ANYBODY: May = Only(&[Caller, Observer]);
+/// What a caller has proved: a role, and what a token of the identity provider says about a person.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Rights {
+    /// The role of its credential. `None`: a person who is only a member or a lead.
+    pub role: Option<Role>,
+    /// Whether it is a person who belongs to a tenant.
+    pub is_member: bool,
+    /// Whether it is a person who leads a tenant or a group.
+    pub is_lead: bool,
+}
+
+impl Rights {
+    /// The name of the highest of these rights, for messages.
+    pub fn as_str(self) -> &'static str {
+        match self.role {
+            Some(role) => role.as_str(),
+            None if self.is_lead => "lead",
+            None => "member",
+        }
+    }
+}
+
+impl From<Role> for Rights {
+    fn from(role: Role) -> Self {
+        Rights { role: Some(role), ..Rights::default() }
+    }
+}
+
+/// A row of the table: who may use a call or a route.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Rule {
+    /// The roles. A member counts as a caller.
+    pub may: May,
+    /// Whether members may use it too, for themselves.
+    pub members: bool,
+    /// Whether leads may use it too, within their reach.
+    pub leads: bool,
+}
+
+const EVERYBODY: Rule = Rule { may: Everybody, members: true, leads: true };
+
+/// The rule for these roles, and those that include one of them.
+pub const fn only(roles: &'static [Role]) -> Rule {
+    Rule { may: Only(roles), members: false, leads: false }
+}
+
+impl Rule {
+    const fn or_leads(self) -> Rule {
+        Rule { leads: true, ..self }
+    }
+
+    /// Leads may do all that members may.
+    const fn or_members(self) -> Rule {
+        Rule { members: true, leads: true, ..self }
+    }
+
+    /// Whether a caller with these rights may use it. The node then limits members and leads to their reach.
+    pub fn admits(self, rights: Rights) -> bool {
+        rights.role.is_some_and(|role| self.may.admits(role))
+            || rights.is_member && (self.members || self.may.admits(Caller))
+            || rights.is_lead && self.leads
+    }
+}
+
+/// Its roles as text, for example `operator or lead`.
+impl fmt::Display for Rule {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match (self.may, self.members, self.leads) {
+            (Only(_), true, _) => write!(f, "{} or lead or member", self.may),
+            (Only(_), false, true) => write!(f, "{} or lead", self.may),
+            _ => self.may.fmt(f),
+        }
+    }
+}
+
+/// The metadata with which a call asks to be checked as if access were closed.
+pub const STRICT_METADATA: &str = "holdfast-strict";
+
+/// Everybody with a credential, but no other node.
+const ANYBODY: Rule = only(&[Caller, Observer]).or_members();
 
 /// Each service with its calls. `node/src/api/access/commands.rs` limits some of them further: an operator cannot change credentials
 /// of admins, for example, and a caller only sees its tenant.
-const RPCS: &[(&str, &[(&str, May)])] = &[
+const RPCS: &[(&str, &[(&str, Rule)])] = &[
     (
         "holdfast.v1.Ledger",
         &[
-            ("Reserve", Only(&[Caller])),
-            ("Start", Only(&[Caller])),
-            ("Settle", Only(&[Caller])),
-            ("Correct", Only(&[Caller])),
-            ("Renew", Only(&[Caller])),
-            ("Release", Only(&[Caller])),
-            ("ReportUnknown", Only(&[Caller])),
-            ("Report", Only(&[Caller])),
-            ("GetReservation", Only(&[Caller, Observer])),
-            ("Batch", Only(&[Caller])),
+            ("Reserve", only(&[Caller])),
+            ("Start", only(&[Caller])),
+            ("Settle", only(&[Caller])),
+            ("Correct", only(&[Caller])),
+            ("Renew", only(&[Caller])),
+            ("Release", only(&[Caller])),
+            ("ReportUnknown", only(&[Caller])),
+            ("Report", only(&[Caller])),
+            ("GetReservation", only(&[Caller, Observer]).or_members()),
+            ("Batch", only(&[Caller])),
         ],
     ),
-    ("holdfast.v1.FastLedger", &[("Commands", Only(&[Caller]))]),
+    ("holdfast.v1.FastLedger", &[("Commands", only(&[Caller]))]),
     (
         "holdfast.v1.Quotas",
         &[
-            ("GetQuota", Only(&[Caller, Observer])),
-            ("ListStatements", Only(&[Gateway, Observer])),
-            ("ListStatementsPage", Only(&[Gateway, Observer])),
-            ("WatchEvents", Only(&[Gateway, Observer])),
+            ("GetQuota", only(&[Caller, Observer]).or_members()),
+            ("ListStatements", only(&[Gateway, Observer]).or_members()),
+            ("ListStatementsPage", only(&[Gateway, Observer]).or_members()),
+            ("WatchEvents", only(&[Gateway, Observer]).or_leads()),
         ],
     ),
     (
         "holdfast.v1.Plans",
         &[
-            ("Publish", Only(&[Operator])),
-            ("Get", Only(&[Gateway, Observer])),
-            ("List", Only(&[Gateway, Observer])),
-            ("Diff", Only(&[Gateway, Observer])),
-            ("Rollback", Only(&[Operator])),
-            ("Status", Only(&[Gateway, Observer])),
-            ("SetTenant", Only(&[Operator])),
-            ("GetTenant", Only(&[Gateway, Observer])),
-            ("ListTenants", Only(&[Gateway, Observer])),
-            ("SetWebhook", Only(&[Operator])),
+            ("Publish", only(&[Operator])),
+            ("Get", only(&[Gateway, Observer])),
+            ("List", only(&[Gateway, Observer])),
+            ("Diff", only(&[Gateway, Observer])),
+            ("Rollback", only(&[Operator])),
+            ("Status", only(&[Gateway, Observer])),
+            ("SetTenant", only(&[Operator])),
+            ("GetTenant", only(&[Gateway, Observer]).or_leads()),
+            ("ListTenants", only(&[Gateway, Observer]).or_leads()),
+            ("SetWebhook", only(&[Operator])),
             // The address of a webhook can be a secret.
-            ("ListWebhooks", Only(&[Operator])),
-            ("SetCredential", Only(&[Operator])),
-            ("SetKey", Only(&[Operator])),
-            ("RemoveCredential", Only(&[Operator])),
-            ("GetCredential", Only(&[Observer])),
-            ("ListCredentials", Only(&[Observer])),
-            ("FindCredential", Only(&[Gateway])),
+            ("ListWebhooks", only(&[Operator])),
+            ("SetCredential", only(&[Operator]).or_members()),
+            ("SetKey", only(&[Operator]).or_members()),
+            ("RemoveCredential", only(&[Operator]).or_members()),
+            ("GetCredential", only(&[Observer]).or_members()),
+            ("ListCredentials", only(&[Observer]).or_members()),
+            ("FindCredential", only(&[Gateway])),
         ],
     ),
     (
         "holdfast.v1.Limits",
         &[
-            ("SetAmount", Only(&[Operator])),
-            ("ListAmounts", Only(&[Gateway, Observer])),
-            ("SetTenantLabels", Only(&[Operator])),
-            ("ListTenantLabels", Only(&[Gateway, Observer])),
-            // It shows the figures of limits that tenants share.
-            ("Explain", Only(&[Gateway, Observer])),
+            ("SetAmount", only(&[Operator]).or_leads()),
+            ("ListAmounts", only(&[Gateway, Observer]).or_leads()),
+            ("SetTenantLabels", only(&[Operator])),
+            ("ListTenantLabels", only(&[Gateway, Observer]).or_leads()),
+            // Members and leads do not get the figures of limits that they share with others.
+            ("Explain", only(&[Gateway, Observer]).or_members()),
         ],
     ),
     (
         "holdfast.v1.Operations",
         &[
-            ("Audit", Only(&[Observer])),
-            ("Freeze", Only(&[Operator])),
-            ("Unfreeze", Only(&[Operator])),
-            ("ListUnknown", Only(&[Observer])),
-            ("ResolveUnknown", Only(&[Operator])),
-            ("ListOpen", Only(&[Observer])),
-            ("ListDisputes", Only(&[Observer])),
-            ("ResolveDispute", Only(&[Operator])),
+            ("Audit", only(&[Observer])),
+            ("Freeze", only(&[Operator]).or_leads()),
+            ("Unfreeze", only(&[Operator]).or_leads()),
+            ("ListUnknown", only(&[Observer]).or_leads()),
+            ("ResolveUnknown", only(&[Operator])),
+            ("ListOpen", only(&[Observer]).or_leads()),
+            ("ListDisputes", only(&[Observer])),
+            ("ResolveDispute", only(&[Operator])),
             // Gateways may only charge usage that was reported to them.
-            ("Adjust", Only(&[Gateway])),
+            ("Adjust", only(&[Gateway]).or_leads()),
         ],
     ),
     (
         "holdfast.v1.Members",
         &[
-            ("Status", Only(&[Gateway, Observer, Node])),
+            ("Status", only(&[Gateway, Observer, Node])),
             // Clients find the leader by it.
-            ("List", Only(&[Caller, Observer, Node])),
-            ("TransferLeader", Only(&[Admin])),
-            ("Add", Only(&[Admin])),
-            ("Promote", Only(&[Admin])),
-            ("Remove", Only(&[Admin])),
-            ("Replace", Only(&[Admin])),
+            ("List", only(&[Caller, Observer, Node]).or_members()),
+            ("TransferLeader", only(&[Admin])),
+            ("Add", only(&[Admin])),
+            ("Promote", only(&[Admin])),
+            ("Remove", only(&[Admin])),
+            ("Replace", only(&[Admin])),
         ],
     ),
-    ("holdfast.v1.Clocks", &[("Accept", Only(&[Admin]))]),
-    ("holdfast.v1.Upgrades", &[("Status", Only(&[Gateway, Observer, Node])), ("Finish", Only(&[Admin]))]),
+    ("holdfast.v1.Clocks", &[("Accept", only(&[Admin]))]),
+    (
+        "holdfast.v1.Upgrades",
+        &[
+            // Members and leads get only the rules version in force.
+            ("Status", only(&[Gateway, Observer, Node]).or_members()),
+            ("Finish", only(&[Admin])),
+        ],
+    ),
     (
         "holdfast.v1.Emergency",
         &[
-            ("RegisterGateway", Only(&[Gateway])),
-            ("IssueShards", Only(&[Gateway])),
-            ("CloseShard", Only(&[Gateway])),
-            ("IssueBudget", Only(&[Operator])),
-            ("ListShards", Only(&[Gateway, Observer])),
-            ("ListShardKeys", Only(&[Gateway, Observer])),
-            ("RemoveShardKey", Only(&[Operator])),
+            ("RegisterGateway", only(&[Gateway])),
+            ("IssueShards", only(&[Gateway])),
+            ("CloseShard", only(&[Gateway])),
+            ("IssueBudget", only(&[Operator])),
+            ("ListShards", only(&[Gateway, Observer])),
+            ("ListShardKeys", only(&[Gateway, Observer])),
+            ("RemoveShardKey", only(&[Operator])),
         ],
     ),
-    ("holdfast.v1.Backups", &[("Save", Only(&[Admin])), ("ReadPoint", Only(&[Admin, Node]))]),
+    ("holdfast.v1.Backups", &[("Save", only(&[Admin])), ("ReadPoint", only(&[Admin, Node]))]),
     (
         "holdfast.v1.Usage",
         &[
-            ("ListTop", Only(&[Gateway, Observer])),
-            ("ReportTraffic", Only(&[Gateway])),
-            ("ListTraffic", Only(&[Gateway, Observer])),
+            ("ListTop", only(&[Gateway, Observer]).or_leads()),
+            ("ReportTraffic", only(&[Gateway])),
+            ("ListTraffic", only(&[Gateway, Observer])),
         ],
     ),
     (
         "holdfast.v1.UsageRecord",
         &[
-            ("Status", Only(&[Gateway, Observer])),
+            ("Status", only(&[Gateway, Observer])),
             // A caller gets only its own rows.
             ("List", ANYBODY),
             ("Watch", ANYBODY),
             ("Report", ANYBODY),
-            ("Verify", Only(&[Observer])),
-            ("AddRuns", Only(&[Gateway])),
+            ("Verify", only(&[Observer])),
+            ("AddRuns", only(&[Gateway])),
         ],
     ),
-    ("holdfast.v1.History", &[("Read", Only(&[Observer]))]),
+    ("holdfast.v1.History", &[("Read", only(&[Observer]))]),
     (
         // On the port for members.
         "holdfast.v1.Raft",
         &[
-            ("StreamAppend", Only(&[Node])),
-            ("Heartbeat", Only(&[Node])),
-            ("Vote", Only(&[Node])),
-            ("PreVote", Only(&[Node])),
-            ("TransferLeadership", Only(&[Node])),
-            ("InstallSnapshot", Only(&[Node])),
-            ("Identify", Only(&[Node])),
-            ("CopyRows", Only(&[Node])),
+            ("StreamAppend", only(&[Node])),
+            ("Heartbeat", only(&[Node])),
+            ("Vote", only(&[Node])),
+            ("PreVote", only(&[Node])),
+            ("TransferLeadership", only(&[Node])),
+            ("InstallSnapshot", only(&[Node])),
+            ("Identify", only(&[Node])),
+            ("CopyRows", only(&[Node])),
         ],
     ),
-    ("grpc.health.v1.Health", &[("Check", Everybody), ("Watch", Everybody)]),
+    ("grpc.health.v1.Health", &[("Check", EVERYBODY), ("Watch", EVERYBODY)]),
     ("grpc.reflection.v1.ServerReflection", &[("ServerReflectionInfo", ANYBODY)]),
     ("grpc.reflection.v1alpha.ServerReflection", &[("ServerReflectionInfo", ANYBODY)]),
     // On a gateway's port for Envoy.
-    ("envoy.service.ratelimit.v3.RateLimitService", &[("ShouldRateLimit", Only(&[Gateway]))]),
+    ("envoy.service.ratelimit.v3.RateLimitService", &[("ShouldRateLimit", only(&[Gateway]))]),
 ];
 
 /// The routes of a node's HTTP port.
-const NODE_ROUTES: &[(&str, May)] = &[
-    ("/livez", Everybody),
-    ("/readyz", Everybody),
-    ("/metrics", Only(&[Observer])),
-    ("/", Only(&[Observer])),
+const NODE_ROUTES: &[(&str, Rule)] = &[
+    ("/livez", EVERYBODY),
+    ("/readyz", EVERYBODY),
+    ("/metrics", only(&[Observer])),
+    ("/", only(&[Observer])),
 ];
 
-/// The routes of a gateway. All others are forwarded, and take a caller.
-const GATEWAY_ROUTES: &[(&str, May)] = &[
-    ("/livez", Everybody),
-    ("/readyz", Everybody),
-    ("/metrics", Only(&[Observer])),
+/// The routes of a gateway. All others are forwarded, and take a caller. A route may begin with its methods, as in
+/// `PUT DELETE /api/admin/keys/{name}`; `GET` covers `HEAD`. The first row that fits counts.
+const GATEWAY_ROUTES: &[(&str, Rule)] = &[
+    ("/livez", EVERYBODY),
+    ("/readyz", EVERYBODY),
+    ("/metrics", only(&[Observer])),
     ("/openapi.json", ANYBODY),
-    ("/usage", Only(&[Observer])),
-    ("/api/usage", Only(&[Observer])),
-    ("/api/usage/rows", Only(&[Caller, Observer])),
-    ("/api/usage/report", Only(&[Caller, Observer])),
-    ("/api/quota/{tenant}", Only(&[Caller, Observer])),
-    ("/admin/quota/set", Only(&[Operator])),
-    ("/v1/reservations/{id}", Only(&[Caller])),
-    ("/v1/reservations/{id}/start", Only(&[Caller])),
-    ("/v1/reservations/{id}/settle", Only(&[Caller])),
-    ("/v1/reservations/{id}/release", Only(&[Caller])),
-    ("/v1/reservations/{id}/renew", Only(&[Caller])),
-    ("/v1/reservations/{id}/correct", Only(&[Caller])),
-    ("/v1/usage", Only(&[Caller])),
-    ("/v1/chat/completions", Only(&[Caller])),
-    ("/v1/messages", Only(&[Caller])),
-    ("/v1/messages/count_tokens", Only(&[Caller])),
+    ("/console/config", EVERYBODY),
+    ("/console/sign-in", EVERYBODY),
+    ("/console/callback", EVERYBODY),
+    ("/console/session", EVERYBODY),
+    ("/console/sign-out", EVERYBODY),
+    ("/api/me", ANYBODY),
+    ("/usage", only(&[Observer])),
+    ("/api/usage", only(&[Observer])),
+    ("/api/usage/rows", only(&[Caller, Observer])),
+    ("/api/usage/report", only(&[Caller, Observer])),
+    ("/api/quota/{tenant}", only(&[Caller, Observer])),
+    ("/admin/quota/set", only(&[Operator])),
+    ("/v1/reservations/{id}", only(&[Caller])),
+    ("/v1/reservations/{id}/start", only(&[Caller])),
+    ("/v1/reservations/{id}/settle", only(&[Caller])),
+    ("/v1/reservations/{id}/release", only(&[Caller])),
+    ("/v1/reservations/{id}/renew", only(&[Caller])),
+    ("/v1/reservations/{id}/correct", only(&[Caller])),
+    ("/v1/usage", only(&[Caller])),
+    ("/v1/chat/completions", only(&[Caller])),
+    ("/v1/messages", only(&[Caller])),
+    ("/v1/messages/count_tokens", only(&[Caller])),
 ];
 
 /// Who may make a call, with its full name as the table has it. `path`: for example `/holdfast.v1.Plans/Get`. `None`: the table does
 /// not have the call.
-pub fn of_rpc(path: &str) -> Option<(&'static str, &'static str, May)> {
+pub fn rule_of_rpc(path: &str) -> Option<(&'static str, &'static str, Rule)> {
     let (asked_service, asked_call) = path.strip_prefix('/')?.split_once('/')?;
     let (service, calls) = RPCS.iter().find(|(service, _)| *service == asked_service)?;
-    let (call, may) = calls.iter().find(|(call, _)| *call == asked_call)?;
-    Some((service, call, *may))
+    let (call, rule) = calls.iter().find(|(call, _)| *call == asked_call)?;
+    Some((service, call, *rule))
+}
+
+/// As [`rule_of_rpc`], with the roles only.
+pub fn of_rpc(path: &str) -> Option<(&'static str, &'static str, May)> {
+    rule_of_rpc(path).map(|(service, call, rule)| (service, call, rule.may))
 }
 
 /// Who may use a route of a node's HTTP port. `None`: the table does not have the path.
 pub fn of_node_route(path: &str) -> Option<May> {
-    of_route(NODE_ROUTES, path)
+    NODE_ROUTES.iter().find(|(template, _)| fits(template, path)).map(|(_, rule)| rule.may)
 }
 
-/// Who may use a route of a gateway. `None`: the table does not have the path. `path` may also be a template of the OpenAPI document.
+/// The rows for the routes of a gateway: methods (empty: all), the template of the path, and the rule.
+pub fn gateway_routes() -> impl Iterator<Item = (&'static str, &'static str, Rule)> {
+    GATEWAY_ROUTES.iter().map(|(route, rule)| {
+        let (methods, template) = route.rsplit_once(' ').unwrap_or(("", route));
+        (methods, template, *rule)
+    })
+}
+
+/// Who may use a route of a gateway with a method such as `GET`. `None`: no row has both. `path` may also be a template of the
+/// OpenAPI document.
+pub fn rule_of_gateway_route(method: &str, path: &str) -> Option<Rule> {
+    let method = if method == "HEAD" { "GET" } else { method };
+    let takes = |methods: &str| methods.is_empty() || methods.split(' ').any(|known| known == method);
+    gateway_routes()
+        .find(|(methods, template, _)| takes(methods) && fits(template, path))
+        .map(|(_, _, rule)| rule)
+}
+
+/// The roles of the first row with this path, whatever its methods are. `None`: the table does not have the path.
 pub fn of_gateway_route(path: &str) -> Option<May> {
-    of_route(GATEWAY_ROUTES, path)
-}
-
-fn of_route(routes: &[(&str, May)], path: &str) -> Option<May> {
-    routes.iter().find(|(template, _)| fits(template, path)).map(|(_, may)| *may)
+    gateway_routes().find(|(_, template, _)| fits(template, path)).map(|(_, _, rule)| rule.may)
 }
 
 /// Whether a path is one of a template such as `/api/quota/{tenant}`.
@@ -335,6 +446,20 @@ mod tests {
         assert_eq!(included(Operator), [Caller, Gateway, Observer, Operator]);
         assert_eq!(included(Admin), [Caller, Gateway, Observer, Operator, Admin]);
         assert_eq!(included(Node), [Node]);
+    }
+
+    #[test]
+    fn members_and_leads_have_only_the_rows_that_name_them() {
+        let member = Rights { is_member: true, ..Rights::default() };
+        let lead = Rights { is_lead: true, ..Rights::default() };
+        let admitted = |call: &str| {
+            let (_, _, rule) = rule_of_rpc(&format!("/holdfast.v1.{call}")).unwrap();
+            [Caller.into(), member, lead, Rights::default()].map(|rights| rule.admits(rights))
+        };
+        assert_eq!(admitted("Ledger/Reserve"), [true, true, false, false]);
+        assert_eq!(admitted("Plans/SetKey"), [false, true, true, false]);
+        assert_eq!(admitted("Limits/SetAmount"), [false, false, true, false]);
+        assert_eq!(admitted("Plans/SetTenant"), [false; 4]);
     }
 
     #[test]

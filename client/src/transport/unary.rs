@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use holdfast_proto::access::STRICT_METADATA;
 use holdfast_proto::ledger::rules::RULES_VERSION_FIRST;
 use holdfast_proto::unary::{Method, UnaryMessage, call_bytes};
 use holdfast_proto::{ErrorReason, Failure};
@@ -136,6 +137,9 @@ impl Client {
                 let mut request = core.router.connecting().request(());
                 if let Some(token) = &self.token {
                     request.metadata_mut().insert(AUTHORIZATION, token.clone());
+                }
+                if self.is_strict {
+                    request.metadata_mut().insert(STRICT_METADATA, 1.into());
                 }
                 request.set_timeout(timeout);
                 attempt(channel, request).await.map_err(|status| read(&status, asked.peer.address()))

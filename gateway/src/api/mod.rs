@@ -8,6 +8,7 @@ mod page;
 mod probes;
 mod quota;
 mod reservations;
+mod session;
 mod set_quota;
 mod state;
 mod usage;
@@ -43,6 +44,7 @@ pub(crate) fn routes(forwarded: &[PathRule]) -> Router<Arc<JsonApi>> {
         .route("/admin/quota/set", post(set_quota::post))
         .route("/metrics", get(probes::metrics))
         .route("/openapi.json", get(describe));
+    own = own.merge(session::routes(forwarded));
     match forwarded.iter().find(|rule| reservations::is_taken_by(rule)) {
         None => own = own.merge(reservations::routes()),
         Some(rule) => tracing::warn!(

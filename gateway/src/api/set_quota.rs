@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::body::Bytes;
 use axum::extract::State;
 use axum::extract::rejection::BytesRejection;
-use axum::http::{HeaderMap, StatusCode};
+use axum::http::StatusCode;
 use axum::{Extension, Json};
 use holdfast_client::v1::{Level, LimitSubject, QuotaLine, Unit};
 use holdfast_client::{CallError, Client, ErrorReason, Labels};
@@ -21,7 +21,7 @@ use serde_json::Value;
 use super::quota::{document, labels_to_read, of_call, outcome_unknown};
 use super::{JsonApi, labels};
 use crate::answer::ErrorAnswer;
-use crate::identity::Caller;
+use crate::identity::{Caller, Visitor};
 use crate::llm::Body;
 
 /// The body of the request.
@@ -78,12 +78,12 @@ impl Set {
 pub(super) async fn post(
     State(api): State<Arc<JsonApi>>,
     Extension(caller): Extension<Arc<Caller>>,
-    headers: HeaderMap,
+    Extension(visitor): Extension<Arc<Visitor>>,
     body: Result<Bytes, BytesRejection>,
 ) -> Result<Json<Value>, ErrorAnswer> {
     // The table of routes lets only operators through.
     let Caller::Operator(actor) = caller.as_ref() else { return Err(ErrorAnswer::not_found()) };
-    let client = client_of_operator(&api, &headers)?;
+    let client = visitor.client(&api.client)?;
     let set = Set::read(&body.map_err(|error| ErrorAnswer::invalid(&error.body_text()))?)?;
     let tenant = set.tenant;
     let labels = labels_to_read(&api, &caller, set.labels).await?;
@@ -247,20 +247,6 @@ async fn set_used(
     let adjust =
         Adjust { id, lineage: Arc::new(lineage(tenant, limit)), epoch_start_ms: None, what, actor, reason };
     client.adjust(&adjust).await.map(drop)
-}
-
-/// The client for changes that an operator asks for. It has the operator's credential, so that the ledger checks the operator's role and
-/// records the operator's name.
-fn client_of_operator(api: &JsonApi, headers: &HeaderMap) -> Result<Client, ErrorAnswer> {
-    match api.credentials.secret(headers) {
-        None if api.config.dev_identity => Ok(api.client.clone()),
-        None => Err(ErrorAnswer::unauthenticated(
-            "the ledger checks operators itself and cannot see your certificate; send an operator's credential",
-        )),
-        Some(secret) => {
-            api.client.with_token(secret).map_err(|error| ErrorAnswer::unauthenticated(&error.to_string()))
-        }
-    }
 }
 
 #[cfg(test)]

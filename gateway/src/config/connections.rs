@@ -58,14 +58,18 @@ impl Ledger {
     /// # Errors
     /// The variable is not set or empty. The message does not contain its value.
     pub(crate) fn token(&self) -> Result<Option<String>, String> {
-        let variable = self.token_env.as_str();
-        if variable.is_empty() {
-            return Ok(None);
-        }
-        match std::env::var(variable) {
-            Ok(token) if !token.trim().is_empty() => Ok(Some(token.trim().to_owned())),
-            _ => Err(format!("the environment variable {variable} is not set")),
-        }
+        secret_in(&self.token_env)
+    }
+}
+
+/// The secret in an environment variable. `None`: the name is empty.
+pub(super) fn secret_in(variable: &str) -> Result<Option<String>, String> {
+    if variable.is_empty() {
+        return Ok(None);
+    }
+    match std::env::var(variable) {
+        Ok(secret) if !secret.trim().is_empty() => Ok(Some(secret.trim().to_owned())),
+        _ => Err(format!("the environment variable {variable} is not set")),
     }
 }
 

@@ -90,6 +90,8 @@ pub struct GatewayConfig {
     pub ledger: Ledger,
     /// Who may use the gateway's own pages and Envoy's port.
     pub access: Access,
+    /// The identity provider whose tokens are credentials.
+    pub oidc: holdfast_oidc::Settings,
     /// Bounds on what callers send.
     pub requests: Requests,
     /// Which paths are forwarded, and as what.
@@ -123,6 +125,7 @@ impl Default for GatewayConfig {
             upstreams: Vec::new(),
             ledger: Ledger::default(),
             access: Access::default(),
+            oidc: holdfast_oidc::Settings::default(),
             requests: Requests::default(),
             paths: paths::built_in_paths(),
             envoy: Envoy::default(),
@@ -135,13 +138,20 @@ impl GatewayConfig {
     pub(crate) fn region_name(&self) -> Option<RegionName> {
         self.region.parse().ok()
     }
+
+    /// The console's secret at the identity provider, if it has one.
+    pub(crate) fn client_secret(&self) -> Result<Option<String>, ConfigProblem> {
+        let secret = connections::secret_in(&self.oidc.client_secret_env);
+        secret.map_err(|problem| ConfigProblem::new("oidc.client_secret_env", problem))
+    }
 }
 
 impl Configuration for GatewayConfig {
     const ENV_PREFIX: &'static str = "HOLDFAST_GATEWAY_";
 
     fn sample() -> Self {
-        let mut sample = GatewayConfig::default();
+        let mut sample =
+            GatewayConfig { oidc: holdfast_oidc::Settings::sample(), ..GatewayConfig::default() };
         sample.paths.iter_mut().for_each(|rule| rule.methods = vec![Method::Get]);
         sample.cors_origins = vec!["https://app.my.internal".into()];
         let (key, value) = ("usage".into(), "tokens".into());
@@ -179,6 +189,7 @@ impl Configuration for GatewayConfig {
         self.check_upstreams(findings);
         self.check_numbers(findings);
         self.check_paths(findings);
+        self.oidc.check(findings);
     }
 
     fn notes(&self) -> Vec<String> {

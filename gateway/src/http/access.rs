@@ -6,18 +6,19 @@
 use std::sync::Arc;
 
 use axum::extract::{Request, State};
-use axum::http::header::{AUTHORIZATION, HeaderMap, HeaderValue, WWW_AUTHENTICATE};
+use axum::http::header::{ALLOW, AUTHORIZATION, HeaderMap, HeaderValue, WWW_AUTHENTICATE};
 use axum::http::{Method, StatusCode};
 use axum::middleware::Next;
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use holdfast_proto::access::{May, Role, of_gateway_route};
+use holdfast_proto::access::{May, Role, Rule, of_gateway_route, only, rule_of_gateway_route};
 
 use crate::answer::{ErrorAnswer, Style};
 use crate::api::of_identity;
 use crate::config::AccessMode;
-use crate::identity::{Caller, Credentials, seat};
+use crate::identity::site::{self, Site};
+use crate::identity::{Credentials, seat};
 
 /// Paths that need no credential while access is open. People and Prometheus read them, and they have no figures of tenants.
 const PAGES: [&str; 3] = ["/metrics", "/openapi.json", "/usage"];
@@ -27,32 +28,48 @@ const PAGES: [&str; 3] = ["/metrics", "/openapi.json", "/usage"];
 pub(super) struct Guard {
     pub(super) mode: AccessMode,
     pub(super) credentials: Arc<Credentials>,
+    pub(super) site: Arc<Site>,
 }
 
-/// Refuses callers whose role is not allowed for the path. Handlers find the caller in the extensions of the request.
+/// Refuses callers whose role is not allowed for the path. Handlers find the [`Visitor`](crate::identity::Visitor) in the
+/// extensions of the request. They also find a [`Caller`](crate::identity::Caller), unless the visitor only leads.
 pub(super) async fn check(State(guard): State<Guard>, request: Request, next: Next) -> Response {
     let (mut head, body) = request.into_parts();
     let path = head.uri.path().to_owned();
-    let is_page = PAGES.contains(&path.as_str());
-    // A path without an entry in the table requires the role `Caller`.
-    let may = of_gateway_route(&path).unwrap_or(May::Only(&[Role::Caller]));
-    if may == May::Everybody || is_page && guard.mode == AccessMode::Open {
+    let (is_page, is_consoles) = (PAGES.contains(&path.as_str()), site::is_of_console(&path));
+    let rule = match rule_of_gateway_route(head.method.as_str(), &path) {
+        Some(rule) => rule,
+        None if is_consoles || of_gateway_route(&path).is_some() => return no_row(&head.method, &path),
+        None => only(&[Role::Caller]),
+    };
+    if rule.may == May::Everybody || is_page && guard.mode == AccessMode::Open {
         return next.run(Request::from_parts(head, body)).await;
     }
-    let password = if is_page && head.method == Method::GET { password(&head.headers) } else { None };
-    let caller = match password {
-        Some(password) => guard.credentials.by_secret(&password).await,
-        None => guard.credentials.caller(&head.headers, head.extensions.get()).await,
+    // In dev mode these paths need no credential, so this check is not only for cookies.
+    if is_consoles && let Err(problem) = guard.site.check_origin(&head.headers) {
+        return problem.respond(Style::Problem);
+    }
+    let of_browser = match guard.credentials.secret(&head.headers) {
+        _ if is_page && head.method == Method::GET => password(&head.headers),
+        None if is_consoles => guard.site.session(&head.headers),
+        _ => None,
     };
-    match caller {
-        Ok(caller) if may.admits(caller.role()) => {
-            if let Err(problem) = seat(&mut head.extensions, &caller) {
+    let visitor = match of_browser {
+        Some(secret) => guard.credentials.visitor_with(&secret).await,
+        None => guard.credentials.visitor(&head.headers, head.extensions.get()).await,
+    };
+    match visitor {
+        Ok(visitor) if rule.admits(visitor.rights()) => {
+            if let Err(problem) = seat(&mut head.extensions, visitor.tenant()) {
                 return problem.respond(Style::Problem);
             }
-            head.extensions.insert(caller);
+            if let Some(caller) = visitor.caller_for(rule.may) {
+                head.extensions.insert(caller);
+            }
+            head.extensions.insert(Arc::new(visitor));
             next.run(Request::from_parts(head, body)).await
         }
-        Ok(caller) => denied(&caller, may).respond(Style::Problem),
+        Ok(visitor) => denied(visitor.role_name(), rule).respond(Style::Problem),
         Err(problem) if path.starts_with("/v1/") => of_identity(problem).respond(Style::Problem),
         Err(problem) => {
             let mut response = problem.respond(Style::Problem);
@@ -73,13 +90,27 @@ fn password(headers: &HeaderMap) -> Option<String> {
     String::from_utf8(text).ok()?.split_once(':').map(|(_, password)| password.to_owned())
 }
 
-fn denied(caller: &Caller, may: May) -> ErrorAnswer {
-    let role = caller.role();
-    if may.admits(Role::Caller) || may.admits(Role::Gateway) {
+/// The answer to a request that the table has no row for. Nobody may make it.
+fn no_row(method: &Method, path: &str) -> Response {
+    let takes = |method: &&str| rule_of_gateway_route(method, path).is_some();
+    let methods: Vec<_> =
+        ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE"].into_iter().filter(takes).collect();
+    if methods.is_empty() {
+        return ErrorAnswer::not_found().respond(Style::Problem);
+    }
+    let detail =
+        format!("this path does not take {method}; the header Allow lists the methods that it takes");
+    let problem = ErrorAnswer::new(StatusCode::METHOD_NOT_ALLOWED, "method_not_allowed", detail);
+    ([(ALLOW, methods.join(","))], problem.respond(Style::Problem)).into_response()
+}
+
+fn denied(role: &str, rule: Rule) -> ErrorAnswer {
+    if !rule.leads && (rule.may.admits(Role::Caller) || rule.may.admits(Role::Gateway)) {
         let detail = format!("the credential has the role {role}; this takes the credential of a tenant");
         return ErrorAnswer::new(StatusCode::FORBIDDEN, "no_tenant", detail);
     }
-    let detail = format!("this takes an operator's credential (role {may}), and yours has the role {role}");
+    let whose = if rule.leads { "another" } else { "an operator's" };
+    let detail = format!("this takes {whose} credential (role {rule}), and yours has the role {role}");
     ErrorAnswer::new(StatusCode::FORBIDDEN, "operators_only", detail)
 }
 

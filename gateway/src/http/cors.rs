@@ -9,6 +9,8 @@ use axum::http::{Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::Response;
 
+use crate::identity::site::is_of_console;
+
 /// Answers preflights of the configured origins, and lets their pages read all answers. Operators' paths are not for web pages.
 pub(super) async fn share(State(origins): State<Arc<[String]>>, request: Request, next: Next) -> Response {
     let origin = request.headers().get(header::ORIGIN).cloned();
@@ -19,6 +21,7 @@ pub(super) async fn share(State(origins): State<Arc<[String]>>, request: Request
     };
     let path = request.uri().path();
     let is_for_operators = path.starts_with("/admin/") || path.starts_with("/api/usage") || path == "/usage";
+    let is_for_operators = is_for_operators || is_of_console(path) || path.starts_with("/console/");
     let Some(origin) = origin.filter(is_shared).filter(|_| !is_for_operators) else {
         return next.run(request).await;
     };

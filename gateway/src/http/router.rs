@@ -18,6 +18,7 @@ use crate::answer::{ErrorAnswer, Style, shown};
 use crate::api::{self, JsonApi};
 use crate::config::{GatewayConfig, Method, PathRule};
 use crate::identity::Credentials;
+use crate::identity::site::Site;
 use crate::proxy::{self, Proxy};
 
 /// Finds the handler of each request.
@@ -64,7 +65,7 @@ fn router(
     api: Arc<JsonApi>,
 ) -> Router {
     let rules = config.forwarded();
-    let guard = Guard { mode: config.access.mode, credentials };
+    let guard = Guard { mode: config.access.mode, credentials, site: Arc::new(Site::of(config)) };
     let guarded = api::routes(&rules).route_layer(middleware::from_fn_with_state(guard, access::check));
     let mut router = guarded.merge(api::probes()).merge(api::console()).with_state(api);
     for rule in &rules {

@@ -2,6 +2,8 @@
 
 mod certificates;
 mod seat;
+pub(crate) mod site;
+mod visitor;
 
 use std::collections::BTreeSet;
 use std::str::FromStr;
@@ -13,6 +15,7 @@ use axum::http::HeaderMap;
 use axum::http::header::{AUTHORIZATION, ORIGIN};
 use holdfast_client::v1::{CredentialEntry, HolderRole};
 use holdfast_client::{CallError, Client, ErrorReason, Labels};
+use holdfast_oidc::{Verifier, is_token};
 use holdfast_proto::access::Role;
 use holdfast_proto::ledger::credential::KeyOptions;
 use holdfast_proto::ledger::ids::{ActorName, IdError, TenantId, UserId};
@@ -29,6 +32,7 @@ use crate::llm::APIS;
 
 pub(crate) use certificates::OwnCertificates;
 pub(crate) use seat::{Seated, seat};
+pub(crate) use visitor::Visitor;
 
 /// An identified caller.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -100,6 +104,8 @@ pub(crate) struct Credentials {
     dev_identity: bool,
     /// The cluster that the gateway's own certificates name. Client certificates count only there.
     cluster: Option<String>,
+    /// `None`: the configuration names no identity provider.
+    pub(crate) tokens: Option<Arc<Verifier>>,
 }
 
 /// The ledger's answer about a secret.
@@ -139,7 +145,18 @@ impl Credentials {
             changes: AtomicU64::new(0),
             dev_identity,
             cluster,
+            tokens: None,
         }
+    }
+
+    /// Also takes the tokens of an identity provider.
+    pub(crate) fn with_tokens(self, tokens: Option<Arc<Verifier>>) -> Self {
+        Credentials { tokens, ..self }
+    }
+
+    /// The verifier, if a secret is a token for it.
+    fn verifier_of(&self, secret: &str) -> Option<&Verifier> {
+        self.tokens.as_deref().filter(|_| is_token(secret))
     }
 
     /// The caller of a request. `peer`: the identity in the client certificate of the connection.
@@ -149,7 +166,10 @@ impl Credentials {
         peer: Option<&Peer>,
     ) -> Result<Arc<Caller>, ErrorAnswer> {
         if let Some(secret) = self.secret(headers) {
-            return self.by_secret(secret).await;
+            return match self.verifier_of(secret) {
+                Some(_) => Box::pin(self.visitor_with(secret)).await?.payer(),
+                None => self.by_secret(secret).await,
+            };
         }
         if self.dev_identity {
             return by_headers(headers);
@@ -200,11 +220,12 @@ impl Credentials {
 
     /// The secret of a credential in a request. SDKs always send some key. In dev mode, a key that is not one of ours is ignored.
     pub(crate) fn secret<'a>(&self, headers: &'a HeaderMap) -> Option<&'a str> {
-        secret(headers).filter(|secret| !self.dev_identity || secret.starts_with("hf_"))
+        let is_ours = |secret: &str| secret.starts_with("hf_") || self.verifier_of(secret).is_some();
+        secret(headers).filter(|secret| !self.dev_identity || is_ours(secret))
     }
 
-    /// The holder of a secret.
-    pub(crate) async fn by_secret(&self, secret: &str) -> Result<Arc<Caller>, ErrorAnswer> {
+    /// The holder of a key.
+    async fn by_secret(&self, secret: &str) -> Result<Arc<Caller>, ErrorAnswer> {
         let hash: [u8; 32] = Sha256::digest(secret).into();
         let (doubted, changes) = (self.doubted.load(Ordering::Relaxed), self.changes.load(Ordering::SeqCst));
         let found = match self.known.get(&hash) {

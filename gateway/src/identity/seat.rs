@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use axum::http::Extensions;
 use holdfast_ceiling::Seat;
+use holdfast_proto::ledger::ids::TenantId;
 
-use super::Caller;
 use crate::answer::ErrorAnswer;
 
 /// The connection of a request. Handlers find it in the extensions.
@@ -31,10 +31,10 @@ impl Seated {
 ///
 /// # Errors
 /// The tenant has its share of the connections. This one ends after the answer.
-pub(crate) fn seat(request: &mut Extensions, caller: &Caller) -> Result<(), ErrorAnswer> {
+pub(crate) fn seat(request: &mut Extensions, tenant: Option<&TenantId>) -> Result<(), ErrorAnswer> {
     // The request may outlive its connection, and must not keep the seat.
     let Some(seated) = request.remove::<Arc<Seated>>() else { return Ok(()) };
-    seated.seat.name(caller.tenant()).map_err(|full| {
+    seated.seat.name(tenant).map_err(|full| {
         seated.is_refused.store(true, Ordering::Relaxed);
         ErrorAnswer::gateway_busy(full)
     })

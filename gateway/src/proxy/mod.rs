@@ -99,7 +99,7 @@ async fn handle(
         let detail = "the credential is not a tenant's; use a tenant's credential (in dev mode: X-Tenant)";
         return Err(ErrorAnswer::new(StatusCode::FORBIDDEN, "no_tenant", detail));
     };
-    seat(&mut head.extensions, &caller)?;
+    seat(&mut head.extensions, Some(tenant))?;
     let mut ids = proxy.stored_ids.of(tenant, rule.form, head.uri.path());
     if let Some(ids) = &mut ids {
         head.uri = ids.address(&head.uri)?;

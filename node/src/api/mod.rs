@@ -153,6 +153,7 @@ impl Context {
         by: Option<Sender>,
         at: Instant,
     ) -> Result<(Answer, u64), Failure> {
+        let _turn = self.take_turn(at).await?;
         let hidden = match access::caller() {
             Some(caller) => caller.check(&mut command, self)?,
             None if self.access.is_closed => {

@@ -3,11 +3,13 @@
 
 use std::str::FromStr;
 
+use holdfast_ledger::Book;
 use holdfast_ledger::ids::IdError;
 use holdfast_proto::limits::MESSAGE_BYTES_MAX;
 use holdfast_proto::{FieldError, v1};
 use prost::Message;
 
+use super::access::Reach;
 use super::{Context, fields};
 use crate::limits::PAGE_BYTES_MAX;
 
@@ -47,6 +49,28 @@ impl Context {
         match usize::try_from(wanted) {
             Ok(0) | Err(_) => self.page_entries_max,
             Ok(wanted) => wanted.min(self.page_entries_max),
+        }
+    }
+
+    /// Looks through a long list for what a member or a lead sees, until that is more than a page. Their page must not end where a
+    /// look ends, since `next` would name an entry of a neighbour. `look` adds to what was found, and returns its last entry.
+    /// Also returns the revision.
+    pub(super) async fn sift<P, T>(
+        &self,
+        mut after: Option<P>,
+        page: Option<&v1::Page>,
+        look: impl Fn(Reach<'_>, &Book, Option<&P>, &mut Vec<T>) -> Option<P>,
+    ) -> (u64, Vec<T>) {
+        let (mut found, most) =
+            (Vec::new(), page.map_or(usize::MAX, |page| self.entries_max(page.entries_max)));
+        loop {
+            let revision;
+            (revision, after) =
+                self.within(|reach, book| (book.revision(), look(reach, book, after.as_ref(), &mut found)));
+            if after.is_none() || found.len() > most {
+                return (revision, found);
+            }
+            tokio::task::yield_now().await;
         }
     }
 

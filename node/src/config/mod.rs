@@ -58,6 +58,8 @@ pub struct NodeConfig {
     pub webhooks: WebhookPolicy,
     /// Who may call the node.
     pub access: AccessPolicy,
+    /// The identity provider whose tokens are credentials.
+    pub oidc: holdfast_oidc::Settings,
     /// The newest rules version that this node supports. Tests set an older one to simulate an earlier release.
     #[doc(hidden)]
     #[serde(skip, default = "newest_rules")]
@@ -229,6 +231,7 @@ impl Default for NodeConfig {
             history: HistoryPolicy::default(),
             webhooks: WebhookPolicy::default(),
             access: AccessPolicy::default(),
+            oidc: holdfast_oidc::Settings::default(),
             rules_version: newest_rules(),
             page_entries_max: page_entries(),
             clock_ahead_ms: 0,
@@ -297,7 +300,7 @@ impl Configuration for NodeConfig {
 
     fn sample() -> Self {
         let member = Member { id: 1, peer: String::new(), client: String::new(), http: String::new() };
-        NodeConfig { members: vec![member], ..NodeConfig::default() }
+        NodeConfig { members: vec![member], oidc: holdfast_oidc::Settings::sample(), ..NodeConfig::default() }
     }
 
     fn to_table(&self) -> Table {
@@ -310,6 +313,7 @@ impl Configuration for NodeConfig {
 
     fn check(&self, findings: &mut Findings) {
         validate::check(self, findings);
+        self.oidc.check(findings);
     }
 }
 

@@ -34,6 +34,8 @@ pub(super) struct Clients {
     http: JoinHandle<()>,
     watch: JoinHandle<()>,
     webhooks: Option<JoinHandle<()>>,
+    /// Follows the keys of the identity provider.
+    keys: Option<JoinHandle<()>>,
 }
 
 impl Clients {
@@ -84,6 +86,7 @@ impl Clients {
             http: tokio::spawn(http::run(http, http_acceptor, status, http_stopped).boxed()),
             watch: tokio::spawn(tell_health(Arc::clone(&cx), teller, still_wanted).boxed()),
             webhooks,
+            keys: cx.access.tokens.clone().map(|tokens| tokio::spawn(tokens.follow_keys().boxed())),
             cx,
             stop,
             stop_http,
@@ -116,6 +119,7 @@ impl Clients {
             tracing::warn!("the HTTP port did not close cleanly: {error}");
         }
         self.watch.abort();
+        self.keys.iter().for_each(JoinHandle::abort);
         if let Some(webhooks) = self.webhooks
             && let Err(error) = webhooks.await
         {

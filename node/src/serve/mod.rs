@@ -39,6 +39,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use holdfast_oidc::Verifier;
 use holdfast_tls::{Callers, Protocol, report_permissions};
 use openraft_rt::watch::WatchReceiver;
 use tokio::runtime::Runtime;
@@ -122,6 +123,8 @@ impl Running {
         let peers = tls::acceptor(certificates.as_ref(), Callers::Nodes, Protocol::Http2)?;
         let members = tls::connector(certificates.as_ref())?;
         let transport = GrpcTransport::new(certificates.clone());
+        let tokens = Verifier::open(&config.oidc, &config.data_dir)
+            .map_err(|problem| Fatal::Start(problem.to_string()))?;
         let data = DataDirectory::open(config)?;
         let disk_id = raft::claim(config, options.mode, &data)?;
         report_permissions(&shard_key_path(config));
@@ -143,7 +146,7 @@ impl Running {
         let index = Arc::new(UsageIndex::new(&data.path().join("usage-index")));
         let (stop, stopped) = watch::channel(false);
         let metrics = Arc::new(Metrics::new());
-        let access = Access::new(&config.access, &metrics);
+        let access = Access::new(&config.access, tokens, &metrics);
         if !access.is_closed {
             tracing::warn!(
                 "access is open: everybody who reaches client.listen or http.listen may do everything; docs/operate/access.md says how to \

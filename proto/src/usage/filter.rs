@@ -1,5 +1,8 @@
 //! Filters on the columns of rows.
 
+use std::collections::BTreeSet;
+
+use holdfast_ledger::ids::{TenantId, UserId};
 use jiff::Timestamp;
 
 use super::{ColumnType, Field, Value, kind_name};
@@ -109,7 +112,25 @@ fn read_money(text: &str) -> Option<i128> {
 
 /// Checked filters. A row must pass all of them.
 #[derive(Clone, Debug, Default)]
-pub struct Selector(Vec<Condition>);
+pub struct Selector {
+    conditions: Vec<Condition>,
+    subjects: Option<Subjects>,
+}
+
+/// Whole tenants, and one user of another tenant.
+#[derive(Clone, Debug)]
+struct Subjects {
+    tenants: BTreeSet<TenantId>,
+    user: Option<(TenantId, UserId)>,
+}
+
+impl Subjects {
+    fn have(&self, row: &v1::UsageRow) -> bool {
+        let is_row =
+            |(tenant, user): &(TenantId, UserId)| tenant.as_str() == row.tenant && user.as_str() == row.user;
+        self.tenants.contains(row.tenant.as_str()) || self.user.as_ref().is_some_and(is_row)
+    }
+}
 
 impl Selector {
     /// Checks the filters.
@@ -120,22 +141,32 @@ impl Selector {
                 format!("are {}; at most {FILTERS_MAX} are allowed", filters.len()),
             ));
         }
-        filters.iter().map(Condition::new).collect::<Result<_, _>>().map(Selector)
+        Ok(Selector {
+            conditions: filters.iter().map(Condition::new).collect::<Result<_, _>>()?,
+            subjects: None,
+        })
+    }
+
+    /// Lets only the rows of these tenants and of this user pass.
+    #[must_use]
+    pub fn within(self, tenants: BTreeSet<TenantId>, user: Option<(TenantId, UserId)>) -> Selector {
+        Selector { subjects: Some(Subjects { tenants, user }), ..self }
     }
 
     /// Whether a row passes.
     pub fn admits(&self, row: &v1::UsageRow) -> bool {
-        self.0.iter().all(|condition| condition.holds(row))
+        self.subjects.as_ref().is_none_or(|subjects| subjects.have(row))
+            && self.conditions.iter().all(|condition| condition.holds(row))
     }
 
     /// Whether the filters read only columns that sums are kept by.
     pub fn fits_sums(&self) -> bool {
-        self.0.iter().all(|condition| condition.field.groups())
+        self.conditions.iter().all(|condition| condition.field.groups())
     }
 
     /// Texts of which the column must have one, if the filters demand that.
     pub fn demands(&self, column: &str) -> Option<Vec<&str>> {
-        let mut on_column = self.0.iter().filter(|condition| {
+        let mut on_column = self.conditions.iter().filter(|condition| {
             condition.test == Test::Is
                 && matches!(condition.field, Field::Column(known) if known.name == column)
         });

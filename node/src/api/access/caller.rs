@@ -1,13 +1,17 @@
-//! Who a call comes from, and whose data the caller may see.
+//! Who a call comes from.
+
+use std::sync::Arc;
 
 use holdfast_ledger::credential::{CredentialRow, Holder, KeyOptions, SecretHash};
-use holdfast_ledger::ids::{ActorName, TenantId, UserId};
-use holdfast_ledger::plan::LabelSource;
+use holdfast_ledger::ids::{ActorName, TenantId};
 use holdfast_ledger::rules::NEIGHBOURS;
 use holdfast_ledger::{Book, Labels};
-use holdfast_proto::access::Role;
+use holdfast_oidc::Person;
+use holdfast_proto::access::{Rights, Role, Rule};
 use holdfast_proto::{ErrorReason, Failure};
 use holdfast_tls::Peer;
+
+use super::reach::Scope;
 
 /// A caller that has proved its role.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -15,12 +19,14 @@ pub(in crate::api) struct Caller {
     pub(super) role: Role,
     /// The name of its credential or certificate.
     pub(super) name: ActorName,
-    /// The only tenant that it may call for, and perhaps the only user. `None`: all.
-    pub(super) subject: Option<(TenantId, Option<UserId>)>,
+    /// What it is limited to.
+    pub(super) scope: Scope,
     /// Whether its key is for forwarded requests only.
     pub(super) forward_only: bool,
-    /// The secret that proved the role. `None`: a certificate did.
+    /// The secret that proved the role. `None`: a certificate or a token did.
     pub(super) secret: Option<SecretHash>,
+    /// What its token says.
+    pub(super) person: Option<Arc<Person>>,
 }
 
 /// Why a claim proves no role.
@@ -32,30 +38,31 @@ pub(super) enum Unproven {
     Unknown,
     /// The credential has expired.
     Expired,
-    /// The certificate is not one for this cluster.
-    Certificate(String),
+    /// Why the certificate or the token does not count here.
+    Refused(String),
 }
 
 impl Caller {
     /// The caller with this credential. `None` if the ledger could not record its name, which never happens: both names have one syntax.
     pub(super) fn of_credential(row: &CredentialRow) -> Option<Caller> {
         let holder = &row.credential.holder;
-        let subject = match holder {
-            Holder::Tenant { tenant, user } => Some((tenant.clone(), user.clone())),
-            Holder::Operator | Holder::Gateway | Holder::Observer | Holder::Admin => None,
+        let scope = match holder {
+            Holder::Tenant { tenant, user } => Scope::Tenant(tenant.clone(), user.clone()),
+            Holder::Operator | Holder::Gateway | Holder::Observer | Holder::Admin => Scope::All,
         };
         Some(Caller {
             role: holder.into(),
             name: ActorName::new(row.id.as_str()).ok()?,
-            subject,
+            scope,
             forward_only: row.options.forward_only,
             secret: Some(row.credential.secret_hash),
+            person: None,
         })
     }
 
     pub(super) fn of_certificate(peer: &Peer, cluster_id: &str) -> Result<Caller, Unproven> {
         let Peer { cluster, role, name } = peer;
-        let wrong = |why: String| Unproven::Certificate(format!("the client certificate {why}"));
+        let wrong = |why: String| Unproven::Refused(format!("the client certificate {why}"));
         if cluster != cluster_id {
             return Err(wrong(format!(
                 "is for cluster {cluster:?}, and this member belongs to {cluster_id:?}"
@@ -70,12 +77,12 @@ impl Caller {
             holdfast_tls::Role::Admin => Role::Admin,
         };
         // The certificate of a caller has the name of its tenant.
-        let subject = match role {
+        let scope = match role {
             Role::Caller => {
                 let tenant = name.parse::<TenantId>();
-                Some((tenant.map_err(|error| wrong(format!("names a tenant that {error}")))?, None))
+                Scope::Tenant(tenant.map_err(|error| wrong(format!("names a tenant that {error}")))?, None)
             }
-            _ => None,
+            _ => Scope::All,
         };
         let actor = match role {
             // The ledger records no name for what callers do, and a tenant's name may have any characters.
@@ -83,60 +90,47 @@ impl Caller {
             _ => ActorName::new(name),
         };
         let name = actor.map_err(|error| wrong(format!("has a name that {error}")))?;
-        Ok(Caller { role, name, subject, forward_only: false, secret: None })
+        Ok(Caller { role, name, scope, forward_only: false, secret: None, person: None })
+    }
+
+    /// The holder of a token, for one call. Where the person's role does not count, they are a member or a lead.
+    pub(super) fn of_person(person: Arc<Person>, rule: Option<Rule>) -> Result<Caller, Unproven> {
+        let (role, scope) = match person.role.filter(|role| rule.is_none_or(|rule| rule.may.admits(*role))) {
+            Some(role) => (role, Scope::All),
+            None => {
+                // A group's lead may have no tenant, and then has shares of their own.
+                let share = person.tenant.clone().map_or_else(|| TenantId::new(person.name.as_str()), Ok);
+                let share =
+                    share.map_err(|error| Unproven::Refused(format!("the name in the token {error}")))?;
+                (Role::Caller, Scope::Person(Arc::clone(&person), share))
+            }
+        };
+        Ok(Caller {
+            role,
+            name: person.name.clone(),
+            scope,
+            forward_only: false,
+            secret: None,
+            person: Some(person),
+        })
+    }
+
+    /// What the table of access asks for.
+    pub(super) fn rights(&self) -> Rights {
+        self.person.as_deref().map_or(self.role.into(), Person::rights)
     }
 
     /// The tenant whose shares the caller uses. `None` for the platform's own callers.
     pub(in crate::api) fn tenant(&self) -> Option<&TenantId> {
-        self.subject.as_ref().map(|(tenant, _)| tenant)
-    }
-
-    /// Whether the caller may see and change what belongs to this subject.
-    pub(in crate::api) fn may_see(&self, tenant: &TenantId, user: Option<&UserId>) -> bool {
-        match &self.subject {
-            None => true,
-            Some((own, own_user)) => own == tenant && (own_user.is_none() || own_user.as_ref() == user),
+        match &self.scope {
+            Scope::All => None,
+            Scope::Tenant(tenant, _) | Scope::Person(_, tenant) => Some(tenant),
         }
-    }
-
-    /// Refuses a request for a tenant or a user that is not the caller's. The answer does not depend on whether they exist.
-    pub(in crate::api) fn check_subject(
-        &self,
-        tenant: &TenantId,
-        user: Option<&UserId>,
-    ) -> Result<(), Failure> {
-        match &self.subject {
-            Some((own, _)) if own != tenant => {
-                Err(Failure::new(ErrorReason::Denied, "the credential is of another tenant"))
-            }
-            Some(_) if !self.may_see(tenant, user) => {
-                let message = "the credential belongs to a single user; the request must name this user";
-                Err(Failure::new(ErrorReason::Denied, message))
-            }
-            _ => Ok(()),
-        }
-    }
-
-    /// As [`Caller::check_subject`], for reads of quotas: a user may also see what its tenant has left.
-    pub(in crate::api) fn check_quota(
-        &self,
-        tenant: &TenantId,
-        user: Option<&UserId>,
-    ) -> Result<(), Failure> {
-        match &self.subject {
-            Some((own, _)) if own == tenant && user.is_none() => Ok(()),
-            _ => self.check_subject(tenant, user),
-        }
-    }
-
-    /// The tenant and the user that the caller is limited to.
-    pub(in crate::api) fn subject(&self) -> Option<&(TenantId, Option<UserId>)> {
-        self.subject.as_ref()
     }
 
     /// The labels of a tenant's key, as they are now. None if a certificate proved the role.
     pub(super) fn own_labels(&self, book: &Book) -> Labels {
-        let counts = self.subject.is_some() && book.rules_version() >= NEIGHBOURS;
+        let counts = self.tenant().is_some() && book.rules_version() >= NEIGHBOURS;
         // An open stream may outlast its secret by a moment, so this goes by the name.
         let id = self.secret.filter(|_| counts).and_then(|_| self.name.as_str().parse().ok());
         let labels = |id| {
@@ -144,29 +138,6 @@ impl Caller {
                 .map_or(KeyOptions::default().labels_of(&id), |row| row.options.labels_of(&id))
         };
         id.map_or(Labels::NONE, labels)
-    }
-
-    /// The labels whose quotas a caller gets if it asks for these. A tenant's key sees no other key or project than its own.
-    pub(in crate::api) fn labels_to_read(&self, asked: &Labels, book: &Book) -> Result<Labels, Failure> {
-        let own = self.own_labels(book);
-        let is_credentials = |name: &str| {
-            book.plan().and_then(|published| published.plan.source_of(name)) == Some(LabelSource::Credential)
-        };
-        match self.subject.is_none() || own.contains(&asked.filter(is_credentials)) {
-            true => Ok(asked.joined(&own)),
-            false => Err(Failure::new(ErrorReason::Denied, "the labels are those of another credential")),
-        }
-    }
-
-    /// Refuses a tenant's caller access to data that all tenants share.
-    pub(in crate::api) fn check_global(&self) -> Result<(), Failure> {
-        match self.subject {
-            None => Ok(()),
-            Some(_) => Err(Failure::new(
-                ErrorReason::Denied,
-                "the credential belongs to one tenant, but this request concerns all tenants",
-            )),
-        }
     }
 }
 
@@ -181,7 +152,7 @@ impl From<Unproven> for Failure {
                 "the credential is not valid: it does not exist, or was removed or replaced".to_owned()
             }
             Unproven::Expired => "the credential has expired; ask for a new one".to_owned(),
-            Unproven::Certificate(why) => why,
+            Unproven::Refused(why) => why,
         };
         Failure::new(ErrorReason::Unauthenticated, message)
     }
@@ -190,19 +161,23 @@ impl From<Unproven> for Failure {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use holdfast_ledger::ids::UserId;
+
     use super::*;
 
     #[test]
     fn a_certificate_has_its_role_only_in_its_cluster() {
         let peer = |role, name: &str| Peer { cluster: "prod".into(), role, name: name.into() };
         let admin = Caller::of_certificate(&peer(holdfast_tls::Role::Admin, "kim"), "prod").unwrap();
-        assert_eq!((admin.role, admin.name.as_str(), &admin.subject), (Role::Admin, "kim", &None));
+        assert_eq!((admin.role, admin.name.as_str(), &admin.scope), (Role::Admin, "kim", &Scope::All));
         assert!(Caller::of_certificate(&peer(holdfast_tls::Role::Admin, "kim"), "test").is_err());
         // Events could not name this caller.
         assert!(Caller::of_certificate(&peer(holdfast_tls::Role::Operator, "auth0|5f"), "prod").is_err());
         let tenant = Caller::of_certificate(&peer(holdfast_tls::Role::Caller, "auth0|5f"), "prod").unwrap();
         let (own, other) = ("auth0|5f".parse().unwrap(), "acme".parse().unwrap());
-        assert!(tenant.may_see(&own, None) && !tenant.may_see(&other, None));
+        let book = Book::new();
+        let tenant = tenant.reach(&book);
+        assert!(tenant.sees(&own, None) && !tenant.sees(&other, None));
         assert_eq!(tenant.check_subject(&other, None).unwrap_err().reason, ErrorReason::Denied);
     }
 
@@ -210,9 +185,12 @@ mod tests {
     fn a_credential_of_a_user_is_for_this_user_only() {
         let user = |name: &str| name.parse::<UserId>().unwrap();
         let tenant: TenantId = "acme".parse().unwrap();
-        let subject = Some((tenant.clone(), Some(user("ada"))));
+        let scope = Scope::Tenant(tenant.clone(), Some(user("ada")));
         let name = "k1".parse().unwrap();
-        let caller = Caller { role: Role::Caller, name, subject, forward_only: false, secret: None };
+        let caller =
+            Caller { role: Role::Caller, name, scope, forward_only: false, secret: None, person: None };
+        let book = Book::new();
+        let caller = caller.reach(&book);
         assert!(caller.check_subject(&tenant, Some(&user("ada"))).is_ok());
         assert!(caller.check_subject(&tenant, Some(&user("bob"))).is_err());
         assert!(caller.check_subject(&tenant, None).is_err());

@@ -5,19 +5,20 @@
 //! A caller that belongs to one tenant cannot see other tenants' reservations. A command for such a reservation gets an unused id
 //! and is processed normally. So the answer has the same code, text and timing as for an unknown id.
 
-use std::sync::Arc;
-
 use holdfast_ledger::answer::{Answer, Refusal, State};
 use holdfast_ledger::credential::Holder;
 use holdfast_ledger::ids::{ActorName, CredentialId};
 use holdfast_ledger::shard::{ShardCloser, ShardHolder};
 use holdfast_ledger::{Adjustment, Book, Command, ReservationId, SentLabels};
+use holdfast_oidc::ACTOR_PREFIX;
 use holdfast_proto::access::Role;
 use holdfast_proto::{ErrorReason, Failure, FieldError, usage, v1};
 use openraft_rt::watch::WatchReceiver;
 use prost::Message;
 
 use super::Caller;
+use super::people::Asking;
+use super::reach::Scope;
 use crate::api::Context;
 
 /// No reservation has this id: its time is 1970.
@@ -38,7 +39,12 @@ impl Caller {
         command: &mut Command,
         cx: &Context,
     ) -> Result<Option<Hidden>, Failure> {
-        if !self.role.includes(self.needed(command, cx)) {
+        if let (Scope::Person(person, _), Some(tokens)) = (&self.scope, &cx.access.tokens) {
+            let (settings, now_ms) = (tokens.settings(), cx.now_ms());
+            cx.replica().read(|book| {
+                Asking { person, reach: self.reach(book), book, settings, now_ms }.check(command)
+            })?;
+        } else if !self.role.includes(self.needed(command, cx)) {
             let Caller { name, role, .. } = self;
             let message = format!("{name} has the role {role}, which cannot do this");
             return Err(Failure::new(ErrorReason::Denied, message));
@@ -50,6 +56,7 @@ impl Caller {
             );
             return Err(Failure::new(ErrorReason::Denied, message));
         }
+        check_name(command, cx)?;
         let is_report = |actor: &ActorName| self.role == Role::Gateway && REPORTS.contains(&actor.as_str());
         if let Some(actor) = actor_of(command)
             && *actor != self.name
@@ -66,7 +73,7 @@ impl Caller {
 
     /// A tenant cannot put a gateway's name into the usage record.
     fn drop_gateway_name(&self, command: &mut Command) {
-        let said = self.subject.as_ref().and_then(|_| v1::UsageDetails::decode(command.details()).ok());
+        let said = self.tenant().and_then(|_| v1::UsageDetails::decode(command.details()).ok());
         if let Some(said) = said.filter(|said| !said.gateway.is_empty()) {
             let details = usage::details(v1::UsageDetails { gateway: String::new(), ..said });
             *command = std::mem::replace(command, Command::Tick).with_details(details);
@@ -75,7 +82,7 @@ impl Caller {
 
     /// Gives a tenant's reserve or report the labels of its credential. It cannot state them itself.
     fn add_own_labels(&self, command: &mut Command, cx: &Context) -> Result<(), Failure> {
-        if self.subject.is_none() || !matches!(command.plain(), Command::Reserve(_) | Command::Report(_)) {
+        if self.tenant().is_none() || !matches!(command.plain(), Command::Reserve(_) | Command::Report(_)) {
             return Ok(());
         }
         if !command.labels().of_credential.is_empty() {
@@ -111,7 +118,7 @@ impl Caller {
     }
 
     fn hide_others(&self, command: &mut Command, cx: &Context) -> Result<Option<Hidden>, Failure> {
-        if self.subject.is_none() {
+        if self.tenant().is_none() {
             return Ok(None);
         }
         let request = match command {
@@ -120,14 +127,20 @@ impl Caller {
             _ => None,
         };
         if let Some(request) = request {
-            self.check_subject(&request.tenant, request.user.as_ref())?;
+            cx.replica()
+                .read(|book| self.reach(book).check_subject(&request.tenant, request.user.as_ref()))?;
         }
         let Some(id) = command.reservation() else { return Ok(None) };
-        let (revision, subject) = cx.replica().read(|book| {
+        let (revision, is_own) = cx.replica().read(|book| {
             let found = book.reservation(id, 0);
-            (book.revision(), found.map(|receipt| Arc::clone(&receipt.hold.subject)))
+            (
+                book.revision(),
+                found.map(|receipt| {
+                    self.reach(book).sees(&receipt.hold.subject.tenant, receipt.hold.subject.user.as_ref())
+                }),
+            )
         });
-        let Some(subject) = subject else {
+        let Some(is_own) = is_own else {
             // A new leader may lack reservations that the previous leader has made.
             let view = *cx.node.watch_leader().borrow_watched();
             return match view.is_some_and(|view| view.is_me && cx.replica().term() < view.term) {
@@ -135,7 +148,7 @@ impl Caller {
                 false => Ok(None),
             };
         };
-        if self.may_see(&subject.tenant, subject.user.as_ref()) {
+        if is_own {
             return Ok(None);
         }
         match command {
@@ -166,6 +179,23 @@ impl Hidden {
             Answer::Tombstone { .. } => Answer::Tombstone { id: self.0 },
             other => other,
         }
+    }
+}
+
+/// Refuses a new credential whose name in events would be that of a person.
+fn check_name(command: &Command, cx: &Context) -> Result<(), FieldError> {
+    let id = match command {
+        Command::SetCredential(set) => &set.id,
+        Command::SetKey(key) => &key.set.id,
+        _ => return Ok(()),
+    };
+    let is_persons = cx.access.tokens.is_some() && id.as_str().starts_with(ACTOR_PREFIX);
+    match is_persons && cx.replica().read(|book| book.credential(id).is_none()) {
+        true => Err(FieldError::new(
+            "id",
+            format!("begins with {ACTOR_PREFIX}, as the names of people do; choose another name"),
+        )),
+        false => Ok(()),
     }
 }
 

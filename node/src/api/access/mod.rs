@@ -2,7 +2,9 @@
 //!
 //! [`Guarded`](super::guard::Guarded) asks [`Context::admit`] before it calls a service, and the HTTP port asks
 //! [`Context::admit_http`]. So no service can forget the check. The restriction of a caller to its own tenant is checked for each
-//! command ([`commands`]) and each read ([`Caller`]).
+//! command ([`commands`], [`people`]) and each read ([`Reach`]).
+//!
+//! A call with a token of the identity provider, or with the metadata `holdfast-strict`, is checked also if access is open.
 //!
 //! A member checks credentials against its applied state. So the expiry, rotation or removal of a credential takes effect as soon
 //! as the member has applied it. This includes open streams ([`lasting`]).
@@ -12,6 +14,10 @@ mod caller;
 mod commands;
 mod expired;
 mod lasting;
+mod leads;
+mod own_keys;
+mod people;
+mod reach;
 mod shares;
 
 use std::net::{IpAddr, Ipv4Addr};
@@ -23,7 +29,8 @@ use base64::engine::general_purpose::STANDARD;
 use holdfast_ledger::command::Sender;
 use holdfast_ledger::credential::SecretHash;
 use holdfast_ledger::ids::{ActorName, TenantId};
-use holdfast_proto::access::{May, Role, of_node_route, of_rpc};
+use holdfast_oidc::{TokenError, Verifier, is_token};
+use holdfast_proto::access::{May, Role, STRICT_METADATA, of_node_route, rule_of_rpc};
 use holdfast_proto::{ErrorReason, Failure};
 use holdfast_tls::Peer;
 use hyper::HeaderMap;
@@ -37,6 +44,10 @@ use self::caller::Unproven;
 pub(super) use self::commands::Hidden;
 use self::expired::Expiries;
 pub(super) use self::lasting::Lasting;
+pub(super) use self::own_keys::foreign_key;
+use self::people::Turns;
+pub(super) use self::reach::Reach;
+use self::reach::Scope;
 pub(crate) use self::shares::Shares;
 use super::{Context, deadline, failures};
 use crate::config::{AccessMode, AccessPolicy};
@@ -56,6 +67,9 @@ pub(crate) struct Access {
     pub(crate) is_closed: bool,
     /// The secret of `access.admin_hash`, with its name.
     first_admin: Option<(SecretHash, ActorName)>,
+    /// `None`: the configuration names no identity provider.
+    pub(crate) tokens: Option<Arc<Verifier>>,
+    turns: Turns,
     attempts: Attempts,
     expiries: Expiries,
 }
@@ -66,6 +80,10 @@ pub(crate) struct Claim {
     authorization: Option<HeaderValue>,
     /// The hash of the secret in it.
     secret: Option<SecretHash>,
+    /// The secret itself, if it has the form of a token.
+    token: Option<String>,
+    /// Whether the call asks to be checked as if access were closed.
+    is_strict: bool,
     /// The holder of the connection's certificate.
     peer: Option<Peer>,
     source: IpAddr,
@@ -102,12 +120,19 @@ tokio::task_local! {
 }
 
 impl Access {
-    pub(crate) fn new(policy: &AccessPolicy, metrics: &Metrics) -> Self {
+    pub(crate) fn new(policy: &AccessPolicy, tokens: Option<Arc<Verifier>>, metrics: &Metrics) -> Self {
         let is_closed = policy.mode == AccessMode::Closed;
         metrics.access_open.set((!is_closed).into());
         // The configuration was checked, so the hash is right.
         let first_admin = policy.admin_hash().ok().flatten().zip(ActorName::new(FIRST_ADMIN).ok());
-        Access { is_closed, first_admin, attempts: Attempts::new(), expiries: Expiries::default() }
+        Access {
+            is_closed,
+            first_admin,
+            tokens,
+            turns: Turns::default(),
+            attempts: Attempts::new(),
+            expiries: Expiries::default(),
+        }
     }
 }
 
@@ -124,6 +149,8 @@ impl Claim {
         let secret = authorization.as_ref().and_then(|value| secret_in(value.to_str().ok()?, takes_basic));
         Claim {
             secret: secret.as_deref().map(SecretHash::of),
+            token: secret.filter(|secret| is_token(secret)),
+            is_strict: headers.contains_key(STRICT_METADATA),
             authorization,
             peer: peer.cloned(),
             source: source.unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED)),
@@ -150,20 +177,28 @@ impl Context {
     /// # Errors
     /// The caller has no role that the call takes, or this member cannot know yet.
     pub(super) async fn admit(&self, path: &str, claim: &Claim) -> Result<Admitted, Failure> {
-        let entry = of_rpc(path);
-        let may = entry.map(|(_, _, may)| may);
-        if may == Some(May::Everybody) {
+        let entry = rule_of_rpc(path);
+        let rule = entry.map(|(_, _, rule)| rule);
+        if rule.is_some_and(|rule| rule.may == May::Everybody) {
             return Ok(Admitted::default());
         }
         // The service itself refuses a call that does not exist.
-        let is_allowed = |caller: &Caller| may.is_none_or(|may| may.admits(caller.role));
-        let mut found = self.recognize(claim);
-        if !self.access.is_closed {
+        let is_allowed = |caller: &Caller| rule.is_none_or(|rule| rule.admits(caller.rights()));
+        let token = self.token_of(claim);
+        let mut found = match token {
+            Some((verifier, token)) => verifier
+                .verify(token)
+                .await
+                .map_err(refused)
+                .and_then(|person| Caller::of_person(person, rule)),
+            None => self.recognize(claim),
+        };
+        if !self.access.is_closed && !claim.is_strict && token.is_none() {
             let lacks_role = !found.as_ref().is_ok_and(is_allowed);
             if lacks_role {
                 self.metrics.access_unproven.inc();
             }
-            let tenant = found.ok().and_then(|caller| Some(caller.subject?.0));
+            let tenant = found.ok().and_then(|caller| caller.tenant().cloned());
             return Ok(Admitted { caller: None, lacks_role, tenant });
         }
         if matches!(found, Err(Unproven::Unknown | Unproven::Expired)) {
@@ -171,10 +206,14 @@ impl Context {
         }
         let failure = match found {
             Ok(caller) if is_allowed(&caller) => {
-                let tenant = caller.subject.as_ref().map(|(tenant, _)| tenant.clone());
+                let tenant = caller.tenant().cloned();
                 return Ok(Admitted { caller: Some(Arc::new(caller)), lacks_role: false, tenant });
             }
-            Ok(caller) => denied(&caller, may),
+            Ok(caller) => denied(&caller, rule),
+            Err(Unproven::Unknown) if claim.token.is_some() => {
+                Unproven::Refused("this member takes no tokens: its configuration has no oidc.issuer".into())
+                    .into()
+            }
             Err(unproven) => unproven.into(),
         };
         let call =
@@ -192,7 +231,13 @@ impl Context {
         if may == Some(May::Everybody) || !self.access.is_closed {
             return Ok(());
         }
-        let failure = match self.recognize(claim) {
+        let found = match self.token_of(claim) {
+            Some((verifier, token)) => {
+                verifier.verify_now(token).map_err(refused).and_then(|person| Caller::of_person(person, None))
+            }
+            None => self.recognize(claim),
+        };
+        let failure = match found {
             Ok(caller) if may.is_none_or(|may| may.admits(caller.role)) => return Ok(()),
             Ok(caller) => denied(&caller, may),
             Err(unproven) => unproven.into(),
@@ -201,7 +246,12 @@ impl Context {
         Err(failure)
     }
 
-    /// The caller of a claim, as far as this member has applied the credentials.
+    /// The token of a claim with its verifier, if this member takes tokens.
+    fn token_of<'a>(&'a self, claim: &'a Claim) -> Option<(&'a Verifier, &'a str)> {
+        self.access.tokens.as_deref().zip(claim.token.as_deref())
+    }
+
+    /// The caller of a claim without a token, as far as this member has applied the credentials.
     fn recognize(&self, claim: &Claim) -> Result<Caller, Unproven> {
         let Some(secret) = claim.secret else {
             return match &claim.peer {
@@ -213,9 +263,10 @@ impl Context {
             return Ok(Caller {
                 role: Role::Admin,
                 name: name.clone(),
-                subject: None,
+                scope: Scope::All,
                 forward_only: false,
                 secret: Some(secret),
+                person: None,
             });
         }
         self.holder_of(&secret)
@@ -267,6 +318,9 @@ impl Context {
 
     /// Why the credential of a caller is no longer valid. `None`: the credential is still valid.
     pub(super) fn lapsed(&self, caller: &Caller) -> Option<Failure> {
+        if let Some(person) = &caller.person {
+            return person.has_expired().then(|| refused(TokenError::Expired).into());
+        }
         let secret = caller.secret?;
         if self.access.first_admin.as_ref().is_some_and(|(hash, _)| *hash == secret) {
             return None;
@@ -299,9 +353,13 @@ impl Context {
     }
 }
 
-fn denied(caller: &Caller, may: Option<May>) -> Failure {
-    let needed = may.map(|may| may.to_string()).unwrap_or_default();
-    let Caller { role, name, .. } = caller;
+fn refused(error: TokenError) -> Unproven {
+    Unproven::Refused(error.to_string())
+}
+
+fn denied(caller: &Caller, needed: Option<impl ToString>) -> Failure {
+    let needed = needed.map(|needed| needed.to_string()).unwrap_or_default();
+    let (name, role) = (&caller.name, caller.rights().as_str());
     Failure::new(ErrorReason::Denied, format!("this takes the role {needed}, and {name} has the role {role}"))
 }
 
@@ -319,6 +377,11 @@ impl Served {
 /// The caller of the call that this task serves. `None`: access is open, or the task serves none.
 pub(super) fn caller() -> Option<Arc<Caller>> {
     SERVED.try_with(|served| served.caller.clone()).ok().flatten()
+}
+
+/// The tenant whose shares the caller of this task uses. `None`: the caller is not limited to any.
+pub(super) fn tenant() -> Option<TenantId> {
+    caller()?.tenant().cloned()
 }
 
 /// A call to another member for the caller that this task serves, with the caller's credential.

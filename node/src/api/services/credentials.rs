@@ -12,7 +12,8 @@ use tonic::Request;
 use tonic::metadata::MetadataMap;
 
 use super::plans::PlansService;
-use crate::api::{deadline, failures, fields, pages};
+use crate::api::{access, deadline, failures, fields, pages};
+use crate::limits::CREDENTIALS_PER_LOOK;
 
 impl PlansService {
     pub(super) async fn propose_credential(
@@ -32,8 +33,12 @@ impl PlansService {
         let at = deadline::of_call(request.metadata(), self.cx.bounds.deadline)?;
         let id: CredentialId = fields::name("id", &request.get_ref().id)?;
         self.cx.point(request.get_ref().stale, at).await?;
-        let (revision, found) =
-            self.cx.replica().read(|book| (book.revision(), book.credential(&id).map(Into::into)));
+        let (revision, found) = self.cx.within(|reach, book| match book.credential(&id) {
+            found if reach.is_all() || found.is_some_and(|row| reach.sees_key(row)) => {
+                Ok((book.revision(), found.map(Into::into)))
+            }
+            _ => Err(access::foreign_key()),
+        })?;
         let credential =
             found.ok_or_else(|| failures::not_found(format!("credential {id}")).at_revision(revision))?;
         Ok(v1::FindCredentialResponse { revision, credential: Some(credential) })
@@ -47,10 +52,27 @@ impl PlansService {
         let v1::ListCredentialsRequest { stale, page } = request.into_inner();
         let after = pages::after::<CredentialId>(page.as_ref())?;
         self.cx.point(stale, at).await?;
-        let (revision, listed) = self.cx.replica().read(|book| {
-            let credentials = book.credentials_after(after.as_ref()).map(v1::CredentialEntry::from);
-            (book.revision(), self.cx.listed(page.as_ref(), credentials, |entry| entry.id.clone()))
-        });
+        let (revision, listed) = match access::tenant() {
+            None => self.cx.replica().read(|book| {
+                let credentials = book.credentials_after(after.as_ref()).map(v1::CredentialEntry::from);
+                (book.revision(), self.cx.listed(page.as_ref(), credentials, |entry| entry.id.clone()))
+            }),
+            Some(_) => {
+                let (revision, found) = self
+                    .cx
+                    .sift(after, page.as_ref(), |reach, book, after, found| {
+                        let rows: Vec<_> = book.credentials_after(after).take(CREDENTIALS_PER_LOOK).collect();
+                        found.extend(
+                            rows.iter()
+                                .filter(|row| reach.sees_key(row))
+                                .map(|row| v1::CredentialEntry::from(*row)),
+                        );
+                        rows.last().map(|row| row.id.clone())
+                    })
+                    .await;
+                (revision, self.cx.listed(page.as_ref(), found.into_iter(), |entry| entry.id.clone()))
+            }
+        };
         let (credentials, next) = listed?;
         Ok(v1::ListCredentialsResponse { revision, credentials, next })
     }

@@ -10,11 +10,13 @@ use holdfast_ceiling::Permit;
 use holdfast_ledger::event::Event;
 use holdfast_ledger::ids::TenantId;
 use holdfast_proto::convert::events::{encode_event, tenant_of};
+use holdfast_proto::convert::labels::decode_labels;
 use holdfast_proto::{ErrorReason, Failure, FieldError, v1};
 use tokio::sync::watch;
 use tonic::{Request, Status};
 
 use super::gateways::Following;
+use crate::api::access::{self, Caller, Reach};
 use crate::api::{Context, failures, fields};
 use crate::limits::{EVENT_STREAMS_MAX, EVENTS_PER_MESSAGE_MAX};
 
@@ -27,6 +29,8 @@ struct Watch {
     new_only: bool,
     follow: bool,
     tenant: Option<TenantId>,
+    /// `None`: access is open.
+    caller: Option<Arc<Caller>>,
     news: watch::Receiver<u64>,
     stop: watch::Receiver<bool>,
     ended: bool,
@@ -58,7 +62,9 @@ pub(super) fn watch_events(
     if request.new_only && request.from != 0 {
         return Err(FieldError::new("from", "must be 0 if new_only is set").into());
     }
-    let place = cx.shares.event_streams.take(None, 1);
+    cx.within(|reach, _| tenant.iter().try_for_each(|tenant| reach.check_lead(Some(tenant))))?;
+    let of_lead = access::tenant();
+    let place = cx.shares.event_streams.take(of_lead.as_ref(), 1);
     let place =
         place.map_err(|full| Failure::from(full).with_metadata("event_streams_max", EVENT_STREAMS_MAX))?;
     // Subscribes before it reads the book, so that it misses no event.
@@ -70,9 +76,11 @@ pub(super) fn watch_events(
         new_only: request.new_only,
         follow: request.follow,
         tenant,
+        caller: access::caller(),
         ended: false,
         _place: place,
-        _gateway: cx.gateways.follow(call),
+        // A lead who passed for an old gateway could hold up an upgrade.
+        _gateway: of_lead.is_none().then(|| cx.gateways.follow(call)).flatten(),
     };
     watch.check_kept()?;
     Ok(unfold(watch, |mut watch| async move {
@@ -131,8 +139,16 @@ impl Watch {
             };
             let piece: Vec<_> = book.events_from(from).take(EVENTS_PER_MESSAGE_MAX).cloned().collect();
             let next = from + piece.len() as u64;
+            let reach = Reach::of(self.caller.as_deref(), book);
+            let is_of_group = |event: &Event| {
+                decode_labels("labels", &encode_event(event).labels)
+                    .is_ok_and(|labels| reach.leads_group(&labels))
+            };
             let wanted = |event: &Arc<Event>| {
-                self.tenant.as_ref().is_none_or(|tenant| tenant_of(&event.kind) == Some(tenant))
+                let about = tenant_of(&event.kind);
+                self.tenant.as_ref().is_none_or(|tenant| about == Some(tenant))
+                    && (reach.is_all()
+                        || about.map_or_else(|| is_of_group(event), |tenant| reach.leads(tenant)))
             };
             let more = next <= book.last_event();
             Piece { events: piece.into_iter().filter(wanted).collect(), next, more }

@@ -151,12 +151,11 @@ impl LedgerService {
         let id: ReservationId = wire.id.parse().map_err(|error| FieldError::new("id", format!("{error}")))?;
         self.cx.point(wire.stale, at).await?;
         let now_ms = self.cx.now_ms();
-        let (revision, receipt) =
-            self.cx.replica().read(|book| (book.revision(), book.reservation(id, now_ms)));
-        let caller = access::caller();
-        let receipt = receipt.filter(|receipt| {
-            let subject = &receipt.hold.subject;
-            caller.is_none_or(|caller| caller.may_see(&subject.tenant, subject.user.as_ref()))
+        let (revision, receipt) = self.cx.within(|reach, book| {
+            let receipt = book.reservation(id, now_ms);
+            let subject = receipt.as_ref().map(|receipt| &receipt.hold.subject);
+            let is_seen = subject.is_some_and(|subject| reach.sees(&subject.tenant, subject.user.as_ref()));
+            (book.revision(), receipt.filter(|_| is_seen))
         });
         let receipt =
             receipt.ok_or_else(|| failures::not_found(format!("reservation {id}")).at_revision(revision))?;

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use holdfast_ledger::command::Request as LedgerRequest;
 use holdfast_ledger::ids::{LimitId, TenantId};
 use holdfast_ledger::labels::{Labels, LineageId};
+use holdfast_ledger::plan::Audience;
 use holdfast_ledger::{Book, Command};
 use holdfast_proto::convert::answers::encode_published;
 use holdfast_proto::convert::labels::{decode_labels, decode_sent, encode_labels};
@@ -14,7 +15,7 @@ use holdfast_proto::{Failure, FieldError, v1};
 use tonic::{Request, Response, Status};
 
 use super::places::{read_subject, write_subject};
-use crate::api::{Context, deadline, fields, pages};
+use crate::api::{Context, access, deadline, fields, pages};
 use crate::limits::{AMOUNTS_PER_LOOK, PAGE_BYTES_MAX};
 
 pub(crate) struct LimitsService {
@@ -85,6 +86,11 @@ impl LimitsService {
         decode_labels("filter.labels", &filter.labels)?;
         let after = (!page.after.is_empty()).then(|| read_subject(&page.after)).transpose()?;
         self.cx.point(stale, at).await?;
+        if access::tenant().is_some() {
+            self.cx.within(|reach, _| tenant.iter().try_for_each(|tenant| reach.check_lead(Some(tenant))))?;
+            let within = limit.as_ref().map(|limit| (limit, tenant.as_ref()));
+            return self.read_amounts_of_lead(within, &filter, after, &page).await;
+        }
         let (revision, seen) = self.cx.replica().read(|book| {
             let versions =
                 book.amounts_after(after.as_ref(), limit.as_ref().map(|limit| (limit, tenant.as_ref())));
@@ -109,6 +115,34 @@ impl LimitsService {
         })
     }
 
+    async fn read_amounts_of_lead(
+        &self,
+        within: Option<(&LimitId, Option<&TenantId>)>,
+        filter: &v1::LimitSubject,
+        after: Option<LineageId>,
+        page: &v1::Page,
+    ) -> Result<v1::ListAmountsResponse, Failure> {
+        let looking = self.cx.sift(after, Some(page), |reach, book, after, found| {
+            let rows: Vec<_> = book.amounts_after(after, within).take(AMOUNTS_PER_LOOK).collect();
+            let is_led = |of: &LineageId| {
+                of.tenant
+                    .as_ref()
+                    .map_or_else(|| reach.leads_group(&of.labels()), |tenant| reach.leads(tenant))
+            };
+            let led = rows.iter().filter(|row| row.amount.is_some() && is_led(&row.subject));
+            let entries = led.map(|row| v1::AmountEntry::from(*row));
+            found.extend(
+                entries
+                    .filter(|entry| entry.subject.as_ref().is_some_and(|subject| has_all(subject, filter))),
+            );
+            rows.last().map(|row| LineageId::clone(&row.subject))
+        });
+        let (revision, found) = looking.await;
+        let place = |entry: &v1::AmountEntry| entry.subject.as_ref().map(write_subject).unwrap_or_default();
+        let (amounts, next) = self.cx.listed(Some(page), found.into_iter(), place)?;
+        Ok(v1::ListAmountsResponse { revision, amounts, next })
+    }
+
     async fn read_tenant_labels(
         &self,
         request: Request<v1::ListTenantLabelsRequest>,
@@ -119,10 +153,15 @@ impl LimitsService {
         let page = page.unwrap_or_default();
         let (after, most) = (pages::after::<TenantId>(Some(&page))?, self.cx.entries_max(page.entries_max));
         self.cx.point(stale, at).await?;
-        let (revision, listed) = self.cx.replica().read(|book| {
-            let tenants = tenant
-                .as_ref()
-                .map_or_else(|| labelled(book, after.as_ref(), most + 1), |tenant| [tenant].into());
+        self.cx.within(|reach, _| tenant.iter().try_for_each(|tenant| reach.check_lead(Some(tenant))))?;
+        let (revision, listed) = self.cx.within(|reach, book| {
+            let tenants = match &tenant {
+                Some(tenant) => [tenant].into(),
+                None if reach.is_all() => labelled(book, after.as_ref(), most + 1),
+                None => {
+                    reach.led_tenants().into_iter().filter(|tenant| Some(*tenant) > after.as_ref()).collect()
+                }
+            };
             let entry = |tenant: &TenantId| v1::TenantLabelsEntry {
                 tenant: tenant.to_string(),
                 labels: encode_labels(&book.labels_of(tenant)),
@@ -145,14 +184,26 @@ impl LimitsService {
         let wire = request.into_inner();
         let described = wire.request.as_ref().ok_or_else(|| FieldError::missing("request"))?;
         let described = LedgerRequest::try_from(described).map_err(|error| error.inside("request"))?;
-        let labels = decode_sent(&wire.labels, &wire.credential_labels)?;
+        let mut labels = decode_sent(&wire.labels, &wire.credential_labels)?;
+        let (tenant, user) = (&described.tenant, described.user.as_ref());
+        self.cx.within(|reach, _| reach.check_subject(tenant, user))?;
+        labels.of_credential = self.cx.labels_to_read(Some((tenant, user)), &labels.of_credential)?;
         self.cx.point(wire.stale, at).await?;
         let now_ms = self.cx.now_ms();
-        self.cx.replica().read(|book| {
+        self.cx.within(|reach, book| {
             let (revision, at_ms, generation) =
                 (book.revision(), now_ms.max(book.clock_ms()), book.generation());
             match book.explain(&described, &labels, now_ms) {
-                Ok(explanation) => {
+                Ok(mut explanation) => {
+                    explanation
+                        .limits
+                        .retain(|of| of.lineage.tenant.is_some() || reach.leads_group(&of.lineage.labels()));
+                    // The name of a limit for other tenants or labels may say who they are.
+                    let is_for_all = |id: &LimitId| {
+                        let limit = book.plan().and_then(|published| published.plan.limit(id));
+                        limit.is_some_and(|limit| limit.audience == Audience::default())
+                    };
+                    explanation.skipped.retain(|(id, _)| reach.is_all() || is_for_all(id));
                     Ok(v1::ExplainResponse { revision, at_ms, generation, ..(&explanation).into() })
                 }
                 Err(refusal) => Err(Failure::from(&refusal).at_revision(revision)),

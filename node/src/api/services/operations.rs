@@ -106,7 +106,7 @@ impl OperationsService {
         let at = deadline::of_call(request.metadata(), self.cx.bounds.deadline)?;
         let labels = decode_labels("labels", &request.get_ref().labels)?;
         let freeze = Command::Freeze(Freeze::try_from(request.get_ref())?).with_labels(labels.into());
-        let (answer, revision) = self.cx.propose_one(freeze, at).await?;
+        let (answer, revision) = self.cx.propose_freeze(freeze, at).await?;
         encode_frozen(&answer, revision)
     }
 
@@ -117,6 +117,7 @@ impl OperationsService {
         let at = deadline::of_call(request.metadata(), self.cx.bounds.deadline)?;
         let v1::ListUnknownRequest { tenant, after, entries_max, stale } = request.into_inner();
         let tenant = tenant.map(|tenant| fields::name::<TenantId>("tenant", &tenant)).transpose()?;
+        self.cx.within(|reach, _| reach.check_lead(tenant.as_ref()))?;
         let after = after.as_ref().map(decode_place).transpose()?;
         let most = self.cx.entries_max(entries_max);
         self.cx.point(stale, at).await?;
@@ -146,6 +147,7 @@ impl OperationsService {
         let at = deadline::of_call(request.metadata(), self.cx.bounds.deadline)?;
         let v1::ListOpenRequest { tenant, page, stale } = request.into_inner();
         let tenant: Option<TenantId> = fields::optional_name("tenant", tenant.as_deref())?;
+        self.cx.within(|reach, _| reach.check_lead(tenant.as_ref()))?;
         let v1::Page { after, entries_max } = page.unwrap_or_default();
         let from = if after.is_empty() { Ok(0) } else { after.parse::<u32>() };
         let from =

@@ -262,7 +262,8 @@ impl PlansService {
         let wire = request.into_inner();
         let tenant: TenantId = fields::name("tenant", &wire.tenant)?;
         self.cx.point(wire.stale, at).await?;
-        self.cx.replica().read(|book| {
+        self.cx.within(|reach, book| {
+            reach.check_lead(Some(&tenant))?;
             let planned = || book.plan().and_then(|published| published.plan.tenants.get(&tenant));
             let (set, record) = match wire.generation {
                 None => {
@@ -299,13 +300,16 @@ impl PlansService {
         let v1::ListTenantsRequest { stale, page } = request.into_inner();
         let after = pages::after::<TenantId>(page.as_ref())?;
         self.cx.point(stale, at).await?;
-        let (revision, generation, listed) = self.cx.replica().read(|book| {
+        let (revision, generation, listed) = self.cx.within(|reach, book| {
             let entry = |version: &TenantVersion| {
                 let record = version.record.as_deref()?;
                 let tenant = version.tenant.as_str().to_owned();
                 Some(v1::TenantEntry { tenant, record: Some(record.into()) })
             };
-            let tenants = book.tenants_after(after.as_ref()).filter_map(entry);
+            let tenants = book
+                .tenants_after(after.as_ref())
+                .filter(|version| reach.leads(&version.tenant))
+                .filter_map(entry);
             let listed = self.cx.listed(page.as_ref(), tenants, |entry| entry.tenant.clone());
             (book.revision(), book.generation(), listed)
         });

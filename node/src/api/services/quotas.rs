@@ -17,7 +17,7 @@ use super::events::watch_events;
 use super::places::StatementPlace;
 use super::record::statements::Statements;
 use crate::api::pages::ENTRIES_BYTES_MAX;
-use crate::api::{Context, access, deadline, fields};
+use crate::api::{Context, deadline, fields};
 use crate::limits::{
     PAGE_BYTES_MAX, QUOTA_ACCOUNTS_MAX, QUOTA_ACCOUNTS_PER_LOOK, QUOTA_FREEZES_MAX, QUOTA_LOOK_BYTES_MAX,
 };
@@ -75,6 +75,9 @@ impl QuotasService {
         let v1::ListStatementsPageRequest { list, page, labels, global } = request.into_inner();
         let (wire, labels) = (list.unwrap_or_default(), decode_labels("labels", &labels)?);
         let (tenant, user) = subject_of(global, &wire.tenant, wire.user.as_deref())?.unzip();
+        let user = user.flatten();
+        let labels =
+            self.cx.labels_to_read(tenant.as_ref().map(|tenant| (tenant, user.as_ref())), &labels)?;
         let limit: Option<LimitId> = fields::optional_name("limit", wire.limit.as_deref())?;
         let after = StatementPlace::after(page.as_ref(), tenant.as_ref())?;
         self.cx.point(wire.stale, at).await?;
@@ -84,7 +87,7 @@ impl QuotasService {
                 && after.as_ref().is_none_or(|after| place > *after)
         };
         let Statements { revision, complete_from_ms, found } =
-            self.cx.statements((tenant, user.flatten(), labels), is_wanted).await?;
+            self.cx.statements((tenant, user, labels), is_wanted).await?;
         let statements = found.iter().map(v1::EpochStatement::from);
         let (statements, next) = self.cx.listed(page.as_ref(), statements, StatementPlace::text)?;
         Ok(v1::ListStatementsResponse { revision, statements, complete_from_ms, next })
@@ -104,14 +107,10 @@ impl QuotasService {
         let at = deadline::of_call(request.metadata(), self.cx.bounds.deadline)?;
         let wire = request.into_inner();
         let subject = subject_of(wire.global, &wire.tenant, wire.user.as_deref())?;
-        let mut labels = decode_labels("labels", &wire.labels)?;
-        if let Some(caller) = access::caller() {
-            match &subject {
-                Some((tenant, user)) => caller.check_quota(tenant, user.as_ref())?,
-                None => caller.check_global()?,
-            }
-            labels = self.cx.replica().read(|book| caller.labels_to_read(&labels, book))?;
-        }
+        let labels = decode_labels("labels", &wire.labels)?;
+        let labels = self
+            .cx
+            .labels_to_read(subject.as_ref().map(|(tenant, user)| (tenant, user.as_ref())), &labels)?;
         let lane = if wire.shadow { Lane::Shadow } else { Lane::Enforced };
         let from = place_of(wire.page.as_ref())?;
         let reservation = wire.reservation.as_deref().map(str::parse::<ReservationId>).transpose();

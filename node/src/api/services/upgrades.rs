@@ -45,6 +45,9 @@ impl UpgradesService {
     ) -> Result<v1::UpgradeStatusResponse, Failure> {
         let at = deadline::of_call(request.metadata(), self.cx.bounds.deadline)?;
         match request.get_ref().only_this {
+            _ if access::tenant().is_some() => {
+                Ok(v1::UpgradeStatusResponse { rules_version: self.rules_in_force(), ..Default::default() })
+            }
             true => Ok(self.own()),
             false => Ok(self.everybody(at).await),
         }

@@ -60,6 +60,10 @@ impl UsageService {
         let labels = decode_labels("labels", &labels)?;
         let limit: LimitId = fields::name("limit", &limit)?;
         let tenant: Option<TenantId> = fields::optional_name("tenant", tenant.as_deref())?;
+        self.cx.within(|reach, _| match tenant.is_none() && reach.leads_group(&labels) {
+            true => Ok(()),
+            false => reach.check_lead(tenant.as_ref()),
+        })?;
         let lines_max = match usize::try_from(most) {
             Ok(0) => TOP_LINES,
             Ok(most) if most <= TOP_LINES_MAX => most,

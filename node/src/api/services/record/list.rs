@@ -25,11 +25,11 @@ pub(super) struct Listing {
 }
 
 impl Listing {
-    pub(super) fn new(wire: &v1::ListUsageRequest) -> Result<Listing, Failure> {
+    pub(super) fn new(cx: &Context, wire: &v1::ListUsageRequest) -> Result<Listing, Failure> {
         let v1::ListUsageRequest { selection, after: _, newest_first, rows_max, until_number, whole, stale } =
             wire;
         Ok(Listing {
-            selection: Selection::new(selection.as_ref())?,
+            selection: Selection::new(cx, selection.as_ref())?,
             newest_first: *newest_first,
             rows_max: Some(*rows_max as usize)
                 .filter(|most| (1..USAGE_PAGE_ROWS_MAX).contains(most))

@@ -84,7 +84,7 @@ pub(super) fn report(
     cx: &Arc<Context>,
     wire: &v1::UsageReportRequest,
 ) -> Result<Answers<v1::UsageReport>, Failure> {
-    let Selection { from_ms, until_ms, selector, tenant } = Selection::new(wire.selection.as_ref())?;
+    let Selection { from_ms, until_ms, selector, tenant } = Selection::new(cx, wire.selection.as_ref())?;
     let grouping = Grouping::new(&wire.by, &wire.zone)?;
     run(cx, tenant, move |_, reader| {
         let numbers = reader.between(from_ms, until_ms)?;

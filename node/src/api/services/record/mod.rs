@@ -46,7 +46,7 @@ impl v1::usage_record_server::UsageRecord for RecordService {
 
     async fn list(&self, request: Request<v1::ListUsageRequest>) -> Result<Response<v1::UsagePage>, Status> {
         let page = async {
-            let listing = list::Listing::new(request.get_ref())?;
+            let listing = list::Listing::new(&self.cx, request.get_ref())?;
             self.point_of_record(&request, request.get_ref().stale).await?;
             Arc::new(listing).page(&self.cx, request.get_ref().after).await
         };
@@ -59,7 +59,7 @@ impl v1::usage_record_server::UsageRecord for RecordService {
     ) -> Result<Response<Self::WatchStream>, Status> {
         let pages = async {
             let first = request.get_ref().list.clone().unwrap_or_default();
-            let listing = list::Listing::new(&first)?;
+            let listing = list::Listing::new(&self.cx, &first)?;
             self.point_of_record(&request, first.stale).await?;
             Ok(listing.pages(&self.cx, first.after, request.get_ref().follow)?.boxed())
         };

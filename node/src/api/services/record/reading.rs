@@ -39,12 +39,12 @@ pub(super) struct Selection {
     pub(super) from_ms: u64,
     pub(super) until_ms: u64,
     pub(super) selector: Selector,
-    /// Set if only this tenant's rows may be read.
+    /// Set if not all rows may be read: the tenant whose shares the call uses.
     pub(super) tenant: Option<TenantId>,
 }
 
 impl Selection {
-    pub(super) fn new(wire: Option<&v1::UsageSelection>) -> Result<Selection, Failure> {
+    pub(super) fn new(cx: &Context, wire: Option<&v1::UsageSelection>) -> Result<Selection, Failure> {
         let v1::UsageSelection { from_ms, until_ms, mut filters, as_tenant, as_user } =
             wire.cloned().unwrap_or_default();
         if until_ms != 0 && until_ms <= from_ms {
@@ -55,22 +55,31 @@ impl Selection {
             None if user.is_some() => return Err(FieldError::new("as_user", "needs as_tenant").into()),
             tenant => tenant.map(|tenant| (tenant, user)),
         };
-        let own = access::caller().and_then(|caller| caller.subject().cloned());
-        for (tenant, user) in own.iter().chain(&named) {
+        let (own, led) = cx.within(|reach, _| {
+            if let Some((tenant, user)) = named.as_ref().filter(|_| reach.person().is_some()) {
+                reach.check_subject(tenant, user.as_ref())?;
+            }
+            let leads = reach.person().is_some_and(|person| !person.leads.is_empty());
+            let led = leads.then(|| reach.led_tenants().into_iter().cloned().collect());
+            Ok::<_, Failure>((reach.own().map(|(tenant, user)| (tenant.clone(), user.cloned())), led))
+        })?;
+        let tenant = access::tenant().or_else(|| named.as_ref().map(|(tenant, _)| tenant.clone()));
+        if tenant.is_some() {
             // Events are about operators too.
-            let no_events = v1::UsageFilter {
-                test: v1::usage_filter::Test::IsNot.into(),
-                ..is("kind", [kind_name(v1::UsageKind::Event)])
-            };
-            filters.extend([is("tenant", [tenant.as_str()]), no_events]);
+            let test = v1::usage_filter::Test::IsNot.into();
+            filters.push(v1::UsageFilter { test, ..is("kind", [kind_name(v1::UsageKind::Event)]) });
+        }
+        for (tenant, user) in own.iter().filter(|_| led.is_none()).chain(&named) {
+            filters.push(is("tenant", [tenant.as_str()]));
             filters.extend(user.as_ref().map(|user| is("user", [user.as_str()])));
         }
-        Ok(Selection {
-            from_ms,
-            until_ms,
-            selector: Selector::new(&filters)?,
-            tenant: own.or(named).map(|(tenant, _)| tenant),
-        })
+        let selector = match (Selector::new(&filters)?, led) {
+            (selector, Some(led)) => {
+                selector.within(led, own.and_then(|(tenant, user)| Some((tenant, user?))))
+            }
+            (selector, None) => selector,
+        };
+        Ok(Selection { from_ms, until_ms, selector, tenant })
     }
 }
 

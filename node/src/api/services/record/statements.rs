@@ -9,8 +9,8 @@ use holdfast_proto::Failure;
 use holdfast_proto::usage::{RowSummary, read_row, read_statement};
 use holdfast_proto::v1::UsageKind;
 
-use crate::api::Context;
 use crate::api::services::places::StatementPlace;
+use crate::api::{Context, access};
 use crate::limits::USAGE_STATEMENTS_MAX;
 use crate::usage::{Needle, RowsError, Scan};
 
@@ -30,7 +30,7 @@ impl Context {
         (tenant, user, labels): (Option<TenantId>, Option<UserId>, Labels),
         is_wanted: impl Fn(StatementPlace) -> bool + Send + 'static,
     ) -> Result<Statements, Failure> {
-        self.read_record(None, move |cx, reader| {
+        self.read_record(access::tenant().as_ref(), move |cx, reader| {
             let (subject, now_ms) =
                 (QuerySubject { tenant: tenant.as_ref(), user: user.as_ref(), labels: &labels }, cx.now_ms());
             let (revision, mut complete_from_ms, last, mut draft) = cx.replica().read(|book| {

@@ -1,0 +1,131 @@
+//! The sign-in by the identity provider. The gateway is the client of the code flow, so no script of the page sees a token.
+//!
+//! Between the two steps the browser has a cookie with a random secret and the address to return to. A code counts only with the
+//! state that comes from this secret, so nobody can sign another browser in.
+
+use std::collections::HashMap;
+use std::sync::{Arc, LazyLock};
+
+use axum::extract::{Query, State};
+use axum::http::{HeaderMap, Uri};
+use axum::response::Redirect;
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use holdfast_oidc::{Attempt, SignInError, TokenError, Verifier};
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
+
+use crate::answer::shown;
+use crate::api::JsonApi;
+use crate::identity::site::{SameSite, Site};
+use crate::limits::{RETURN_BYTES_MAX, SIGN_IN_LIFE};
+use crate::log_throttle::LogThrottle;
+
+pub(super) const CALLBACK: &str = "/console/callback";
+const HOME: &str = "/console/";
+
+/// The cookie between the two steps.
+const ATTEMPT: &str = "attempt";
+
+/// The characters that an address to return to does not keep as they are.
+const ESCAPED: &AsciiSet = &CONTROLS.add(b' ').add(b'\\');
+
+/// Anybody can fail to sign in.
+static FAILURES: LazyLock<LogThrottle> = LazyLock::new(LogThrottle::default);
+
+/// Why a sign-in has failed: a code for the page, and a text for the log.
+struct Failed(&'static str, String);
+
+impl From<SignInError> for Failed {
+    fn from(error: SignInError) -> Failed {
+        let code = match error {
+            SignInError::Unreachable(_) | SignInError::Token(TokenError::NoKeys) => "provider_unreachable",
+            SignInError::Refused(_) => "provider_refused",
+            SignInError::Token(TokenError::NoAccess) => "no_access",
+            SignInError::Token(_) => "bad_token",
+        };
+        Failed(code, error.to_string())
+    }
+}
+
+/// `None`: the console has no sign-in by the provider.
+pub(super) fn verifier(api: &JsonApi) -> Option<&Verifier> {
+    api.credentials.tokens.as_deref().filter(|verifier| !verifier.settings().client_id.is_empty())
+}
+
+fn not_configured() -> Failed {
+    Failed("not_configured", "oidc.issuer or oidc.client_id is not set".into())
+}
+
+/// Sends the browser to the provider.
+pub(super) async fn begin(
+    State(api): State<Arc<JsonApi>>,
+    uri: Uri,
+    request: HeaderMap,
+) -> (HeaderMap, Redirect) {
+    let (site, mut answer) = (Site::of(&api.config), HeaderMap::new());
+    let secret = URL_SAFE_NO_PAD.encode(rand::random::<[u8; 32]>());
+    let attempt = Attempt { secret: &secret, callback: &(site.origin(&request) + CALLBACK) };
+    let back = return_address(query_of(&uri).get("return").map_or(HOME, String::as_str));
+    let cookie = format!("{secret}.{}", URL_SAFE_NO_PAD.encode(back));
+    site.set_cookie(&request, (ATTEMPT, &cookie), (SameSite::Lax, SIGN_IN_LIFE), &mut answer);
+    let address = async { Ok(verifier(&api).ok_or_else(not_configured)?.sign_in_address(&attempt).await?) };
+    (answer, redirect(address.await))
+}
+
+/// Takes the provider's code, and sends the browser back with a session.
+pub(super) async fn finish(
+    State(api): State<Arc<JsonApi>>,
+    uri: Uri,
+    request: HeaderMap,
+) -> (HeaderMap, Redirect) {
+    let (site, query, mut answer) = (Site::of(&api.config), query_of(&uri), HeaderMap::new());
+    let signing_in = async {
+        let verifier = verifier(&api).ok_or_else(not_configured)?;
+        let stale =
+            || Failed("stale_attempt", "this browser has not begun this sign-in, or too long ago".into());
+        let (secret, back) =
+            site.cookie(&request, ATTEMPT).and_then(|cookie| cookie.split_once('.')).ok_or_else(stale)?;
+        let attempt = Attempt { secret, callback: &(site.origin(&request) + CALLBACK) };
+        if query.get("state") != Some(&attempt.state()) {
+            return Err(stale());
+        }
+        site.set_cookie(&request, (ATTEMPT, ""), (SameSite::Lax, SIGN_IN_LIFE), &mut answer);
+        let said = |name: &str| shown(query.get(name).map_or("", String::as_str));
+        let refused =
+            || Failed("provider_refused", format!("{}: {}", said("error"), said("error_description")));
+        let code = query.get("code").ok_or_else(refused)?;
+        // The start has checked it.
+        let client_secret = api.config.client_secret().ok().flatten();
+        let (token, person) = verifier.redeem(&attempt, code, client_secret.as_deref()).await?;
+        site.set_session(&request, &token, super::life_of(&person), &mut answer);
+        tracing::info!(who = %person.name, role = person.rights().as_str(), "somebody has signed in at the console");
+        Ok(return_address(&String::from_utf8_lossy(&URL_SAFE_NO_PAD.decode(back).unwrap_or_default())))
+    };
+    let next = redirect(signing_in.await);
+    (answer, next)
+}
+
+fn query_of(uri: &Uri) -> HashMap<String, String> {
+    Query::try_from_uri(uri).map(|Query(query)| query).unwrap_or_default()
+}
+
+/// The address if it is one of the console, or else the console's first page.
+fn return_address(wanted: &str) -> String {
+    let escaped = utf8_percent_encode(wanted, ESCAPED).to_string();
+    let path = escaped.split(['?', '#']).next().unwrap_or_default();
+    let leaves = path.contains("..") || path.to_ascii_lowercase().contains("%2e");
+    if path.starts_with(HOME) && !leaves && escaped.len() <= RETURN_BYTES_MAX {
+        escaped
+    } else {
+        HOME.to_owned()
+    }
+}
+
+fn redirect(address: Result<String, Failed>) -> Redirect {
+    Redirect::to(&address.unwrap_or_else(|Failed(code, why)| {
+        if let Some(times) = FAILURES.due(code) {
+            tracing::warn!(code, times, why, "a sign-in at the console has failed");
+        }
+        format!("{HOME}?sign_in_error={code}")
+    }))
+}

@@ -1,0 +1,86 @@
+//! How the console signs in and out: by the identity provider ([`flow`]), or with a key. `identity::site` has the cookies.
+
+mod flow;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::rejection::BytesRejection;
+use axum::extract::{DefaultBodyLimit, State};
+use axum::http::header::{CACHE_CONTROL, REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS};
+use axum::http::{HeaderMap, HeaderValue, StatusCode};
+use axum::middleware::map_response;
+use axum::response::Response;
+use axum::routing::{get, post};
+use axum::{Json, Router};
+use bytes::Bytes;
+use holdfast_oidc::Person;
+use holdfast_oidc::limits::TOKEN_BYTES_MAX;
+use serde_json::{Value, json};
+
+use super::JsonApi;
+use crate::answer::ErrorAnswer;
+use crate::config::PathRule;
+use crate::identity::site::Site;
+use crate::limits::KEY_SESSION_LIFE;
+
+/// `forwarded`: the paths of the proxy. They take precedence, as in releases without a console.
+pub(super) fn routes(forwarded: &[PathRule]) -> Router<Arc<JsonApi>> {
+    if forwarded.iter().any(|rule| rule.path.starts_with("/console/")) {
+        return Router::new();
+    }
+    Router::new()
+        .route("/console/config", get(describe))
+        .route("/console/sign-in", get(flow::begin))
+        .route(flow::CALLBACK, get(flow::finish))
+        .route("/console/session", post(sign_in).layer(DefaultBodyLimit::max(2 * TOKEN_BYTES_MAX)))
+        .route("/console/sign-out", post(sign_out))
+        .route_layer(map_response(keep_private))
+}
+
+/// These answers have credentials, and their addresses have codes.
+async fn keep_private(mut response: Response) -> Response {
+    let headers =
+        [(CACHE_CONTROL, "no-store"), (REFERRER_POLICY, "no-referrer"), (X_CONTENT_TYPE_OPTIONS, "nosniff")];
+    response.headers_mut().extend(headers.map(|(name, value)| (name, HeaderValue::from_static(value))));
+    response
+}
+
+/// Which ways to sign in there are.
+async fn describe(State(api): State<Arc<JsonApi>>) -> Json<Value> {
+    let (provider, config) = (flow::verifier(&api).is_some(), &api.config);
+    Json(json!({ "provider": provider, "key": true, "dev": config.dev_identity, "demo": config.demo_data }))
+}
+
+async fn sign_in(
+    State(api): State<Arc<JsonApi>>,
+    request: HeaderMap,
+    body: Result<Bytes, BytesRejection>,
+) -> Result<(StatusCode, HeaderMap), ErrorAnswer> {
+    let (site, mut answer) = (Site::of(&api.config), HeaderMap::new());
+    site.check_console(&request)?;
+    // The parser's own error could repeat the key.
+    let body: Value = body.ok().and_then(|body| serde_json::from_slice(&body).ok()).unwrap_or_default();
+    let key = body["key"]
+        .as_str()
+        .ok_or_else(|| ErrorAnswer::invalid(r#"the body must be like {"key": "hf_…"}"#))?
+        .trim();
+    let visitor = api.credentials.visitor_with(key).await?;
+    site.set_session(&request, key, visitor.person.as_deref().map_or(KEY_SESSION_LIFE, life_of), &mut answer);
+    Ok((StatusCode::NO_CONTENT, answer))
+}
+
+async fn sign_out(
+    State(api): State<Arc<JsonApi>>,
+    request: HeaderMap,
+) -> Result<(StatusCode, HeaderMap), ErrorAnswer> {
+    let (site, mut answer) = (Site::of(&api.config), HeaderMap::new());
+    site.check_console(&request)?;
+    site.set_session(&request, "", Duration::ZERO, &mut answer);
+    Ok((StatusCode::NO_CONTENT, answer))
+}
+
+/// The session of a token ends with it.
+fn life_of(person: &Person) -> Duration {
+    Duration::from_millis(person.expires_at_ms.saturating_sub(crate::unix_ms()))
+}

@@ -1,0 +1,170 @@
+//! Who uses the gateway's own paths: the holder of a key or a certificate, or a person with a token of the identity provider.
+
+use std::sync::Arc;
+
+use axum::http::{HeaderMap, StatusCode};
+use holdfast_client::{Client, Labels};
+use holdfast_oidc::{Person, TokenError};
+use holdfast_proto::access::{May, Rights, Role};
+use holdfast_proto::ledger::ids::{TenantId, UserId};
+use holdfast_tls::Peer;
+
+use super::{Caller, Credentials};
+use crate::answer::ErrorAnswer;
+
+/// Somebody who has proved who they are. It has no `Debug`, since it holds the secret.
+pub(crate) struct Visitor {
+    /// What a token says. `None`: the visitor has no token.
+    pub(crate) person: Option<Arc<Person>>,
+    /// The visitor as an operator, an observer or a gateway.
+    of_platform: Option<Arc<Caller>>,
+    /// The visitor as a tenant, or a user of one.
+    of_tenant: Option<Arc<Caller>>,
+    proof: Proof,
+}
+
+enum Proof {
+    Secret(String),
+    /// A certificate, or the headers of dev mode. The ledger can see neither.
+    Local,
+    /// The operator of dev mode, who sends nothing.
+    None,
+}
+
+impl Credentials {
+    /// The visitor of a request. `peer`: the identity in the client certificate of the connection.
+    pub(crate) async fn visitor(
+        &self,
+        headers: &HeaderMap,
+        peer: Option<&Peer>,
+    ) -> Result<Visitor, ErrorAnswer> {
+        if let Some(secret) = self.secret(headers) {
+            return self.visitor_with(secret).await;
+        }
+        let caller = self.caller(headers, peer).await?;
+        let proof = if self.dev_identity && caller.tenant().is_none() { Proof::None } else { Proof::Local };
+        Ok(Visitor::of_caller(caller, proof))
+    }
+
+    /// The holder of a key or a token.
+    pub(crate) async fn visitor_with(&self, secret: &str) -> Result<Visitor, ErrorAnswer> {
+        let proof = Proof::Secret(secret.to_owned());
+        match self.verifier_of(secret) {
+            Some(verifier) => Ok(Visitor::of_person(verifier.verify(secret).await.map_err(refusal)?, proof)),
+            None => Ok(Visitor::of_caller(self.by_secret(secret).await?, proof)),
+        }
+    }
+}
+
+fn refusal(error: TokenError) -> ErrorAnswer {
+    let detail = error.to_string();
+    match error {
+        TokenError::NoKeys => {
+            ErrorAnswer::new(StatusCode::SERVICE_UNAVAILABLE, "identity_provider_unavailable", detail)
+        }
+        _ => ErrorAnswer::unauthenticated(&detail),
+    }
+}
+
+#[allow(dead_code)]
+impl Visitor {
+    fn of_caller(caller: Arc<Caller>, proof: Proof) -> Visitor {
+        let (of_tenant, of_platform) =
+            if caller.tenant().is_some() { (Some(caller), None) } else { (None, Some(caller)) };
+        Visitor { person: None, of_platform, of_tenant, proof }
+    }
+
+    fn of_person(person: Arc<Person>, proof: Proof) -> Visitor {
+        let of_platform = person.role.map(|role| match role.includes(Role::Operator) {
+            true => Caller::Operator(person.name.clone()),
+            false => Caller::Observer(person.name.clone()),
+        });
+        let of_tenant = person.tenant.clone().map(|tenant| Caller::Tenant {
+            tenant,
+            user: Some(person.user.clone()),
+            forward_only: true,
+            names_users: false,
+            labels: person.labels_as_key(),
+        });
+        Visitor {
+            of_platform: of_platform.map(Arc::new),
+            of_tenant: of_tenant.map(Arc::new),
+            person: Some(person),
+            proof,
+        }
+    }
+
+    /// Who pays for a forwarded request.
+    pub(super) fn payer(self) -> Result<Arc<Caller>, ErrorAnswer> {
+        let detail = "the token gives no tenant (oidc.rules), so nobody could pay for this request";
+        self.of_tenant.ok_or_else(|| ErrorAnswer::new(StatusCode::FORBIDDEN, "no_tenant", detail))
+    }
+
+    /// The visitor in the role that a route takes. So an observer who is also a member is only a member where observers may not go.
+    pub(crate) fn caller_for(&self, may: May) -> Option<Arc<Caller>> {
+        self.of_platform.clone().filter(|caller| may.admits(caller.role())).or_else(|| self.of_tenant.clone())
+    }
+
+    fn caller(&self) -> Option<&Caller> {
+        self.of_platform.as_deref().or(self.of_tenant.as_deref())
+    }
+
+    /// The role of the credential; an admin counts as an operator. `None`: a person who is only a member or a lead.
+    pub(crate) fn role(&self) -> Option<Role> {
+        self.caller().map(Caller::role).filter(|role| self.person.is_none() || *role != Role::Caller)
+    }
+
+    /// What the table of access asks for.
+    pub(crate) fn rights(&self) -> Rights {
+        Rights { role: self.role(), ..self.person.as_deref().map(Person::rights).unwrap_or_default() }
+    }
+
+    /// The name of the highest right.
+    pub(crate) fn role_name(&self) -> &'static str {
+        self.rights().as_str()
+    }
+
+    /// The name in events. A tenant without a key has its own name.
+    pub(crate) fn name(&self) -> &str {
+        let of_person = self.person.as_ref().map(|person| person.name.as_str());
+        of_person
+            .or_else(|| self.caller()?.name())
+            .or(self.tenant().map(TenantId::as_str))
+            .unwrap_or_default()
+    }
+
+    /// The tenant that the visitor belongs to.
+    pub(crate) fn tenant(&self) -> Option<&TenantId> {
+        self.of_tenant.as_deref()?.tenant()
+    }
+
+    /// The user within that tenant.
+    pub(crate) fn user(&self) -> Option<&UserId> {
+        match self.of_tenant.as_deref()? {
+            Caller::Tenant { user, .. } => user.as_ref(),
+            _ => None,
+        }
+    }
+
+    /// The labels of the visitor's requests, `key` included.
+    pub(crate) fn labels(&self) -> &Labels {
+        match self.of_tenant.as_deref() {
+            Some(Caller::Tenant { labels, .. }) => labels,
+            _ => Labels::none(),
+        }
+    }
+
+    /// A client that has the visitor's rights and no others: the ledger checks the visitor's credential, and records its name.
+    /// `own`: the gateway's client.
+    pub(crate) fn client(&self, own: &Client) -> Result<Client, ErrorAnswer> {
+        match &self.proof {
+            Proof::Secret(secret) => {
+                own.on_behalf(secret).map_err(|error| ErrorAnswer::unauthenticated(&error.to_string()))
+            }
+            Proof::None => Ok(own.clone()),
+            Proof::Local => Err(ErrorAnswer::unauthenticated(
+                "the ledger checks this call itself, and cannot see your certificate or X-Tenant; send a key or a token",
+            )),
+        }
+    }
+}

@@ -1,0 +1,154 @@
+//! What a lead may change of limits: amounts, boosts and freezes below the tenant.
+//!
+//! A lead only divides what the tenant has. So a limit is the lead's only if a limit of the whole tenant counts the same requests:
+//! whatever the lead sets, that one still holds.
+
+use std::mem::discriminant;
+
+use holdfast_ledger::ids::TenantId;
+use holdfast_ledger::labels::LineageId;
+use holdfast_ledger::limits::FREEZES_PER_TENANT_MAX;
+use holdfast_ledger::plan::{LabelSource, Level, Limit, Match, Override};
+use holdfast_ledger::query::QuerySubject;
+use holdfast_ledger::record::{FreezeCause, FreezeScope, Lane};
+use holdfast_ledger::{Adjustment, Book, Labels, QuotaLine};
+use holdfast_proto::Failure;
+
+use super::people::Asking;
+use super::reach::denied;
+use crate::limits::{LEAD_ROWS_MAX, QUOTA_ACCOUNTS_PER_LOOK};
+
+/// Why a subject is frozen. `None`: it is not.
+pub(super) fn cause_of<'a>(book: &'a Book, scope: &FreezeScope, labels: &Labels) -> Option<&'a FreezeCause> {
+    let mut freezes = book.freezes_of(&scope.tenant, scope.user.as_ref());
+    freezes.find(|freeze| freeze.scope == *scope && freeze.labels == *labels).map(|freeze| &freeze.cause)
+}
+
+impl Asking<'_> {
+    pub(super) fn check_amount(&self, subject: &LineageId, amount: Option<Override>) -> Result<(), Failure> {
+        let most = match amount {
+            None => 0,
+            Some(Override::Unlimited) => u64::MAX,
+            Some(Override::Amount { amount, burst }) => burst.unwrap_or(amount),
+        };
+        self.check_within_tenant(subject, most)?;
+        let rows = self.book.amounts_after(None, Some((&subject.limit, subject.tenant.as_ref())));
+        let others = rows.filter(|row| row.amount.is_some() && *row.subject != *subject);
+        match amount.is_some() && others.take(LEAD_ROWS_MAX).count() >= LEAD_ROWS_MAX {
+            true => Err(denied(format!("the tenant has {LEAD_ROWS_MAX} amounts of this limit; remove some"))),
+            false => Ok(()),
+        }
+    }
+
+    pub(super) fn check_adjustment(&self, subject: &LineageId, what: Adjustment) -> Result<(), Failure> {
+        let more = match what {
+            Adjustment::Grant(amount) | Adjustment::Boost { amount, .. } => amount,
+            Adjustment::Take(_) | Adjustment::EndBoost { .. } => return self.check_within_tenant(subject, 0),
+            _ => return Err(denied("only an operator can change what was used")),
+        };
+        let (labels, key) = (subject.labels(), subject.key());
+        let lines = self.lines(QuerySubject {
+            tenant: key.tenant.as_ref(),
+            user: key.user.as_ref(),
+            labels: &labels,
+        });
+        let is_its = |line: &&QuotaLine| {
+            (&line.limit, &line.route, &line.model, &line.region)
+                == (&key.limit, &key.route, &key.model, &key.region)
+        };
+        let has = lines.iter().find(is_its).and_then(|line| line.limit_amount);
+        self.check_within_tenant(subject, has.unwrap_or(0).saturating_add(more))
+    }
+
+    /// `amount`: what the subject would have.
+    fn check_within_tenant(&self, subject: &LineageId, amount: u64) -> Result<(), Failure> {
+        let Some(tenant) = &subject.tenant else {
+            return Err(denied("only an operator can change a limit that tenants share"));
+        };
+        self.reach.check_lead(Some(tenant))?;
+        let Some(limit) = self.limit(subject.limit.as_str()).filter(|limit| self.is_below_tenant(limit))
+        else {
+            return Err(denied(
+                "a lead can only change the limits of users, keys and runs; ask an operator for the tenant's own",
+            ));
+        };
+        match self.tenants_own(tenant, limit) {
+            Some((_, most)) if amount <= most => Ok(()),
+            Some((own, most)) => Err(denied(format!(
+                "this would be more than the whole tenant has: {most} {} by the limit {}",
+                own.unit, own.id
+            ))),
+            None => Err(denied(format!(
+                "the tenant has no limit of its own that counts what {} counts, so a lead has nothing to divide; ask an operator",
+                limit.id
+            ))),
+        }
+    }
+
+    fn limit(&self, id: &str) -> Option<&Limit> {
+        self.book.plan()?.plan.limits.iter().find(|limit| limit.id.as_str() == id)
+    }
+
+    /// Whether the requests of one tenant can have different values of a label.
+    fn divides(&self, label: &str) -> bool {
+        self.reach.source_of(label) != Some(LabelSource::Tenant)
+    }
+
+    fn is_below_tenant(&self, limit: &Limit) -> bool {
+        limit.scope.level == Level::User
+            || limit.scope.level == Level::Tenant && limit.labels.iter().any(|name| self.divides(name))
+    }
+
+    /// The limit of the whole tenant that bounds a limit below it, with its amount: the smallest with the same period, or else the
+    /// largest of the same kind.
+    fn tenants_own(&self, tenant: &TenantId, below: &Limit) -> Option<(&Limit, u64)> {
+        let covers = |own: &&Limit| {
+            let mut audience = own.audience.labels.iter();
+            (own.unit, discriminant(&own.shape)) == (below.unit, discriminant(&below.shape))
+                && (own.matches == Match::default() || own.matches == below.matches)
+                && !(own.scope.route || own.scope.model || own.scope.region)
+                && audience.all(|(name, values)| {
+                    !self.divides(name) || below.audience.labels.get(name) == Some(values)
+                })
+        };
+        let lines = self.lines(QuerySubject::new(Some(tenant), None));
+        let own = lines
+            .iter()
+            .filter_map(|line| Some((self.limit(line.limit.as_str()).filter(covers)?, line.limit_amount?)));
+        let alike = own.clone().filter(|(own, _)| own.shape == below.shape).min_by_key(|(_, amount)| *amount);
+        alike.or_else(|| own.max_by_key(|(_, amount)| *amount))
+    }
+
+    fn lines(&self, subject: QuerySubject<'_>) -> Vec<QuotaLine> {
+        self.book.quota_part_of(subject, Lane::Enforced, self.now_ms, None, QUOTA_ACCOUNTS_PER_LOOK).0
+    }
+
+    pub(super) fn check_freeze(&self, scope: &FreezeScope, labels: &Labels) -> Result<(), Failure> {
+        self.reach.check_lead(Some(&scope.tenant))?;
+        if scope.user.is_none() && labels.is_empty() {
+            return Err(denied(
+                "a lead can only freeze a user, a key or a run; ask an operator for the whole tenant",
+            ));
+        }
+        match self.book.freezes().filter(|freeze| freeze.scope.tenant == scope.tenant).count()
+            < FREEZES_PER_TENANT_MAX
+        {
+            true => Ok(()),
+            false => Err(denied(format!("the tenant has {FREEZES_PER_TENANT_MAX} freezes; lift some"))),
+        }
+    }
+
+    /// The book knows who has frozen a subject, but not in which role. So a lead lifts only their own freezes.
+    pub(super) fn check_unfreeze(&self, scope: &FreezeScope, labels: &Labels) -> Result<(), Failure> {
+        self.reach.check_lead(Some(&scope.tenant))?;
+        match cause_of(self.book, scope, labels) {
+            Some(FreezeCause::Operator { actor, .. }) if *actor != self.person.name => {
+                Err(denied(format!("{actor} has made this freeze; only they or an operator can lift it")))
+            }
+            Some(FreezeCause::Breach { .. }) => {
+                Err(denied("a breach has caused this freeze; only an operator can lift it"))
+            }
+            _ => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,113 @@
+//! The keys that members and leads may make and remove.
+//!
+//! Such a key can do no more than its user's token: it pays from the same limits, it cannot state its own usage, and it ends.
+
+use holdfast_ledger::Labels;
+use holdfast_ledger::command::{RemoveCredential, SetCredential};
+use holdfast_ledger::credential::{CredentialRow, Holder, KeyOptions};
+use holdfast_ledger::ids::{CredentialId, TenantId};
+use holdfast_ledger::plan::Level;
+use holdfast_oidc::{KEY_PREFIX, key_prefix};
+use holdfast_proto::{Failure, FieldError};
+
+use super::people::Asking;
+use super::reach::denied;
+use crate::limits::{KEY_END_LEEWAY_MS, LEAD_ROWS_MAX};
+
+const DAY_MS: u64 = 24 * 3_600_000;
+
+/// The answer for a key that the caller does not see, or that does not exist.
+pub(in crate::api) fn foreign_key() -> Failure {
+    denied("you have no key with this name, and neither has a tenant that you lead")
+}
+
+impl Asking<'_> {
+    /// `options`: `None` keeps those of the key.
+    pub(super) fn check_key(&self, set: &SetCredential, options: Option<&KeyOptions>) -> Result<(), Failure> {
+        let Holder::Tenant { tenant, user } = &set.credential.holder else {
+            return Err(denied("members and leads can only make the keys of tenants"));
+        };
+        self.reach.check_subject(tenant, user.as_ref())?;
+        let prefix = key_prefix(tenant, user.as_ref());
+        if !set.id.as_str().starts_with(&prefix) {
+            return Err(denied(format!(
+                "the name of this key must begin with {prefix} unless an operator sets it"
+            )));
+        }
+        let standing = self.book.credential(&set.id);
+        if standing.is_some_and(|row| row.credential.holder != set.credential.holder) {
+            return Err(denied("an operator has given this name to another key; choose another name"));
+        }
+        let Some(options) =
+            options.or(standing.map(|row| &row.options)).filter(|options| options.forward_only)
+        else {
+            return Err(denied(
+                "members and leads can only make keys for forwarded requests (--forward-only)",
+            ));
+        };
+        let days = self.settings.key_days_max;
+        let latest_ms = self.now_ms + u64::from(days) * DAY_MS + KEY_END_LEEWAY_MS;
+        if set.credential.expires_at_ms.is_none_or(|end_ms| end_ms > latest_ms) {
+            let problem = format!("must be within {days} days (oidc.key_days_max)");
+            return Err(FieldError::new("credential.expires_at_ms", problem).into());
+        }
+        self.check_labels(tenant, &options.labels)?;
+        if standing.is_none() { self.check_room(tenant, &prefix) } else { Ok(()) }
+    }
+
+    fn check_labels(&self, tenant: &TenantId, labels: &Labels) -> Result<(), Failure> {
+        let own = &self.person.labels;
+        if !self.reach.leads(tenant) && labels != own {
+            let own = if own.is_empty() { "none".to_owned() } else { own.to_string() };
+            return Err(denied(format!("your keys must have the labels of your token: {own}")));
+        }
+        // With such a label, a key would spend from a limit that is meant for other tenants.
+        let limits = self.book.plan().map_or(&[][..], |published| &published.plan.limits);
+        let is_shared = |name: &str| {
+            limits
+                .iter()
+                .any(|limit| limit.scope.level == Level::Global && limit.audience.labels.contains_key(name))
+        };
+        match labels.iter().find(|(name, value)| is_shared(name) && own.get(name) != Some(value)) {
+            Some((name, _)) => Err(denied(format!(
+                "a limit that tenants share depends on the label {name}; ask an operator"
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    fn check_room(&self, tenant: &TenantId, prefix: &str) -> Result<(), Failure> {
+        let most = self.settings.keys_max as usize;
+        if self.keys_from(prefix).len() >= most {
+            return Err(denied(format!(
+                "a user can have {most} keys (oidc.keys_max); remove one, also if it has expired"
+            )));
+        }
+        // A lead can make up users.
+        let is_tenants = |row: &&CredentialRow| row.credential.holder.tenant() == Some(tenant);
+        if self.reach.leads(tenant)
+            && self.keys_from(KEY_PREFIX).into_iter().filter(is_tenants).count() >= LEAD_ROWS_MAX
+        {
+            return Err(denied(format!(
+                "the tenant has {LEAD_ROWS_MAX} keys of members and leads; remove some"
+            )));
+        }
+        Ok(())
+    }
+
+    fn keys_from(&self, prefix: &str) -> Vec<&CredentialRow> {
+        let first = CredentialId::new(prefix).ok();
+        let later =
+            self.book.credentials_after(first.as_ref()).take_while(|row| row.id.as_str().starts_with(prefix));
+        later.chain(first.as_ref().and_then(|id| self.book.credential(id))).collect()
+    }
+
+    /// Also a key that an operator has made: whoever has lost a key must be able to end it.
+    pub(super) fn check_removal(&self, remove: &RemoveCredential) -> Result<(), Failure> {
+        self.book
+            .credential(&remove.id)
+            .filter(|row| self.reach.sees_key(row))
+            .map(drop)
+            .ok_or_else(foreign_key)
+    }
+}

@@ -1,0 +1,141 @@
+//! The commands of members and leads. The leader checks them against its book before it proposes them; `apply` knows no tokens.
+//!
+//! The checks count keys and compare amounts, so they would be wrong if another such command were under way. These commands
+//! therefore take turns, and each begins with a book that has all earlier ones.
+
+use std::collections::HashMap;
+use std::time::Instant;
+
+use holdfast_ledger::command::Unfreeze;
+use holdfast_ledger::credential::KeyOptions;
+use holdfast_ledger::ids::ActorName;
+use holdfast_ledger::labels::LineageId;
+use holdfast_ledger::record::{FreezeCause, Lane, LineageKey};
+use holdfast_ledger::{Answer, Book, Command};
+use holdfast_oidc::{ACTOR_PREFIX, Person, Settings};
+use holdfast_proto::{ErrorReason, Failure};
+use tokio::sync::{Mutex, MutexGuard};
+
+use super::leads::cause_of;
+use super::reach::{Reach, Scope, denied};
+use crate::api::{Context, failures};
+use crate::limits::{PERSON_CHANGE_PAUSE, PERSON_CHANGES_AT_ONCE};
+use crate::propose::ProposeError;
+
+/// Whose turn it is. For each person who has changed something lately, it has the time at which that is forgotten.
+#[derive(Default)]
+pub(super) struct Turns(Mutex<HashMap<ActorName, Instant>>);
+
+/// No other command that needs a turn is proposed until it is dropped.
+pub(in crate::api) type Turn<'a> = MutexGuard<'a, HashMap<ActorName, Instant>>;
+
+/// A member or a lead who asks for a change.
+pub(super) struct Asking<'a> {
+    pub(super) person: &'a Person,
+    pub(super) reach: Reach<'a>,
+    pub(super) book: &'a Book,
+    pub(super) settings: &'a Settings,
+    pub(super) now_ms: u64,
+}
+
+impl Asking<'_> {
+    pub(super) fn check(&self, command: &Command) -> Result<(), Failure> {
+        let labels = &command.labels().named;
+        match command.plain() {
+            Command::SetKey(key) => {
+                self.check_key(&key.set, Some(&key.options))?;
+                let (tenant, labels) =
+                    (key.set.credential.holder.tenant(), KeyOptions::default().labels_of(&key.set.id));
+                key.amounts.iter().try_for_each(|(limit, amount)| {
+                    let (limit, tenant, lane) = (limit.clone(), tenant.cloned(), Lane::Enforced);
+                    let of_tenant = LineageKey {
+                        limit,
+                        tenant,
+                        user: None,
+                        route: None,
+                        model: None,
+                        region: None,
+                        lane,
+                    };
+                    self.check_amount(&LineageId::new(&of_tenant, &labels), Some(*amount))
+                })
+            }
+            Command::SetCredential(set) => self.check_key(set, None),
+            Command::RemoveCredential(remove) => self.check_removal(remove),
+            Command::SetAmount(set) => self.check_amount(&set.subject, set.amount),
+            Command::Adjust(adjust) => {
+                self.check_adjustment(&LineageId::new(&adjust.lineage, labels), adjust.what)
+            }
+            Command::Freeze(freeze) => self.check_freeze(&freeze.scope, labels),
+            Command::Unfreeze(unfreeze) => self.check_unfreeze(&unfreeze.scope, labels),
+            _ => Err(denied(
+                "a member's token is for forwarded requests only; it can neither reserve nor report",
+            )),
+        }
+    }
+}
+
+impl Context {
+    /// Waits for the turn of a command of the caller that this task serves, if it needs one.
+    pub(in crate::api) async fn take_turn(
+        &self,
+        at: tokio::time::Instant,
+    ) -> Result<Option<Turn<'_>>, Failure> {
+        let Some(caller) = super::caller().filter(|caller| matches!(caller.scope, Scope::Person(..))) else {
+            return Ok(None);
+        };
+        let mut turn = self.next_turn(at).await?;
+        // Each change takes room in what all tenants share: events, adjustments, old amounts.
+        let now = Instant::now();
+        turn.retain(|_, forgotten| *forgotten > now);
+        let forgotten = turn.entry(caller.name.clone()).or_insert(now);
+        if *forgotten - now >= PERSON_CHANGE_PAUSE * PERSON_CHANGES_AT_ONCE {
+            let message =
+                format!("you have made {PERSON_CHANGES_AT_ONCE} changes in a short time; go on more slowly");
+            let mut failure = Failure::new(ErrorReason::Overloaded, message);
+            failure.facts.retry_after_ms = u64::try_from(PERSON_CHANGE_PAUSE.as_millis()).ok();
+            return Err(failure);
+        }
+        *forgotten += PERSON_CHANGE_PAUSE;
+        self.point(false, at).await?;
+        Ok(Some(turn))
+    }
+
+    async fn next_turn(&self, at: tokio::time::Instant) -> Result<Turn<'_>, Failure> {
+        let turn = tokio::time::timeout_at(at, self.access.turns.0.lock()).await;
+        turn.map_err(|_| failures::of_propose(ProposeError::Late))
+    }
+
+    /// Proposes a freeze. If an operator freezes what a person has frozen before, the freeze becomes the operator's. Otherwise it would
+    /// change nothing, and that person could lift it.
+    pub(in crate::api) async fn propose_freeze(
+        &self,
+        mut command: Command,
+        at: tokio::time::Instant,
+    ) -> Result<(Answer, u64), Failure> {
+        if self.access.tokens.is_none() || !self.within(|reach, _| reach.is_all()) {
+            return self.propose_one(command, at).await;
+        }
+        let _turn = self.next_turn(at).await?;
+        self.point(false, at).await?;
+        if let Some(caller) = super::caller() {
+            caller.check(&mut command, self)?;
+        }
+        let Command::Freeze(freeze) = command.plain() else { return self.propose_one(command, at).await };
+        let is_of_another =
+            self.replica().read(|book| match cause_of(book, &freeze.scope, &command.labels().named) {
+                Some(FreezeCause::Operator { actor, .. }) => {
+                    actor.as_str().starts_with(ACTOR_PREFIX) && *actor != freeze.actor
+                }
+                _ => false,
+            });
+        if !is_of_another {
+            return self.propose_one(command, at).await;
+        }
+        let (scope, actor) = (freeze.scope.clone(), freeze.actor.clone());
+        let lift = Command::Unfreeze(Unfreeze { scope, actor, reason: "taken over by an operator".into() });
+        let (mut answers, first_revision) =
+            self.propose_all(&[lift.with_labels(command.labels().clone()), command], at).await?;
+        Ok((answers.pop().ok_or_else(failures::lost_answer)?, first_revision + 1))
+    }
+}

@@ -1,0 +1,198 @@
+//! Whose data a caller may see.
+//!
+//! A refusal never depends on whether the subject exists. A group's lead reaches the tenants that have the group's label now.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use holdfast_ledger::credential::{CredentialRow, Holder};
+use holdfast_ledger::ids::{TenantId, UserId};
+use holdfast_ledger::labels::KEY;
+use holdfast_ledger::plan::LabelSource;
+use holdfast_ledger::{Book, Labels};
+use holdfast_oidc::Person;
+use holdfast_proto::{ErrorReason, Failure};
+
+use super::Caller;
+use crate::api::Context;
+
+/// What a caller is limited to.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Scope {
+    /// Nothing but its role limits it.
+    All,
+    /// The key or the certificate of a tenant, or of one user.
+    Tenant(TenantId, Option<UserId>),
+    /// A member or a lead, and the tenant whose shares their calls use.
+    Person(Arc<Person>, TenantId),
+}
+
+/// A caller's reach in one state of the book.
+#[derive(Clone, Copy)]
+pub(in crate::api) struct Reach<'a> {
+    scope: &'a Scope,
+    book: &'a Book,
+}
+
+impl Caller {
+    pub(in crate::api) fn reach<'a>(&'a self, book: &'a Book) -> Reach<'a> {
+        Reach { scope: &self.scope, book }
+    }
+}
+
+impl Context {
+    /// Reads the book with the reach of the caller that this task serves. If access is open, that is everything.
+    pub(in crate::api) fn within<T>(&self, read: impl FnOnce(Reach<'_>, &Book) -> T) -> T {
+        let caller = super::caller();
+        self.replica().read(|book| read(Reach::of(caller.as_deref(), book), book))
+    }
+
+    /// See [`Reach::labels_to_read`].
+    pub(in crate::api) fn labels_to_read(
+        &self,
+        subject: Option<(&TenantId, Option<&UserId>)>,
+        asked: &Labels,
+    ) -> Result<Labels, Failure> {
+        let Some(caller) = super::caller() else { return Ok(asked.clone()) };
+        self.replica()
+            .read(|book| caller.reach(book).labels_to_read(subject, asked, &caller.own_labels(book)))
+    }
+}
+
+pub(super) fn denied(message: impl Into<String>) -> Failure {
+    Failure::new(ErrorReason::Denied, message.into())
+}
+
+impl<'a> Reach<'a> {
+    /// `None`: access is open.
+    pub(in crate::api) fn of(caller: Option<&'a Caller>, book: &'a Book) -> Reach<'a> {
+        caller.map_or(Reach { scope: &Scope::All, book }, |caller| caller.reach(book))
+    }
+
+    /// Whether the caller sees all tenants, and what they share.
+    pub(in crate::api) fn is_all(self) -> bool {
+        matches!(self.scope, Scope::All)
+    }
+
+    /// The caller, if it is a member or a lead.
+    pub(in crate::api) fn person(self) -> Option<&'a Person> {
+        if let Scope::Person(person, _) = self.scope { Some(person) } else { None }
+    }
+
+    /// The subject that the caller belongs to.
+    pub(in crate::api) fn own(self) -> Option<(&'a TenantId, Option<&'a UserId>)> {
+        match self.scope {
+            Scope::All => None,
+            Scope::Tenant(tenant, user) => Some((tenant, user.as_ref())),
+            Scope::Person(person, _) => Some((person.tenant.as_ref()?, Some(&person.user))),
+        }
+    }
+
+    /// Whether the caller sees all that a lead of this tenant sees.
+    pub(in crate::api) fn leads(self, tenant: &TenantId) -> bool {
+        self.is_all()
+            || self.person().is_some_and(|Person { leads, .. }| {
+                leads.tenants.contains(tenant)
+                    || !leads.groups.is_empty() && leads.has_group_in(&self.book.labels_of(tenant))
+            })
+    }
+
+    /// Whether the caller sees a limit that tenants share, by the labels of its balance.
+    pub(in crate::api) fn leads_group(self, labels: &Labels) -> bool {
+        // The values of other labels mean something else in each tenant.
+        let is_groups = |name: &str| self.source_of(name) == Some(LabelSource::Tenant);
+        self.is_all()
+            || self.person().is_some_and(|person| person.leads.has_group_in(&labels.filter(is_groups)))
+    }
+
+    /// Whether the caller sees what belongs to a user, or without one to the tenant as a whole.
+    pub(in crate::api) fn sees(self, tenant: &TenantId, user: Option<&UserId>) -> bool {
+        self.own().is_some_and(|(own, own_user)| own == tenant && (own_user.is_none() || own_user == user))
+            || self.leads(tenant)
+    }
+
+    /// Whether the caller sees a credential.
+    pub(in crate::api) fn sees_key(self, row: &CredentialRow) -> bool {
+        match &row.credential.holder {
+            Holder::Tenant { tenant, user } => self.sees(tenant, user.as_ref()),
+            Holder::Operator | Holder::Gateway | Holder::Observer | Holder::Admin => self.is_all(),
+        }
+    }
+
+    /// The tenants that a person leads.
+    pub(in crate::api) fn led_tenants(self) -> BTreeSet<&'a TenantId> {
+        let Some(Person { leads, .. }) = self.person() else { return BTreeSet::new() };
+        let mut led: BTreeSet<_> = leads.tenants.iter().collect();
+        if let Some(published) = self.book.plan().filter(|_| !leads.groups.is_empty()) {
+            let set = self.book.tenant_labels_after(None).map(|row| &row.tenant);
+            led.extend(published.plan.tenant_labels.keys().chain(set).filter(|tenant| self.leads(tenant)));
+        }
+        led
+    }
+
+    /// Refuses a request for a tenant or a user that the caller does not see.
+    pub(in crate::api) fn check_subject(
+        self,
+        tenant: &TenantId,
+        user: Option<&UserId>,
+    ) -> Result<(), Failure> {
+        match self.own() {
+            _ if self.sees(tenant, user) => Ok(()),
+            Some((own, _)) if own == tenant => {
+                Err(denied("the credential belongs to a single user; the request must name this user"))
+            }
+            _ => Err(denied("the credential is of another tenant")),
+        }
+    }
+
+    /// Refuses a request that is not about a tenant that the caller leads. `None`: it is about all tenants.
+    pub(in crate::api) fn check_lead(self, tenant: Option<&TenantId>) -> Result<(), Failure> {
+        match tenant {
+            Some(tenant) if !self.leads(tenant) => Err(denied("you do not lead this tenant")),
+            None if !self.is_all() => {
+                Err(denied("this request concerns all tenants; name a tenant that you lead"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Checks a read of quotas or statements, and returns the labels whose figures the caller gets. `None`: the limits that tenants
+    /// share. A user may also see what its tenant has left, but no other key or project than its own.
+    fn labels_to_read(
+        self,
+        subject: Option<(&TenantId, Option<&UserId>)>,
+        asked: &Labels,
+        own_key: &Labels,
+    ) -> Result<Labels, Failure> {
+        let Some((tenant, user)) = subject else {
+            return match self.leads_group(asked) {
+                true => Ok(asked.clone()),
+                false => {
+                    Err(denied("the credential belongs to one tenant, but this request concerns all tenants"))
+                }
+            };
+        };
+        if user.is_some() || self.own().is_none_or(|(own, _)| own != tenant) {
+            self.check_subject(tenant, user)?;
+        }
+        let of_credential = asked.filter(|name| self.source_of(name) == Some(LabelSource::Credential));
+        let own =
+            self.person().map_or_else(|| own_key.clone(), |person| self.labels_of_member(person, asked));
+        match (self.leads(tenant), own.contains(&of_credential)) {
+            (true, is_own) if !is_own || self.own() != subject => Ok(asked.clone()),
+            (_, true) => Ok(asked.joined(&own)),
+            (_, false) => Err(denied("the labels are those of another credential")),
+        }
+    }
+
+    /// The labels of the member's key that `asked` names, or else those of the token.
+    fn labels_of_member(self, person: &Person, asked: &Labels) -> Labels {
+        let key = asked.get(KEY).and_then(|id| self.book.credential(&id.parse().ok()?));
+        let key = key.filter(|row| self.sees_key(row));
+        key.map_or_else(|| person.labels_as_key(), |row| row.options.labels_of(&row.id))
+    }
+
+    pub(super) fn source_of(self, label: &str) -> Option<LabelSource> {
+        self.book.plan()?.plan.source_of(label)
+    }
+}

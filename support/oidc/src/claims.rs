@@ -1,0 +1,111 @@
+//! From the claims of a verified token to a person.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use holdfast_proto::ledger::Labels;
+use holdfast_proto::ledger::ids::{IdError, TenantId, UserId};
+use serde_json::{Map, Value};
+
+use crate::{Leads, Person, Rule, Settings, TokenError, actor_name};
+
+pub(crate) type Claims = Map<String, Value>;
+
+/// Stands for the text that the `*` of a rule's value has matched.
+pub(crate) const CAPTURE: &str = "$1";
+
+const EMAIL: &str = "email";
+
+/// The person that the rules make of the claims.
+pub(crate) fn person_of(claims: &Claims, settings: &Settings) -> Result<Person, TokenError> {
+    let user = user_of(claims, &settings.user_claim)?;
+    let (mut tenant, mut role, mut leads, mut labels) = (None, None, Leads::default(), BTreeMap::new());
+    for rule in &settings.rules {
+        // To skip a wrong name would give the person another tenant, or free them from a label's limit.
+        let wrong =
+            |error: IdError| TokenError::Claim(rule.claim.clone(), format!("gives a name that {error}"));
+        for value in values_of(claims, &rule.claim) {
+            let Some(matched) = rule.matched(&value) else { continue };
+            let filled = |given: &str| given.replace(CAPTURE, matched);
+            if tenant.is_none() && !rule.tenant.is_empty() {
+                tenant = Some(TenantId::new(filled(&rule.tenant)).map_err(wrong)?);
+            }
+            for (name, given) in &rule.labels {
+                labels.entry(name).or_insert_with(|| filled(given));
+            }
+            role = role.max(rule.role());
+            if !rule.leads_tenant.is_empty() {
+                leads.tenants.insert(TenantId::new(filled(&rule.leads_tenant)).map_err(wrong)?);
+            }
+            leads.groups.extend(
+                rule.leads_group.split_once('=').map(|(name, given)| (name.to_owned(), filled(given))),
+            );
+        }
+    }
+    if tenant.is_none() && role.is_none() && leads.is_empty() {
+        return Err(TokenError::NoAccess);
+    }
+    let text = |name: &str| claims.get(name).and_then(Value::as_str);
+    let ends_s = claims.get("exp").and_then(Value::as_f64).unwrap_or_default() as u64;
+    Ok(Person {
+        name: actor_name(&user)
+            .map_err(|error| TokenError::Claim(settings.user_claim.clone(), error.to_string()))?,
+        user,
+        display_name: text("name").map(|name| name.chars().take(128).collect()),
+        tenant,
+        labels: Labels::new(labels).map_err(|error| TokenError::Labels(error.to_string()))?,
+        role,
+        leads,
+        expires_at_ms: ends_s.saturating_mul(1_000),
+        nonce: text("nonce").map(str::to_owned),
+    })
+}
+
+fn user_of(claims: &Claims, claim: &str) -> Result<UserId, TokenError> {
+    let mut values = values_of(claims, claim).into_iter();
+    let problem = match (values.next(), values.next()) {
+        (Some(name), None) => {
+            return UserId::new(name).map_err(|error| TokenError::Claim(claim.into(), error.to_string()));
+        }
+        (Some(_), Some(_)) => "has several values, so it cannot name the user",
+        (None, _) if claim == EMAIL && claims.contains_key(EMAIL) => {
+            "is not verified: `email_verified` is not true"
+        }
+        (None, _) => "is missing, and it names the user (oidc.user_claim)",
+    };
+    Err(TokenError::Claim(claim.into(), problem.into()))
+}
+
+/// The values of a claim as texts. They are sorted, since a provider may list groups in another order each time.
+fn values_of(claims: &Claims, name: &str) -> BTreeSet<String> {
+    // At many providers, people can enter any address.
+    let is_verified = || claims.get("email_verified").is_some_and(|is| *is == true || *is == "true");
+    let text = |value: &Value| match value {
+        // Another spelling of an address must not have a budget of its own.
+        Value::String(address) if name == EMAIL => is_verified().then(|| address.to_ascii_lowercase()),
+        Value::String(text) => Some(text.clone()),
+        Value::Number(_) | Value::Bool(_) => Some(value.to_string()),
+        Value::Null | Value::Array(_) | Value::Object(_) => None,
+    };
+    match find(claims, name) {
+        Some(Value::Array(values)) => values.iter().filter_map(text).collect(),
+        value => value.and_then(text).into_iter().collect(),
+    }
+}
+
+/// A claim by its name, or by the names that lead to it with dots between them. Each of these names may have dots itself.
+fn find<'a>(claims: &'a Claims, name: &str) -> Option<&'a Value> {
+    let within = |(dot, _)| find(claims.get(&name[..dot])?.as_object()?, &name[dot + 1..]);
+    claims.get(name).or_else(|| name.rmatch_indices('.').find_map(within))
+}
+
+impl Rule {
+    /// The text that the `*` matches, which is at least one character. `None`: the rule is not for this value.
+    fn matched<'a>(&self, value: &'a str) -> Option<&'a str> {
+        match self.value.split_once('*').or(self.value.is_empty().then_some(("", ""))) {
+            Some((before, after)) => {
+                value.strip_prefix(before)?.strip_suffix(after).filter(|text| !text.is_empty())
+            }
+            None => (self.value == value).then_some(""),
+        }
+    }
+}

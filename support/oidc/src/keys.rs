@@ -1,0 +1,193 @@
+//! The provider's public keys, and how a process follows their rotation.
+//!
+//! One task reads them: from time to time, and soon after a token has named an unknown key. If it fails, the last keys stay. They are
+//! also kept in a file, for a process that starts while the provider is down.
+
+use std::io::Write;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Instant;
+
+use jsonwebtoken::jwk::Jwk;
+use jsonwebtoken::{AlgorithmFamily, DecodingKey};
+use parking_lot::{Mutex, RwLock};
+use serde_json::{Value, json};
+use tokio::sync::{Notify, watch};
+use tokio::time::timeout;
+
+use crate::Settings;
+use crate::limits::{KEYS_INTERVAL, KEYS_MAX, KEYS_PAUSE, KEYS_WAIT};
+use crate::provider::Provider;
+
+/// The file in a data directory with the keys that were read last.
+const COPY: &str = "oidc-keys.json";
+
+/// A key that checks signatures.
+pub(crate) struct Key {
+    pub(crate) id: Option<String>,
+    /// The only algorithm that it is for, if the provider names one.
+    pub(crate) algorithm: Option<String>,
+    pub(crate) public: DecodingKey,
+}
+
+/// The keys of one moment.
+#[derive(Default)]
+pub(crate) struct KeySet {
+    pub(crate) keys: Vec<Key>,
+    /// What they were read from.
+    listed: Vec<Value>,
+}
+
+impl KeySet {
+    /// Reads a JWKS. Skips keys that are for encryption, or of an unknown type.
+    fn read(document: &Value) -> Result<KeySet, String> {
+        let mut set = KeySet::default();
+        for listed in document["keys"].as_array().into_iter().flatten() {
+            let text = |name: &str| listed[name].as_str().map(str::to_owned);
+            let public = serde_json::from_value::<Jwk>(listed.clone())
+                .ok()
+                .and_then(|jwk| DecodingKey::from_jwk(&jwk).ok());
+            let signs = text("use").is_none_or(|purpose| purpose == "sig") && set.keys.len() < KEYS_MAX;
+            if let Some(public) = public.filter(|public| signs && public.family() != AlgorithmFamily::Hmac) {
+                set.keys.push(Key { id: text("kid"), algorithm: text("alg"), public });
+                set.listed.push(listed.clone());
+            }
+        }
+        match set.keys.is_empty() {
+            true => {
+                Err("it has no public key for signatures; it must be a JWKS, like {\"keys\": […]}".into())
+            }
+            false => Ok(set),
+        }
+    }
+}
+
+pub(crate) struct Keys {
+    issuer: String,
+    /// `None`: the provider is asked.
+    file: Option<PathBuf>,
+    copy: PathBuf,
+    current: RwLock<Arc<KeySet>>,
+    has_failed: AtomicBool,
+    /// When a token last caused a read.
+    asked: Mutex<Option<Instant>>,
+    wanted: Notify,
+    is_reading: watch::Sender<bool>,
+}
+
+impl Keys {
+    /// # Errors
+    /// What is wrong with `keys_file`.
+    pub(crate) fn open(settings: &Settings, data_dir: &Path) -> Result<Keys, String> {
+        let file = Some(settings.keys_file.clone()).filter(|file| !file.as_os_str().is_empty());
+        let copy = data_dir.join(COPY);
+        let first = match &file {
+            Some(file) => read_file(file)?,
+            None => {
+                let kept = read_json(&copy).ok().filter(|kept| kept["issuer"] == settings.issuer.as_str());
+                kept.and_then(|kept| KeySet::read(&kept).ok()).unwrap_or_default()
+            }
+        };
+        Ok(Keys {
+            issuer: settings.issuer.clone(),
+            file,
+            copy,
+            current: RwLock::new(Arc::new(first)),
+            has_failed: AtomicBool::new(false),
+            asked: Mutex::default(),
+            wanted: Notify::new(),
+            is_reading: watch::Sender::new(true),
+        })
+    }
+
+    pub(crate) fn current(&self) -> Arc<KeySet> {
+        Arc::clone(&self.current.read())
+    }
+
+    /// Has the keys read again, unless that was asked for a moment ago, and waits a little for the end of a read. Returns whether the
+    /// keys are up to date.
+    pub(crate) async fn look_again(&self) -> bool {
+        {
+            let mut asked = self.asked.lock();
+            if !*self.is_reading.borrow() && asked.is_none_or(|asked| asked.elapsed() >= KEYS_PAUSE) {
+                *asked = Some(Instant::now());
+                self.is_reading.send_replace(true);
+                self.wanted.notify_one();
+            }
+        }
+        let mut is_reading = self.is_reading.subscribe();
+        let has_ended = timeout(KEYS_WAIT, is_reading.wait_for(|is_reading| !is_reading)).await.is_ok();
+        has_ended && !self.has_failed.load(Ordering::Relaxed)
+    }
+
+    /// Keeps the keys up to date. Never ends.
+    pub(crate) async fn follow(&self, provider: &Provider) {
+        loop {
+            self.is_reading.send_replace(true);
+            let read = self.read(provider).await;
+            match (&read, self.has_failed.swap(read.is_err(), Ordering::Relaxed)) {
+                (Err(why), false) => {
+                    let (issuer, keys) = (&self.issuer, self.current().keys.len());
+                    tracing::warn!(
+                        issuer,
+                        keys,
+                        why,
+                        "cannot read the keys of the identity provider; the last ones still count"
+                    );
+                }
+                (Ok(()), true) => tracing::info!("the keys of the identity provider can be read again"),
+                _ => {}
+            }
+            self.is_reading.send_replace(false);
+            let _ =
+                timeout(if read.is_ok() { KEYS_INTERVAL } else { KEYS_PAUSE }, self.wanted.notified()).await;
+        }
+    }
+
+    async fn read(&self, provider: &Provider) -> Result<(), String> {
+        let set = match self.file.clone() {
+            Some(file) => blocking(move || read_file(&file)).await?,
+            None => KeySet::read(&provider.keys().await?)?,
+        };
+        if set.listed == self.current().listed {
+            return Ok(());
+        }
+        tracing::info!(issuer = self.issuer, keys = set.keys.len(), "the identity provider has new keys");
+        let (copy, kept) = (self.copy.clone(), json!({ "issuer": self.issuer, "keys": set.listed }));
+        *self.current.write() = Arc::new(set);
+        if self.file.is_none()
+            && let Err(why) = blocking(move || write(&copy, &kept).map_err(|error| error.to_string())).await
+        {
+            tracing::warn!(file = %self.copy.display(), why, "cannot keep the keys of the identity provider for the next start");
+        }
+        Ok(())
+    }
+}
+
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, String> + Send + 'static,
+) -> Result<T, String> {
+    tokio::task::spawn_blocking(work).await.map_err(|error| error.to_string())?
+}
+
+fn read_json(file: &Path) -> Result<Value, String> {
+    let bytes = std::fs::read(file).map_err(|error| error.to_string())?;
+    serde_json::from_slice(&bytes).map_err(|error| format!("it is not JSON: {error}"))
+}
+
+fn read_file(file: &Path) -> Result<KeySet, String> {
+    let set = read_json(file).and_then(|document| KeySet::read(&document));
+    set.map_err(|why| format!("{} cannot be used: {why}", file.display()))
+}
+
+/// Replaces a file as a whole.
+fn write(file: &Path, document: &Value) -> std::io::Result<()> {
+    let next = file.with_extension("new");
+    let mut open =
+        std::fs::File::options().write(true).create(true).truncate(true).mode(0o600).open(&next)?;
+    open.write_all(document.to_string().as_bytes())?;
+    open.sync_all()?;
+    std::fs::rename(next, file)
+}

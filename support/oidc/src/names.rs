@@ -1,0 +1,55 @@
+//! Names that the ledger takes, for people whose names can be any text.
+
+use std::fmt::Write;
+
+use holdfast_proto::ledger::ids::{ActorName, IdError, TenantId, UserId};
+use holdfast_proto::ledger::limits::NAME_BYTES_MAX;
+use ring::digest::{SHA256, digest};
+
+/// What the name of every person in events begins with.
+pub const ACTOR_PREFIX: &str = "oidc:";
+
+/// What every [`key_prefix`] begins with.
+pub const KEY_PREFIX: &str = "sso-";
+
+/// The name of a user in events, such as `oidc:ada@my.internal`. Different users have different names.
+///
+/// A byte that such a name cannot have, and `+`, is written as `+` and two hexadecimal digits. A name that would be too long is
+/// cut, and ends with `++` and a hash of the whole.
+///
+/// # Errors
+/// None: the text always has the syntax.
+pub fn actor_name(user: &UserId) -> Result<ActorName, IdError> {
+    let mut name = ACTOR_PREFIX.to_owned();
+    for byte in user.as_str().bytes() {
+        match byte.is_ascii_alphanumeric() || b"._:@/-".contains(&byte) {
+            true => name.push(byte.into()),
+            false => _ = write!(name, "+{byte:02X}"),
+        }
+    }
+    if name.len() > NAME_BYTES_MAX {
+        let end = format!("++{}", hash_of(user.as_str(), 16));
+        name.truncate(NAME_BYTES_MAX - end.len());
+        name.push_str(&end);
+    }
+    ActorName::new(name)
+}
+
+/// What the names of the keys begin with that members and leads make for a user, or for a tenant itself: a few letters of the
+/// name and a hash, such as `sso-ada-3f9c01b7e2a4.`. All tenants share the names of keys. With the prefix, nobody can take a
+/// neighbour's name, or a name that the plan gives more than others.
+pub fn key_prefix(tenant: &TenantId, user: Option<&UserId>) -> String {
+    let name = user.map_or(tenant.as_str(), UserId::as_str);
+    let letters: String = name.chars().take_while(char::is_ascii_alphanumeric).take(12).collect();
+    let letters = if letters.is_empty() { "key".to_owned() } else { letters.to_ascii_lowercase() };
+    // No name has a line break, and none is empty.
+    format!(
+        "{KEY_PREFIX}{letters}-{}.",
+        hash_of(&format!("{tenant}\n{}", user.map_or("", UserId::as_str)), 6)
+    )
+}
+
+/// The first bytes of a text's SHA-256, as hexadecimal digits.
+fn hash_of(text: &str, bytes: usize) -> String {
+    digest(&SHA256, text.as_bytes()).as_ref()[..bytes].iter().map(|byte| format!("{byte:02x}")).collect()
+}

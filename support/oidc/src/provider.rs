@@ -1,0 +1,227 @@
+//! Requests to the provider: its description, its keys, and the code flow with PKCE (RFC 7636).
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use base64::Engine;
+use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use bytes::Bytes;
+use holdfast_https::{HttpsClient, with_causes};
+use http_body_util::{BodyExt, Full, Limited};
+use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, USER_AGENT};
+use hyper::http::request::Builder;
+use hyper::{Request, StatusCode};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use ring::digest::{SHA256, digest};
+use serde_json::Value;
+use tokio::sync::{Mutex, Semaphore};
+
+use crate::limits::{ANSWER_BYTES_MAX, KEYS_INTERVAL, KEYS_PAUSE, PROVIDER_DEADLINE, REDEEMING_MAX};
+use crate::settings::is_safe_address;
+use crate::{Person, Settings, TokenError, Verifier};
+
+/// All characters but those that mean nothing in an address.
+const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+
+/// Why somebody could not sign in. The texts are for the log.
+#[derive(Debug, thiserror::Error)]
+pub enum SignInError {
+    /// The provider gave no usable answer.
+    #[error("the identity provider cannot be reached: {0}")]
+    Unreachable(String),
+    /// The provider did not take the code.
+    #[error("the identity provider has refused the code: {0}")]
+    Refused(String),
+    /// The provider's token does not count.
+    #[error(transparent)]
+    Token(#[from] TokenError),
+}
+
+/// One attempt to sign in. State, nonce and the verifier of PKCE all come from its secret, which only the browser keeps.
+pub struct Attempt<'a> {
+    /// Random text with at least 256 bits.
+    pub secret: &'a str,
+    /// Where the provider sends the browser afterwards.
+    pub callback: &'a str,
+}
+
+impl Attempt<'_> {
+    /// What the provider must send back with the code.
+    pub fn state(&self) -> String {
+        self.derived("state")
+    }
+
+    fn derived(&self, purpose: &str) -> String {
+        hashed(&format!("{purpose} {}", self.secret))
+    }
+}
+
+pub(crate) fn hashed(text: &str) -> String {
+    URL_SAFE_NO_PAD.encode(digest(&SHA256, text.as_bytes()))
+}
+
+/// The provider's description, or why there is none.
+type Described = Result<Arc<Value>, String>;
+
+pub(crate) struct Provider {
+    issuer: String,
+    client: HttpsClient,
+    /// With the time until which it is not read again.
+    described: Mutex<Option<(Described, Instant)>>,
+    redeeming: Semaphore,
+}
+
+impl Provider {
+    pub(crate) fn new(settings: &Settings) -> Provider {
+        Provider {
+            issuer: settings.issuer.clone(),
+            client: holdfast_https::client(PROVIDER_DEADLINE),
+            described: Mutex::default(),
+            redeeming: Semaphore::new(REDEEMING_MAX),
+        }
+    }
+
+    /// The provider's JWKS.
+    pub(crate) async fn keys(&self) -> Result<Value, String> {
+        self.get(&self.address_of("jwks_uri").await?).await
+    }
+
+    /// An address from the provider's description.
+    async fn address_of(&self, name: &str) -> Result<String, String> {
+        let mut known = self.described.lock().await;
+        let described = match known.as_ref().filter(|(_, until)| Instant::now() < *until) {
+            Some((described, _)) => described.clone(),
+            None => {
+                let described = self.describe().await;
+                let kept = if described.is_ok() { KEYS_INTERVAL } else { KEYS_PAUSE };
+                *known = Some((described.clone(), Instant::now() + kept));
+                described
+            }
+        }?;
+        let address = described[name].as_str().filter(|address| is_safe_address(address));
+        address
+            .map(str::to_owned)
+            .ok_or_else(|| format!("its description has no {name} that begins with https://"))
+    }
+
+    async fn describe(&self) -> Described {
+        let address = format!("{}/.well-known/openid-configuration", self.issuer.trim_end_matches('/'));
+        let described = self.get(&address).await?;
+        match described["issuer"] == self.issuer.as_str() {
+            true => Ok(Arc::new(described)),
+            false => Err(format!(
+                "{address} names the issuer {}; oidc.issuer must be exactly that",
+                described["issuer"]
+            )),
+        }
+    }
+
+    async fn get(&self, address: &str) -> Result<Value, String> {
+        match self.send(Request::get(address), String::new()).await {
+            Ok((StatusCode::OK, answer)) if answer.is_object() => Ok(answer),
+            Ok((StatusCode::OK, _)) => Err(format!("{address}: the answer is not JSON")),
+            Ok((status, _)) => Err(format!("{address}: status {}", status.as_u16())),
+            Err(why) => Err(format!("{address}: {why}")),
+        }
+    }
+
+    /// The answer is `null` if it is not JSON.
+    async fn send(&self, request: Builder, body: String) -> Result<(StatusCode, Value), String> {
+        let mut request = request
+            .header(ACCEPT, "application/json")
+            .header(USER_AGENT, concat!("holdfast/", env!("CARGO_PKG_VERSION")))
+            .body(Full::new(Bytes::from(body)))
+            .map_err(|error| error.to_string())?;
+        holdfast_https::authorize(&request.uri().clone(), request.headers_mut());
+        let exchange = async {
+            let (head, body) =
+                self.client.request(request).await.map_err(|error| with_causes(&error))?.into_parts();
+            let body =
+                Limited::new(body, ANSWER_BYTES_MAX).collect().await.map_err(|error| error.to_string())?;
+            Ok((head.status, serde_json::from_slice(&body.to_bytes()).unwrap_or_default()))
+        };
+        let answer = tokio::time::timeout(PROVIDER_DEADLINE, exchange).await;
+        answer.unwrap_or_else(|_| Err(format!("no answer within {PROVIDER_DEADLINE:?}")))
+    }
+}
+
+impl Verifier {
+    /// The provider's page at which a browser signs in.
+    ///
+    /// # Errors
+    /// The provider cannot be reached.
+    pub async fn sign_in_address(&self, attempt: &Attempt<'_>) -> Result<String, SignInError> {
+        let address =
+            self.provider.address_of("authorization_endpoint").await.map_err(SignInError::Unreachable)?;
+        let query = form(&[
+            ("response_type", "code"),
+            ("client_id", &self.settings.client_id),
+            ("redirect_uri", attempt.callback),
+            ("scope", &self.settings.scopes.join(" ")),
+            ("state", &attempt.state()),
+            ("nonce", &attempt.derived("nonce")),
+            ("code_challenge", &hashed(&attempt.derived("verifier"))),
+            ("code_challenge_method", "S256"),
+        ]);
+        Ok(format!("{address}{}{query}", if address.contains('?') { '&' } else { '?' }))
+    }
+
+    /// Exchanges the code of an attempt for an ID token, and verifies the token.
+    ///
+    /// # Errors
+    /// The provider gives no token, or one that does not count or is for another attempt.
+    pub async fn redeem(
+        &self,
+        attempt: &Attempt<'_>,
+        code: &str,
+        client_secret: Option<&str>,
+    ) -> Result<(String, Arc<Person>), SignInError> {
+        let busy = |_| SignInError::Unreachable(format!("{REDEEMING_MAX} people are waiting for it already"));
+        let _place = self.provider.redeeming.try_acquire().map_err(busy)?;
+        let address = self.provider.address_of("token_endpoint").await.map_err(SignInError::Unreachable)?;
+        let mut request = Request::post(address).header(CONTENT_TYPE, "application/x-www-form-urlencoded");
+        let (client_id, verifier) = (&self.settings.client_id, attempt.derived("verifier"));
+        let mut fields = vec![
+            ("grant_type", "authorization_code"),
+            ("code", code),
+            ("redirect_uri", attempt.callback),
+            ("code_verifier", &verifier),
+        ];
+        match client_secret {
+            // RFC 6749, 2.3.1: every provider takes this form.
+            Some(secret) => {
+                let pair = format!("{}:{}", encoded(client_id), encoded(secret));
+                request = request.header(AUTHORIZATION, format!("Basic {}", STANDARD.encode(pair)));
+            }
+            None => fields.push(("client_id", client_id)),
+        }
+        let (status, answer) =
+            self.provider.send(request, form(&fields)).await.map_err(SignInError::Unreachable)?;
+        let Some(token) = answer["id_token"].as_str() else {
+            let why = format!(
+                "status {}, error {}: {}",
+                status.as_u16(),
+                answer["error"],
+                answer["error_description"]
+            );
+            return Err(if status.is_server_error() {
+                SignInError::Unreachable(why)
+            } else {
+                SignInError::Refused(why)
+            });
+        };
+        let person = self.verify(token).await?;
+        match person.nonce == Some(attempt.derived("nonce")) {
+            true => Ok((token.to_owned(), person)),
+            false => Err(TokenError::Claim("nonce".into(), "is not that of this sign-in".into()).into()),
+        }
+    }
+}
+
+fn encoded(text: &str) -> String {
+    utf8_percent_encode(text, RESERVED).to_string()
+}
+
+pub(crate) fn form(fields: &[(&str, &str)]) -> String {
+    fields.iter().map(|(name, value)| format!("{name}={}", encoded(value))).collect::<Vec<_>>().join("&")
+}

@@ -1,0 +1,194 @@
+//! Verifies tokens, and remembers those that count.
+
+use std::path::Path;
+use std::sync::{Arc, Weak};
+
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use holdfast_config::ConfigProblem;
+use holdfast_proto::ledger::credential::SecretHash;
+use jsonwebtoken::errors::ErrorKind;
+use jsonwebtoken::{Algorithm, Validation};
+use quick_cache::sync::Cache;
+use serde_json::Value;
+
+use crate::claims::{Claims, person_of};
+use crate::keys::{Key, KeySet, Keys};
+use crate::limits::{CLOCK_LEEWAY, TOKEN_BYTES_MAX, TOKENS_CACHED_MAX};
+use crate::provider::Provider;
+use crate::signatures::{self, ALGORITHMS};
+use crate::{Person, Settings};
+
+/// Why a token does not count. The texts are for its holder, and repeat nothing that it says.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[allow(missing_docs)]
+pub enum TokenError {
+    #[error("the token is not a signed JWT")]
+    Malformed,
+    #[error(
+        "the token has more than {TOKEN_BYTES_MAX} bytes; let the identity provider put fewer groups into it"
+    )]
+    TooLong,
+    #[error("the token is not signed with an algorithm that counts here (oidc.algorithms)")]
+    Algorithm,
+    #[error("the token is from another identity provider (oidc.issuer)")]
+    Issuer,
+    #[error("the token is signed with a key that the identity provider does not have; sign in again")]
+    UnknownKey,
+    #[error(
+        "the token is signed with a key that is not known here, and the identity provider cannot be reached; try again later"
+    )]
+    NoKeys,
+    #[error("the signature of the token is wrong")]
+    Signature,
+    #[error("the token is for another program (oidc.audience, oidc.client_id)")]
+    Audience,
+    #[error("the token has expired; sign in again")]
+    Expired,
+    #[error("the token is not valid yet; compare the clocks of the identity provider and of this server")]
+    Early,
+    #[error("the claim `{0}` of the token {1}")]
+    Claim(String, String),
+    #[error("the token gives labels that cannot be used: {0}")]
+    Labels(String),
+    #[error("the token is valid, but gives no tenant and no role (oidc.rules); ask an operator for access")]
+    NoAccess,
+}
+
+/// Whether a secret has the form of a JWT. The secrets that this program makes never have it.
+pub fn is_token(secret: &str) -> bool {
+    // Base 64 of `{"`, or of `{` and white space.
+    (secret.starts_with("ey") || secret.starts_with("ew"))
+        && secret.bytes().filter(|byte| *byte == b'.').count() == 2
+}
+
+/// Verifies the tokens of one provider.
+pub struct Verifier {
+    pub(crate) settings: Settings,
+    pub(crate) provider: Provider,
+    keys: Keys,
+    /// By the hash of the token. An entry counts only as long as the keys are those that it was verified with.
+    verified: Cache<[u8; 32], (Arc<Person>, Weak<KeySet>)>,
+}
+
+impl Verifier {
+    /// Reads the keys that are on the disk, and does not ask the provider yet. Somebody must run [`Verifier::follow_keys`].
+    /// `None`: the settings name no provider.
+    ///
+    /// # Errors
+    /// `keys_file` cannot be used.
+    pub fn open(settings: &Settings, data_dir: &Path) -> Result<Option<Arc<Verifier>>, ConfigProblem> {
+        if !settings.is_on() {
+            return Ok(None);
+        }
+        signatures::install();
+        Ok(Some(Arc::new(Verifier {
+            keys: Keys::open(settings, data_dir).map_err(|why| ConfigProblem::new("oidc.keys_file", why))?,
+            provider: Provider::new(settings),
+            settings: settings.clone(),
+            verified: Cache::new(TOKENS_CACHED_MAX),
+        })))
+    }
+
+    /// What it was opened with.
+    pub fn settings(&self) -> &Settings {
+        &self.settings
+    }
+
+    /// Follows the rotation of the provider's keys. Never ends.
+    pub async fn follow_keys(self: Arc<Self>) {
+        self.keys.follow(&self.provider).await;
+    }
+
+    /// The holder of a token. Waits for the provider only if the token's key is not known.
+    ///
+    /// # Errors
+    /// Why the token does not count.
+    pub async fn verify(&self, token: &str) -> Result<Arc<Person>, TokenError> {
+        match self.verify_now(token) {
+            // A provider may also replace a key that has no id.
+            Err(TokenError::UnknownKey | TokenError::Signature) => {}
+            decided => return decided,
+        }
+        let is_up_to_date = self.keys.look_again().await;
+        match self.verify_now(token) {
+            Err(TokenError::UnknownKey) if !is_up_to_date => Err(TokenError::NoKeys),
+            decided => decided,
+        }
+    }
+
+    /// As [`Verifier::verify`], with the keys that are known.
+    ///
+    /// # Errors
+    /// Why the token does not count.
+    pub fn verify_now(&self, token: &str) -> Result<Arc<Person>, TokenError> {
+        if token.len() > TOKEN_BYTES_MAX {
+            return Err(TokenError::TooLong);
+        }
+        let (SecretHash(hash), keys) = (SecretHash::of(token), self.keys.current());
+        let person = match self.verified.get(&hash) {
+            Some((person, by)) if by.as_ptr() == Arc::as_ptr(&keys) => person,
+            _ => {
+                let person = Arc::new(person_of(&self.claims(token, &keys)?, &self.settings)?);
+                self.verified.insert(hash, (Arc::clone(&person), Arc::downgrade(&keys)));
+                person
+            }
+        };
+        if person.has_expired() { Err(TokenError::Expired) } else { Ok(person) }
+    }
+
+    fn claims(&self, token: &str, keys: &KeySet) -> Result<Claims, TokenError> {
+        let mut parts = token
+            .split('.')
+            .map(|part| serde_json::from_slice::<Value>(&URL_SAFE_NO_PAD.decode(part).ok()?).ok());
+        let (header, unverified) =
+            parts.next().flatten().zip(parts.next().flatten()).ok_or(TokenError::Malformed)?;
+        let counts =
+            |name: &str| header["alg"] == name && self.settings.algorithms.iter().any(|known| known == name);
+        let (name, algorithm) =
+            ALGORITHMS.into_iter().find(|(name, _)| counts(name)).ok_or(TokenError::Algorithm)?;
+        // The library checks it too, but only after the signature. A foreign token is no reason to ask for keys.
+        if unverified["iss"] != self.settings.issuer.as_str() {
+            return Err(TokenError::Issuer);
+        }
+        let fits = |key: &&Key| {
+            key.public.family() == algorithm.family()
+                && key.algorithm.as_deref().is_none_or(|only| only == name)
+                && header["kid"].as_str().zip(key.id.as_deref()).is_none_or(|(named, id)| named == id)
+        };
+        let (validation, mut refusal) = (self.validation(algorithm), TokenError::UnknownKey);
+        for key in keys.keys.iter().filter(fits) {
+            match jsonwebtoken::decode(token, &key.public, &validation)
+                .map_err(|error| refusal_of(error.kind()))
+            {
+                Err(TokenError::Signature) => refusal = TokenError::Signature,
+                decided => return decided.map(|decoded| decoded.claims),
+            }
+        }
+        Err(refusal)
+    }
+
+    fn validation(&self, algorithm: Algorithm) -> Validation {
+        let mut validation = Validation::new(algorithm);
+        validation.set_required_spec_claims(&["iss", "aud", "exp"]);
+        validation.set_issuer(&[&self.settings.issuer]);
+        validation.set_audience(&self.settings.audiences());
+        (validation.validate_nbf, validation.leeway) = (true, CLOCK_LEEWAY.as_secs());
+        validation
+    }
+}
+
+fn refusal_of(error: &ErrorKind) -> TokenError {
+    match error {
+        ErrorKind::InvalidSignature => TokenError::Signature,
+        ErrorKind::InvalidAlgorithm => TokenError::Algorithm,
+        ErrorKind::InvalidIssuer => TokenError::Issuer,
+        ErrorKind::InvalidAudience => TokenError::Audience,
+        ErrorKind::ExpiredSignature => TokenError::Expired,
+        ErrorKind::ImmatureSignature => TokenError::Early,
+        ErrorKind::MissingRequiredClaim(claim) | ErrorKind::InvalidClaimFormat(claim) => {
+            TokenError::Claim(claim.clone(), "is missing, or has the wrong type".into())
+        }
+        _ => TokenError::Malformed,
+    }
+}
