@@ -135,7 +135,7 @@ fn advice(kind: Kind, answered: &Answered) -> Option<String> {
             "Waiting does not help: an operator must lift the freeze with `holdfast route unfreeze`."
         }
         (_, ErrorReason::Unauthenticated) => {
-            "Set HOLDFAST_TOKEN to a credential of `holdfast key create`, or give a client certificate."
+            "Set HOLDFAST_TOKEN to a credential of `holdfast key create` or to a token of your identity provider, or give a client certificate."
         }
         (_, ErrorReason::Denied) => {
             "Nothing was changed. Use a credential with the role that is named; `holdfast key list` shows the roles."

@@ -154,7 +154,12 @@ pub async fn run(settings: &Settings, command: Command) -> Outcome {
 async fn create(settings: &Settings, client: &Client, create: Create) -> Outcome {
     let Create { id, tenant, user, forward_only, names_users, gateway, observer, admin, label, .. } = create;
     let options = KeyOptions { forward_only, names_users, labels: of_pairs(&create.with)? };
-    if find(client, &id).await?.is_some() {
+    let standing = match find(client, &id).await {
+        // Members and leads do not learn whether a name is free. The ledger decides whether they may have it.
+        Err(failure) if failure.reason == Some(ErrorReason::Denied) => None,
+        found => found?,
+    };
+    if standing.is_some() {
         let failure = Failure::new(Kind::Refused, format!("key {id} exists already"));
         return Err(failure.advise(format!(
             "Use another id, or replace the key's secret with `holdfast key rotate {id}`."

@@ -9,7 +9,7 @@ use serde_json::{Map, Value};
 
 use super::read_entry;
 use crate::calls;
-use crate::commands::plan::in_force;
+use crate::commands::plan::if_allowed;
 use crate::commands::usage::progress;
 use crate::failure::Outcome;
 use crate::listing::Listing;
@@ -20,10 +20,11 @@ use crate::show::{Money, instant, override_document, override_text, subject_docu
 /// Lists the amounts whose subjects have all values of the filter.
 pub async fn run(settings: &Settings, filter: &v1::LimitSubject) -> Outcome {
     let client = calls::client(settings)?;
-    let plan = in_force(&client).await?;
-    let unknown = filter.limit.parse().ok().filter(|limit| plan.limit(limit).is_none());
-    let unknown = unknown.map(|limit| format!("; {}", plan.no_limit(&limit))).unwrap_or_default();
-    let money = Money::of(Some(plan));
+    let plan = if_allowed(&client).await?;
+    let unknown =
+        plan.as_ref().zip(filter.limit.parse().ok()).filter(|(plan, limit)| plan.limit(limit).is_none());
+    let unknown = unknown.map(|(plan, limit)| format!("; {}", plan.no_limit(&limit))).unwrap_or_default();
+    let money = Money::of(plan);
     let mut list = Listing::new(settings.output, "amounts", ["limit", "for", "amount", "set", "by", "note"]);
     let (mut after, bar) = (String::new(), progress("amounts found"));
     loop {

@@ -11,7 +11,7 @@ use holdfast_proto::json::quota_line_document;
 use super::list::why_no_effect;
 use super::own_amounts;
 use crate::calls;
-use crate::commands::plan::{in_force, named_actor, published_document};
+use crate::commands::plan::{if_allowed, named_actor, published_document};
 use crate::commands::{choices, money, warnings};
 use crate::failure::{Failure, Outcome};
 use crate::output::Rows;
@@ -26,20 +26,25 @@ pub async fn set(settings: &Settings, subject: LineageId, typed: &str, burst: Op
         return Err(Failure::usage("an unlimited amount has no burst; leave out --burst"));
     }
     let client = calls::client(settings)?;
-    let plan = in_force(&client).await?;
+    let plan = if_allowed(&client).await?;
+    if plan.is_none() && typed.iter().chain(&burst).any(Amount::is_money) {
+        let failure = Failure::usage("your credential may not read the plan, which has the currency");
+        return Err(failure.advise("Write the amount in millionths of the currency, or use the console."));
+    }
     let number = |typed: &Option<Amount>| {
-        typed.as_ref().map(|typed| money::of_limit(typed, &subject.limit, Some(&plan))).transpose()
+        typed.as_ref().map(|typed| money::of_limit(typed, &subject.limit, plan.as_ref())).transpose()
     };
     let amount = match number(&typed)? {
         Some(amount) => Override::Amount { amount, burst: number(&burst)? },
         None => Override::Unlimited,
     };
     let mut warnings = Vec::new();
-    if let Some(tenant) = &subject.tenant {
-        warnings.extend(warnings::unknown_tenant(&client, &plan, tenant.as_str()).await);
+    if let Some((plan, tenant)) = plan.as_ref().zip(subject.tenant.as_ref()) {
+        warnings.extend(warnings::unknown_tenant(&client, plan, tenant.as_str()).await);
     }
-    warnings.extend(why_no_effect(&plan, &subject).map(|why| format!("the amount has no effect: {why}")));
-    let money = Money::of(Some(plan));
+    let no_effect = plan.as_ref().and_then(|plan| why_no_effect(plan, &subject));
+    warnings.extend(no_effect.map(|why| format!("the amount has no effect: {why}")));
+    let money = Money::of(plan);
     warnings.extend(money::doubts(&money, &subject.limit, typed.iter().chain(&burst)));
     change(settings, &client, &money, subject, Some(amount), &warnings).await
 }
@@ -47,7 +52,7 @@ pub async fn set(settings: &Settings, subject: LineageId, typed: &str, burst: Op
 /// Removes an amount. This is possible also if the plan no longer has the limit.
 pub async fn unset(settings: &Settings, subject: LineageId) -> Outcome {
     let client = calls::client(settings)?;
-    let money = Money::of(Some(in_force(&client).await?));
+    let money = Money::of(if_allowed(&client).await?);
     change(settings, &client, &money, subject, None, &[]).await
 }
 

@@ -323,6 +323,14 @@ pub async fn in_force(client: &Client) -> Outcome<Plan> {
         .map_err(|_| Failure::failed("this version of the program cannot read the plan in force"))
 }
 
+/// As [`in_force`]. `None`: the caller may not read it, as members and leads may not.
+pub async fn if_allowed(client: &Client) -> Outcome<Option<Plan>> {
+    match in_force(client).await {
+        Err(failure) if failure.reason == Some(holdfast_client::ErrorReason::Denied) => Ok(None),
+        plan => plan.map(Some),
+    }
+}
+
 /// Reads a published plan; `None`: the one in force.
 async fn get_plan(client: &Client, generation: Option<u64>) -> Outcome<v1::GetPlanResponse> {
     client.plan(generation).await.map_err(|error| calls::failure("plan get", error))

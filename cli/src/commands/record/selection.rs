@@ -6,6 +6,7 @@ use jiff::civil::Date;
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, ToSpan};
 
+use crate::commands::labels::if_there;
 use crate::export::failure;
 use crate::failure::{Failure, Outcome};
 use crate::parse;
@@ -68,7 +69,12 @@ impl Selection {
     /// The selection as the cluster takes it. "Now" is the ledger's time, since this machine's clock may be wrong.
     pub async fn read(&self, client: &Client) -> Outcome<v1::UsageSelection> {
         let now_ms = match self.since.is_some() || matches!(self.month, Some(Month::Back(_))) {
-            true => client.record_status().await.map_err(|error| failure("usage", error))?.now_ms,
+            true => {
+                // Who may read only their own rows does not get the status.
+                let status =
+                    if_there(client.record_status().await).map_err(|error| failure("usage", error))?;
+                status.map_or_else(|| client.ledger_ms(), |status| status.now_ms)
+            }
             false => 0,
         };
         let (from_ms, until_ms) = self.range(now_ms)?;
