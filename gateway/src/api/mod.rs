@@ -44,7 +44,6 @@ pub(crate) fn routes(forwarded: &[PathRule]) -> Router<Arc<JsonApi>> {
         .route("/admin/quota/set", post(set_quota::post))
         .route("/metrics", get(probes::metrics))
         .route("/openapi.json", get(describe));
-    own = own.merge(session::routes(forwarded));
     match forwarded.iter().find(|rule| reservations::is_taken_by(rule)) {
         None => own = own.merge(reservations::routes()),
         Some(rule) => tracing::warn!(
@@ -60,9 +59,16 @@ pub(crate) fn probes() -> Router<Arc<JsonApi>> {
     Router::new().route("/livez", get(probes::live)).route("/readyz", get(probes::ready))
 }
 
-/// The console's files, which need no credential.
-pub(crate) fn console() -> Router<Arc<JsonApi>> {
-    console::routes()
+/// The console's files and its sign-in, which need no credential. Forwarded paths take precedence, as in releases without a console.
+pub(crate) fn console(forwarded: &[PathRule]) -> Router<Arc<JsonApi>> {
+    if let Some(rule) = forwarded.iter().find(|rule| rule.path.split('/').nth(1) == Some("console")) {
+        tracing::warn!(
+            path = rule.path,
+            "the configuration forwards a path of the console, so this gateway has no console"
+        );
+        return Router::new();
+    }
+    console::routes().merge(session::routes())
 }
 
 /// The ledger refuses old ids, so the examples get new ones: they work as they are.

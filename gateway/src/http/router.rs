@@ -67,7 +67,7 @@ fn router(
     let rules = config.forwarded();
     let guard = Guard { mode: config.access.mode, credentials, site: Arc::new(Site::of(config)) };
     let guarded = api::routes(&rules).route_layer(middleware::from_fn_with_state(guard, access::check));
-    let mut router = guarded.merge(api::probes()).merge(api::console()).with_state(api);
+    let mut router = guarded.merge(api::probes()).merge(api::console(&rules)).with_state(api);
     for rule in &rules {
         router = router.route(&pattern(rule), forwarded(rule.clone()));
     }

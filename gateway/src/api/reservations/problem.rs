@@ -84,7 +84,7 @@ pub(super) fn unknown(why: &str) -> ErrorAnswer {
 pub(crate) fn of_identity(problem: ErrorAnswer) -> ErrorAnswer {
     let members = match problem.code() {
         "invalid_api_key" => named(ErrorReason::Unauthenticated),
-        "limiter_unavailable" => {
+        "limiter_unavailable" | "identity_provider_unavailable" => {
             let mut members = named(ErrorReason::Unreachable);
             members.insert("effect".into(), "none".into());
             members

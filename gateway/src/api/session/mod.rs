@@ -20,15 +20,10 @@ use serde_json::{Value, json};
 
 use super::JsonApi;
 use crate::answer::ErrorAnswer;
-use crate::config::PathRule;
 use crate::identity::site::Site;
 use crate::limits::KEY_SESSION_LIFE;
 
-/// `forwarded`: the paths of the proxy. They take precedence, as in releases without a console.
-pub(super) fn routes(forwarded: &[PathRule]) -> Router<Arc<JsonApi>> {
-    if forwarded.iter().any(|rule| rule.path.starts_with("/console/")) {
-        return Router::new();
-    }
+pub(super) fn routes() -> Router<Arc<JsonApi>> {
     Router::new()
         .route("/console/config", get(describe))
         .route("/console/sign-in", get(flow::begin))
