@@ -15,6 +15,7 @@ mod http;
 mod labels;
 mod media;
 mod models;
+mod people;
 mod proxy;
 mod record;
 mod relay;

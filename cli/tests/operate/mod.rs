@@ -8,6 +8,7 @@ mod machine;
 mod members;
 mod page;
 mod service;
+mod sign_in;
 
 /// Sections whose commands a module of this program runs.
 const SECTIONS: [&[&str]; 5] =

@@ -1,0 +1,255 @@
+//! How a browser signs in at the console.
+
+use std::collections::BTreeMap;
+
+use holdfast_proto::ledger::credential::Holder;
+use http_body_util::Empty;
+use hyper_util::rt::TokioExecutor;
+use serde_json::{Value, json};
+
+use super::{Company, ask, trust};
+use crate::client::{Answer, read};
+use crate::world::Door;
+
+const CONSOLE: (&str, &str) = ("x-holdfast-console", "1");
+
+/// Keeps cookies, and follows no redirect by itself.
+#[derive(Clone, Default)]
+struct Browser(BTreeMap<String, String>);
+
+impl Browser {
+    async fn send(
+        &mut self,
+        door: &Door,
+        method: &str,
+        path: &str,
+        headers: &[(&str, &str)],
+        body: Value,
+    ) -> Answer {
+        let cookies =
+            self.0.iter().map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>().join("; ");
+        let headers = [headers, &[("cookie", cookies.as_str())]].concat();
+        let answer = read(door.send(method, path, &headers, body.to_string()).await).await;
+        for line in answer.headers.get_all("set-cookie").into_iter().map(|line| line.to_str().unwrap()) {
+            let (name, value) = line.split(';').next().unwrap().split_once('=').unwrap();
+            assert!(line.contains("; HttpOnly") && name.len() + value.len() < 4_096, "{line}");
+            assert!(line.contains("SameSite=Strict") || name.ends_with("attempt"), "{line}");
+            assert_eq!(line.contains("; Secure"), name.starts_with("__Host-"), "{line}");
+            match line.contains("Max-Age=0;") {
+                true => self.0.remove(name),
+                false => self.0.insert(name.into(), value.into()),
+            };
+        }
+        answer
+    }
+
+    /// Opens an address of the gateway. Returns where it leads.
+    async fn open(&mut self, door: &Door, path: &str) -> String {
+        let answer = self.send(door, "GET", path, &[], Value::Null).await;
+        assert_eq!(answer.headers["cache-control"], "no-store");
+        answer.headers["location"].to_str().unwrap().to_owned()
+    }
+
+    /// Goes to the provider. Returns the path and the query with which it sends the browser back.
+    async fn begin(&mut self, door: &Door, query: &str) -> String {
+        let page = self.open(door, &format!("/console/sign-in{query}")).await;
+        let http = hyper_util::client::legacy::Client::builder(TokioExecutor::new())
+            .build_http::<Empty<bytes::Bytes>>();
+        let back = http.get(page.parse().unwrap()).await.unwrap();
+        back.headers()["location"]
+            .to_str()
+            .unwrap()
+            .strip_prefix(&format!("http://{}", door.address))
+            .unwrap()
+            .to_owned()
+    }
+
+    async fn sign_in(&mut self, door: &Door, query: &str) -> String {
+        let callback = self.begin(door, query).await;
+        self.open(door, &callback).await
+    }
+
+    async fn me(&mut self, door: &Door, headers: &[(&str, &str)]) -> Answer {
+        self.send(door, "GET", "/api/me", headers, Value::Null).await
+    }
+}
+
+#[tokio::test]
+async fn the_code_flow_gives_a_session_that_any_gateway_takes() {
+    let Company { world, door, provider } = &Company::new().await;
+    // So many groups do not fit into one cookie.
+    let groups: Vec<_> = (0..150).map(|n| format!("{n:036}")).collect();
+    provider.orders(|orders| orders.signs_in = json!({"sub": "ada", "tenant": "acme", "groups": groups}));
+    let config = door.get("/console/config", &[]).await.document();
+    assert_eq!(config, json!({"provider": true, "key": true, "dev": false, "demo": false}));
+    let mut browser = Browser::default();
+    assert_eq!(
+        browser.sign_in(door, "?return=%2Fconsole%2F%23%2Fuser%3Fq%3Dzo%C3%AB").await,
+        "/console/#/user?q=zo%C3%AB"
+    );
+    assert!(browser.0.len() > 1 && browser.0.keys().all(|name| name.starts_with("holdfast_session")));
+
+    let other = world.door("two", |config| trust(config, provider)).await;
+    let me = browser.me(&other, &[CONSOLE]).await;
+    assert!(me.status == 200 && me.text.contains("oidc:ada"), "{}", me.text);
+    // The cookie is no credential elsewhere.
+    for (method, path) in
+        [("POST", "/v1/chat/completions"), ("GET", "/api/quota/acme"), ("GET", "/api/usage/rows")]
+    {
+        assert_eq!(browser.send(door, method, path, &[CONSOLE], json!({})).await.status, 401, "{path}");
+    }
+    assert_eq!(browser.send(door, "POST", "/console/sign-out", &[CONSOLE], Value::Null).await.status, 204);
+    assert!(browser.0.is_empty());
+    assert_eq!(browser.me(door, &[CONSOLE]).await.status, 401);
+}
+
+#[tokio::test]
+async fn a_sign_in_returns_only_to_the_console() {
+    let Company { door, provider, .. } = &Company::new().await;
+    provider.orders(|orders| orders.signs_in = json!({"sub": "ada", "tenant": "acme"}));
+    let long = format!("/console/{}", "x".repeat(3_000));
+    for foreign in [
+        "https://other.internal/console/",
+        "//other.internal",
+        "/console/..//other.internal",
+        "/console/%252E%252e/x",
+        "/metrics",
+        "",
+        &long,
+    ] {
+        assert_eq!(Browser::default().sign_in(door, &format!("?return={foreign}")).await, "/console/");
+    }
+    assert_eq!(
+        Browser::default().sign_in(door, "?return=/console/%5C%0D%0Ax:y").await,
+        "/console/%5C%0D%0Ax:y"
+    );
+}
+
+#[tokio::test]
+async fn a_failed_sign_in_says_why_and_gives_no_session() {
+    let Company { world, door, provider } = &Company::new().await;
+    let failed = |browser: &Browser, back: String, code: &str| {
+        assert_eq!(back, format!("/console/?sign_in_error={code}"));
+        assert!(browser.0.keys().all(|name| !name.contains("session")));
+    };
+    let ada = json!({"sub": "ada", "tenant": "acme"});
+    for (claims, secret, code) in [
+        (Value::Null, None, "provider_refused"),
+        (ada.clone(), Some("wanted".to_owned()), "provider_refused"),
+        (json!({"sub": "ada"}), None, "no_access"),
+        (json!({"sub": "ada", "tenant": "acme", "nonce": "of another"}), None, "bad_token"),
+        (json!({"sub": "ada", "tenant": "acme", "aud": "payroll"}), None, "bad_token"),
+    ] {
+        provider.orders(|orders| (orders.signs_in, orders.client_secret) = (claims, secret));
+        let mut browser = Browser::default();
+        let back = browser.sign_in(door, "").await;
+        failed(&browser, back, code);
+    }
+
+    // Somebody sends another browser to the callback of their own sign-in.
+    provider.orders(|orders| orders.signs_in = ada);
+    let (foreign, mut browser) = (Browser::default().begin(door, "").await, Browser::default());
+    let back = browser.open(door, &foreign).await;
+    failed(&browser, back, "stale_attempt");
+    let own = browser.begin(door, "").await;
+    let back = browser.open(door, &foreign).await;
+    failed(&browser, back, "stale_attempt");
+    // A stolen code lacks its verifier.
+    let stolen = format!("{}&{}", foreign.split_once('&').unwrap().0, own.split_once('&').unwrap().1);
+    let back = browser.open(door, &stolen).await;
+    failed(&browser, back, "provider_refused");
+
+    provider.orders(|orders| orders.is_down = true);
+    let new = world.door("two", |config| trust(config, provider)).await;
+    let back = browser.open(&new, "/console/sign-in").await;
+    failed(&browser, back, "provider_unreachable");
+    let back = browser.open(&world.door("three", |_| ()).await, "/console/sign-in").await;
+    failed(&browser, back, "not_configured");
+}
+
+#[tokio::test]
+async fn the_secret_of_the_console_comes_from_the_environment() {
+    let Company { world, provider, .. } = &Company::new().await;
+    // A test cannot set a variable, so it takes one that it has.
+    let (variable, secret) = std::env::vars()
+        .find(|(_, value)| value.len() > 1 && value.bytes().all(|byte| byte.is_ascii_lowercase()))
+        .unwrap();
+    provider.orders(|orders| {
+        (orders.signs_in, orders.client_secret) = (json!({"sub": "ada", "tenant": "acme"}), Some(secret))
+    });
+    let with = |name: &str, variable: &str| {
+        world.config(name, |config| {
+            trust(config, provider);
+            config.oidc.client_secret_env = variable.to_owned();
+        })
+    };
+    assert_eq!(
+        Browser::default().sign_in(&world.serve(with("two", &variable), None).await.unwrap(), "").await,
+        "/console/"
+    );
+    assert!(world.serve(with("three", "HOLDFAST_TEST_NOT_SET"), None).await.is_none());
+}
+
+#[tokio::test]
+async fn another_site_can_neither_use_a_session_nor_begin_or_end_one() {
+    let Company { world, provider, .. } = &Company::new().await;
+    let door = &world
+        .door("two", |config| {
+            trust(config, provider);
+            config.cors_origins = vec!["*".into()];
+        })
+        .await;
+    world.set_key("kim", "hf_kim", Holder::Operator).await;
+    let (mut browser, key) = (Browser::default(), json!({"key": "hf_kim"}));
+    for (body, status) in
+        [(json!({"key": "hf_wrong"}), 401), (json!("hf_kim"), 400), (json!({"key": "k".repeat(30_000)}), 400)]
+    {
+        let answer = browser.send(door, "POST", "/console/session", &[CONSOLE], body).await;
+        assert!(
+            answer.status == status && !answer.text.contains("hf_kim") && browser.0.is_empty(),
+            "{}",
+            answer.text
+        );
+    }
+    assert_eq!(browser.send(door, "POST", "/console/session", &[CONSOLE], key.clone()).await.status, 204);
+    let own = format!("http://{}", door.address);
+    assert_eq!(
+        browser.me(door, &[CONSOLE, ("origin", &own), ("sec-fetch-site", "same-origin")]).await.status,
+        200
+    );
+    assert_eq!(browser.me(door, &[]).await.status, 401);
+
+    let dev = world.door("dev", |_| ()).await;
+    for foreign in [
+        ("origin", "https://other.internal"),
+        ("origin", "null"),
+        ("sec-fetch-site", "cross-site"),
+        ("sec-fetch-site", "same-site"),
+    ] {
+        for (door, method, path) in [
+            (door, "GET", "/api/me"),
+            (&dev, "GET", "/api/me"),
+            (door, "POST", "/console/session"),
+            (door, "POST", "/console/sign-out"),
+        ] {
+            let answer = browser.send(door, method, path, &[CONSOLE, foreign], key.clone()).await;
+            assert!(
+                answer.status == 403 && answer.text.contains("cross_site"),
+                "{path} {foreign:?}: {}",
+                answer.text
+            );
+            assert!(
+                !answer.headers.contains_key("set-cookie")
+                    && !answer.headers.contains_key("access-control-allow-origin")
+            );
+        }
+    }
+    assert_eq!(browser.send(door, "POST", "/console/sign-out", &[], Value::Null).await.status, 403);
+
+    // Behind TLS, a cookie that a neighbouring host could have set does not count.
+    let tls = [CONSOLE, ("x-forwarded-proto", "https")];
+    assert_eq!(browser.me(door, &tls).await.status, 401);
+    browser.send(door, "POST", "/console/session", &tls, key).await;
+    assert_eq!(browser.me(door, &tls).await.status, 200);
+    assert_eq!(ask(door, "hf_kim").await.status, 403);
+}
