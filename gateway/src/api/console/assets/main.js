@@ -7,11 +7,12 @@ import { may, me, readMe } from "./app/session.js";
 import { signInPage, takeFailure } from "./app/sign-in.js";
 import { VIEWS, offered } from "./app/views.js";
 import { empty, heading, notify, stack } from "./parts/blocks.js";
+import { closeDialogs } from "./parts/dialog.js";
 import { h, replace } from "./parts/dom.js";
 import { problemBox, settled } from "./parts/loading.js";
 
-/** The view before stays so long while the next one loads, so that the page does not flicker. */
-const PATIENCE_MS = 500;
+/** The view before stays so long while the next one loads, so that the page does not flicker, and keeps its place and its focus. */
+const PATIENCE_MS = { otherView: 400, sameView: 5000 };
 
 const root = /** @type {HTMLElement} */ (document.getElementById("page"));
 /** @type {import("./app/types.js").Ways} */
@@ -19,14 +20,13 @@ let ways;
 /** @type {ReturnType<typeof frame> | undefined} */
 let framed;
 let shownName = "";
-let shownTitle = "";
 let turn = 0;
 
 /** @param {string} [message] */
 function showSignIn(message) {
   turn++;
   framed = undefined;
-  for (const dialog of document.querySelectorAll("dialog")) dialog.close();
+  closeDialogs();
   document.title = "Sign in · Holdfast";
   replace(root, signInPage(ways, message, refresh));
 }
@@ -65,6 +65,9 @@ function nameOf(control) {
   return control instanceof HTMLElement ? (control.dataset.name ?? control.ariaLabel ?? control.textContent) : null;
 }
 
+/** @param {HTMLElement} view */
+const titleOf = (view) => view.querySelector("h1")?.textContent;
+
 /**
  * @param {HTMLElement} main
  * @param {HTMLElement} content
@@ -72,10 +75,10 @@ function nameOf(control) {
 function swap(main, content) {
   const title = content.querySelector("h1");
   const focused = main.contains(document.activeElement) ? nameOf(document.activeElement) : null;
-  const isSame = title?.textContent === shownTitle;
+  const isSame = titleOf(content) === titleOf(main);
   const isFirst = main.childElementCount === 0;
-  shownTitle = title?.textContent ?? "";
-  document.title = `${shownTitle} · Holdfast`;
+  document.title = `${titleOf(content)} · Holdfast`;
+  main.ariaBusy = null;
   replace(main, content);
   if (!isSame) scrollTo(0, 0);
   if (isFirst || (isSame && focused === null)) return;
@@ -86,6 +89,7 @@ function swap(main, content) {
 
 async function show() {
   const own = ++turn;
+  if (framed) framed.main.ariaBusy = "true";
   try {
     ways ??= await documentOf(call("GET", "config"));
     await readMe();
@@ -107,11 +111,13 @@ async function show() {
   const view = VIEWS.find((one) => one.id === id);
   mark(view?.below ?? id);
   const content = h("div", { class: "view" }, contentOf(view, parameters));
-  await Promise.race([settled(), new Promise((done) => setTimeout(done, PATIENCE_MS))]);
+  const patienceMs = titleOf(content) === titleOf(main) ? PATIENCE_MS.sameView : PATIENCE_MS.otherView;
+  await Promise.race([settled(), new Promise((done) => setTimeout(done, patienceMs))]);
   if (own === turn) swap(main, content);
 }
 
 restoreTheme();
+addEventListener("hashchange", closeDialogs);
 addEventListener("hashchange", show);
 addEventListener("refresh", show);
 addEventListener("signed-out", sessionEnded);

@@ -8,21 +8,22 @@ import { problemBox } from "./loading.js";
 
 /** @import { Child } from "./dom.js" */
 
+export function closeDialogs() {
+  for (const dialog of document.querySelectorAll("dialog")) dialog.close();
+}
+
 /**
  * @param {string} title
  * @param {(close: () => void) => Child} content
  * @param {boolean} [isWide]
  */
 export function openDialog(title, content, isWide = false) {
+  closeDialogs();
   const id = newId();
   const dialog = h("dialog", { "aria-labelledby": id, class: isWide && "wide" });
   const close = () => dialog.close();
   dialog.append(stack(h("h2", { id }, title), content(close)));
-  dialog.addEventListener("close", () => {
-    dialog.remove();
-    removeEventListener("hashchange", close);
-  });
-  addEventListener("hashchange", close);
+  dialog.addEventListener("close", () => dialog.remove());
   document.body.append(dialog);
   dialog.showModal();
   return dialog;
@@ -56,6 +57,8 @@ export function ask({ title, content, confirm, isGrave, isWide, act }) {
       notify(next);
       refresh();
     } catch (error) {
+      // The person may have closed the dialog while it waited.
+      if (!said.isConnected) return notify(`${title} failed: ${error instanceof Error ? error.message : error}`);
       said.hidden = false;
       replace(said, problemBox(error));
       said.scrollIntoView({ block: "nearest" });
