@@ -10,7 +10,6 @@ mod export;
 mod failure;
 mod http;
 mod import;
-mod lint;
 mod listing;
 mod log_throttle;
 mod output;

@@ -5,6 +5,7 @@ use std::io::{ErrorKind, Write};
 use comfy_table::presets::NOTHING;
 use comfy_table::{Cell, CellAlignment, ColumnConstraint, ContentArrangement, Row, Table, Width};
 pub use holdfast_proto::json::put_u64;
+pub use holdfast_proto::json::words::grouped_wide;
 use serde_json::Value;
 
 use crate::failure::{Failure, Outcome};
@@ -145,19 +146,6 @@ fn is_number(text: &str) -> bool {
 /// Groups the digits: 12345678 becomes `12 345 678`.
 pub fn grouped(number: u64) -> String {
     grouped_wide(number.into())
-}
-
-/// The same for a sum.
-pub fn grouped_wide(number: u128) -> String {
-    let digits = number.to_string();
-    let mut text = String::new();
-    for (i, digit) in digits.chars().enumerate() {
-        if i > 0 && (digits.len() - i).is_multiple_of(3) {
-            text.push(' ');
-        }
-        text.push(digit);
-    }
-    text
 }
 
 #[cfg(test)]

@@ -116,6 +116,14 @@ impl Client {
         client
     }
 
+    /// As [`Client::with_deadline`], and one attempt may take all this time. For calls that read a whole book, such as an audit.
+    #[must_use]
+    pub fn with_patience(&self, deadline: Duration) -> Client {
+        let mut client = self.with_deadline(deadline);
+        client.options.attempt_timeout = deadline;
+        client
+    }
+
     /// Returns a handle whose reads are answered from what the asked member has applied, without asking the quorum. They may be
     /// stale. All other reads are linearizable.
     #[must_use]

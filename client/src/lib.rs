@@ -73,6 +73,7 @@ mod verify;
 pub use crate::core::{QueueFull, Turn};
 pub use admin::backup::Backup;
 pub use admin::events::Events;
+pub use admin::keys::{new_secret, new_webhook_secret, read_webhook_secret};
 pub use admin::usage::record::{UsageRows, Verified};
 pub use client::Client;
 pub use command::Command;

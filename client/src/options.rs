@@ -20,6 +20,8 @@ pub(crate) struct CallOptions {
     pub(crate) deadline: Duration,
     pub(crate) attempt_timeout: Duration,
     pub(crate) stale: bool,
+    /// Most entries on a page of a list; 0: as many as the member gives.
+    pub(crate) page_entries_max: u32,
     pub(crate) want_digest: bool,
     pub(crate) want_quota: bool,
     /// Whether reads and operators' calls make one attempt only.
@@ -62,6 +64,7 @@ impl ClientBuilder {
                 deadline: CALL_DEADLINE,
                 attempt_timeout: ATTEMPT_TIMEOUT,
                 stale: false,
+                page_entries_max: 0,
                 want_digest: false,
                 want_quota: false,
                 once: false,

@@ -17,7 +17,7 @@
 //! | `identity`, `upstream` | who calls; the servers that requests go to |
 //! | `answer` | errors and quota headers |
 //! | `admission` | all dealings with the ledger: policy, operations, journal, emergency shards, reports, traffic |
-//! | `config`, `metrics` | what operators set, and what they see |
+//! | `config`, `metrics`, `review` | what operators set, what they see, and what cannot work in their plans |
 //! | [`llm`] | the providers' APIs, without I/O |
 //! | `breaker`, `lazy_timeout`, `log_throttle` | small tools |
 //! | [`limits`] | fixed maxima and timeouts |
@@ -46,6 +46,8 @@ mod log_throttle;
 mod metrics;
 mod moved;
 mod proxy;
+#[doc(hidden)]
+pub mod review;
 mod serve;
 mod upstream;
 

@@ -8,7 +8,7 @@ const FLOORS: &[&[&str]] = &[
     &["limits", "unix_ms"],
     &["breaker", "lazy_timeout", "log_throttle"],
     &["llm"],
-    &["config", "metrics"],
+    &["config", "metrics", "review"],
     &["admission"],
     &["answer"],
     &["identity", "upstream"],

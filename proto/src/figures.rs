@@ -1,6 +1,9 @@
 //! Figures about quotas that the command line and gateways share.
 
-use holdfast_ledger::plan::{Level, Limit, Override, Period, Plan, Rule, TenantRecord, at_this_pace_ms};
+use holdfast_ledger::command::Request;
+use holdfast_ledger::plan::{
+    Level, Limit, Override, Period, Plan, Rule, TenantRecord, TokenClasses, at_this_pace_ms,
+};
 use holdfast_ledger::rules::TRAFFIC_REPORTS;
 use holdfast_ledger::unit::Unit;
 
@@ -104,6 +107,39 @@ pub fn main_line<'a>(lines: impl Iterator<Item = &'a v1::QuotaLine> + Clone) -> 
 pub fn used_up_at_ms(line: &v1::QuotaLine, now_ms: u64) -> Option<u64> {
     let (start_ms, reset_ms, remaining) = (line.epoch_start_ms?, line.reset_at_ms?, line.remaining?);
     at_this_pace_ms(line.used.saturating_add(line.held), remaining, start_ms..reset_ms, now_ms)
+}
+
+/// Adds the price of a request's tokens as a gateway does. `prompt` of them are input, the others output. False: the request names
+/// money itself, no limit counts money, or there is no price.
+pub fn add_price(plan: &Plan, request: &mut Request, prompt: u64) -> bool {
+    let counts_money = plan.limits_for(request).any(|limit| limit.unit == Unit::Micros);
+    let model = request.model.as_ref().map_or("", |model| model.as_str());
+    let price = plan.prices.as_ref().and_then(|prices| prices.price(model));
+    let price = price.filter(|_| counts_money && request.amounts.get(Unit::Micros).is_none());
+    let (Some(tokens), Some(price)) = (request.amounts.get(Unit::Tokens), price) else { return false };
+    let cost = |tokens: u64| {
+        let input = prompt.min(tokens);
+        price.cost(TokenClasses { input, output: tokens - input, ..TokenClasses::default() }, None)
+    };
+    request.amounts.set(Unit::Micros, Some(cost(tokens)));
+    if request.minimum.get(Unit::Micros).is_none() {
+        request.minimum.set(Unit::Micros, request.minimum.get(Unit::Tokens).map(cost));
+    }
+    true
+}
+
+/// Whether a subject has every value that a filter has, whatever its limit is.
+pub fn has_all(subject: &v1::LimitSubject, filter: &v1::LimitSubject) -> bool {
+    let v1::LimitSubject { limit: _, tenant, user, route, model, region, labels } = filter;
+    let names = [
+        (tenant, &subject.tenant),
+        (user, &subject.user),
+        (route, &subject.route),
+        (model, &subject.model),
+        (region, &subject.region),
+    ];
+    names.into_iter().all(|(wanted, own)| wanted.is_none() || wanted == own)
+        && labels.iter().all(|label| subject.labels.contains(label))
 }
 
 #[cfg(test)]

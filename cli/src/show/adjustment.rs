@@ -1,81 +1,12 @@
 //! The receipt of an adjustment.
 
-use holdfast_proto::json::put_labels;
 use holdfast_proto::v1;
 use holdfast_proto::v1::adjustment_kind::Kind;
-use serde_json::{Map, Value, json};
 
 use super::Money;
 use super::subject::keys_text;
-use super::words::{epoch, instant, unit};
-use crate::output::{Rows, grouped, put_u64};
-
-/// As a JSON document.
-pub fn adjustment_document(revision: u64, adjustment: &v1::Adjustment) -> Value {
-    let request = adjustment.request.clone().unwrap_or_default();
-    let subject = request.subject.unwrap_or_default();
-    let mut object = Map::new();
-    for (name, value) in [
-        ("id", json!(request.id)),
-        ("limit", json!(subject.limit)),
-        ("tenant", json!(subject.tenant)),
-        ("user", json!(subject.user)),
-        ("route", json!(subject.route)),
-        ("model", json!(subject.model)),
-        ("region", json!(subject.region)),
-        ("unit", unit(adjustment.unit).into()),
-        ("epoch", epoch(adjustment.epoch_start_ms).into()),
-        ("what", what_document(request.what.as_ref())),
-        ("actor", json!(request.actor)),
-        ("reason", json!(request.reason)),
-        ("before", standing_document(adjustment.before.as_ref())),
-        ("after", standing_document(adjustment.after.as_ref())),
-    ] {
-        object.insert(name.to_owned(), value);
-    }
-    put_labels(&mut object, &subject.labels);
-    put_u64(&mut object, "revision", revision);
-    put_u64(&mut object, "booked_revision", adjustment.revision);
-    put_u64(&mut object, "generation", adjustment.generation);
-    put_u64(&mut object, "at_ms", adjustment.at_ms);
-    object.into()
-}
-
-fn what_document(what: Option<&v1::AdjustmentKind>) -> Value {
-    let mut object = Map::new();
-    match what.and_then(|what| what.kind.as_ref()) {
-        Some(Kind::Grant(amount)) => put_u64(&mut object, "grant", *amount),
-        Some(Kind::Take(amount)) => put_u64(&mut object, "take", *amount),
-        Some(Kind::Charge(amount)) => put_u64(&mut object, "charge", *amount),
-        Some(Kind::Correct(amount)) => put_u64(&mut object, "correct", *amount),
-        Some(Kind::SetUsed(used)) => put_u64(&mut object, "set_used", *used),
-        Some(Kind::Boost(boost)) => {
-            put_u64(&mut object, "boost", boost.amount);
-            object.insert("until".into(), instant(boost.until_ms).into());
-        }
-        Some(Kind::EndBoost(boost)) => drop(object.insert("end_boost".into(), json!(boost))),
-        None => {}
-    }
-    object.into()
-}
-
-fn standing_document(standing: Option<&v1::Standing>) -> Value {
-    let Some(standing) = standing else { return Value::Null };
-    let mut object = Map::new();
-    for (name, value) in [
-        ("used", Some(standing.used)),
-        ("held", Some(standing.held)),
-        ("limit", standing.limit),
-        ("remaining", standing.remaining),
-        ("debt", Some(standing.debt)),
-    ] {
-        match value {
-            Some(value) => put_u64(&mut object, name, value),
-            None => drop(object.insert(name.to_owned(), Value::Null)),
-        }
-    }
-    object.into()
-}
+use super::words::epoch;
+use crate::output::{Rows, grouped};
 
 /// As text.
 pub fn adjustment_text(adjustment: &v1::Adjustment, money: &Money) -> String {

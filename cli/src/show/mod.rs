@@ -15,17 +15,21 @@ mod top;
 mod traffic;
 mod words;
 
-pub use adjustment::{adjustment_document, adjustment_text};
-pub use dispute::{dispute_document, dispute_rows};
-pub use explanation::{explanation_document, explanation_text};
-pub use hidden::{hidden_changes_text, put_hidden, tenant_command};
-pub use holdfast_proto::json::{receipt_document, tombstone_document};
+pub use adjustment::adjustment_text;
+pub use dispute::dispute_rows;
+pub use explanation::explanation_text;
+pub use hidden::hidden_changes_text;
+pub use holdfast_proto::json::{
+    adjustment_document, dispute_document, explanation_document, plan_status_document, put_hidden,
+    receipt_document, tenant_command, tombstone_document,
+};
+pub use holdfast_proto::usage::request_document;
 pub use money::{Money, signed, signed_money};
 pub use plan_diff::{changes_text, losses_text};
-pub use plan_status::{NO_PLAN_TEXT, plan_status_document, plan_status_text};
+pub use plan_status::{NO_PLAN_TEXT, plan_status_text};
 pub use quota::quota_text;
 pub use receipt::{amounts_text, receipt_text, receipt_units};
-pub use request::{request_document, request_text};
+pub use request::request_text;
 pub use subject::{
     joined, labels_text, level_of_limit, limit_text, override_document, override_in, override_text,
     subject_document, whose_text,

@@ -2,6 +2,7 @@
 
 use holdfast_ledger::plan::Plan;
 use holdfast_ledger::unit::Unit;
+use holdfast_proto::json::words::{fraction, with_currency};
 use holdfast_proto::v1;
 use holdfast_proto::words::Word;
 
@@ -130,22 +131,6 @@ impl Money {
         }
         shown + rest + reason
     }
-}
-
-/// Millionths as money: `1 250 EUR`, `12.50 EUR`.
-fn with_currency(micros: u64, currency: &str) -> String {
-    format!("{} {currency}", fraction(micros.into(), 6))
-}
-
-/// A number of parts, of which 10^`digits` make one: `1 250`, `12.50`.
-pub(super) fn fraction(parts: u128, digits: u32) -> String {
-    let one = 10_u128.pow(digits);
-    let (whole, part) = (grouped_wide(parts / one), parts % one);
-    if part == 0 {
-        return whole;
-    }
-    let part = format!("{part:0width$}", width = digits as usize);
-    format!("{whole}.{:0<2}", part.trim_end_matches('0'))
 }
 
 fn sign(number: i128) -> &'static str {

@@ -3,89 +3,13 @@
 use std::collections::BTreeMap;
 
 use holdfast_proto::v1;
-use serde_json::{Map, Value};
 
 use super::Money;
 use super::words::{instant, name, unit};
-use crate::output::{Rows, grouped, put_u64};
+use crate::output::{Rows, grouped};
 
 /// The maximum number of rows of tenants that a text shows.
 const REFUSED_SHOWN_MAX: usize = 50;
-
-/// As a JSON document.
-pub fn plan_status_document(status: &v1::PlanStatusResponse) -> Value {
-    let mut object = Map::new();
-    put_u64(&mut object, "revision", status.revision);
-    put_u64(&mut object, "generation", status.generation);
-    object.insert("rollouts".into(), status.routes.iter().map(rollout_document).collect());
-    object.insert("rollbacks".into(), status.rollbacks.iter().map(rollback_document).collect());
-    object.into()
-}
-
-fn rollout_document(route: &v1::RouteRollout) -> Value {
-    let mut object = Map::new();
-    object.insert("route".into(), route.route.clone().into());
-    object.insert("rollout".into(), route.rollout.clone().into());
-    object.insert("since".into(), route.since_ms.map(instant).into());
-    for (name, count) in [
-        ("normal", route.normal),
-        ("degraded_light", route.degraded_light),
-        ("degraded_heavy", route.degraded_heavy),
-        ("undecided", route.undecided),
-    ] {
-        put_u64(&mut object, name, count);
-    }
-    let mut rejected = Map::new();
-    for one in &route.rejected {
-        put_u64(&mut rejected, &one.limit, one.count);
-    }
-    object.insert("rejected".into(), rejected.into());
-    let mut tenants: BTreeMap<&str, Map<String, Value>> = BTreeMap::new();
-    for one in &route.rejected_by_tenant {
-        put_u64(tenants.entry(&one.tenant).or_default(), &one.limit, one.count);
-    }
-    let tenants: Map<String, Value> =
-        tenants.into_iter().map(|(tenant, limits)| (tenant.to_owned(), limits.into())).collect();
-    object.insert("rejected_by_tenant".into(), tenants.into());
-    object.into()
-}
-
-fn rollback_document(rollback: &v1::RollbackStatus) -> Value {
-    let mut object = Map::new();
-    for (name, value) in [
-        ("generation", rollback.generation),
-        ("restored", rollback.restored),
-        ("first", rollback.first),
-        ("last", rollback.last),
-        ("at_ms", rollback.at_ms),
-        ("reserved", rollback.reserved),
-        ("started", rollback.started),
-        ("usage_unknown", rollback.usage_unknown),
-    ] {
-        put_u64(&mut object, name, value);
-    }
-    object.insert("actor".into(), rollback.actor.clone().into());
-    object.insert("drained".into(), rollback.drained.into());
-    let mut held = Map::new();
-    for amount in &rollback.held {
-        put_wide(&mut held, &unit(amount.unit), &amount.amount);
-    }
-    object.insert("held".into(), held.into());
-    let mut debts = Map::new();
-    for debt in &rollback.debts {
-        put_wide(&mut debts, &debt.limit, &debt.debt);
-    }
-    object.insert("debts".into(), debts.into());
-    object.into()
-}
-
-/// Puts a decimal number: as a number if it fits in 64 bits, else as text under its name with `_str`.
-pub fn put_wide(object: &mut Map<String, Value>, name: &str, amount: &str) {
-    match amount.parse() {
-        Ok(amount) => put_u64(object, name, amount),
-        Err(_) => drop(object.insert(format!("{name}_str"), amount.into())),
-    }
-}
 
 /// Text if no plan was ever published.
 pub const NO_PLAN_TEXT: &str = "no plan is published yet: `holdfast plan apply FILE` publishes one\n";

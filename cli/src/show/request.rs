@@ -1,15 +1,12 @@
 //! One request of the usage record: who and what, its rows, their legs, and the arithmetic of its price.
 
 use holdfast_client::{usage, v1};
-use serde_json::{Value, json};
+use holdfast_proto::json::words::fraction;
+use holdfast_proto::usage::{Arithmetic, PRODUCT_DIGITS};
 
-use super::money::fraction;
 use super::{amounts_text, instant, labels_text, name, one_line, signed, signed_money, unit, whose_text};
 use crate::export::amount;
 use crate::output::{Rows, grouped};
-
-/// A quantity times the price of a million, which is in millionths, has so many digits after the point.
-const PRODUCT_DIGITS: u32 = 12;
 
 /// The columns that are the same in all rows of a request, or that a later row knows better.
 const FACTS: [&str; 17] = [
@@ -32,101 +29,47 @@ const FACTS: [&str; 17] = [
     "actor",
 ];
 
-/// How the sender of a row came to its cost.
-struct Arithmetic<'a> {
-    details: &'a v1::UsageDetails,
-    /// Tokens and fees, each with its amount if its price is known.
-    lines: Vec<(&'a v1::UsageItem, Option<u128>)>,
-    sum: Option<u128>,
-    cost: Option<u64>,
-}
-
-impl<'a> Arithmetic<'a> {
-    /// `None`: the row names neither tokens nor fees.
-    fn of(row: &'a v1::UsageRow) -> Option<Arithmetic<'a>> {
-        let details = row.details.as_ref()?;
-        let product = |item: &v1::UsageItem| Some(u128::from(item.quantity) * u128::from(item.price?));
-        let lines: Vec<_> =
-            details.tokens.iter().chain(&details.fees).map(|item| (item, product(item))).collect();
-        let cost = usage::cost_of(details);
-        // A fee without a price adds nothing.
-        let sum = cost.and(lines.iter().filter_map(|(_, amount)| *amount).try_fold(0, u128::checked_add));
-        (!lines.is_empty()).then_some(Arithmetic { details, lines, sum, cost })
+/// `booked` is the cost of the request after this row.
+fn arithmetic_text(price: &Arithmetic<'_>, row: &v1::UsageRow, booked: i128) -> String {
+    let currency = &row.currency;
+    let money = |parts: Option<u128>, digits| match parts {
+        Some(parts) => format!("{} {currency}", fraction(parts, digits)).trim_end().to_owned(),
+        None => "not known".to_owned(),
+    };
+    let title = format!("price of row {}", grouped(row.number));
+    let mut table = Rows::new([title.as_str(), "quantity", "a million cost", "amount"]);
+    for (item, amount) in &price.lines {
+        let price = money(item.price.map(u128::from), 6);
+        table.add([name(&item.name), grouped(item.quantity), price, money(*amount, PRODUCT_DIGITS)]);
     }
-
-    fn document(&self) -> Value {
-        let plain = |parts: u128, digits| fraction(parts, digits).replace(' ', "");
-        let line = |(item, amount): &(&v1::UsageItem, Option<u128>)| {
-            json!({
-                "name": item.name,
-                "quantity": item.quantity,
-                "per_million": item.price.map(|price| plain(price.into(), 6)),
-                "amount": amount.map(|amount| plain(amount, PRODUCT_DIGITS)),
-            })
-        };
-        let factor = |factor: &v1::UsageFactor| json!({"name": factor.name, "percent": factor.percent});
-        json!({
-            "lines": self.lines.iter().map(line).collect::<Vec<_>>(),
-            "sum": self.sum.map(|sum| plain(sum, PRODUCT_DIGITS)),
-            "factors": self.details.factors.iter().map(factor).collect::<Vec<_>>(),
-            "cost": self.cost.map(|cost| plain(cost.into(), 6)),
-        })
+    let mut add = |what: String, amount| table.add([what, String::new(), String::new(), amount]);
+    add("sum".into(), money(price.sum, PRODUCT_DIGITS));
+    for factor in &price.details.factors {
+        add(format!("times, for {}", name(&factor.name)), format!("{} %", factor.percent));
     }
-
-    /// `booked` is the cost of the request after this row.
-    fn text(&self, row: &v1::UsageRow, booked: i128) -> String {
-        let currency = &row.currency;
-        let money = |parts: Option<u128>, digits| match parts {
-            Some(parts) => format!("{} {currency}", fraction(parts, digits)).trim_end().to_owned(),
-            None => "not known".to_owned(),
-        };
-        let title = format!("price of row {}", grouped(row.number));
-        let mut table = Rows::new([title.as_str(), "quantity", "a million cost", "amount"]);
-        for (item, amount) in &self.lines {
-            let price = money(item.price.map(u128::from), 6);
-            table.add([name(&item.name), grouped(item.quantity), price, money(*amount, PRODUCT_DIGITS)]);
-        }
-        let mut add = |what: String, amount| table.add([what, String::new(), String::new(), amount]);
-        add("sum".into(), money(self.sum, PRODUCT_DIGITS));
-        for factor in &self.details.factors {
-            add(format!("times, for {}", name(&factor.name)), format!("{} %", factor.percent));
-        }
-        add("cost, rounded up".into(), money(self.cost.map(u128::from), 6));
-        let earlier = booked - amount(row, v1::Unit::Micros);
-        if earlier != 0 {
-            add("booked before".into(), signed_money(earlier, currency));
-            add("booked by this row".into(), signed_money(booked - earlier, currency));
-        }
-        let mut text = table.text();
-        if self.details.price_generation != 0 {
-            text += &format!("The prices are those of generation {}.\n", self.details.price_generation);
-        }
-        if self.cost.is_some_and(|cost| i128::from(cost) != booked) {
-            text += &format!("The ledger has booked {} instead.\n", signed_money(booked, currency));
-        }
-        text
+    add("cost, rounded up".into(), money(price.cost.map(u128::from), 6));
+    let earlier = booked - amount(row, v1::Unit::Micros);
+    if earlier != 0 {
+        add("booked before".into(), signed_money(earlier, currency));
+        add("booked by this row".into(), signed_money(booked - earlier, currency));
     }
+    let mut text = table.text();
+    if price.details.price_generation != 0 {
+        text += &format!("The prices are those of generation {}.\n", price.details.price_generation);
+    }
+    if price.cost.is_some_and(|cost| i128::from(cost) != booked) {
+        text += &format!("The ledger has booked {} instead.\n", signed_money(booked, currency));
+    }
+    text
 }
 
 /// `rows` are those of one request, oldest first.
-pub fn request_document(rows: &[v1::UsageRow]) -> Value {
-    let document = |row| {
-        let mut document = usage::row_json(row);
-        if let Some(arithmetic) = Arithmetic::of(row) {
-            document["arithmetic"] = arithmetic.document();
-        }
-        document
-    };
-    json!({"id": rows.first().map(|row| &row.id), "rows": rows.iter().map(document).collect::<Vec<_>>()})
-}
-
-/// The same for people.
 pub fn request_text(rows: &[v1::UsageRow]) -> String {
     let mut parts = vec![facts(rows), bookings(rows)];
     let mut booked = 0;
     for row in rows {
         booked += amount(row, v1::Unit::Micros);
-        parts.extend(Arithmetic::of(row).map(|arithmetic| arithmetic.text(row, booked)));
+        parts.extend(Arithmetic::of(row).map(|arithmetic| arithmetic_text(&arithmetic, row, booked)));
     }
     parts.push(legs(rows));
     parts.retain(|part| !part.is_empty());

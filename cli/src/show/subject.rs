@@ -1,13 +1,11 @@
 //! Subjects of limits, their labels and their amounts.
 
 use holdfast_ledger::plan::{Level, Limit, Override};
-use holdfast_proto::json::put_labels;
+pub use holdfast_proto::json::{override_document, override_in, subject_document};
 use holdfast_proto::v1;
-use serde_json::{Map, Value};
 
 use super::Money;
 use super::words::{level, name};
-use crate::output::put_u64;
 
 /// `key=ci run="nightly build"`.
 pub fn labels_text(labels: &[v1::Label]) -> String {
@@ -47,16 +45,6 @@ pub fn whose_text(subject: &v1::LimitSubject) -> String {
     }
 }
 
-/// The members of a subject in a JSON document.
-pub fn subject_document(subject: &v1::LimitSubject) -> Map<String, Value> {
-    let v1::LimitSubject { limit, tenant, user, route, model, region, labels } = subject;
-    let mut object = Map::from_iter([("limit".to_owned(), limit.as_str().into())]);
-    let names = [("tenant", tenant), ("user", user), ("route", route), ("model", model), ("region", region)];
-    object.extend(names.map(|(key, value)| (key.to_owned(), value.clone().into())));
-    put_labels(&mut object, labels);
-    object
-}
-
 /// The level of a limit for people: `global`, `group`, `tenant`, `user`, or the labels below the tenant, such as `run`.
 pub fn level_of_limit(limit: &Limit) -> String {
     level_text(limit.scope.level, limit.labels.iter().map(String::as_str))
@@ -92,25 +80,5 @@ pub fn override_text(limit: &str, amount: Override, money: &Money) -> String {
         }
         Override::Amount { amount, burst: None } => shown(amount),
         Override::Unlimited => "unlimited".to_owned(),
-    }
-}
-
-/// The same in JSON: an object with `amount`, which is null for unlimited, and perhaps `burst`.
-pub fn override_document(amount: Override) -> Map<String, Value> {
-    let mut object = Map::from_iter([("amount".to_owned(), Value::Null)]);
-    if let Override::Amount { amount, burst } = amount {
-        put_u64(&mut object, "amount", amount);
-        burst.into_iter().for_each(|burst| put_u64(&mut object, "burst", burst));
-    }
-    object
-}
-
-/// The amount in an entry of a record.
-pub fn override_in(entry: &v1::LimitOverride) -> Override {
-    match entry.rule {
-        Some(v1::limit_override::Rule::Amount(v1::AmountOverride { amount, burst })) => {
-            Override::Amount { amount, burst }
-        }
-        _ => Override::Unlimited,
     }
 }

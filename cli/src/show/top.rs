@@ -2,13 +2,13 @@
 
 use holdfast_ledger::plan::{Level, Limit};
 use holdfast_proto::figures::used_up_at_ms;
+use holdfast_proto::json::put_wide;
 use holdfast_proto::json::quota_line_document;
 use holdfast_proto::v1;
 use holdfast_proto::words::Word;
 use serde_json::{Map, Value};
 
 use super::Money;
-use super::plan_status::put_wide;
 use super::quota::percent;
 use super::subject::{joined, keys_text, labels_text, level_of_limit};
 use super::words::{hours_minutes, instant, name};

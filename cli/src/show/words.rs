@@ -2,20 +2,15 @@
 
 pub use holdfast_proto::json::instant;
 pub use holdfast_proto::json::words::{
-    bytes_hex, epoch, level, reason, role, shard_state, state, tier, undecided, unit,
+    argument, bytes_hex, epoch, level, reason, role, shard_state, state, tier, undecided, unit,
 };
-use holdfast_proto::ledger::ids::{Quoted, is_id};
+use holdfast_proto::ledger::ids::Quoted;
 use jiff::Timestamp;
 
 /// A name of a tenant, user, route, model or region among other words. It has quotes if its end would not be clear, or if a
 /// spreadsheet could take it for a formula.
 pub fn name(text: &str) -> String {
     if text.is_empty() { String::new() } else { Quoted(text).to_string() }
-}
-
-/// A name as an argument of a command that a user may copy into a shell.
-pub fn argument(text: &str) -> String {
-    if is_id(text) { text.to_owned() } else { format!("'{}'", text.replace('\'', "'\\''")) }
 }
 
 /// A person's text, such as a reason, in one line of a table: control characters become escapes.

@@ -8,7 +8,6 @@ use holdfast_proto::ledger::rules::need_of_labels;
 use holdfast_proto::v1::{self, methods};
 use holdfast_proto::{Failure, FieldError};
 
-use crate::admin::lists::page;
 use crate::client::Client;
 use crate::core::Kind;
 use crate::error::CallError;
@@ -29,7 +28,7 @@ impl Client {
     ) -> Result<v1::ListAmountsResponse, CallError> {
         let request = v1::ListAmountsRequest {
             filter: Some(filter.clone()),
-            page: page(after),
+            page: self.page(after),
             stale: self.options.stale,
         };
         self.later_unary(Kind::Read, request, methods::LIMITS_LIST_AMOUNTS).await
@@ -47,7 +46,8 @@ impl Client {
         after: &str,
     ) -> Result<v1::ListTenantLabelsResponse, CallError> {
         let tenant = tenant.map(str::to_owned);
-        let request = v1::ListTenantLabelsRequest { tenant, page: page(after), stale: self.options.stale };
+        let request =
+            v1::ListTenantLabelsRequest { tenant, page: self.page(after), stale: self.options.stale };
         self.later_unary(Kind::Read, request, methods::LIMITS_LIST_TENANT_LABELS).await
     }
 

@@ -14,6 +14,18 @@ use crate::core::Kind;
 use crate::error::CallError;
 
 impl Client {
+    /// Returns a handle whose pages have at most so many entries. The member also has a maximum of its own; 0: that maximum.
+    #[must_use]
+    pub fn with_page_size(&self, entries_max: u32) -> Client {
+        let mut client = self.clone();
+        client.options.page_entries_max = entries_max;
+        client
+    }
+
+    pub(super) fn page(&self, after: &str) -> Option<v1::Page> {
+        Some(v1::Page { after: after.to_owned(), entries_max: self.options.page_entries_max })
+    }
+
     /// All tenants that have a record. Each page may take as long as the client's deadline.
     pub async fn tenants(&self) -> Result<v1::ListTenantsResponse, CallError> {
         all_pages(|after| async move { self.tenants_page(&after).await }).await
@@ -21,7 +33,7 @@ impl Client {
 
     /// A page of the tenants that have a record, by id. `after`: `next` of the page before; empty: the first page.
     pub async fn tenants_page(&self, after: &str) -> Result<v1::ListTenantsResponse, CallError> {
-        let request = v1::ListTenantsRequest { stale: self.options.stale, page: page(after) };
+        let request = v1::ListTenantsRequest { stale: self.options.stale, page: self.page(after) };
         self.unary(Kind::Read, request, methods::PLANS_LIST_TENANTS).await
     }
 
@@ -32,7 +44,7 @@ impl Client {
 
     /// A page of the credentials, by id. `after`: `next` of the page before; empty: the first page.
     pub async fn credentials_page(&self, after: &str) -> Result<v1::ListCredentialsResponse, CallError> {
-        let request = v1::ListCredentialsRequest { stale: self.options.stale, page: page(after) };
+        let request = v1::ListCredentialsRequest { stale: self.options.stale, page: self.page(after) };
         self.unary(Kind::Read, request, methods::PLANS_LIST_CREDENTIALS).await
     }
 
@@ -48,7 +60,7 @@ impl Client {
         after: &str,
     ) -> Result<v1::ListWebhooksResponse, CallError> {
         let tenant = tenant.map(str::to_owned);
-        let request = v1::ListWebhooksRequest { tenant, stale: self.options.stale, page: page(after) };
+        let request = v1::ListWebhooksRequest { tenant, stale: self.options.stale, page: self.page(after) };
         self.unary(Kind::Read, request, methods::PLANS_LIST_WEBHOOKS).await
     }
 
@@ -71,7 +83,7 @@ impl Client {
         request.stale |= self.options.stale;
         let paged = v1::ListStatementsPageRequest {
             list: Some(request.clone()),
-            page: page(after),
+            page: self.page(after),
             labels: self.subject_labels(),
             global: false,
         };
@@ -93,7 +105,7 @@ impl Client {
         let ask = |after: String| {
             let paged = v1::ListStatementsPageRequest {
                 list: Some(request.clone()),
-                page: page(&after),
+                page: self.page(&after),
                 labels: self.subject_labels(),
                 global: true,
             };
@@ -110,7 +122,16 @@ impl Client {
         user: Option<&str>,
         after: &str,
     ) -> Result<v1::GetQuotaResponse, CallError> {
-        let request = v1::GetQuotaRequest { page: page(after), ..self.quota_request(tenant, user) };
+        let request = v1::GetQuotaRequest { page: self.page(after), ..self.quota_request(tenant, user) };
+        self.unary(Kind::Read, request, methods::QUOTAS_GET_QUOTA).await
+    }
+
+    /// A page of the limits of any subject, in either lane.
+    pub async fn quota_part(
+        &self,
+        mut request: v1::GetQuotaRequest,
+    ) -> Result<v1::GetQuotaResponse, CallError> {
+        request.stale |= self.options.stale;
         self.unary(Kind::Read, request, methods::QUOTAS_GET_QUOTA).await
     }
 
@@ -143,7 +164,7 @@ impl Client {
         request: v1::GetQuotaRequest,
     ) -> Result<v1::GetQuotaResponse, CallError> {
         let ask = |after: String| {
-            let request = v1::GetQuotaRequest { page: page(&after), ..request.clone() };
+            let request = v1::GetQuotaRequest { page: self.page(&after), ..request.clone() };
             self.unary(Kind::Read, request, methods::QUOTAS_GET_QUOTA)
         };
         let mut all: v1::GetQuotaResponse = all_pages(ask).await?;
@@ -160,13 +181,9 @@ impl Client {
 
     /// The keys, and a page of the registered gateways, by name. `after`: `next` of the page before; empty: the first page.
     pub async fn shard_keys_page(&self, after: &str) -> Result<v1::ListShardKeysResponse, CallError> {
-        let request = v1::ListShardKeysRequest { stale: self.options.stale, page: page(after) };
+        let request = v1::ListShardKeysRequest { stale: self.options.stale, page: self.page(after) };
         self.unary(Kind::Read, request, methods::EMERGENCY_LIST_SHARD_KEYS).await
     }
-}
-
-pub(crate) fn page(after: &str) -> Option<v1::Page> {
-    Some(v1::Page { after: after.to_owned(), entries_max: 0 })
 }
 
 /// An answer with a page of a list.

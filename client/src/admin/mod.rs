@@ -5,9 +5,11 @@ pub(crate) mod backup;
 mod clocks;
 mod emergency;
 pub(crate) mod events;
+pub(crate) mod keys;
 mod limits;
 mod lists;
 mod members;
+mod search;
 mod tenants;
 mod upgrades;
 pub(crate) mod usage;
@@ -229,7 +231,12 @@ impl Client {
         after: Option<v1::UnknownPlace>,
     ) -> Result<v1::ListUnknownResponse, CallError> {
         let tenant = tenant.map(ToOwned::to_owned);
-        let request = v1::ListUnknownRequest { tenant, after, entries_max: 0, stale: self.options.stale };
+        let request = v1::ListUnknownRequest {
+            tenant,
+            after,
+            entries_max: self.options.page_entries_max,
+            stale: self.options.stale,
+        };
         self.unary(Kind::Read, request, methods::OPERATIONS_LIST_UNKNOWN).await
     }
 
@@ -240,7 +247,7 @@ impl Client {
         tenant: Option<&str>,
         after: &str,
     ) -> Result<v1::ListOpenResponse, CallError> {
-        let (tenant, page) = (tenant.map(str::to_owned), crate::admin::lists::page(after));
+        let (tenant, page) = (tenant.map(str::to_owned), self.page(after));
         let request = v1::ListOpenRequest { tenant, page, stale: self.options.stale };
         self.later_unary(Kind::Read, request, methods::OPERATIONS_LIST_OPEN).await
     }

@@ -54,7 +54,7 @@ const COMPARABLE: [&str; 31] = [
 ];
 
 /// All files of package `holdfast.v1`. A file that is missing here is not compiled.
-const HOLDFAST: [&str; 17] = [
+const HOLDFAST: [&str; 18] = [
     "common",
     "ledger",
     "fast",
@@ -69,6 +69,7 @@ const HOLDFAST: [&str; 17] = [
     "backup",
     "history",
     "record",
+    "search",
     "raft",
     "storage",
     "snapshot",

@@ -13085,6 +13085,735 @@ pub mod usage_record_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SearchTenantsRequest {
+    /// A part of the name, in any case.
+    #[prost(string, tag = "1")]
+    pub text: ::prost::alloc::string::String,
+    /// Only tenants with these labels.
+    #[prost(message, repeated, tag = "2")]
+    pub labels: ::prost::alloc::vec::Vec<Label>,
+    #[prost(message, optional, tag = "3")]
+    pub page: ::core::option::Option<Page>,
+    #[prost(bool, tag = "4")]
+    pub stale: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SearchTenantsResponse {
+    /// The instant of the lines.
+    #[prost(uint64, tag = "1")]
+    pub at_ms: u64,
+    /// Sorted by name.
+    #[prost(message, repeated, tag = "2")]
+    pub tenants: ::prost::alloc::vec::Vec<FoundTenant>,
+    /// The number of tenants on all pages.
+    #[prost(uint64, tag = "3")]
+    pub total: u64,
+    /// Where the next page begins, for `page.after`. Empty: there are no more entries.
+    #[prost(string, tag = "4")]
+    pub next: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FoundTenant {
+    #[prost(string, tag = "1")]
+    pub tenant: ::prost::alloc::string::String,
+    #[prost(string, optional, tag = "2")]
+    pub tier: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(message, repeated, tag = "3")]
+    pub labels: ::prost::alloc::vec::Vec<Label>,
+    /// Its fullest total of money; without one, its fullest total. Totals that are keyed by more than the tenant do not count.
+    #[prost(message, optional, tag = "4")]
+    pub main: ::core::option::Option<QuotaLine>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SearchKeysRequest {
+    /// A part of the id, the description, the tenant or the user, in any case.
+    #[prost(string, tag = "1")]
+    pub text: ::prost::alloc::string::String,
+    #[prost(string, optional, tag = "2")]
+    pub tenant: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "3")]
+    pub user: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(message, optional, tag = "4")]
+    pub page: ::core::option::Option<Page>,
+    #[prost(bool, tag = "5")]
+    pub stale: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SearchBalancesRequest {
+    /// Only balances whose subjects have all that is set here. The limit may be empty.
+    #[prost(message, optional, tag = "1")]
+    pub filter: ::core::option::Option<LimitSubject>,
+    /// False: by the used share of the limit. True: by what is used and held.
+    #[prost(bool, tag = "2")]
+    pub largest: bool,
+    /// Most balances to return, 1 to 1 000; 0: 20.
+    #[prost(uint32, tag = "3")]
+    pub most: u32,
+    #[prost(bool, tag = "4")]
+    pub stale: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SearchBalancesResponse {
+    /// The instant of the lines.
+    #[prost(uint64, tag = "1")]
+    pub at_ms: u64,
+    #[prost(message, repeated, tag = "2")]
+    pub lines: ::prost::alloc::vec::Vec<TopLine>,
+    /// The number of balances that have used or hold something.
+    #[prost(uint64, tag = "3")]
+    pub subjects: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SearchFreezesRequest {
+    #[prost(string, optional, tag = "1")]
+    pub tenant: ::core::option::Option<::prost::alloc::string::String>,
+    /// A page ends with the last freeze of a tenant, so it may have more than `entries_max`.
+    #[prost(message, optional, tag = "2")]
+    pub page: ::core::option::Option<Page>,
+    #[prost(bool, tag = "3")]
+    pub stale: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SearchFreezesResponse {
+    /// Sorted by tenant.
+    #[prost(message, repeated, tag = "1")]
+    pub freezes: ::prost::alloc::vec::Vec<FreezeInForce>,
+    /// Where the next page begins, for `page.after`. Empty: there are no more entries.
+    #[prost(string, tag = "2")]
+    pub next: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LastAuditRequest {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LastAuditResponse {
+    /// Absent: there was none.
+    #[prost(message, optional, tag = "1")]
+    pub audit: ::core::option::Option<LastAudit>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LastAudit {
+    /// Ledger time.
+    #[prost(uint64, tag = "1")]
+    pub at_ms: u64,
+    #[prost(uint64, tag = "2")]
+    pub revision: u64,
+    #[prost(bool, tag = "3")]
+    pub ok: bool,
+    /// The number of violations that it has named.
+    #[prost(uint64, tag = "4")]
+    pub violations: u64,
+}
+/// Generated client implementations.
+pub mod search_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Finds tenants, keys, balances and freezes for people. A caller finds only what is in its reach. A member reads its book in parts,
+    /// so an entry that changes during a search may be found or not.
+    #[derive(Debug, Clone)]
+    pub struct SearchClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl SearchClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> SearchClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> SearchClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            SearchClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Tenants that have a record, labels, a key or an account.
+        pub async fn tenants(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SearchTenantsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SearchTenantsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Search/Tenants",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Search", "Tenants"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Credentials, without their secrets.
+        pub async fn keys(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SearchKeysRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListCredentialsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/holdfast.v1.Search/Keys");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("holdfast.v1.Search", "Keys"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// The balances of totals that are nearest to their limit, or that are the largest.
+        pub async fn balances(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SearchBalancesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SearchBalancesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Search/Balances",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Search", "Balances"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// The freezes in force.
+        pub async fn freezes(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SearchFreezesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SearchFreezesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Search/Freezes",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Search", "Freezes"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// The last audit of the asked member since its start.
+        pub async fn last_audit(
+            &mut self,
+            request: impl tonic::IntoRequest<super::LastAuditRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::LastAuditResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Search/LastAudit",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Search", "LastAudit"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod search_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with SearchServer.
+    #[async_trait]
+    pub trait Search: std::marker::Send + std::marker::Sync + 'static {
+        /// Tenants that have a record, labels, a key or an account.
+        async fn tenants(
+            &self,
+            request: tonic::Request<super::SearchTenantsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SearchTenantsResponse>,
+            tonic::Status,
+        >;
+        /// Credentials, without their secrets.
+        async fn keys(
+            &self,
+            request: tonic::Request<super::SearchKeysRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListCredentialsResponse>,
+            tonic::Status,
+        >;
+        /// The balances of totals that are nearest to their limit, or that are the largest.
+        async fn balances(
+            &self,
+            request: tonic::Request<super::SearchBalancesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SearchBalancesResponse>,
+            tonic::Status,
+        >;
+        /// The freezes in force.
+        async fn freezes(
+            &self,
+            request: tonic::Request<super::SearchFreezesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SearchFreezesResponse>,
+            tonic::Status,
+        >;
+        /// The last audit of the asked member since its start.
+        async fn last_audit(
+            &self,
+            request: tonic::Request<super::LastAuditRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::LastAuditResponse>,
+            tonic::Status,
+        >;
+    }
+    /// Finds tenants, keys, balances and freezes for people. A caller finds only what is in its reach. A member reads its book in parts,
+    /// so an entry that changes during a search may be found or not.
+    #[derive(Debug)]
+    pub struct SearchServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> SearchServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for SearchServer<T>
+    where
+        T: Search,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/holdfast.v1.Search/Tenants" => {
+                    #[allow(non_camel_case_types)]
+                    struct TenantsSvc<T: Search>(pub Arc<T>);
+                    impl<
+                        T: Search,
+                    > tonic::server::UnaryService<super::SearchTenantsRequest>
+                    for TenantsSvc<T> {
+                        type Response = super::SearchTenantsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SearchTenantsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Search>::tenants(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = TenantsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.v1.Search/Keys" => {
+                    #[allow(non_camel_case_types)]
+                    struct KeysSvc<T: Search>(pub Arc<T>);
+                    impl<T: Search> tonic::server::UnaryService<super::SearchKeysRequest>
+                    for KeysSvc<T> {
+                        type Response = super::ListCredentialsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SearchKeysRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Search>::keys(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = KeysSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.v1.Search/Balances" => {
+                    #[allow(non_camel_case_types)]
+                    struct BalancesSvc<T: Search>(pub Arc<T>);
+                    impl<
+                        T: Search,
+                    > tonic::server::UnaryService<super::SearchBalancesRequest>
+                    for BalancesSvc<T> {
+                        type Response = super::SearchBalancesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SearchBalancesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Search>::balances(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = BalancesSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.v1.Search/Freezes" => {
+                    #[allow(non_camel_case_types)]
+                    struct FreezesSvc<T: Search>(pub Arc<T>);
+                    impl<
+                        T: Search,
+                    > tonic::server::UnaryService<super::SearchFreezesRequest>
+                    for FreezesSvc<T> {
+                        type Response = super::SearchFreezesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SearchFreezesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Search>::freezes(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = FreezesSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.v1.Search/LastAudit" => {
+                    #[allow(non_camel_case_types)]
+                    struct LastAuditSvc<T: Search>(pub Arc<T>);
+                    impl<T: Search> tonic::server::UnaryService<super::LastAuditRequest>
+                    for LastAuditSvc<T> {
+                        type Response = super::LastAuditResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::LastAuditRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Search>::last_audit(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = LastAuditSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for SearchServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "holdfast.v1.Search";
+    impl<T> tonic::server::NamedService for SearchServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
 /// A member's identity: a node id on one disk of one cluster.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Identity {
@@ -16226,6 +16955,16 @@ pub mod methods {
         Method::new("/holdfast.v1.UsageRecord/List");
     pub const USAGE_RECORD_ADD_RUNS: Method<super::AddRunsRequest, super::AddRunsResponse> =
         Method::new("/holdfast.v1.UsageRecord/AddRuns");
+    pub const SEARCH_TENANTS: Method<super::SearchTenantsRequest, super::SearchTenantsResponse> =
+        Method::new("/holdfast.v1.Search/Tenants");
+    pub const SEARCH_KEYS: Method<super::SearchKeysRequest, super::ListCredentialsResponse> =
+        Method::new("/holdfast.v1.Search/Keys");
+    pub const SEARCH_BALANCES: Method<super::SearchBalancesRequest, super::SearchBalancesResponse> =
+        Method::new("/holdfast.v1.Search/Balances");
+    pub const SEARCH_FREEZES: Method<super::SearchFreezesRequest, super::SearchFreezesResponse> =
+        Method::new("/holdfast.v1.Search/Freezes");
+    pub const SEARCH_LAST_AUDIT: Method<super::LastAuditRequest, super::LastAuditResponse> =
+        Method::new("/holdfast.v1.Search/LastAudit");
     pub const RAFT_HEARTBEAT: Method<super::HeartbeatRequest, super::HeartbeatResponse> =
         Method::new("/holdfast.v1.Raft/Heartbeat");
     pub const RAFT_VOTE: Method<super::VoteRequest, super::VoteResponse> =
@@ -16282,6 +17021,8 @@ crate::unary::messages! {
     IssueBudgetResponse
     IssueShardsRequest
     IssueShardsResponse
+    LastAuditRequest
+    LastAuditResponse
     ListAmountsRequest
     ListAmountsResponse
     ListCredentialsRequest
@@ -16344,6 +17085,13 @@ crate::unary::messages! {
     ResolveDisputeResponse
     ResolveUnknownRequest
     RollbackRequest
+    SearchBalancesRequest
+    SearchBalancesResponse
+    SearchFreezesRequest
+    SearchFreezesResponse
+    SearchKeysRequest
+    SearchTenantsRequest
+    SearchTenantsResponse
     SetAmountRequest
     SetCredentialRequest
     SetCredentialResponse

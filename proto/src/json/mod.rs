@@ -1,7 +1,13 @@
 //! JSON documents that the command line, gateways and webhooks share.
 
+mod audit;
+mod changes;
+mod explanation;
+mod operations;
+mod plans;
 mod receipt;
 mod refusal;
+mod subject;
 mod webhook;
 pub mod words;
 
@@ -14,8 +20,17 @@ use serde_json::{Map, Value};
 use crate::v1;
 use crate::words::Word;
 
-pub use receipt::{RECEIPT_SCHEMA, receipt_document, tombstone_document};
+pub use audit::{Audited, audit_document, audit_problems};
+pub use changes::change_text;
+pub use explanation::{explained_refusal, explanation_document};
+pub use operations::{adjustment_document, dispute_document, gateway_document, shard_document};
+pub use plans::{
+    diff_document, findings_document, plan_head_document, plan_status_document, published_document,
+    put_hidden, removal_of_amount, removal_of_label, tenant_command,
+};
+pub use receipt::{RECEIPT_SCHEMA, amounts_document, receipt_document, tombstone_document};
 pub use refusal::refusal_members;
+pub use subject::{override_document, override_in, subject_document};
 pub use webhook::{webhook_document, webhook_format};
 
 ///  Adds a number under `name`. Over 2^53 it also adds the text under `name_str`, since JavaScript would round the number.
@@ -122,7 +137,7 @@ pub fn quota_document(tenant: &str, user: Option<&str>, quota: &v1::GetQuotaResp
 }
 
 /// A freeze. Without `actor`, the ledger did it, since a settlement exceeded `limit` beyond what the plan allows.
-fn freeze_document(freeze: &v1::FreezeInForce) -> Value {
+pub fn freeze_document(freeze: &v1::FreezeInForce) -> Value {
     let mut object = Map::new();
     let v1::FreezeInForce { scope, at_ms, actor, reason, limit, reservation, unit, used } = freeze;
     if *used > 0 {
@@ -215,6 +230,14 @@ pub fn put_labels(object: &mut Map<String, Value>, labels: &[v1::Label]) {
 /// An object with the value of each label.
 pub fn labels_document(labels: &[v1::Label]) -> Value {
     labels.iter().map(|label| (label.name.clone(), label.value.clone())).collect()
+}
+
+/// Puts a decimal number: as a number if it fits in 64 bits, else as text under its name with `_str`.
+pub fn put_wide(object: &mut Map<String, Value>, name: &str, amount: &str) {
+    match amount.parse() {
+        Ok(amount) => put_u64(object, name, amount),
+        Err(_) => drop(object.insert(format!("{name}_str"), amount.into())),
+    }
 }
 
 #[cfg(test)]

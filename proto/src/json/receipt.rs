@@ -87,7 +87,8 @@ fn shadow_document(decision: &v1::ShadowDecision) -> Value {
     }
 }
 
-pub(super) fn amounts_document(amounts: Option<&v1::Amounts>) -> Value {
+/// An object with the amount of each unit.
+pub fn amounts_document(amounts: Option<&v1::Amounts>) -> Value {
     let mut object = Map::new();
     for part in amounts.into_iter().flat_map(|amounts| &amounts.amounts) {
         put_u64(&mut object, &unit(part.unit), part.amount);

@@ -1,5 +1,7 @@
 //! Words for the enums of the wire format, and other single values.
 
+use holdfast_ledger::ids::is_id;
+
 use super::instant;
 use crate::v1;
 
@@ -69,6 +71,40 @@ pub fn epoch(start_ms: Option<u64>) -> String {
 pub fn bytes_hex(bytes: &[u8]) -> String {
     let halves = bytes.iter().flat_map(|byte| [byte >> 4, byte & 0xF]);
     halves.filter_map(|half| char::from_digit(half.into(), 16)).collect()
+}
+
+/// Groups the digits: 12345678 becomes `12 345 678`.
+pub fn grouped_wide(number: u128) -> String {
+    let digits = number.to_string();
+    let mut text = String::new();
+    for (i, digit) in digits.chars().enumerate() {
+        if i > 0 && (digits.len() - i).is_multiple_of(3) {
+            text.push(' ');
+        }
+        text.push(digit);
+    }
+    text
+}
+
+/// A number of parts, of which 10^`digits` make one: `1 250`, `12.50`.
+pub fn fraction(parts: u128, digits: u32) -> String {
+    let one = 10_u128.pow(digits);
+    let (whole, part) = (grouped_wide(parts / one), parts % one);
+    if part == 0 {
+        return whole;
+    }
+    let part = format!("{part:0width$}", width = digits as usize);
+    format!("{whole}.{:0<2}", part.trim_end_matches('0'))
+}
+
+/// Millionths as money: `1 250 EUR`, `12.50 EUR`.
+pub fn with_currency(micros: u64, currency: &str) -> String {
+    format!("{} {currency}", fraction(micros.into(), 6))
+}
+
+/// A name as an argument of a command that a user may copy into a shell.
+pub fn argument(text: &str) -> String {
+    if is_id(text) { text.to_owned() } else { format!("'{}'", text.replace('\'', "'\\''")) }
 }
 
 #[cfg(test)]

@@ -1,8 +1,10 @@
 //! The usage record on the wire and on disk: its rows, their details and columns, filters and sums.
 //! docs/reference/usage-record.md explains them.
 
+mod arithmetic;
 mod columns;
 mod details;
+pub mod export;
 mod filter;
 mod json;
 mod lines;
@@ -10,6 +12,7 @@ mod row;
 mod runs;
 mod sums;
 
+pub use arithmetic::{Arithmetic, PRODUCT_DIGITS, request_document};
 pub use columns::{BOOKINGS, COLUMNS, Column, ColumnType, Field, Value, kind_name};
 pub use details::{CLASSES, billed, check_details, cost_of, details, priced, read_details};
 pub(crate) use details::{decode_details, optional_details};

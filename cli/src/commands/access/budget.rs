@@ -1,12 +1,11 @@
-//! The amounts of a key: `key create --budget`, and their removal with the key.
+//! The amounts of a key: `key create --budget`.
 
-use holdfast_client::{Client, Unit, v1};
-use holdfast_ledger::ids::{CredentialId, LimitId};
-use holdfast_ledger::labels::{KEY, LineageId};
-use holdfast_ledger::plan::{Level, Limit, Override, Plan, Scope};
+use holdfast_client::Unit;
+use holdfast_ledger::ids::LimitId;
+use holdfast_ledger::labels::KEY;
+use holdfast_ledger::plan::{Limit, Override, Plan};
 
-use crate::calls;
-use crate::commands::{choices, limit, money};
+use crate::commands::{choices, money};
 use crate::failure::{Failure, Outcome};
 use crate::parse::{self, Amount};
 
@@ -88,49 +87,6 @@ fn limit_of<'a>(plan: &'a Plan, budget: &Budget) -> Outcome<&'a Limit> {
                 "--budget needs a limit of keys{counts}, and the plan in force has none"
             ))
             .advise(advice))
-        }
-    }
-}
-
-/// Removes the amounts that a key has on the limits of the plan, so that a later key with its name does not get them. Returns
-/// their subjects.
-pub async fn remove_all(
-    client: &Client,
-    plan: &Plan,
-    tenant: &str,
-    id: &CredentialId,
-) -> Outcome<Vec<v1::LimitSubject>> {
-    let mut removed = Vec::new();
-    for limit in plan.limits.iter().filter(|limit| is_of_keys(limit)) {
-        let own = v1::LimitSubject {
-            limit: limit.id.to_string(),
-            tenant: Some(tenant.to_owned()),
-            labels: vec![v1::Label { name: KEY.to_owned(), value: id.to_string() }],
-            ..Default::default()
-        };
-        // The usual limit has only one subject with this key, which saves a search through the amounts of all keys.
-        let is_only =
-            limit.labels.len() == 1 && limit.scope == Scope { level: Level::Tenant, ..Scope::default() };
-        for subject in if is_only { vec![own] } else { subjects_with(client, &own).await? } {
-            let read = LineageId::try_from(&subject)
-                .map_err(|error| Failure::failed(format!("key {id}: {error}")))?;
-            if limit::remove(client, &read).await? {
-                removed.push(subject);
-            }
-        }
-    }
-    Ok(removed)
-}
-
-async fn subjects_with(client: &Client, filter: &v1::LimitSubject) -> Outcome<Vec<v1::LimitSubject>> {
-    let (mut subjects, mut after) = (Vec::new(), String::new());
-    loop {
-        let page =
-            client.amounts_page(filter, &after).await.map_err(|error| calls::failure("limit list", error))?;
-        subjects.extend(page.amounts.into_iter().filter_map(|entry| entry.subject));
-        after = page.next;
-        if after.is_empty() {
-            return Ok(subjects);
         }
     }
 }

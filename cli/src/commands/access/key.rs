@@ -2,8 +2,6 @@
 //!
 //! This command makes the secret and prints it once. The cluster receives only the secret's hash.
 
-use base64::Engine;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use holdfast_client::{CallError, Client, ErrorReason, v1};
 use holdfast_ledger::command::{RemoveCredential, SetCredential, SetKey};
 use holdfast_ledger::credential::{Credential, Holder, KeyOptions, SecretHash};
@@ -24,12 +22,6 @@ use crate::output::put_u64;
 use crate::parse;
 use crate::settings::Settings;
 use crate::show::{Money, at_ms, instant, limit_text, override_document, override_text, subject_document};
-
-/// Prefix of secrets, by which secret scanners recognize them.
-const SECRET_PREFIX: &str = "hf_";
-
-/// Random bytes of a secret: too many to guess.
-const SECRET_BYTES: usize = 32;
 
 const EXAMPLES: &str = "Examples:
   holdfast key create ci --tenant web --budget \"50 USD\" --with project=atlas
@@ -341,7 +333,8 @@ async fn remove_amounts(client: &Client, tenant: &str, id: &CredentialId) -> Out
     let Some(plan) = plan else { return Ok(Vec::new()) };
     let plan = Plan::parse(&plan.document)
         .map_err(|_| Failure::failed("this version of the program cannot read the plan in force"))?;
-    budget::remove_all(client, &plan, tenant, id).await
+    let removed = client.remove_key_amounts(&plan, tenant, id, &named_actor()?).await;
+    removed.map_err(|error| calls::failure("removing the key's amounts", error))
 }
 
 /// A key that must exist, with its holder and its options.
@@ -368,14 +361,7 @@ async fn find(client: &Client, id: &CredentialId) -> Outcome<Option<v1::Credenti
     found.map_err(|error| calls::failure(&format!("key {id}"), error))
 }
 
-/// A new secret: `hf_ID_` and 32 random bytes in base64url.
+/// A new secret for a key.
 pub fn make_secret(id: &CredentialId) -> Outcome<String> {
-    if let Some(bad) = id.as_str().chars().find(|c| matches!(c, ':' | '@')) {
-        // An id may have these characters, but a bearer token may not (RFC 6750, 2.1), and some proxies check that.
-        return Err(Failure::usage(format!(
-            "the key's id cannot have the character {bad:?}, since the id is part of the secret"
-        )));
-    }
-    let bytes: [u8; SECRET_BYTES] = rand::random();
-    Ok(format!("{SECRET_PREFIX}{id}_{}", URL_SAFE_NO_PAD.encode(bytes)))
+    holdfast_client::new_secret(id).map_err(Failure::usage)
 }

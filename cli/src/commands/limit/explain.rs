@@ -4,7 +4,8 @@ use holdfast_client::{Client, Labels, Unit, v1};
 use holdfast_ledger::command::Request;
 use holdfast_ledger::credential::Holder;
 use holdfast_ledger::ids::{CredentialId, ModelName, RegionName, RouteName, TenantId, UserId};
-use holdfast_ledger::plan::{Plan, TokenClasses};
+use holdfast_ledger::plan::Plan;
+use holdfast_proto::figures::add_price;
 use holdfast_proto::words::Word;
 use serde_json::Value;
 
@@ -150,18 +151,8 @@ fn add_money(plan: &Plan, request: &mut Request, prompt: u64) -> Outcome<String>
             "--prompt-tokens is a part of the tokens; add --amount tokens=N with at least as many",
         ));
     }
-    let counts_money = plan.limits_for(request).any(|limit| limit.unit == Unit::Micros);
-    let model = request.model.as_ref().map_or("", |model| model.as_str());
-    let price = plan.prices.as_ref().and_then(|prices| prices.price(model));
-    let price = price.filter(|_| counts_money && request.amounts.get(Unit::Micros).is_none());
-    let (Some(tokens), Some(price)) = (tokens, price) else { return Ok(String::new()) };
-    let cost = |tokens: u64| {
-        let input = prompt.min(tokens);
-        price.cost(TokenClasses { input, output: tokens - input, ..TokenClasses::default() }, None)
-    };
-    request.amounts.set(Unit::Micros, Some(cost(tokens)));
-    if request.minimum.get(Unit::Micros).is_none() {
-        request.minimum.set(Unit::Micros, request.minimum.get(Unit::Tokens).map(cost));
+    if !add_price(plan, request, prompt) {
+        return Ok(String::new());
     }
     Ok(match prompt {
         0 => " (all tokens at the price of output; --prompt-tokens says how many are input)".to_owned(),

@@ -5,17 +5,14 @@ mod list;
 mod set;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use holdfast_client::{CallError, Client, v1};
 use holdfast_ledger::ids::{LimitId, ModelName, RegionName, RouteName, TenantId, UserId};
-use holdfast_ledger::labels::{LineageId, SetAmount};
+use holdfast_ledger::labels::LineageId;
 use holdfast_ledger::plan::Override;
 use holdfast_ledger::record::{Lane, LineageKey};
 
 use super::labels::{LabelArgs, if_there};
-use super::plan::named_actor;
-use crate::calls;
 use crate::failure::Outcome;
 use crate::parse::{self, Amount};
 use crate::settings::Settings;
@@ -127,13 +124,6 @@ pub async fn run(settings: &Settings, command: Command) -> Outcome {
         Command::Unset { limit, subject } => set::unset(settings, subject.of(&limit)?).await,
         Command::List { limit, subject } => list::run(settings, &subject.filter(limit.as_ref())?).await,
     }
-}
-
-/// Removes the amount of a subject. False: it had none.
-pub async fn remove(client: &Client, subject: &LineageId) -> Outcome<bool> {
-    let unset = SetAmount { subject: Arc::new(subject.clone()), amount: None, actor: named_actor()? };
-    let answer = client.set_amount(&unset).await;
-    Ok(answer.map_err(|error| calls::failure(&format!("limit unset {}", subject.limit), error))?.changed)
 }
 
 /// The amounts that commands have set for exactly these subjects. Reads those of each limit and tenant only up to the last subject.

@@ -13,15 +13,18 @@ pub mod tenant_label;
 pub mod tenant_set;
 pub mod webhook;
 
-use std::collections::BTreeMap;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use holdfast_client::{Client, ErrorReason};
+use holdfast_gateway::review::Review;
+pub use holdfast_gateway::review::{problems, with_lookalikes};
 use holdfast_ledger::ids::ActorName;
 use holdfast_ledger::limits::PLAN_BYTES_MAX;
 use holdfast_ledger::plan::{Plan, PlanError};
 use holdfast_ledger::rules::{NEIGHBOURS, RULES_VERSION_FIRST};
+pub use holdfast_proto::json::published_document;
+use holdfast_proto::json::{diff_document, findings_document, plan_head_document};
 use holdfast_proto::v1;
 use serde_json::{Map, Value, json};
 
@@ -29,12 +32,11 @@ use super::labels::if_there;
 use super::money;
 use crate::calls;
 use crate::failure::{Failure, Kind, Outcome};
-use crate::lint::Review;
 use crate::output::{Rows, print, put_u64};
 use crate::settings::Settings;
 use crate::show::{
     Money, NO_PLAN_TEXT, changes_text, hidden_changes_text, instant, losses_text, plan_status_document,
-    plan_status_text, put_hidden, unit,
+    plan_status_text, put_hidden,
 };
 
 /// Commands on plans.
@@ -124,13 +126,6 @@ fn check(settings: &Settings, file: &Path) -> Outcome {
     Err(wrong_document(file, &problems))
 }
 
-fn findings_document(findings: &[PlanError]) -> Value {
-    findings
-        .iter()
-        .map(|found| json!({"line": found.line, "path": found.path, "problem": found.problem}))
-        .collect()
-}
-
 /// Adds the warnings and notes of a valid plan to a result, and returns them as text.
 fn add_remarks(document: &str, result: &mut Value) -> String {
     let warnings = Review::of(document).map(|review| review.warnings()).unwrap_or_default();
@@ -143,36 +138,6 @@ fn add_remarks(document: &str, result: &mut Value) -> String {
     }
     let warnings = warnings.iter().map(|warning| format!("warning: {warning}\n"));
     warnings.chain(notes.iter().map(|note| format!("note: {note}\n"))).collect()
-}
-
-/// All problems of a plan document, including unknown time zones and routes that can never admit a request.
-pub fn problems(document: &str) -> Vec<PlanError> {
-    let parsed = Plan::parse_with_zones(document, &|zone| jiff::tz::TimeZone::get(zone).is_ok());
-    match parsed {
-        Ok(_) => Review::of(document).map(|review| review.problems()).unwrap_or_default(),
-        Err(problems) => with_lookalikes(document, problems),
-    }
-}
-
-/// Searches the lines with problems for lookalike characters, such as a non-breaking space. Adds these characters to the
-/// problems.
-pub fn with_lookalikes(document: &str, problems: Vec<PlanError>) -> Vec<PlanError> {
-    let lines: Vec<&str> = document.lines().collect();
-    let mut found = BTreeMap::new();
-    for problem in &problems {
-        // The parser reports wrong syntax where it gives up, which may be some lines later.
-        let first = if problem.path == "document" { problem.line.saturating_sub(2) } else { problem.line };
-        for line in first.max(1)..=problem.line {
-            let text = lines.get(line - 1).copied().unwrap_or_default();
-            let code = if text.starts_with('#') { "" } else { text.split(" #").next().unwrap_or_default() };
-            if let Some(why) = holdfast_config::lookalike(code) {
-                found.insert(line, PlanError { line, path: "document".to_owned(), problem: why });
-            }
-        }
-    }
-    let mut all: Vec<PlanError> = found.into_values().chain(problems).collect();
-    all.sort_by_key(|problem| problem.line);
-    all
 }
 
 /// The failure for a plan with problems: one line for each.
@@ -299,15 +264,6 @@ pub fn published(settings: &Settings, answer: &v1::PublishResponse, what: &str) 
     settings.output.show(&published_document(answer).into(), || published_text(answer, what))
 }
 
-/// The result of a publish, as a JSON document.
-pub fn published_document(answer: &v1::PublishResponse) -> Map<String, Value> {
-    let mut document = Map::new();
-    put_u64(&mut document, "generation", answer.generation);
-    put_u64(&mut document, "revision", answer.revision);
-    document.insert("changed".into(), answer.changed.into());
-    document
-}
-
 /// The result of a publish, as text. `what` names the plan or record that was published.
 pub fn published_text(answer: &v1::PublishResponse, what: &str) -> String {
     match answer.changed {
@@ -353,16 +309,7 @@ async fn get(settings: &Settings, generation: Option<u64>) -> Outcome {
 
 async fn list(settings: &Settings) -> Outcome {
     let answer = plans(&calls::client(settings)?).await?;
-    let head = |head: &v1::PlanHead| {
-        let mut object = Map::new();
-        put_u64(&mut object, "generation", head.generation);
-        put_u64(&mut object, "published_at_ms", head.published_at_ms);
-        object.insert("published_at".into(), instant(head.published_at_ms).into());
-        object.insert("actor".into(), head.actor.clone().into());
-        object.insert("restored".into(), head.restored.into());
-        Value::from(object)
-    };
-    let plans: Vec<Value> = answer.plans.iter().map(head).collect();
+    let plans: Vec<_> = answer.plans.iter().map(plan_head_document).collect();
     let document = json!({"generation": answer.generation, "plans": plans});
     settings.output.show(&document, || {
         if answer.plans.is_empty() {
@@ -436,16 +383,8 @@ async fn diff(settings: &Settings, file: Option<&Path>, from: Option<u64>, to: O
         .diff_plans(side(Ref::Generation(from.unwrap_or_default())), side(target))
         .await
         .map_err(|error| calls::failure("plan diff", error))?;
-    let changes: Vec<_> = answer
-        .changes
-        .iter()
-        .map(|change| json!({"path": change.path, "before": change.before, "after": change.after}))
-        .collect();
-    let losses: Vec<_> = answer.losses.iter().map(loss_document).collect();
-    let mut document = json!({"same": answer.same_content, "changes": changes, "destructive": losses});
-    put_hidden(&mut document, &answer);
     if answer.same_content || settings.output.is_json() {
-        return settings.output.show(&document, || "no difference\n".to_owned());
+        return settings.output.show(&diff_document(&answer), || "no difference\n".to_owned());
     }
     // The plans may have different currencies.
     let before = Money::of(plan_of(&client, from).await);
@@ -457,22 +396,6 @@ async fn diff(settings: &Settings, file: Option<&Path>, from: Option<u64>, to: O
 /// The plan of a generation; `None`: it cannot be read.
 async fn plan_of(client: &Client, generation: Option<u64>) -> Option<Plan> {
     Plan::parse(&get_plan(client, generation).await.ok()?.document).ok()
-}
-
-fn loss_document(loss: &v1::LimitLoss) -> Value {
-    let mut object = Map::new();
-    object.insert("limit".into(), loss.limit.clone().into());
-    object.insert("unit".into(), unit(loss.unit).into());
-    object.insert("reservations".into(), loss.reservations.into());
-    object.insert("text".into(), loss.text.clone().into());
-    for (name, amount) in [("held", &loss.held), ("debt", &loss.debt)] {
-        match amount.parse() {
-            Ok(amount) => put_u64(&mut object, name, amount),
-            // Does not fit in 64 bits.
-            Err(_) => drop(object.insert(format!("{name}_str"), amount.clone().into())),
-        }
-    }
-    object.into()
 }
 
 /// The name that the cluster records as the author of a change: this machine's user name, or `cli`.

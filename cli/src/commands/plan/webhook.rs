@@ -3,12 +3,9 @@
 use std::iter::once_with;
 use std::path::{Path, PathBuf};
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
-use holdfast_client::Client;
+use holdfast_client::{Client, new_webhook_secret, read_webhook_secret};
 use holdfast_ledger::command::SetWebhook;
 use holdfast_ledger::ids::TenantId;
-use holdfast_ledger::limits::{WEBHOOK_SECRET_BYTES_MAX, WEBHOOK_SECRET_BYTES_MIN};
 use holdfast_ledger::webhook::{Webhook, WebhookSecret, WebhookUrl};
 use holdfast_proto::json::{webhook_document, webhook_format};
 use holdfast_proto::v1;
@@ -21,12 +18,6 @@ use crate::listing::Listing;
 use crate::output::{Rows, grouped, put_u64};
 use crate::settings::Settings;
 use crate::show::{instant, name};
-
-/// Prefix of secrets in text form, from the Standard Webhooks specification.
-const SECRET_PREFIX: &str = "whsec_";
-
-/// Bytes of a new secret.
-const SECRET_BYTES: usize = 32;
 
 /// Commands on webhooks.
 #[derive(Debug, clap::Subcommand)]
@@ -106,7 +97,7 @@ impl Receiver {
         let (secret, made) = match self.secret_file {
             Some(file) => (read_secret(&file)?, None),
             None => {
-                let (secret, text) = make_secret();
+                let (secret, text) = new_webhook_secret();
                 // Slack checks no signature.
                 (secret, Some(text).filter(|_| !url.is_slack()))
             }
@@ -247,28 +238,6 @@ fn facts(entry: &v1::WebhookEntry) -> Vec<(&'static str, String)> {
 }
 
 fn read_secret(file: &Path) -> Outcome<WebhookSecret> {
-    let text = super::read_document(file)?;
-    let text = text.trim();
-    let bytes = match text.strip_prefix(SECRET_PREFIX) {
-        Some(encoded) => STANDARD.decode(encoded).map_err(|_| {
-            Failure::usage(format!("{}: what follows {SECRET_PREFIX} is not base64", file.display()))
-        })?,
-        None => text.as_bytes().to_vec(),
-    };
-    WebhookSecret::new(&bytes).ok_or_else(|| {
-        Failure::usage(format!(
-            "{}: the secret has {} bytes; {WEBHOOK_SECRET_BYTES_MIN} to {WEBHOOK_SECRET_BYTES_MAX} are allowed",
-            file.display(),
-            bytes.len()
-        ))
-    })
+    let secret = read_webhook_secret(super::read_document(file)?.trim());
+    secret.map_err(|problem| Failure::usage(format!("{}: {problem}", file.display())))
 }
-
-/// A new secret, and its text form.
-fn make_secret() -> (WebhookSecret, String) {
-    let bytes: [u8; SECRET_BYTES] = rand::random();
-    let Some(secret) = WebhookSecret::new(&bytes) else { unreachable!("its length is between the bounds") };
-    (secret, format!("{SECRET_PREFIX}{}", STANDARD.encode(bytes)))
-}
-
-const _: () = assert!(WEBHOOK_SECRET_BYTES_MIN <= SECRET_BYTES && SECRET_BYTES <= WEBHOOK_SECRET_BYTES_MAX);

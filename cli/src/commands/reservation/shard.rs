@@ -5,6 +5,7 @@ use std::iter::once_with;
 
 use holdfast_client::{Client, v1};
 use holdfast_ledger::ids::{GatewayName, RouteName, ShardId, TenantId};
+use holdfast_proto::json::{gateway_document, shard_document};
 use serde_json::{Map, Value, json};
 
 use crate::calls;
@@ -118,7 +119,7 @@ async fn list(
         money = money::for_page(settings, client, money, units(&shards)).await;
         for shard in &shards {
             add_out(&mut out, shard);
-            list.add(|| document(shard), once_with(|| row(shard, &money)));
+            list.add(|| shard_document(shard), once_with(|| row(shard, &money)));
         }
         request.after = shards.last().filter(|_| more).map(|shard| shard.id.clone());
         if !list.end_page()? || request.after.is_none() {
@@ -153,9 +154,6 @@ fn out_text(sums: &BTreeMap<i32, u64>, money: &Money) -> String {
     format!("total not accounted for: {out}\n")
 }
 
-/// The name of the schema of shards in JSON.
-const SHARD_SCHEMA: &str = "emergencyShard.v1";
-
 const TITLES: [&str; 9] =
     ["shard", "holder", "tenant", "route", "state", "amounts", "until", "used", "unknown"];
 
@@ -174,41 +172,9 @@ fn row(shard: &v1::ShardEntry, money: &Money) -> [String; 9] {
     ]
 }
 
-fn document(shard: &v1::ShardEntry) -> Value {
-    let subject = shard.subject.clone().unwrap_or_default();
-    let mut object = Map::new();
-    object.insert("schema".into(), SHARD_SCHEMA.into());
-    object.insert("id".into(), shard.id.clone().into());
-    object.insert("holder".into(), shard.holder.clone().into());
-    object.insert("limiter".into(), shard.limiter.into());
-    put_u64(&mut object, "boot_epoch", shard.boot_epoch);
-    object.insert("tenant".into(), subject.tenant.into());
-    object.insert("route".into(), subject.route.into());
-    object.insert("model".into(), subject.model.into());
-    object.insert("region".into(), subject.region.into());
-    object.insert("state".into(), shard_state(shard.state).into());
-    for (name, amounts) in [
-        ("amounts", &shard.amounts),
-        ("spent", &shard.spent),
-        ("unknown", &shard.unknown),
-        ("back", &shard.back),
-    ] {
-        let mut by_unit = Map::new();
-        for v1::UnitAmount { unit: number, amount } in amounts.iter().flat_map(|all| &all.amounts) {
-            put_u64(&mut by_unit, &unit(*number), *amount);
-        }
-        object.insert(name.into(), by_unit.into());
-    }
-    object.insert("issued_at".into(), instant(shard.issued_at_ms).into());
-    object.insert("expires_at".into(), instant(shard.expires_at_ms).into());
-    object.insert("lost_at".into(), instant(shard.lost_at_ms).into());
-    object.insert("ended_at".into(), shard.ended_at_ms.map(instant).into());
-    object.into()
-}
-
 async fn show(settings: &Settings, client: &Client, shard: &v1::ShardEntry) -> Outcome {
     let money = money::shown(settings, client, units(std::slice::from_ref(shard))).await;
-    settings.output.show(&document(shard), || {
+    settings.output.show(&shard_document(shard), || {
         let (mut rows, mut out) = (Rows::new(TITLES), BTreeMap::new());
         rows.add(row(shard, &money));
         add_out(&mut out, shard);
@@ -301,14 +267,6 @@ fn key_document(key: &v1::ShardKeyEntry) -> Value {
         "added_at": instant(key.added_at_ms),
         "actor": key.actor,
     })
-}
-
-fn gateway_document(gateway: &v1::GatewayEntry) -> Value {
-    let mut object = Map::new();
-    object.insert("name".into(), gateway.name.clone().into());
-    put_u64(&mut object, "boot_epoch", gateway.boot_epoch);
-    object.insert("registered_at".into(), instant(gateway.registered_at_ms).into());
-    object.into()
 }
 
 fn keys_text(keys: &[v1::ShardKeyEntry]) -> String {

@@ -3,6 +3,7 @@
 mod decision;
 mod pages;
 mod quota;
+mod search;
 pub(super) mod top;
 
 use std::sync::Arc;

@@ -11,6 +11,7 @@ use holdfast_ledger::plan::Audience;
 use holdfast_ledger::{Book, Command};
 use holdfast_proto::convert::answers::encode_published;
 use holdfast_proto::convert::labels::{decode_labels, decode_sent, encode_labels};
+use holdfast_proto::figures::has_all;
 use holdfast_proto::{Failure, FieldError, v1};
 use tonic::{Request, Response, Status};
 
@@ -210,20 +211,6 @@ impl LimitsService {
             }
         })
     }
-}
-
-/// Whether a subject has every value that a filter has.
-fn has_all(subject: &v1::LimitSubject, filter: &v1::LimitSubject) -> bool {
-    let v1::LimitSubject { limit: _, tenant, user, route, model, region, labels } = filter;
-    let names = [
-        (tenant, &subject.tenant),
-        (user, &subject.user),
-        (route, &subject.route),
-        (model, &subject.model),
-        (region, &subject.region),
-    ];
-    names.into_iter().all(|(wanted, own)| wanted.is_none() || wanted == own)
-        && labels.iter().all(|label| subject.labels.contains(label))
 }
 
 /// At least the first `most` tenants after one that have labels in the plan or by a command.

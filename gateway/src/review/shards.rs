@@ -1,6 +1,6 @@
 //! Routes that ask for emergency shards and never get one. These are warnings only: the route works while the ledger does.
 
-use holdfast_ledger::plan::{LabelSource, Level, Limit, OnUnavailable, PlanError, Rollout, Rule};
+use holdfast_proto::ledger::plan::{LabelSource, Level, Limit, OnUnavailable, PlanError, Rollout, Rule};
 
 use super::Review;
 

@@ -1,7 +1,7 @@
 //! Maxima of a route that hardly any request fits.
 
-use holdfast_ledger::plan::PlanError;
-use holdfast_ledger::unit::Unit;
+use holdfast_proto::ledger::plan::PlanError;
+use holdfast_proto::ledger::unit::Unit;
 
 use super::Review;
 

@@ -10,9 +10,11 @@ mod requests;
 mod shards;
 mod shared;
 
-use holdfast_ledger::limits::LEGS_MAX;
-use holdfast_ledger::plan::{Limit, Match, Plan, PlanError};
-use holdfast_ledger::rules::NEIGHBOURS;
+use std::collections::BTreeMap;
+
+use holdfast_proto::ledger::limits::LEGS_MAX;
+use holdfast_proto::ledger::plan::{Limit, Match, Plan, PlanError};
+use holdfast_proto::ledger::rules::NEIGHBOURS;
 use holdfast_yaml::{Limits, Node, read_strict};
 
 use requests::Example;
@@ -20,7 +22,38 @@ use requests::Example;
 /// Most names that one warning lists.
 const NAMED_MAX: usize = 5;
 
+/// All problems of a plan document, including unknown time zones and routes that can never admit a request.
+pub fn problems(document: &str) -> Vec<PlanError> {
+    let parsed = Plan::parse_with_zones(document, &|zone| jiff::tz::TimeZone::get(zone).is_ok());
+    match parsed {
+        Ok(_) => Review::of(document).map(|review| review.problems()).unwrap_or_default(),
+        Err(problems) => with_lookalikes(document, problems),
+    }
+}
+
+/// Searches the lines with problems for lookalike characters, such as a non-breaking space. Adds these characters to the
+/// problems.
+pub fn with_lookalikes(document: &str, problems: Vec<PlanError>) -> Vec<PlanError> {
+    let lines: Vec<&str> = document.lines().collect();
+    let mut found = BTreeMap::new();
+    for problem in &problems {
+        // The parser reports wrong syntax where it gives up, which may be some lines later.
+        let first = if problem.path == "document" { problem.line.saturating_sub(2) } else { problem.line };
+        for line in first.max(1)..=problem.line {
+            let text = lines.get(line - 1).copied().unwrap_or_default();
+            let code = if text.starts_with('#') { "" } else { text.split(" #").next().unwrap_or_default() };
+            if let Some(why) = holdfast_config::lookalike(code) {
+                found.insert(line, PlanError { line, path: "document".to_owned(), problem: why });
+            }
+        }
+    }
+    let mut all: Vec<PlanError> = found.into_values().chain(problems).collect();
+    all.sort_by_key(|problem| problem.line);
+    all
+}
+
 /// A valid plan with the lines of its document.
+#[derive(Debug)]
 pub struct Review {
     root: Node,
     plan: Plan,
@@ -96,10 +129,10 @@ impl Review {
 
     fn other_estimator(&self, at: usize) -> Option<PlanError> {
         let wanted = self.plan.routes[at].estimator_digest.as_ref()?;
-        let own = holdfast_gateway::estimator_digest();
+        let own = crate::llm::estimator_digest();
         let problem =
             format!("gateways of this release have {own}, so they refuse every request of the route");
-        (!holdfast_gateway::satisfies_estimator(wanted)).then(|| self.at_route(at, &["estimator"], problem))
+        (!crate::llm::satisfies_estimator(wanted)).then(|| self.at_route(at, &["estimator"], problem))
     }
 
     fn unused(&self, limit: &Limit) -> Option<PlanError> {

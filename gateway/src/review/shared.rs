@@ -1,7 +1,7 @@
 //! Shared limits that one wrong number can close for everybody.
 
-use holdfast_ledger::plan::{Level, Limit, Override, PlanError, Rule};
-use holdfast_ledger::unit::Unit;
+use holdfast_proto::ledger::plan::{Level, Limit, Override, PlanError, Rule};
+use holdfast_proto::ledger::unit::Unit;
 
 use super::labels::has_audience_of;
 use super::requests::Example;

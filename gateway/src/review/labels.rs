@@ -1,7 +1,7 @@
 //! Limits with labels that count less than their author thinks, or nothing.
 
-use holdfast_ledger::ids::TenantId;
-use holdfast_ledger::plan::{
+use holdfast_proto::ledger::ids::TenantId;
+use holdfast_proto::ledger::plan::{
     Label, LabelSource, Limit, Period, PlanError, Rule, TenantRecord, pattern_matches,
 };
 

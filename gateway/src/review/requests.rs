@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use holdfast_ledger::plan::{Match, pattern_matches};
+use holdfast_proto::ledger::plan::{Match, pattern_matches};
 
 /// Most examples for one question. Only a plan with hundreds of patterns in several parts has more.
 pub const EXAMPLES_MAX: usize = 1 << 16;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use holdfast_ledger::plan::{Limit, PlanError, PriceBook};
-use holdfast_ledger::unit::Unit;
+use holdfast_proto::ledger::plan::{Limit, PlanError, PriceBook};
+use holdfast_proto::ledger::unit::Unit;
 
 use super::Review;
 use super::requests::{name_of, prefix_of};

@@ -2,11 +2,10 @@
 
 use std::fmt::Display;
 
-use holdfast_client::usage::{Column, Value};
-use holdfast_client::v1;
-use holdfast_proto::csv::put_text;
-
 use super::{put, put_number};
+use crate::csv::put_text;
+use crate::usage::{Column, Value};
+use crate::v1;
 
 /// A line that is being written.
 pub struct Line<'a>(&'a mut Vec<u8>);

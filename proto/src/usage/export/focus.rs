@@ -2,12 +2,12 @@
 
 use std::ops::Range;
 
-use holdfast_client::usage::{self, Column};
-use holdfast_client::v1;
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, ToSpan};
 
 use super::{amount, csv, decimal};
+use crate::usage::{self, Column};
+use crate::v1;
 
 /// The columns of the specification, in the order in which [`Focus::add`] writes them.
 const TITLES: [&str; 31] = [
@@ -69,6 +69,7 @@ const COPIED: [(&str, &str); 16] = [
 const NO_CURRENCY: &str = "XXX";
 
 /// Writes rows as charges.
+#[derive(Debug)]
 pub struct Focus {
     provider: String,
     zone: TimeZone,
@@ -170,7 +171,10 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
-    use crate::parse::instant_ms;
+
+    fn instant_ms(text: &str) -> Option<u64> {
+        text.parse::<Timestamp>().ok()?.as_millisecond().try_into().ok()
+    }
 
     #[test]
     fn a_correction_of_last_month_is_a_charge_of_this_one() {

@@ -1,0 +1,50 @@
+//! Searches for people. A caller finds only what is in its reach.
+
+use holdfast_proto::v1::{self, methods};
+
+use crate::client::Client;
+use crate::core::Kind;
+use crate::error::CallError;
+
+impl Client {
+    /// A page of the tenants that have a record, labels, a key or an account.
+    pub async fn search_tenants(
+        &self,
+        mut request: v1::SearchTenantsRequest,
+    ) -> Result<v1::SearchTenantsResponse, CallError> {
+        request.stale |= self.options.stale;
+        self.later_unary(Kind::Read, request, methods::SEARCH_TENANTS).await
+    }
+
+    /// A page of the credentials, without their secrets.
+    pub async fn search_keys(
+        &self,
+        mut request: v1::SearchKeysRequest,
+    ) -> Result<v1::ListCredentialsResponse, CallError> {
+        request.stale |= self.options.stale;
+        self.later_unary(Kind::Read, request, methods::SEARCH_KEYS).await
+    }
+
+    /// The balances of totals that are nearest to their limit, or that are the largest.
+    pub async fn search_balances(
+        &self,
+        mut request: v1::SearchBalancesRequest,
+    ) -> Result<v1::SearchBalancesResponse, CallError> {
+        request.stale |= self.options.stale;
+        self.later_unary(Kind::Read, request, methods::SEARCH_BALANCES).await
+    }
+
+    /// A page of the freezes in force.
+    pub async fn search_freezes(
+        &self,
+        mut request: v1::SearchFreezesRequest,
+    ) -> Result<v1::SearchFreezesResponse, CallError> {
+        request.stale |= self.options.stale;
+        self.later_unary(Kind::Read, request, methods::SEARCH_FREEZES).await
+    }
+
+    /// The last audit of the asked member since its start. Choose the member with [`Client::at`].
+    pub async fn last_audit(&self) -> Result<Option<v1::LastAudit>, CallError> {
+        Ok(self.later_unary(Kind::Read, v1::LastAuditRequest {}, methods::SEARCH_LAST_AUDIT).await?.audit)
+    }
+}

@@ -1,0 +1,48 @@
+//! The subjects of all accounts, and freezes from any tenant on. The book is read in parts, so that nobody has to wait for a large one.
+
+use crate::book::{Book, fits};
+use crate::exact::Exact;
+use crate::ids::{RouteName, TenantId};
+use crate::labels::{Labels, LineageId};
+use crate::query::QuotaLine;
+use crate::record::{Freeze, FreezeScope, Lane};
+
+impl Book {
+    /// Shows `is_wanted` the subjects of the enforced lane in at most `most` slots, from slot `from` on. Returns the lines of the
+    /// wanted ones at max(book time, `at_ms`), and the slot to continue from; `None`: all slots are done. A wanted subject that has
+    /// to catch up with later plans and records counts as one slot more for each of them.
+    pub fn find_balances(
+        &self,
+        (from, most): (u32, u32),
+        at_ms: u64,
+        mut is_wanted: impl FnMut(&LineageId) -> bool,
+    ) -> (Vec<(&LineageId, QuotaLine)>, Option<u32>) {
+        let (now_ms, mut found, mut work) = (at_ms.max(self.clock_ms()), Vec::new(), 0);
+        let plan = self.plan().map(|published| &published.plan);
+        let is_in_plan = |key: &LineageId| {
+            plan.and_then(|plan| plan.limit(&key.limit)).is_some_and(|limit| fits(limit, key))
+        };
+        for slot in from..self.lineages.slots() {
+            if work >= most {
+                return (found, Some(slot));
+            }
+            work.increase(1);
+            let Some(row) = self.lineages.find(slot) else { continue };
+            if row.key.lane != Lane::Enforced || !is_wanted(&row.key) || !is_in_plan(&row.key) {
+                continue;
+            }
+            work.increase(self.generations.count_after(&row.key, row.seen_generation) as u32);
+            // Without the needed epoch bounds the subject is left out, as in a quota.
+            if let Ok((lineage, held_before)) = self.project_slot(slot, now_ms) {
+                found.push((&*row.key, self.quota_line(&lineage, held_before, now_ms)));
+            }
+        }
+        (found, None)
+    }
+
+    /// The freezes of a tenant and of all later ones, by scope.
+    pub fn freezes_from(&self, tenant: &TenantId) -> impl Iterator<Item = &Freeze> {
+        let first = FreezeScope::of_route(tenant.clone(), None, RouteName::before_all());
+        self.freezes.from((first, Labels::NONE)).map(|(_, freeze)| freeze)
+    }
+}

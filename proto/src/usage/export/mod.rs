@@ -1,0 +1,88 @@
+//! Rows in the formats of an export.
+
+mod csv;
+mod focus;
+
+use std::borrow::Cow;
+use std::fmt::Display;
+use std::io::Write;
+
+use jiff::Timestamp;
+
+use crate::usage::{self, ColumnType, Value};
+use crate::v1;
+
+pub use focus::Focus;
+
+/// How rows are written to a file.
+#[derive(Debug)]
+pub enum Layout {
+    /// One JSON document a line.
+    JsonLines,
+    /// The columns of the record.
+    Csv,
+    /// The columns of FOCUS.
+    Focus(Focus),
+}
+
+impl Layout {
+    /// Writes what comes before the first row.
+    pub fn header(&self, bytes: &mut Vec<u8>) {
+        match self {
+            Layout::JsonLines => {}
+            Layout::Csv => csv::header(bytes, usage::COLUMNS.iter().map(|column| column.name)),
+            Layout::Focus(focus) => focus.header(bytes),
+        }
+    }
+
+    /// Writes a row. False: the layout has no place for rows of its kind.
+    pub fn add(&mut self, bytes: &mut Vec<u8>, row: &v1::UsageRow) -> bool {
+        match self {
+            Layout::JsonLines => {
+                usage::put_row_json(bytes, row);
+                bytes.push(b'\n');
+            }
+            Layout::Csv => {
+                let mut line = csv::Line::new(bytes);
+                usage::COLUMNS.iter().for_each(|column| line.column(column, row));
+                line.end();
+            }
+            Layout::Focus(focus) => return focus.add(bytes, row),
+        }
+        true
+    }
+}
+
+/// What a row adds to the usage of a unit, or takes back.
+pub fn amount(row: &v1::UsageRow, unit: v1::Unit) -> i128 {
+    let of = |amounts: &Option<v1::Amounts>| {
+        let part = amounts.as_ref().and_then(|all| all.amounts.iter().find(|part| part.unit == unit as i32));
+        part.map_or(0, |part| i128::from(part.amount))
+    };
+    of(&row.used) - of(&row.returned)
+}
+
+/// Millionths as a decimal number for programs: `-12.500000`.
+fn decimal(micros: i128) -> Cow<'static, str> {
+    ColumnType::Money.show(Value::Number(micros))
+}
+
+fn put(bytes: &mut Vec<u8>, value: impl Display) {
+    // A vector takes every write.
+    write!(bytes, "{value}").ok();
+}
+
+/// Writes a number of a column as CSV and PostgreSQL take it. False: it is a time outside of the calendar, and is left out.
+pub fn put_number(bytes: &mut Vec<u8>, kind: ColumnType, number: i128) -> bool {
+    match kind {
+        ColumnType::Money => put(bytes, decimal(number)),
+        ColumnType::Time => {
+            match i64::try_from(number).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok()) {
+                Some(instant) => put(bytes, format_args!("{instant:.3}")),
+                None => return false,
+            }
+        }
+        _ => put(bytes, number),
+    }
+    true
+}
