@@ -413,3 +413,21 @@ pub(crate) const HAND_OVER_DEADLINE: Duration = Duration::from_secs(1);
 /// The maximum number of routes that may have emergency shards because requests of Envoy or of the JSON API name them. The
 /// gateway also remembers the same number of earlier routes.
 pub(crate) const SHARD_ROUTES_MAX: usize = 1_024;
+
+/// Largest body of a call of the admin API, bytes.
+pub(crate) const ADMIN_BODY_BYTES_MAX: usize = 64 << 10;
+
+/// The same for callers that may send a plan or a tenant's record. JSON makes a plan longer.
+pub(crate) const ADMIN_DOCUMENT_BYTES_MAX: usize = 4 << 20;
+
+/// Calls of the admin API that are being answered.
+pub(crate) const ADMIN_CALLS_MAX: u64 = 256;
+
+/// How long a call of the admin API waits for the ledger.
+pub(crate) const ADMIN_DEADLINE: Duration = Duration::from_secs(15);
+
+/// How long the admin API waits for a single member that it asks about itself.
+pub(crate) const ADMIN_MEMBER_DEADLINE: Duration = Duration::from_secs(2);
+
+/// How often a conditional change is tried while unrelated changes come between its read and its write.
+pub(crate) const ADMIN_CHANGE_TRIES_MAX: u32 = 16;

@@ -1,6 +1,7 @@
 //! Tests of the gateway. They are one program, so that their shared code is compiled once.
 #![allow(clippy::unwrap_used)]
 
+mod admin;
 mod admission;
 mod api;
 mod client;

@@ -1,6 +1,7 @@
 //! The door for the paths that the gateway answers itself: reservations, quotas, usage, operators' corrections,
 //! health checks, metrics and the API description.
 
+mod admin;
 mod console;
 mod csv;
 mod labels;
@@ -13,7 +14,7 @@ mod set_quota;
 mod state;
 mod usage;
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use axum::Router;
 use axum::extract::State;
@@ -27,15 +28,15 @@ use crate::config::PathRule;
 pub(crate) use reservations::{hand_over, of_identity};
 pub(crate) use state::JsonApi;
 
-/// The OpenAPI description of these paths.
-const OPENAPI: &str = include_str!("openapi.json");
+/// The OpenAPI description of these paths. The admin API adds its own.
+static DESCRIBED: LazyLock<String> = LazyLock::new(|| admin::described(include_str!("openapi.json")));
 
 /// The ids of reservations in its examples.
 const EXAMPLE_IDS: [&str; 2] = ["01ARZ3NDEKTSV4RRFFQ69G5FAV", "01ARZ3NDEKTSV4RRFFQ69G5FAW"];
 
 /// The routes whose callers need a role. `forwarded`: the paths of the proxy.
 pub(crate) fn routes(forwarded: &[PathRule]) -> Router<Arc<JsonApi>> {
-    let mut own = Router::new()
+    let mut own = admin::routes()
         .route("/api/quota/{tenant}", get(quota::get))
         .route("/api/usage", get(usage::get))
         .route("/api/usage/rows", get(usage::rows))
@@ -73,7 +74,7 @@ pub(crate) fn console(forwarded: &[PathRule]) -> Router<Arc<JsonApi>> {
 
 /// The ledger refuses old ids, so the examples get new ones: they work as they are.
 async fn describe(State(api): State<Arc<JsonApi>>) -> Response {
-    let described = EXAMPLE_IDS.iter().fold(OPENAPI.to_owned(), |text, example| {
+    let described = EXAMPLE_IDS.iter().fold(DESCRIBED.clone(), |text, example| {
         text.replace(*example, &ReservationId::from_parts(api.client.ledger_ms(), rand::random()).to_string())
     });
     ([(CONTENT_TYPE, "application/json")], described).into_response()

@@ -15,7 +15,7 @@ use crate::admission::{Accounting, Admission};
 use crate::config::GatewayConfig;
 use crate::identity::Credentials;
 use crate::identity::OwnCertificates;
-use crate::limits::{QUOTA_READS_MAX, RECORD_READS_MAX};
+use crate::limits::{ADMIN_CALLS_MAX, QUOTA_READS_MAX, RECORD_READS_MAX};
 use crate::metrics::Metrics;
 
 /// The state of the JSON API.
@@ -42,6 +42,8 @@ pub(crate) struct JsonApi {
     pub(super) quota_reads: Ceiling,
     /// The same for rows and reports of the usage record.
     pub(super) record_reads: Ceiling,
+    /// The same for the admin API.
+    pub(super) admin_calls: Ceiling,
 }
 
 impl JsonApi {
@@ -69,6 +71,7 @@ impl JsonApi {
             on_shards: OnShards::new(ceilings),
             quota_reads: ceilings.add("quota_reads", QUOTA_READS_MAX),
             record_reads: ceilings.add("record_reads", RECORD_READS_MAX),
+            admin_calls: ceilings.add("admin_calls", ADMIN_CALLS_MAX),
         }
     }
 }

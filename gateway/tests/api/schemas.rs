@@ -1,7 +1,10 @@
 //! Checks documents against the schemas of `/openapi.json`.
 
+use std::collections::BTreeMap;
+
 use serde_json::Value;
 
+use crate::client::Answer;
 use crate::world::Door;
 
 /// The description of the API.
@@ -16,6 +19,21 @@ impl Schemas {
     pub fn check(&self, name: &str, document: &Value) {
         let problems = self.problems(self.named(name), document, name);
         assert!(problems.is_empty(), "{problems:#?}\n{document:#}");
+    }
+
+    /// The operations with a tag, by id.
+    pub fn operations(&self, tag: &str) -> BTreeMap<&str, &Value> {
+        let all =
+            self.0["paths"].as_object().unwrap().values().flat_map(|path| path.as_object().unwrap().values());
+        all.filter(|one| one["tags"][0] == tag)
+            .map(|one| (one["operationId"].as_str().unwrap(), one))
+            .collect()
+    }
+
+    /// Asserts that an operation has this answer in its description.
+    pub fn check_answer(&self, operation: &Value, answer: &Answer) {
+        let schema = &operation["responses"][answer.status.as_str()]["content"]["application/json"]["schema"];
+        self.check(schema["$ref"].as_str().unwrap().rsplit('/').next().unwrap(), &answer.document());
     }
 
     fn named(&self, name: &str) -> &Value {
@@ -67,6 +85,9 @@ impl Schemas {
                     let all = rule.as_array().unwrap().iter();
                     found.extend(all.flat_map(|schema| self.problems(schema, value, at)));
                     true
+                }
+                "anyOf" => {
+                    rule.as_array().unwrap().iter().any(|schema| self.problems(schema, value, at).is_empty())
                 }
                 "oneOf" => {
                     let fits = |schema: &&Value| self.problems(schema, value, at).is_empty();

@@ -79,6 +79,8 @@ pub(crate) struct Context {
     pub(crate) deliveries: Arc<Deliveries>,
     pub(crate) signer: Signer,
     pub(crate) backups: Backups,
+    /// The last audit since the node has started.
+    pub(crate) last_audit: watch::Sender<Option<v1::LastAudit>>,
     /// The node's certificates. `None`: its ports have no TLS.
     pub(crate) certificates: Option<Certificates>,
     /// Connects to the other members' client ports. `None`: without TLS.
@@ -280,6 +282,7 @@ pub(crate) fn routes(cx: &Arc<Context>) -> Result<(Routes, HealthTeller), tonic_
     }));
     serve!(v1::backups_server::BackupsServer::new(services::backup::BackupsService { cx: Arc::clone(cx) }));
     serve!(v1::limits_server::LimitsServer::new(services::limits::LimitsService { cx: Arc::clone(cx) }));
+    serve!(v1::search_server::SearchServer::new(services::search::SearchService::new(Arc::clone(cx))));
     serve!(v1::usage_server::UsageServer::new(services::usage::UsageService::new(Arc::clone(cx))));
     serve!(v1::usage_record_server::UsageRecordServer::new(services::record::RecordService {
         cx: Arc::clone(cx)

@@ -169,6 +169,7 @@ impl Running {
             deliveries: Arc::default(),
             signer: Signer::new(shard_key_path(config)),
             backups: Backups::new(data.disk(), config.storage.free_bytes_min),
+            last_audit: watch::Sender::new(None),
             certificates,
             members,
             transport,

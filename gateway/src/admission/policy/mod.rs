@@ -77,6 +77,11 @@ impl Policy {
         self.generation
     }
 
+    /// The plan, for those who keep it longer than the policy.
+    pub(crate) fn shared_plan(&self) -> Arc<Plan> {
+        Arc::clone(&self.plan)
+    }
+
     /// Whether the cluster keeps a usage record. It does from rules version 10 on.
     pub(crate) fn has_record(&self) -> bool {
         self.has_record
@@ -179,7 +184,7 @@ impl Policy {
     }
 
     /// The record of a tenant.
-    fn record(&self, tenant: &TenantId) -> Option<&TenantRecord> {
+    pub(crate) fn record(&self, tenant: &TenantId) -> Option<&TenantRecord> {
         self.plan.record_for(tenant, self.records.get(tenant))
     }
 

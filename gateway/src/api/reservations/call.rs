@@ -64,7 +64,13 @@ impl FromRequest<Arc<JsonApi>> for Call {
             return Err(problem::forward_only());
         }
         let wants_quota = wants_quota(head.uri.query())?;
-        let body = arrive(Duration::from_millis(api.config.requests.arrival_ms), &head.headers, body).await?;
+        let body = arrive(
+            Duration::from_millis(api.config.requests.arrival_ms),
+            RESERVATION_BODY_BYTES_MAX,
+            &head.headers,
+            body,
+        )
+        .await?;
         let trace_id = trace_id(&head.headers).map(str::to_owned);
         Ok(Call { api: Arc::clone(api), caller, body, wants_quota, trace_id })
     }
@@ -79,14 +85,15 @@ fn wants_quota(query: Option<&str>) -> Result<bool, ErrorAnswer> {
 }
 
 /// Reads the whole body, within `arrival_timeout`.
-async fn arrive(
+pub(in crate::api) async fn arrive(
     arrival_timeout: Duration,
+    bytes_max: usize,
     headers: &HeaderMap,
     mut body: Body,
 ) -> Result<Bytes, ErrorAnswer> {
-    let is_large = body.size_hint().lower() > RESERVATION_BODY_BYTES_MAX as u64;
+    let is_large = body.size_hint().lower() > bytes_max as u64;
     if !is_large {
-        let whole = Limited::new(&mut body, RESERVATION_BODY_BYTES_MAX).collect();
+        let whole = Limited::new(&mut body, bytes_max).collect();
         match timeout(arrival_timeout, whole).await {
             Ok(Ok(whole)) => return Ok(whole.to_bytes()),
             Ok(Err(error)) if error.is::<LengthLimitError>() => {}
@@ -105,7 +112,7 @@ async fn arrive(
         let rest = async { while let Some(Ok(_)) = body.frame().await {} };
         let _ = timeout(arrival_timeout, rest).await;
     }
-    let detail = format!("the body is too large: it has more than {RESERVATION_BODY_BYTES_MAX} bytes");
+    let detail = format!("the body is too large: it has more than {bytes_max} bytes");
     let status = StatusCode::PAYLOAD_TOO_LARGE;
     Err(problem::refused(status, "body_too_large", ErrorReason::Invalid, detail))
 }

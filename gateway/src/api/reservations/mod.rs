@@ -26,6 +26,7 @@ use holdfast_proto::ledger::command::{Renew, Settle, Start};
 use holdfast_proto::ledger::ids::{ModelName, OperationId, TenantId, UserId};
 use holdfast_proto::ledger::plan::Route;
 
+pub(super) use self::call::arrive;
 use self::call::{Call, Id};
 use self::fields::Fields;
 pub(crate) use self::on_shard::{OnShards, hand_over};

@@ -1,9 +1,9 @@
 //! `GET /api/usage`: who uses most, what each model costs, and who was refused by what. For operators. Below it are the
 //! [rows](mod@rows) of the usage record and their [sums](mod@report).
 
-mod report;
-mod rows;
-mod selection;
+pub(super) mod report;
+pub(super) mod rows;
+pub(super) mod selection;
 mod subjects;
 mod traffic;
 
@@ -65,7 +65,7 @@ enum By {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
-enum Format {
+pub(super) enum Format {
     Json,
     Csv,
 }
@@ -141,7 +141,7 @@ pub(super) async fn get(
 }
 
 /// The format that the client names first.
-fn accepted(headers: &HeaderMap) -> Format {
+pub(super) fn accepted(headers: &HeaderMap) -> Format {
     let accept = headers.get(ACCEPT).and_then(|value| value.to_str().ok()).unwrap_or_default();
     let mut types = accept.split(',').map(|part| part.split(';').next().unwrap_or_default().trim());
     match types.find(|kind| matches!(*kind, "text/csv" | "application/json" | "*/*")) {

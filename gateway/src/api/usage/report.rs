@@ -26,37 +26,42 @@ pub(in crate::api) async fn report(
     headers: HeaderMap,
 ) -> Result<Response, ErrorAnswer> {
     let Query(query) = query.map_err(|error| ErrorAnswer::invalid(&error.body_text()))?;
-    let (asked, format) = read(query, &caller).map_err(|problem| ErrorAnswer::invalid(&problem))?;
+    let asked = Parameters::new(query, &["by", "format"])
+        .and_then(|parameters| request(&parameters, parameters.selection(&caller)?));
+    let (asked, format) = asked.map_err(|problem| ErrorAnswer::invalid(&problem))?;
     let _permit = api.record_reads.take(caller.tenant(), 1).map_err(ErrorAnswer::gateway_busy)?;
     let report = api.client.usage_report(asked.clone(), |_, _| ()).await.map_err(of_record)?;
     if format.unwrap_or_else(|| accepted(&headers)) == Format::Csv {
         return Ok(([(CONTENT_TYPE, csv::CONTENT_TYPE)], lines_csv(&asked.by, &report.lines)).into_response());
     }
-    let (chosen, time) = (asked.selection.unwrap_or_default(), |ms: u64| (ms > 0).then(|| instant(ms)));
+    Ok(Json(document(&asked, &report)).into_response())
+}
+
+pub(in crate::api) fn document(asked: &v1::UsageReportRequest, report: &v1::UsageReport) -> Value {
+    let (chosen, time) =
+        (asked.selection.clone().unwrap_or_default(), |ms: u64| (ms > 0).then(|| instant(ms)));
     let lines: Vec<Value> = report.lines.iter().map(|line| line_json(&asked.by, line)).collect();
-    let document = json!({
+    json!({
         "by": asked.by,
         "from": time(chosen.from_ms),
         "until": time(chosen.until_ms),
         "zone": asked.zone,
         "record_began_at": time(report.began_at_ms),
         "lines": lines,
-    });
-    Ok(Json(document).into_response())
+    })
 }
 
-fn read(
-    query: Vec<(String, String)>,
-    caller: &Caller,
+pub(in crate::api) fn request(
+    parameters: &Parameters,
+    selection: v1::UsageSelection,
 ) -> Result<(v1::UsageReportRequest, Option<Format>), String> {
-    let parameters = Parameters::new(query, &["by", "format"])?;
     let by = parameters.get("by").into_iter().flat_map(|by| by.split(',')).filter(|name| !name.is_empty());
     let asked = v1::UsageReportRequest {
-        selection: Some(parameters.selection(caller)?),
+        selection: Some(selection),
         by: by.map(str::to_owned).collect(),
         zone: parameters.get("zone").unwrap_or("UTC").to_owned(),
         stale: false,
     };
-    let format = parameters.word("format", ["json", "csv"])?;
+    let format = parameters.word("format", &["json", "csv"])?;
     Ok((asked, format.map(|word| if word == "csv" { Format::Csv } else { Format::Json })))
 }

@@ -9,7 +9,7 @@ use axum::{Extension, Json};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use holdfast_client::usage::row_json;
-use holdfast_client::v1;
+use holdfast_client::{CallError, Client, v1};
 use serde_json::{Value, json};
 
 use super::selection::{Parameters, of_record};
@@ -20,6 +20,8 @@ use crate::limits::{RECORD_PAGE_TIME, USAGE_LINES_MAX};
 
 const ROWS_DEFAULT: u32 = 100;
 
+const PARAMETERS: [&str; 4] = ["order", "most", "after", "legs"];
+
 /// Answers with the rows that the caller may read.
 pub(in crate::api) async fn rows(
     State(api): State<Arc<JsonApi>>,
@@ -27,12 +29,22 @@ pub(in crate::api) async fn rows(
     Extension(caller): Extension<Arc<Caller>>,
 ) -> Result<Json<Value>, ErrorAnswer> {
     let Query(query) = query.map_err(|error| ErrorAnswer::invalid(&error.body_text()))?;
-    let mut asked = read(query, &caller).map_err(|problem| ErrorAnswer::invalid(&problem))?;
+    let asked = Parameters::new(query, &PARAMETERS)
+        .and_then(|parameters| request(&parameters, parameters.selection(&caller)?));
+    let asked = asked.map_err(|problem| ErrorAnswer::invalid(&problem))?;
     let _permit = api.record_reads.take(caller.tenant(), 1).map_err(ErrorAnswer::gateway_busy)?;
+    Ok(Json(page(&api.client, asked).await.map_err(of_record)?))
+}
+
+/// Reads one page.
+pub(in crate::api) async fn page(
+    client: &Client,
+    mut asked: v1::ListUsageRequest,
+) -> Result<Value, CallError> {
     let (mut rows, began) = (Vec::new(), Instant::now());
     // A member looks at a bounded number of rows for a page, so its page may be short.
     let more = loop {
-        let page = api.client.usage_page(asked.clone()).await.map_err(of_record)?;
+        let page = client.usage_page(asked.clone()).await?;
         rows.extend(page.rows.iter().map(row_json));
         asked.after = page.next.or(asked.after);
         asked.rows_max = asked.rows_max.saturating_sub(page.rows.len() as u32);
@@ -41,22 +53,24 @@ pub(in crate::api) async fn rows(
         }
     };
     let next = asked.after.map(|cursor| encode_cursor(cursor, asked.newest_first));
-    Ok(Json(json!({ "rows": rows, "more": more, "next": next })))
+    Ok(json!({ "rows": rows, "more": more, "next": next }))
 }
 
-fn read(query: Vec<(String, String)>, caller: &Caller) -> Result<v1::ListUsageRequest, String> {
-    let parameters = Parameters::new(query, &["order", "most", "after", "legs"])?;
-    let newest_first = parameters.word("order", ["newest", "oldest"])? != Some("oldest");
+pub(in crate::api) fn request(
+    parameters: &Parameters,
+    selection: v1::UsageSelection,
+) -> Result<v1::ListUsageRequest, String> {
+    let newest_first = parameters.word("order", &["newest", "oldest"])? != Some("oldest");
     let most = |text: &str| {
         let most = text.parse::<u32>().ok().filter(|most| (1..=USAGE_LINES_MAX).contains(&u64::from(*most)));
         most.ok_or_else(|| format!("most is {:?}; must be from 1 to {USAGE_LINES_MAX}", shown(text)))
     };
     Ok(v1::ListUsageRequest {
-        selection: Some(parameters.selection(caller)?),
+        selection: Some(selection),
         after: parameters.get("after").map(|text| decode_cursor(text, newest_first)).transpose()?,
         newest_first,
         rows_max: parameters.get("most").map_or(Ok(ROWS_DEFAULT), most)?,
-        whole: parameters.word("legs", ["true", "false"])? == Some("true"),
+        whole: parameters.word("legs", &["true", "false"])? == Some("true"),
         ..v1::ListUsageRequest::default()
     })
 }

@@ -16,11 +16,11 @@ use crate::identity::Caller;
 const RANGE: [&str; 4] = ["from", "until", "month", "zone"];
 
 /// The query of an address. Only `where` and the names of columns may come several times.
-pub(super) struct Parameters(Vec<(String, String)>);
+pub(in crate::api) struct Parameters(Vec<(String, String)>);
 
 impl Parameters {
     /// `own`: the parameters of the route, besides those that choose rows.
-    pub(super) fn new(query: Vec<(String, String)>, own: &[&str]) -> Result<Parameters, String> {
+    pub(in crate::api) fn new(query: Vec<(String, String)>, own: &[&str]) -> Result<Parameters, String> {
         for (at, (name, _)) in query.iter().enumerate() {
             if RANGE.contains(&name.as_str()) || own.contains(&name.as_str()) {
                 if query[..at].iter().any(|(earlier, _)| earlier == name) {
@@ -36,12 +36,12 @@ impl Parameters {
         Ok(Parameters(query))
     }
 
-    pub(super) fn get(&self, name: &str) -> Option<&str> {
+    pub(in crate::api) fn get(&self, name: &str) -> Option<&str> {
         self.all(name).next()
     }
 
     /// The value of a parameter that takes one of these words.
-    pub(super) fn word(&self, name: &str, words: [&str; 2]) -> Result<Option<&str>, String> {
+    pub(in crate::api) fn word(&self, name: &str, words: &[&str]) -> Result<Option<&str>, String> {
         match self.get(name) {
             Some(word) if !words.contains(&word) => {
                 Err(format!("{name} is {:?}; must be {}", shown(word), words.join(" or ")))
@@ -54,8 +54,19 @@ impl Parameters {
         self.0.iter().filter(move |(own, _)| own == name).map(|(_, value)| value.as_str())
     }
 
-    /// The rows that the parameters choose, as far as the caller may read them.
+    /// The rows that the parameters choose, as far as the caller may read them. For calls with the gateway's credential.
     pub(super) fn selection(&self, caller: &Caller) -> Result<v1::UsageSelection, String> {
+        let (as_tenant, as_user) = match caller {
+            Caller::Tenant { tenant, user, .. } => {
+                (Some(tenant.to_string()), user.as_ref().map(ToString::to_string))
+            }
+            Caller::Operator(_) | Caller::Gateway(_) | Caller::Observer(_) => (None, None),
+        };
+        Ok(v1::UsageSelection { as_tenant, as_user, ..self.chosen()? })
+    }
+
+    /// The rows that the parameters choose.
+    pub(in crate::api) fn chosen(&self) -> Result<v1::UsageSelection, String> {
         let (from_ms, until_ms) = self.range()?;
         let filter =
             |text| parse_filter(text).map_err(|error| format!("where={}: {}", shown(text), error.problem));
@@ -63,20 +74,18 @@ impl Parameters {
         for column in COLUMNS.iter().filter(|column| self.get(column.name).is_some()) {
             filters.push(is(column.name, self.all(column.name)));
         }
-        let (as_tenant, as_user) = match caller {
-            Caller::Tenant { tenant, user, .. } => {
-                (Some(tenant.to_string()), user.as_ref().map(ToString::to_string))
-            }
-            Caller::Operator(_) | Caller::Gateway(_) | Caller::Observer(_) => (None, None),
-        };
-        Ok(v1::UsageSelection { from_ms, until_ms, filters, as_tenant, as_user })
+        Ok(v1::UsageSelection { from_ms, until_ms, filters, as_tenant: None, as_user: None })
+    }
+
+    pub(in crate::api) fn zone(&self) -> Result<TimeZone, String> {
+        let zone = self.get("zone").unwrap_or("UTC");
+        TimeZone::get(zone)
+            .map_err(|_| format!("zone is {:?}; must be a time zone such as Europe/Berlin", shown(zone)))
     }
 
     /// 0 stands for an open end.
     fn range(&self) -> Result<(u64, u64), String> {
-        let zone = self.get("zone").unwrap_or("UTC");
-        let zone = TimeZone::get(zone)
-            .map_err(|_| format!("zone is {:?}; must be a time zone such as Europe/Berlin", shown(zone)))?;
+        let zone = self.zone()?;
         let ms = |at: Timestamp| u64::try_from(at.as_millisecond()).ok();
         let start = |day: Date| ms(day.to_zoned_datetime(zone.clone()).ok()?.timestamp());
         if let Some(month) = self.get("month") {
@@ -114,7 +123,7 @@ fn day_of(text: &str) -> Option<Date> {
 }
 
 /// The answer if the record could not be read.
-pub(super) fn of_record(error: CallError) -> ErrorAnswer {
+pub(in crate::api) fn of_record(error: CallError) -> ErrorAnswer {
     let fact = |name: &str| error.failure()?.facts.metadata.get(name)?.parse::<u64>().ok();
     match error.reason() {
         Some(ErrorReason::EventsGone) => {

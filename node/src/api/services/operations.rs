@@ -96,6 +96,13 @@ impl OperationsService {
         let node = self.cx.node.clone();
         let report = tokio::task::spawn_blocking(move || audit.run(node.replica())).await;
         let report = report.map_err(|error| failures::node_failed(error.to_string()))?;
+        let (at_ms, violations) = (self.cx.now_ms(), report.violations.len() as u64);
+        self.cx.last_audit.send_replace(Some(v1::LastAudit {
+            at_ms,
+            revision: report.revision,
+            ok: report.ok,
+            violations,
+        }));
         Ok(encode_audit(self.cx.node_id, &header, &report))
     }
 

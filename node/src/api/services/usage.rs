@@ -64,14 +64,7 @@ impl UsageService {
             true => Ok(()),
             false => reach.check_lead(tenant.as_ref()),
         })?;
-        let lines_max = match usize::try_from(most) {
-            Ok(0) => TOP_LINES,
-            Ok(most) if most <= TOP_LINES_MAX => most,
-            _ => {
-                let problem = format!("is {most}; at most {TOP_LINES_MAX} are allowed");
-                return Err(FieldError::new("most", problem).into());
-            }
-        };
+        let lines_max = lines_wanted(most)?;
         self.cx.point(stale, at).await?;
         let now_ms = self.cx.now_ms();
         let (revision, generation, at_ms, known) = self.cx.replica().read(|book| {
@@ -143,13 +136,21 @@ impl UsageService {
     }
 }
 
+pub(super) fn lines_wanted(most: u32) -> Result<usize, FieldError> {
+    match usize::try_from(most) {
+        Ok(0) => Ok(TOP_LINES),
+        Ok(most) if most <= TOP_LINES_MAX => Ok(most),
+        _ => Err(FieldError::new("most", format!("is {most}; at most {TOP_LINES_MAX} are allowed"))),
+    }
+}
+
 /// `None`: the deadline has passed. Nobody closes the semaphores.
-async fn wait_for_turn(turns: &Arc<Semaphore>, at: Instant) -> Option<OwnedSemaphorePermit> {
+pub(super) async fn wait_for_turn(turns: &Arc<Semaphore>, at: Instant) -> Option<OwnedSemaphorePermit> {
     tokio::time::timeout_at(at, Arc::clone(turns).acquire_owned()).await.ok()?.ok()
 }
 
 /// Refuses a limit that the plan in force does not have, and names those that it has, as far as they fit in a message.
-fn check_limit(book: &Book, limit: &LimitId) -> Result<(), Failure> {
+pub(super) fn check_limit(book: &Book, limit: &LimitId) -> Result<(), Failure> {
     let Some(published) = book.plan() else {
         return Err(failures::not_found(format!("limit {limit}, because no plan is published yet")));
     };

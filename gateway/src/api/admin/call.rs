@@ -1,0 +1,241 @@
+//! One call of the admin API: who makes it, its parameters and its body.
+
+use std::fmt::Display;
+use std::str::FromStr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Json;
+use axum::extract::{FromRequestParts, Path, Query, Request};
+use axum::http::header::{IF_MATCH, IF_NONE_MATCH};
+use axum::http::{HeaderMap, Method, StatusCode};
+use axum::response::IntoResponse;
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use bytes::Bytes;
+use holdfast_ceiling::Permit;
+use holdfast_client::{Client, Labels, v1};
+use holdfast_proto::access::Role;
+use holdfast_proto::convert::labels::encode_labels;
+use holdfast_proto::json::put_u64;
+use holdfast_proto::ledger::ids::ActorName;
+use holdfast_proto::ledger::plan::Plan;
+use holdfast_proto::ledger::rules::NEIGHBOURS;
+use serde::de::DeserializeOwned;
+use serde_json::{Map, Value, json};
+
+use super::fields::name;
+use super::operations::Operation;
+use super::problem::{Answer, Problem, if_there};
+use crate::answer::{ErrorAnswer, shown};
+use crate::api::JsonApi;
+use crate::api::quota::of_call;
+use crate::api::reservations::arrive;
+use crate::identity::Visitor;
+use crate::limits::{ADMIN_BODY_BYTES_MAX, ADMIN_DEADLINE, ADMIN_DOCUMENT_BYTES_MAX, USAGE_LINES_MAX};
+
+/// Entries on a page if the caller does not say how many.
+const ENTRIES_DEFAULT: u32 = 100;
+
+pub(super) struct Call {
+    pub(super) api: Arc<JsonApi>,
+    pub(super) visitor: Arc<Visitor>,
+    /// Acts with the caller's credential.
+    pub(super) client: Client,
+    pub(super) headers: HeaderMap,
+    pub(super) query: Vec<(String, String)>,
+    /// The variable part of the path.
+    pub(super) part: Option<String>,
+    body: Bytes,
+    _permit: Permit,
+}
+
+impl Call {
+    pub(super) async fn read(
+        api: Arc<JsonApi>,
+        operation: &Operation,
+        request: Request,
+    ) -> Result<Call, Problem> {
+        let (mut head, body) = request.into_parts();
+        let visitor = head.extensions.get::<Arc<Visitor>>().cloned().ok_or_else(ErrorAnswer::not_found)?;
+        let client = visitor.client(&api.client)?.with_patience(ADMIN_DEADLINE).with_fast_failure();
+        let _permit = api.admin_calls.take(visitor.tenant(), 1).map_err(ErrorAnswer::gateway_busy)?;
+        let bytes_max = if visitor.reads_all() { ADMIN_DOCUMENT_BYTES_MAX } else { ADMIN_BODY_BYTES_MAX };
+        let arrival = Duration::from_millis(api.config.requests.arrival_ms);
+        let body = arrive(arrival, bytes_max, &head.headers, body).await?;
+        if operation.body.is_empty() && !matches!(body.trim_ascii(), b"" | b"{}") {
+            return Err("this operation takes no body".into());
+        }
+        let has_condition = head.headers.contains_key(IF_MATCH) || head.headers.contains_key(IF_NONE_MATCH);
+        if has_condition && !operation.is_conditional && !matches!(head.method, Method::GET | Method::HEAD) {
+            return Err("this operation has no conditional form; leave out If-Match and If-None-Match".into());
+        }
+        let Query(query) =
+            Query::<Vec<(String, String)>>::try_from_uri(&head.uri).map_err(|error| error.body_text())?;
+        operation.check_query(&query)?;
+        let part = match operation.variable() {
+            Some(_) => Some(
+                Path::<String>::from_request_parts(&mut head, &())
+                    .await
+                    .map_err(|error| error.body_text())?
+                    .0,
+            ),
+            None => None,
+        };
+        check_rules(&api).await?;
+        Ok(Call { api, visitor, client, headers: head.headers, query, part, body, _permit })
+    }
+
+    /// The caller's name for a command. The node replaces it by the name that it has verified.
+    pub(super) fn actor(&self) -> Result<ActorName, Problem> {
+        name("your name", self.visitor.name())
+    }
+
+    /// The body, which must be a JSON object.
+    pub(super) fn body<T: DeserializeOwned>(&self) -> Result<T, Problem> {
+        if !self.body.trim_ascii_start().starts_with(b"{") {
+            return Err("the body must be a JSON object".into());
+        }
+        serde_json::from_slice(&self.body)
+            .map_err(|error| format!("the body is wrong: {}", shown(&error.to_string())).into())
+    }
+
+    /// The name or the id in the path.
+    pub(super) fn named<T: FromStr<Err: Display>>(&self, what: &str) -> Result<T, Problem> {
+        name(what, self.part.as_deref().unwrap_or_default())
+    }
+
+    pub(super) fn get(&self, parameter: &str) -> Option<&str> {
+        self.query.iter().find(|(own, _)| own == parameter).map(|(_, value)| value.as_str())
+    }
+
+    /// A parameter that is a name or a number.
+    pub(super) fn parsed<T: FromStr<Err: Display>>(&self, parameter: &str) -> Result<Option<T>, Problem> {
+        self.get(parameter).map(|text| name(parameter, text)).transpose()
+    }
+
+    /// Whether a parameter has the second of its two words. The first is its default.
+    pub(super) fn is_second(&self, parameter: &str, [first, second]: [&str; 2]) -> Result<bool, Problem> {
+        match self.get(parameter).unwrap_or(first) {
+            word if word == first || word == second => Ok(word == second),
+            word => Err(format!("{parameter} is {:?}; must be {first} or {second}", shown(word)).into()),
+        }
+    }
+
+    /// The parameters `label`.
+    pub(super) fn labels(&self) -> Result<Vec<v1::Label>, Problem> {
+        let pairs = self.query.iter().filter(|(own, _)| own == "label").map(|(_, pair)| pair.split_once('='));
+        let pairs = pairs.collect::<Option<Vec<_>>>().ok_or("label must be NAME=VALUE")?;
+        Ok(encode_labels(&Labels::new(pairs).map_err(|error| error.to_string())?))
+    }
+
+    /// The subject that the parameters name. Its limit may be empty.
+    pub(super) fn subject(&self) -> Result<v1::LimitSubject, Problem> {
+        let [limit, tenant, user, route, model, region] =
+            ["limit", "tenant", "user", "route", "model", "region"]
+                .map(|part| self.get(part).map(str::to_owned));
+        let limit = limit.unwrap_or_default();
+        Ok(v1::LimitSubject { limit, tenant, user, route, model, region, labels: self.labels()? })
+    }
+
+    /// The parameters `after` and `most`.
+    pub(super) fn page(&self) -> Result<v1::Page, Problem> {
+        let entries_max = self.parsed("most")?.unwrap_or(ENTRIES_DEFAULT);
+        if !(1..=USAGE_LINES_MAX).contains(&u64::from(entries_max)) {
+            return Err(format!("most is {entries_max}; must be from 1 to {USAGE_LINES_MAX}").into());
+        }
+        let after = URL_SAFE_NO_PAD.decode(self.get("after").unwrap_or_default()).ok();
+        let after = after.and_then(|bytes| String::from_utf8(bytes).ok()).ok_or(NO_CURSOR)?;
+        Ok(v1::Page { after, entries_max })
+    }
+
+    /// A client whose pages have the size that the caller wants, and where the page begins.
+    pub(super) fn paging(&self) -> Result<(Client, String), Problem> {
+        let v1::Page { after, entries_max } = self.page()?;
+        Ok((self.client.with_page_size(entries_max), after))
+    }
+
+    /// The plan in force. Members and leads may not read it, so show them only names and units. The gateway's copy may be a
+    /// moment behind, and an amount must not be read in the unit of an earlier plan.
+    pub(super) async fn plan(&self) -> Result<Option<(u64, Arc<Plan>)>, Problem> {
+        let client = self.api.client.with_deadline(ADMIN_DEADLINE).with_fast_failure();
+        let Some(head) = client.plans().await.map_err(of_call)?.plans.into_iter().next() else {
+            return Ok(None);
+        };
+        if let Some(policy) =
+            self.api.admission.policy().filter(|policy| policy.generation() == head.generation)
+        {
+            return Ok(Some((head.generation, policy.shared_plan())));
+        }
+        let Some(answer) = if_there(client.plan(None).await).map_err(of_call)? else { return Ok(None) };
+        let plan = Plan::parse(&answer.document)
+            .map_err(|_| unsupported("this gateway cannot read the plan in force; upgrade it"))?;
+        Ok(Some((answer.head.unwrap_or_default().generation, Arc::new(plan))))
+    }
+
+    /// As [`Call::plan`], for an operation that needs one.
+    pub(super) async fn needed_plan(&self) -> Result<Arc<Plan>, Problem> {
+        let none = || Problem::new(StatusCode::CONFLICT, "refused", "no plan is published yet");
+        Ok(self.plan().await?.ok_or_else(none)?.1)
+    }
+
+    pub(super) async fn currency(&self) -> Result<Option<String>, Problem> {
+        Ok(self.plan().await?.and_then(|(_, plan)| plan.currency.clone()))
+    }
+}
+
+impl Visitor {
+    /// Whether the caller is at least an observer.
+    pub(super) fn reads_all(&self) -> bool {
+        self.role().is_some_and(|role| role.includes(Role::Observer))
+    }
+}
+
+pub(super) const NO_CURSOR: &str = "after is no cursor; it must be `next` of the page before";
+
+/// Members of earlier releases would not limit a caller to its reach.
+async fn check_rules(api: &JsonApi) -> Result<(), Problem> {
+    if api.admission.policy().is_some_and(|policy| policy.has_record()) {
+        return Ok(());
+    }
+    let status = api.client.with_deadline(ADMIN_DEADLINE).with_fast_failure().upgrade_status().await;
+    let version = match status {
+        // A new cluster begins with the newest version that all members support.
+        Ok(status) if status.rules_version == 0 => {
+            status.members.iter().map(|member| member.supports).min().unwrap_or(0)
+        }
+        Ok(status) => status.rules_version,
+        Err(error) if error.reason() == Some(holdfast_client::ErrorReason::Unsupported) => 0,
+        Err(error) => return Err(of_call(error).into()),
+    };
+    match version >= NEIGHBOURS {
+        true => Ok(()),
+        false => Err(unsupported(
+            "the admin API works after the cluster's upgrade is finished: `holdfast upgrade finish`",
+        )),
+    }
+}
+
+pub(super) fn unsupported(detail: &str) -> Problem {
+    Problem::new(StatusCode::NOT_IMPLEMENTED, "unsupported", detail)
+}
+
+pub(super) fn ok(document: impl Into<Value>) -> Answer {
+    Ok(Json(document.into()).into_response())
+}
+
+/// The member `next` of a page. An empty place: this was the last page.
+pub(super) fn cursor(place: &str) -> Option<String> {
+    (!place.is_empty()).then(|| URL_SAFE_NO_PAD.encode(place))
+}
+
+pub(super) fn listed(name: &str, entries: impl Iterator<Item = Value>, next: &str) -> Answer {
+    ok(json!({name: entries.collect::<Value>(), "next": cursor(next)}))
+}
+
+/// The result of a change that makes no generation.
+pub(super) fn changed(changed: bool, revision: u64) -> Map<String, Value> {
+    let mut object = Map::from_iter([("changed".to_owned(), changed.into())]);
+    put_u64(&mut object, "revision", revision);
+    object
+}

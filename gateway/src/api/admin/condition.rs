@@ -1,0 +1,78 @@
+//! Changes with `If-Match` and `If-None-Match`.
+//!
+//! An entity tag stands for one plan or one record, but the ledger compares generations, which every change of any amount raises.
+//! So a change reads the tag together with the generation, and the ledger makes it only in that generation. If another change
+//! came between, the tag is read again.
+
+use axum::Json;
+use axum::http::StatusCode;
+use axum::http::header::{ETAG, HeaderName, IF_MATCH, IF_NONE_MATCH};
+use axum::response::IntoResponse;
+use holdfast_client::{CallError, ErrorReason, v1};
+use serde_json::{Map, Value};
+
+use super::call::Call;
+use super::problem::{Answer, Problem};
+use crate::limits::ADMIN_CHANGE_TRIES_MAX;
+
+/// What a change is about, in one generation.
+pub(super) struct Current {
+    pub(super) generation: u64,
+    /// `None`: it does not exist.
+    pub(super) etag: Option<String>,
+}
+
+impl Call {
+    pub(super) fn has_condition(&self) -> bool {
+        self.headers.contains_key(IF_MATCH) || self.headers.contains_key(IF_NONE_MATCH)
+    }
+
+    fn holds(&self, etag: Option<&str>) -> bool {
+        let names_it = |header: HeaderName| {
+            let lists = self.headers.get_all(header).into_iter();
+            let mut tags =
+                lists.flat_map(|list| list.as_bytes().split(|byte| *byte == b',')).map(<[u8]>::trim_ascii);
+            etag.is_some_and(|etag| tags.any(|tag| tag == b"*" || tag == etag.as_bytes()))
+        };
+        (!self.headers.contains_key(IF_MATCH) || names_it(IF_MATCH)) && !names_it(IF_NONE_MATCH)
+    }
+
+    /// Makes a change if the caller's condition holds. `write` gets the generation that must be in force. Also returns the
+    /// entity tag from before the change.
+    pub(super) async fn change_if<R, W>(
+        &self,
+        what: &str,
+        read: impl Fn() -> R,
+        write: impl Fn(u64) -> W,
+    ) -> Result<(v1::PublishResponse, Option<String>), Problem>
+    where
+        R: Future<Output = Result<Current, Problem>>,
+        W: Future<Output = Result<v1::PublishResponse, CallError>>,
+    {
+        for _ in 0..ADMIN_CHANGE_TRIES_MAX {
+            let Current { generation, etag } = read().await?;
+            if !self.holds(etag.as_deref()) {
+                let detail = format!(
+                    "{what} is not the one that your condition names; read it again, and repeat your edit there"
+                );
+                return Err(Problem::new(StatusCode::PRECONDITION_FAILED, "changed_meanwhile", detail)
+                    .with("etag", etag));
+            }
+            match write(generation).await {
+                Err(error) if error.reason() == Some(ErrorReason::GenerationMismatch) => {}
+                answer => return Ok((answer?, etag)),
+            }
+        }
+        Err(Problem::new(
+            StatusCode::CONFLICT,
+            "refused",
+            "other changes came between every attempt; try again",
+        ))
+    }
+}
+
+/// An answer with its entity tag. The document has it too, since proxies that compress make the header's tag weak.
+pub(super) fn tagged(mut document: Map<String, Value>, etag: String) -> Answer {
+    document.insert("etag".into(), etag.clone().into());
+    Ok(([(ETAG, etag)], Json(document)).into_response())
+}

@@ -1,0 +1,108 @@
+//! Whom a new plan would stop at once: the balances that have already used their lowered amount.
+
+use std::collections::BTreeMap;
+
+use holdfast_client::v1;
+use holdfast_proto::figures::has_all;
+use holdfast_proto::json::words::unit;
+use holdfast_proto::json::{put_u64, subject_document};
+use holdfast_proto::ledger::labels::LineageId;
+use holdfast_proto::ledger::plan::{Limit, Plan, Rule, TenantRecord};
+use serde_json::{Map, Value};
+
+use super::balances::subject_of;
+use super::call::Call;
+use super::problem::Problem;
+
+/// Most balances that are named.
+const NAMED_MAX: usize = 20;
+
+/// How many of a limit's largest balances are looked at.
+const LOOKED_AT: u32 = 1_000;
+
+/// `before` is in force, and `diff` compares it with `after`.
+pub(super) async fn effect(
+    call: &Call,
+    before: &Plan,
+    after: &Plan,
+    diff: &v1::DiffPlansResponse,
+) -> Result<Vec<Value>, Problem> {
+    let totals = before.limits.iter().filter(|old| old.shape.calendar().is_some() && may_change(old, diff));
+    let totals: Vec<_> = totals
+        .filter_map(|old| Some((old, after.limit(&old.id).filter(|new| new.unit == old.unit)?)))
+        .collect();
+    let mut found = Vec::new();
+    if totals.is_empty() {
+        return Ok(found);
+    }
+    let set = call.client.tenants().await?.tenants;
+    let set: BTreeMap<_, _> = set
+        .into_iter()
+        .filter_map(|entry| Some((entry.tenant, TenantRecord::try_from(&entry.record?).ok()?)))
+        .collect();
+    for (old, new) in totals {
+        let filter = Some(v1::LimitSubject { limit: old.id.to_string(), ..Default::default() });
+        let largest = call.client.search_balances(v1::SearchBalancesRequest {
+            filter,
+            largest: true,
+            most: LOOKED_AT,
+            stale: false,
+        });
+        let stopped = |top: v1::TopLine| {
+            let line = top.quota?;
+            let wire = subject_of(top.tenant.as_deref(), &line);
+            let subject = LineageId::try_from(&wire).ok().filter(|_| !is_hidden(&wire, diff))?;
+            let amount = |plan: &Plan, limit: &Limit| {
+                let record = subject
+                    .tenant
+                    .as_ref()
+                    .and_then(|tenant| plan.record_for(tenant, set.get(tenant.as_str())));
+                match plan.effective_rule(limit, record, subject.user.as_ref()) {
+                    Rule::Period { limit, .. } => Some(limit),
+                    _ => None,
+                }
+            };
+            let (earlier, later) = (amount(before, old), amount(after, new)?);
+            // Boosts, grants and what was carried over stay.
+            let added = earlier.zip(line.limit).map_or(0, |(earlier, limit)| limit.saturating_sub(earlier));
+            let is_stopped = earlier.is_none_or(|earlier| later < earlier)
+                && line.used.saturating_add(line.held) >= later.saturating_add(added);
+            is_stopped.then(|| document(&wire, &line, earlier, later))
+        };
+        found.extend(largest.await?.lines.into_iter().filter_map(stopped).take(NAMED_MAX - found.len()));
+        if found.len() == NAMED_MAX {
+            break;
+        }
+    }
+    Ok(found)
+}
+
+/// Whether a change names the limit or a tier.
+fn may_change(limit: &Limit, diff: &v1::DiffPlansResponse) -> bool {
+    let mut texts = diff
+        .changes
+        .iter()
+        .flat_map(|change| change.before.iter().chain(&change.after).chain([&change.path]));
+    texts.any(|text| text.contains(limit.id.as_str()) || text.contains("tier"))
+}
+
+/// Whether an amount that a command has set keeps the change from this subject.
+fn is_hidden(subject: &v1::LimitSubject, diff: &v1::DiffPlansResponse) -> bool {
+    let mut amounts = diff
+        .hidden_amounts
+        .iter()
+        .filter(|hidden| !hidden.by_record)
+        .filter_map(|hidden| hidden.subject.as_ref());
+    amounts.any(|set| set.limit == subject.limit && has_all(subject, set))
+}
+
+fn document(subject: &v1::LimitSubject, line: &v1::QuotaLine, before: Option<u64>, after: u64) -> Value {
+    let mut object = Map::new();
+    object.insert("subject".into(), subject_document(subject).into());
+    object.insert("unit".into(), unit(line.unit).into());
+    object.insert("before".into(), Value::Null);
+    for (name, amount) in [("used", Some(line.used)), ("before", before), ("after", Some(after))] {
+        amount.into_iter().for_each(|amount| put_u64(&mut object, name, amount));
+    }
+    object.into()
+}

@@ -1,0 +1,81 @@
+//! What the ledger would do with a request, and why.
+
+use std::collections::BTreeMap;
+
+use holdfast_client::{Amounts, Labels, Unit};
+use holdfast_proto::figures::add_price;
+use holdfast_proto::json::explanation_document;
+use holdfast_proto::ledger::command::Request;
+use holdfast_proto::ledger::credential::{Holder, KeyOptions};
+use holdfast_proto::ledger::ids::{CredentialId, TenantId, UserId};
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::call::{Call, ok};
+use super::fields::{self, LabelValues, name, optional_name};
+use super::problem::{Answer, Problem};
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Question {
+    tenant: Option<String>,
+    key: Option<String>,
+    user: Option<String>,
+    route: String,
+    model: Option<String>,
+    region: Option<String>,
+    labels: LabelValues,
+    amounts: Option<BTreeMap<String, Value>>,
+    prompt_tokens: Option<u64>,
+}
+
+pub(super) async fn post(call: &Call) -> Answer {
+    let (asked, plan) = (call.body::<Question>()?, call.needed_plan().await?);
+    let (tenant, user, of_credential) = caller(call, &asked).await?;
+    let mut labels = plan.sort_labels(&fields::labels(&asked.labels)?);
+    if asked.key.is_some() && !of_credential.contains(&labels.of_credential) {
+        return Err(format!("the key has the labels {of_credential}, and a caller cannot change them").into());
+    }
+    labels.of_credential = of_credential.joined(&labels.of_credential);
+    let mut request = Request {
+        tenant,
+        user,
+        route: name("route", &asked.route)?,
+        model: optional_name("model", asked.model.as_deref())?,
+        region: optional_name("region", asked.region.as_deref())?,
+        amounts: fields::amounts("amounts", &asked.amounts.unwrap_or_default(), &plan)?,
+        minimum: Amounts::NONE,
+        hold_ttl_ms: None,
+    };
+    let prompt = asked.prompt_tokens.unwrap_or(0);
+    if prompt > request.amounts.get(Unit::Tokens).unwrap_or(0) {
+        return Err("prompt_tokens is a part of amounts.tokens, which must be at least as many".into());
+    }
+    add_price(&plan, &mut request, prompt);
+    let answer = call.client.with_labels(labels).explain(&request.clone().into()).await?;
+    let mut document = explanation_document(&answer);
+    document.insert("tenant".into(), request.tenant.as_str().into());
+    document.insert("user".into(), request.user.as_ref().map(UserId::as_str).into());
+    document.insert("currency".into(), plan.currency.clone().into());
+    ok(document)
+}
+
+/// Who makes the request, with the labels of its credential. People who ask about themselves have those of their token.
+async fn caller(call: &Call, asked: &Question) -> Result<(TenantId, Option<UserId>, Labels), Problem> {
+    let tenant: Option<TenantId> = optional_name("tenant", asked.tenant.as_deref())?;
+    let user: Option<UserId> = optional_name("user", asked.user.as_deref())?;
+    let Some(id) = optional_name::<CredentialId>("key", asked.key.as_deref())? else {
+        let tenant = tenant.ok_or("name a tenant or a key")?;
+        let is_self = (call.visitor.tenant(), call.visitor.user()) == (Some(&tenant), user.as_ref());
+        return Ok((tenant, user, if is_self { call.visitor.labels().clone() } else { Labels::NONE }));
+    };
+    let entry = call.client.credential(id.as_str()).await?;
+    let Holder::Tenant { tenant: own, user: own_user } = Holder::try_from(&entry)? else {
+        return Err(format!("key {id} belongs to no tenant").into());
+    };
+    if tenant.is_some_and(|tenant| tenant != own) || own_user.is_some() && user.is_some() && own_user != user
+    {
+        return Err(format!("key {id} belongs to somebody else; leave out tenant and user").into());
+    }
+    Ok((own, own_user.or(user), KeyOptions::try_from(&entry)?.labels_of(&id)))
+}

@@ -1,0 +1,277 @@
+//! Keys. The gateway makes the secret and shows it once; the cluster gets only its hash.
+
+use std::collections::BTreeMap;
+
+use axum::Json;
+use axum::http::StatusCode;
+use axum::response::IntoResponse;
+use holdfast_client::{CallError, ErrorReason, Labels, new_secret, v1};
+use holdfast_oidc::key_prefix;
+use holdfast_proto::access::Role;
+use holdfast_proto::json::{instant, labels_document};
+use holdfast_proto::ledger::command::{RemoveCredential, SetCredential, SetKey};
+use holdfast_proto::ledger::credential::{Credential, CredentialRow, Holder, KeyOptions, SecretHash};
+use holdfast_proto::ledger::ids::{CredentialId, LimitId, TenantId};
+use holdfast_proto::ledger::plan::Override;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::call::{Call, changed, listed, ok};
+use super::fields::{self, LabelValues, instant_ms, name, optional_name};
+use super::problem::{Answer, Problem};
+use crate::api::quota::outcome_unknown;
+
+const DAY_MS: u64 = 86_400_000;
+
+/// A key ends this much before its longest life, since the node's clock may be behind what the gateway knows of it.
+const MARGIN_MS: u64 = 60_000;
+
+/// What the names of the caller's own keys begin with. `None`: the caller is no person with a tenant.
+pub(super) fn own_prefix(call: &Call) -> Option<String> {
+    let person = call.visitor.person.as_ref()?;
+    Some(key_prefix(person.tenant.as_ref()?, Some(&person.user)))
+}
+
+pub(super) async fn list(call: &Call) -> Answer {
+    let v1::LimitSubject { tenant, user, .. } = call.subject()?;
+    let text = call.get("search").unwrap_or_default().to_owned();
+    let found = call
+        .client
+        .search_keys(v1::SearchKeysRequest { text, tenant, user, page: Some(call.page()?), stale: false })
+        .await?;
+    listed("keys", found.credentials.iter().map(|entry| document(call, entry)), &found.next)
+}
+
+pub(super) async fn get(call: &Call) -> Answer {
+    ok(document(call, &named(call).await?.1))
+}
+
+/// The key in the path.
+async fn named(call: &Call) -> Result<(CredentialId, v1::CredentialEntry), Problem> {
+    let id: CredentialId = call.named("id")?;
+    let entry = call.client.credential(id.as_str()).await?;
+    Ok((id, entry))
+}
+
+fn document(call: &Call, entry: &v1::CredentialEntry) -> Value {
+    json!({
+        "id": entry.id,
+        "role": Holder::try_from(entry).ok().map(|holder| Role::from(&holder).as_str()),
+        "tenant": entry.tenant,
+        "user": entry.user,
+        "description": entry.label,
+        "labels": labels_document(&entry.labels),
+        "forward_only": entry.forward_only,
+        "names_users": entry.names_users,
+        "created_at": instant(entry.created_at_ms),
+        "set_at": instant(entry.set_at_ms),
+        "actor": entry.actor,
+        "expires_at": entry.expires_at_ms.map(instant),
+        "expired": entry.expires_at_ms.is_some_and(|end_ms| end_ms <= call.client.ledger_ms()),
+    })
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct NewKey {
+    /// The end of the id, after the prefix of the key's holder.
+    name: Option<String>,
+    id: Option<String>,
+    role: Option<String>,
+    tenant: Option<String>,
+    user: Option<String>,
+    description: Option<String>,
+    expires_at: Option<String>,
+    labels: LabelValues,
+    forward_only: Option<bool>,
+    names_users: Option<bool>,
+    amounts: Option<BTreeMap<String, Value>>,
+}
+
+impl NewKey {
+    fn holder(&self, call: &Call) -> Result<Holder, Problem> {
+        let tenant: Option<TenantId> = optional_name("tenant", self.tenant.as_deref())?;
+        let user = optional_name("user", self.user.as_deref())?;
+        match (self.role.as_deref().unwrap_or("caller"), tenant, user) {
+            ("caller", Some(tenant), user) => Ok(Holder::Tenant { tenant, user }),
+            ("caller", None, None) if self.name.is_some() => Ok(own_holder(call).ok_or("you belong to no tenant; name one")?),
+            ("caller", None, _) => Err("name a tenant, or a role".into()),
+            ("observer", None, None) => Ok(Holder::Observer),
+            ("operator", None, None) => Ok(Holder::Operator),
+            ("gateway", None, None) => Ok(Holder::Gateway),
+            ("admin", None, None) => Ok(Holder::Admin),
+            _ => Err("role must be caller, or without tenant and user one of observer, operator, gateway and admin".into()),
+        }
+    }
+
+    fn id(&self, holder: &Holder) -> Result<CredentialId, Problem> {
+        match (&self.id, self.name.as_deref(), holder) {
+            (Some(id), None, _) => name("id", id),
+            (None, Some(end), Holder::Tenant { tenant, user }) => {
+                name::<CredentialId>("name", end)?;
+                name("the id", &(key_prefix(tenant, user.as_ref()) + end))
+            }
+            _ => Err("send either `name`, for a key of a tenant, or the whole `id`".into()),
+        }
+    }
+}
+
+fn own_holder(call: &Call) -> Option<Holder> {
+    Some(Holder::Tenant { tenant: call.visitor.tenant()?.clone(), user: call.visitor.user().cloned() })
+}
+
+/// The labels of the caller's token, if the key is the caller's own.
+fn own_labels(call: &Call, holder: &Holder) -> Option<Labels> {
+    let person = call.visitor.person.as_ref().filter(|_| own_holder(call).as_ref() == Some(holder))?;
+    Some(person.labels.clone())
+}
+
+pub(super) async fn create(call: &Call) -> Answer {
+    let asked: NewKey = call.body()?;
+    let holder = asked.holder(call)?;
+    let (id, is_personal) = (asked.id(&holder)?, asked.name.is_some());
+    let options = KeyOptions {
+        forward_only: asked.forward_only.unwrap_or(is_personal),
+        names_users: asked.names_users.unwrap_or(false),
+        labels: match asked.labels {
+            Some(_) => fields::labels(&asked.labels)?,
+            None => own_labels(call, &holder).unwrap_or_default(),
+        },
+    };
+    let mut amounts = Vec::new();
+    if let Some(values) = &asked.amounts {
+        let plan = call.needed_plan().await?;
+        for (limit, value) in values {
+            let limit = name("limit", limit)?;
+            let rule = fields::rule(&limit, value, None, &plan)?;
+            amounts.push((limit, rule));
+        }
+    }
+    match call.client.credential(id.as_str()).await {
+        Ok(_) => {
+            let detail = format!("key {id} exists already; use another name, or rotate it");
+            return Err(Problem::new(StatusCode::CONFLICT, "exists", detail));
+        }
+        // Members and leads are not told whether a key exists outside their reach. The node refuses to replace such a key.
+        Err(error) if matches!(error.reason(), Some(ErrorReason::NotFound | ErrorReason::Denied)) => {}
+        Err(error) => return Err(error.into()),
+    }
+    let life_ms =
+        u64::from(call.api.config.oidc.key_days_max).saturating_mul(DAY_MS).saturating_sub(MARGIN_MS);
+    let latest_ms = is_personal.then(|| call.client.ledger_ms().saturating_add(life_ms));
+    let expires_at_ms = instant_ms("expires_at", asked.expires_at.as_deref())?.or(latest_ms);
+    let key = Key {
+        id,
+        holder,
+        description: asked.description.unwrap_or_default(),
+        expires_at_ms,
+        options,
+        amounts,
+        created_at_ms: None,
+    };
+    Ok((StatusCode::CREATED, Json(key.set(call).await?)).into_response())
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Rotation {
+    expires_at: Option<String>,
+    labels: LabelValues,
+    forward_only: Option<bool>,
+    names_users: Option<bool>,
+}
+
+pub(super) async fn rotate(call: &Call) -> Answer {
+    let asked: Rotation = call.body()?;
+    let (id, entry) = named(call).await?;
+    let (holder, before) = (Holder::try_from(&entry)?, KeyOptions::try_from(&entry)?);
+    let options = KeyOptions {
+        forward_only: asked.forward_only.unwrap_or(before.forward_only),
+        names_users: asked.names_users.unwrap_or(before.names_users),
+        labels: match asked.labels {
+            Some(_) => fields::labels(&asked.labels)?,
+            // A member's keys follow the token.
+            None => own_labels(call, &holder)
+                .filter(|_| call.visitor.role_name() == "member")
+                .unwrap_or(before.labels),
+        },
+    };
+    let expires_at_ms = instant_ms("expires_at", asked.expires_at.as_deref())?.or(entry.expires_at_ms);
+    let created_at_ms = Some(entry.created_at_ms);
+    ok(Key {
+        id,
+        holder,
+        description: entry.label,
+        expires_at_ms,
+        options,
+        amounts: Vec::new(),
+        created_at_ms,
+    }
+    .set(call)
+    .await?)
+}
+
+/// A key that gets a new secret.
+struct Key {
+    id: CredentialId,
+    holder: Holder,
+    description: String,
+    expires_at_ms: Option<u64>,
+    options: KeyOptions,
+    amounts: Vec<(LimitId, Override)>,
+    created_at_ms: Option<u64>,
+}
+
+impl Key {
+    /// Returns the key's document with its secret. It is not read back: the caller may have replaced its own secret.
+    async fn set(self, call: &Call) -> Result<Value, Problem> {
+        let Key { id, holder, description: label, expires_at_ms, options, amounts, created_at_ms } = self;
+        let (secret, set_at_ms) = (new_secret(&id)?, call.client.ledger_ms());
+        let is_plain = holder.tenant().is_none() && options == KeyOptions::default() && amounts.is_empty();
+        let credential = Credential { secret_hash: SecretHash::of(&secret), holder, label, expires_at_ms };
+        let key = SetKey { set: SetCredential { id, credential, actor: call.actor()? }, options, amounts };
+        let answer = if is_plain {
+            call.client.set_credential(&key.set).await
+        } else {
+            call.client.set_key(&key).await
+        };
+        let SetKey { set: SetCredential { id, credential, actor }, options, .. } = key;
+        answer.map_err(|error| match error {
+            CallError::Unknown(_) => outcome_unknown(format!(
+                "key {id} may be set, and its secret is lost; if the list has it, rotate it"
+            ))
+            .into(),
+            _ => Problem::from(error),
+        })?;
+        let row = CredentialRow {
+            id,
+            credential,
+            options,
+            created_at_ms: created_at_ms.unwrap_or(set_at_ms),
+            set_at_ms,
+            actor,
+        };
+        let mut document = document(call, &(&row).into());
+        document["secret"] = secret.into();
+        Ok(document)
+    }
+}
+
+pub(super) async fn remove(call: &Call) -> Answer {
+    let ((id, entry), plan) = (named(call).await?, call.plan().await?);
+    let remove = RemoveCredential { id, actor: call.actor()? };
+    let answer = call.client.remove_credential(&remove).await?;
+    if let Some((tenant, (_, plan))) = entry.tenant.zip(plan) {
+        match call.client.remove_key_amounts(&plan, &tenant, &remove.id, &remove.actor).await {
+            // A member may not remove amounts, so a new key with this name has them again.
+            Err(error) if error.reason() != Some(ErrorReason::Denied) => {
+                return Err(outcome_unknown(format!(
+                    "the key is removed, but it may still have amounts ({error})"
+                ))
+                .into());
+            }
+            _ => {}
+        }
+    }
+    ok(changed(answer.changed, answer.revision))
+}

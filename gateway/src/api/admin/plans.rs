@@ -1,0 +1,188 @@
+//! Plans: read, check, compare, publish and roll back.
+
+use axum::http::StatusCode;
+use holdfast_client::{CallError, v1};
+use holdfast_proto::json::{
+    change_text, diff_document, findings_document, plan_head_document, plan_status_document,
+    published_document,
+};
+use holdfast_proto::ledger::plan::{Plan, PlanError};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::call::{Call, ok, unsupported};
+use super::condition::{Current, tagged};
+use super::effect::effect;
+use super::fields::optional_name;
+use super::problem::{Answer, Problem, if_there};
+use crate::review::{Review, problems};
+
+/// The tag is the generation that the plan's publish has made. Later changes of amounts and records leave it as it is.
+fn etag(generation: u64) -> String {
+    format!("\"{generation}\"")
+}
+
+pub(super) async fn get(call: &Call) -> Answer {
+    let generation = optional_name("generation", call.part.as_deref())?;
+    let answer = call.client.plan(generation).await?;
+    let head = answer.head.unwrap_or_default();
+    let mut document = plan_head_document(&head);
+    document.insert("document".into(), answer.document.into());
+    tagged(document, etag(head.generation))
+}
+
+pub(super) async fn list(call: &Call) -> Answer {
+    ok(json!({"plans": call.client.plans().await?.plans.iter().map(plan_head_document).collect::<Value>()}))
+}
+
+pub(super) async fn status(call: &Call) -> Answer {
+    ok(plan_status_document(&call.client.plan_status().await?))
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Document {
+    document: String,
+}
+
+pub(super) async fn check(call: &Call) -> Answer {
+    let Document { document } = call.body()?;
+    let (problems, warnings) = aside(move || {
+        (problems(&document), Review::of(&document).map(|review| review.warnings()).unwrap_or_default())
+    })
+    .await?;
+    ok(
+        json!({"ok": problems.is_empty(), "problems": findings_document(&problems), "warnings": findings_document(&warnings)}),
+    )
+}
+
+/// The review of a large plan takes too long for a thread that forwards requests.
+async fn aside<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Problem> {
+    let stopping = |_| {
+        Problem::new(StatusCode::SERVICE_UNAVAILABLE, "gateway_busy", "the gateway is stopping; try again")
+    };
+    tokio::task::spawn_blocking(work).await.map_err(stopping)
+}
+
+/// Refuses a document that has problems.
+async fn valid(document: &str) -> Result<Plan, Problem> {
+    let document = document.to_owned();
+    let plan = aside(move || match problems(&document) {
+        none if none.is_empty() => Plan::parse(&document),
+        found => Err(found),
+    });
+    plan.await?.map_err(|found: Vec<PlanError>| {
+        let detail = format!(
+            "the plan has problems; the first: {}",
+            found.first().map(ToString::to_string).unwrap_or_default()
+        );
+        Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "invalid_plan", detail)
+            .with("problems", findings_document(&found))
+    })
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Comparison {
+    document: Option<String>,
+    from: Option<u64>,
+    to: Option<u64>,
+}
+
+pub(super) async fn diff(call: &Call) -> Answer {
+    use v1::plan_ref::Plan::{Document, Generation};
+    let Comparison { document, from, to } = call.body()?;
+    let (after, target) = match (document, to) {
+        (Some(document), None) => (valid(&document).await?, Document(document)),
+        (None, Some(to)) => (stored(call, to).await?, Generation(to)),
+        _ => return Err("send either `document` or `to`".into()),
+    };
+    let from = from.unwrap_or(0);
+    if from == 0 && if_there(call.client.plan(None).await)?.is_none() {
+        let first =
+            v1::PlanChange { path: "document".into(), before: None, after: Some("the first plan".into()) };
+        return ok(compared(
+            &v1::DiffPlansResponse { changes: vec![first], ..Default::default() },
+            Vec::new(),
+        ));
+    }
+    let before = stored(call, from).await?;
+    let side = |plan| v1::PlanRef { plan: Some(plan) };
+    let mut diff = call.client.diff_plans(side(Generation(from)), side(target)).await?;
+    let effect = if from == 0 { effect(call, &before, &after, &diff).await? } else { Vec::new() };
+    for v1::PlanChange { path, before: old, after: new } in &mut diff.changes {
+        for (value, plan) in [(old, &before), (new, &after)] {
+            *value = value.as_deref().map(|value| change_text(path, value, Some(plan)));
+        }
+    }
+    ok(compared(&diff, effect))
+}
+
+fn compared(diff: &v1::DiffPlansResponse, effect: Vec<Value>) -> Value {
+    let mut document = diff_document(diff);
+    if document["hidden"].is_null() {
+        document["hidden"] = json!([]);
+    }
+    document["hidden_more"] = diff.hidden_more.into();
+    document["effect"] = effect.into();
+    document
+}
+
+/// The plan of a generation; 0: the one in force.
+async fn stored(call: &Call, generation: u64) -> Result<Plan, Problem> {
+    let document = call.client.plan(Some(generation).filter(|generation| *generation > 0)).await?.document;
+    aside(move || Plan::parse(&document))
+        .await?
+        .map_err(|_| unsupported("this gateway cannot read that plan; upgrade it"))
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct NewPlan {
+    document: String,
+    force: Option<bool>,
+}
+
+pub(super) async fn apply(call: &Call) -> Answer {
+    let (NewPlan { document, force }, actor) = (call.body()?, call.actor()?);
+    valid(&document).await?;
+    publish(call, |generation| {
+        call.client.publish_plan(&document, Some(generation), force.unwrap_or(false), actor.as_str())
+    })
+    .await
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Rollback {
+    to: u64,
+}
+
+pub(super) async fn roll_back(call: &Call) -> Answer {
+    let (Rollback { to }, actor) = (call.body()?, call.actor()?);
+    publish(call, |generation| call.client.roll_back_plan(to, Some(generation), actor.as_str())).await
+}
+
+/// Puts a plan in force. It replaces the whole plan, so the caller must say which one it has seen.
+async fn publish<W: Future<Output = Result<v1::PublishResponse, CallError>>>(
+    call: &Call,
+    write: impl Fn(u64) -> W,
+) -> Answer {
+    if !call.has_condition() {
+        let detail =
+            "send If-Match with the ETag of GET /api/admin/plan, or for the first plan If-None-Match: *";
+        return Err(Problem::new(StatusCode::PRECONDITION_REQUIRED, "condition_needed", detail));
+    }
+    let read = || async {
+        let known = call.client.plans().await?;
+        Ok(Current {
+            generation: known.generation,
+            etag: known.plans.first().map(|head| etag(head.generation)),
+        })
+    };
+    let (answer, before) = call.change_if("the plan in force", read, write).await?;
+    tagged(
+        published_document(&answer),
+        before.filter(|_| !answer.changed).unwrap_or_else(|| etag(answer.generation)),
+    )
+}

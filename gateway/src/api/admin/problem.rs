@@ -1,0 +1,85 @@
+//! Why a call of the admin API has failed.
+
+use axum::http::StatusCode;
+use axum::response::Response;
+use holdfast_client::{CallError, ErrorReason, FieldError};
+use serde_json::{Map, Value};
+
+use crate::answer::ErrorAnswer;
+use crate::api::quota::of_call;
+
+pub(super) type Answer = Result<Response, Problem>;
+
+/// An error answer that `?` makes from the errors of the ledger, and from a text that says what is wrong with a request.
+#[derive(Debug)]
+pub(super) struct Problem(ErrorAnswer);
+
+impl Problem {
+    pub(super) fn new(status: StatusCode, code: &'static str, detail: impl Into<String>) -> Problem {
+        Problem(ErrorAnswer::new(status, code, detail))
+    }
+
+    pub(super) fn not_found(detail: impl Into<String>) -> Problem {
+        Problem::new(StatusCode::NOT_FOUND, "not_found", detail)
+    }
+
+    /// Adds a member to the document.
+    pub(super) fn with(self, name: &str, value: impl Into<Value>) -> Problem {
+        Problem(self.0.with_members(Map::from_iter([(name.to_owned(), value.into())])))
+    }
+}
+
+impl From<Problem> for ErrorAnswer {
+    fn from(problem: Problem) -> Self {
+        problem.0
+    }
+}
+
+impl From<ErrorAnswer> for Problem {
+    fn from(answer: ErrorAnswer) -> Self {
+        Problem(answer)
+    }
+}
+
+impl From<String> for Problem {
+    fn from(detail: String) -> Self {
+        detail.as_str().into()
+    }
+}
+
+impl From<&str> for Problem {
+    fn from(detail: &str) -> Self {
+        Problem(ErrorAnswer::invalid(detail))
+    }
+}
+
+impl From<FieldError> for Problem {
+    fn from(error: FieldError) -> Self {
+        error.to_string().into()
+    }
+}
+
+/// For calls with the caller's credential. `reason` is that of docs/reference/errors.md.
+impl From<CallError> for Problem {
+    fn from(error: CallError) -> Self {
+        let Some(failure) = error.failure() else { return Problem(of_call(error)) };
+        let (status, code) = match failure.reason {
+            ErrorReason::Unauthenticated => return Problem(ErrorAnswer::unauthenticated(&failure.message)),
+            ErrorReason::Denied => (StatusCode::FORBIDDEN, "denied"),
+            ErrorReason::NotFound => (StatusCode::NOT_FOUND, "not_found"),
+            ErrorReason::Destructive => (StatusCode::CONFLICT, "destructive"),
+            ErrorReason::Unsupported => (StatusCode::NOT_IMPLEMENTED, "unsupported"),
+            _ if matches!(error, CallError::Rejected(_)) => (StatusCode::CONFLICT, "refused"),
+            _ => return Problem(of_call(error)),
+        };
+        Problem::new(status, code, failure.message.clone()).with("reason", failure.reason.as_str())
+    }
+}
+
+/// `None`: the ledger does not have it.
+pub(super) fn if_there<T>(answer: Result<T, CallError>) -> Result<Option<T>, CallError> {
+    match answer {
+        Err(error) if error.reason() == Some(ErrorReason::NotFound) => Ok(None),
+        answer => answer.map(Some),
+    }
+}

@@ -1,0 +1,133 @@
+//! Searches, pages, reports and exports.
+
+use std::fmt::Write;
+
+use serde_json::{Value, json};
+
+use super::{Company, OPERATOR, each, usual_plan};
+
+impl Company {
+    /// One member of each entry on all pages of a list. `path` has a query.
+    async fn all(&self, path: &str, list: &str, pointer: &str) -> Vec<Value> {
+        let (mut all, mut after) = (Vec::new(), String::new());
+        loop {
+            let page = self.get(&format!("{path}&after={after}")).await;
+            all.extend(each(&page[list], pointer).into_iter().cloned());
+            let Some(next) = page["next"].as_str() else { return all };
+            after = next.to_owned();
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ten_thousand_tenants_are_found_by_name_and_label_and_come_in_pages() {
+    let (company, mut plan) = (Company::new().await, usual_plan());
+    (0..10_000).for_each(|number| {
+        writeln!(plan, "  team-{number:04}: {{ labels: {{ department: d{} }} }}", number % 100).unwrap()
+    });
+    company
+        .ledger
+        .with_patience(std::time::Duration::from_secs(60))
+        .publish_plan(&plan, None, false, "ops")
+        .await
+        .unwrap();
+    company.spend("Only Usage", "ada", 1, 12_500_000).await;
+    company.ask(201, OPERATOR, "POST /keys", json!({"id": "k", "tenant": "only key"})).await;
+    company.ask(200, OPERATOR, "PUT /tenants/only%20record", json!({})).await;
+
+    let found = company.get("/tenants?search=ONLY").await;
+    assert_eq!(each(&found["tenants"], "/tenant"), ["Only Usage", "only key", "only record"]);
+    assert_eq!((&found["total"], &found["tenants"][0]["main"]["ratio"]), (&json!(3), &json!(0.125)));
+    let first = company.get("/tenants?most=2").await;
+    assert_eq!((&first["total"], each(&first["tenants"], "/tenant").len()), (&json!(10_005), 2));
+    let wanted: Vec<_> = (0..100).map(|hundreds| format!("team-{hundreds:02}07")).collect();
+    assert_eq!(company.all("/tenants?label=department=d7&most=30", "tenants", "/tenant").await, wanted);
+    let lead = company.provider.token(json!({"sub": "gil", "leads_department": "d7", "leads": ["unused"]}));
+    assert_eq!(company.ask(200, &lead, "GET /tenants?most=1", Value::Null).await["total"], 101);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_list_has_each_entry_once_on_small_pages() {
+    let company = Company::new().await;
+    let tenants = ["a", "b & c", "d", "e", "f"];
+    for tenant in tenants {
+        company.start(tenant, "ada").await.report_unknown().await.unwrap();
+        // A breach, which is disputed and freezes its user.
+        company.spend(tenant, "bob", 200_000, 1).await;
+        company
+            .ask(
+                201,
+                OPERATOR,
+                "POST /keys",
+                json!({"name": "ci", "tenant": tenant, "amounts": {"key": "1 EUR"}}),
+            )
+            .await;
+    }
+    for (path, list, pointer) in [
+        ("/unknown?most=2", "unknown", "/tenant"),
+        ("/disputes?most=2", "disputes", "/tenant"),
+        ("/freezes?most=2", "freezes", "/tenant"),
+        ("/keys?search=.CI&most=2", "keys", "/tenant"),
+        ("/amounts?limit=key&most=2", "amounts", "/subject/tenant"),
+    ] {
+        assert_eq!(each(&company.get(path).await[list], pointer).len(), 2, "{path}");
+        let mut all = company.all(path, list, pointer).await;
+        all.sort_by_key(Value::to_string);
+        assert_eq!(all, tenants, "{path}");
+    }
+    let newest_first: Vec<_> = (1..company.next_event().await).rev().collect();
+    assert_eq!(company.all("/events?most=7", "events", "/sequence").await, newest_first);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn spend_is_ranked_folded_and_exported() {
+    let company = Company::new().await;
+    for (tenant, user, euros) in
+        [("acme", "ada", 18), ("acme", "bob", 12), ("zeta", "=zoe", 19), ("c", "kim", 2), ("d", "kim", 1)]
+    {
+        company.spend(tenant, user, 1, euros * 1_000_000).await;
+    }
+    let near = company.get("/balances?most=4").await;
+    assert_eq!(each(&near["balances"], "/ratio"), [0.95, 0.9, 0.6, 0.3]);
+    assert_eq!(
+        each(&company.get("/balances?limit=team&order=largest&most=2").await["balances"], "/subject/tenant"),
+        ["acme", "zeta"]
+    );
+
+    let report = company.get("/usage/report?by=tenant,currency&most=2&kind=settlement").await;
+    assert_eq!(each(&report["lines"], "/cost"), ["30.000000", "19.000000", "3.000000"]);
+    assert_eq!(
+        (&report["lines"][2]["by"], each(&report["lines"], "/rest")),
+        (&json!({"tenant": null, "currency": "EUR"}), vec![&Value::Null, &Value::Null, &json!(true)])
+    );
+    let groups = company.get("/usage/report?by=department&most=1&kind=settlement").await;
+    assert_eq!(each(&groups["lines"], "/cost"), ["30.000000", "22.000000"]);
+
+    for (format, lines, wanted) in
+        [("csv", 6, "\"'=zoe\""), ("jsonl", 5, "\"=zoe\""), ("focus", 6, "BilledCost")]
+    {
+        let file = company
+            .send(OPERATOR, &format!("GET /usage/export?kind=settlement&format={format}"), &[], &Value::Null)
+            .await;
+        assert!(
+            file.is_whole && file.text.contains(wanted) && file.text.lines().count() == lines,
+            "{}",
+            file.text
+        );
+    }
+    let id = company.spend("acme", "kim", 1, 1).await;
+    assert_eq!(
+        each(&company.get(&format!("/usage/rows?search={}", id.to_lowercase())).await["rows"], "/user"),
+        ["kim"]
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_cluster_shows_its_last_audit() {
+    let company = Company::new().await;
+    let cluster = company.get("/cluster").await;
+    assert_eq!((&cluster["leader"], &cluster["members"][0]["last_audit"]), (&json!(1), &Value::Null));
+    let audit = company.ask(200, OPERATOR, "POST /audit", Value::Null).await;
+    let last = &company.get("/cluster").await["members"][0]["last_audit"];
+    assert_eq!((&last["ok"], &last["revision"]), (&json!(true), &audit["nodes"][0]["revision"]));
+}

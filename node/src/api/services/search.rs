@@ -1,0 +1,389 @@
+//! The `Search` service: tenants, keys, balances and freezes in a caller's reach.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
+use std::sync::Arc;
+
+use holdfast_ledger::credential::{CredentialRow, Holder};
+use holdfast_ledger::ids::{CredentialId, LimitId, TenantId, UserId};
+use holdfast_ledger::labels::LineageId;
+use holdfast_ledger::query::QuerySubject;
+use holdfast_ledger::record::Lane;
+use holdfast_ledger::{Book, Unit};
+use holdfast_proto::convert::labels::{decode_labels, encode_labels};
+use holdfast_proto::{Failure, FieldError, v1};
+use tokio::sync::Semaphore;
+use tokio::time::Instant;
+use tonic::{Request, Response, Status};
+
+use super::usage::{check_limit, lines_wanted, wait_for_turn};
+use crate::api::access::{self, Reach};
+use crate::api::{Context, deadline, failures, fields, pages};
+use crate::limits::{PAGE_BYTES_MAX, TOP_SLOTS_PER_LOOK};
+use crate::raft::ReadError;
+
+/// Rows that a search reads under one lock.
+const LOOK: usize = TOP_SLOTS_PER_LOOK as usize;
+
+/// Longest text to search for, bytes.
+const TEXT_BYTES_MAX: usize = 256;
+
+pub(crate) struct SearchService {
+    cx: Arc<Context>,
+    /// One search runs at a time, so that searches take one core at most.
+    turns: Arc<Semaphore>,
+}
+
+#[tonic::async_trait]
+impl v1::search_server::Search for SearchService {
+    async fn tenants(
+        &self,
+        request: Request<v1::SearchTenantsRequest>,
+    ) -> Result<Response<v1::SearchTenantsResponse>, Status> {
+        self.cx.answer(self.find_tenants(request).await)
+    }
+
+    async fn keys(
+        &self,
+        request: Request<v1::SearchKeysRequest>,
+    ) -> Result<Response<v1::ListCredentialsResponse>, Status> {
+        self.cx.answer(self.find_keys(request).await)
+    }
+
+    async fn balances(
+        &self,
+        request: Request<v1::SearchBalancesRequest>,
+    ) -> Result<Response<v1::SearchBalancesResponse>, Status> {
+        self.cx.answer(self.find_balances(request).await)
+    }
+
+    async fn freezes(
+        &self,
+        request: Request<v1::SearchFreezesRequest>,
+    ) -> Result<Response<v1::SearchFreezesResponse>, Status> {
+        self.cx.answer(self.find_freezes(request).await)
+    }
+
+    async fn last_audit(
+        &self,
+        _: Request<v1::LastAuditRequest>,
+    ) -> Result<Response<v1::LastAuditResponse>, Status> {
+        self.cx.answer(Ok(v1::LastAuditResponse { audit: *self.cx.last_audit.borrow() }))
+    }
+}
+
+/// Reads the book part by part, on a thread that serves no other calls.
+struct Reader {
+    cx: Arc<Context>,
+    caller: Option<Arc<access::Caller>>,
+    until: Instant,
+    /// The instant of the lines.
+    at_ms: u64,
+}
+
+impl Reader {
+    fn look<T>(&self, read: impl FnOnce(Reach<'_>, &Book) -> T) -> Result<T, Failure> {
+        if Instant::now() >= self.until {
+            return Err(failures::of_read(ReadError::TimedOut));
+        }
+        Ok(self.cx.replica().read(|book| read(Reach::of(self.caller.as_deref(), book), book)))
+    }
+
+    /// Reads one part after the other. `read` gets the place that the part before has returned; `None` is the first and the last.
+    fn parts<P>(
+        &self,
+        mut read: impl FnMut(Reach<'_>, &Book, Option<P>) -> Option<P>,
+    ) -> Result<(), Failure> {
+        let mut place = self.look(|reach, book| read(reach, book, None))?;
+        while place.is_some() {
+            place = self.look(|reach, book| read(reach, book, place))?;
+        }
+        Ok(())
+    }
+
+    /// The tenants that have a record, labels, a key or an account.
+    fn known_tenants(&self, text: &Text) -> Result<BTreeSet<TenantId>, Failure> {
+        let mut known = BTreeSet::new();
+        let mut add = |tenant: &TenantId| {
+            if !known.contains(tenant) && text.is_in(tenant.as_str()) {
+                known.insert(tenant.clone());
+            }
+        };
+        let plan = self.look(|reach, book| {
+            reach.person().iter().flat_map(|person| &person.leads.tenants).for_each(&mut add);
+            book.plan().map(|published| Arc::clone(&published.plan))
+        })?;
+        plan.iter().flat_map(|plan| plan.tenants.keys().chain(plan.tenant_labels.keys())).for_each(&mut add);
+        self.parts(|_, book, after: Option<TenantId>| {
+            book.tenants_after(after.as_ref())
+                .take(LOOK)
+                .map(|row| &row.tenant)
+                .inspect(|tenant| add(tenant))
+                .last()
+                .cloned()
+        })?;
+        self.parts(|_, book, after: Option<TenantId>| {
+            book.tenant_labels_after(after.as_ref())
+                .take(LOOK)
+                .map(|row| &row.tenant)
+                .inspect(|tenant| add(tenant))
+                .last()
+                .cloned()
+        })?;
+        self.parts(|_, book, after: Option<CredentialId>| {
+            let rows = book.credentials_after(after.as_ref()).take(LOOK);
+            rows.inspect(|row| row.credential.holder.tenant().into_iter().for_each(&mut add))
+                .last()
+                .map(|row| row.id.clone())
+        })?;
+        self.parts(|_, book, slot| {
+            let note = |key: &LineageId| {
+                key.tenant.iter().for_each(&mut add);
+                false
+            };
+            book.find_balances((slot.unwrap_or(0), TOP_SLOTS_PER_LOOK), self.at_ms, note).1
+        })?;
+        Ok(known)
+    }
+}
+
+/// A text to search for, in lower case.
+struct Text(String);
+
+impl Text {
+    fn new(text: &str) -> Result<Text, FieldError> {
+        match text.len() {
+            ..=TEXT_BYTES_MAX => Ok(Text(text.trim().to_lowercase())),
+            bytes => Err(FieldError::new(
+                "text",
+                format!("is {bytes} bytes long; at most {TEXT_BYTES_MAX} are allowed"),
+            )),
+        }
+    }
+
+    fn is_in(&self, name: &str) -> bool {
+        self.0.is_empty() || name.to_lowercase().contains(&self.0)
+    }
+}
+
+impl SearchService {
+    pub(crate) fn new(cx: Arc<Context>) -> Self {
+        SearchService { cx, turns: Arc::new(Semaphore::new(1)) }
+    }
+
+    async fn run<T: Send + 'static>(
+        &self,
+        (stale, until): (bool, Instant),
+        search: impl FnOnce(&Reader) -> Result<T, Failure> + Send + 'static,
+    ) -> Result<T, Failure> {
+        self.cx.point(stale, until).await?;
+        let turn =
+            wait_for_turn(&self.turns, until).await.ok_or_else(|| failures::of_read(ReadError::TimedOut))?;
+        let at_ms = self.cx.now_ms().max(self.cx.replica().clock_ms());
+        let reader = Reader { cx: Arc::clone(&self.cx), caller: access::caller(), until, at_ms };
+        let found = tokio::task::spawn_blocking(move || {
+            let _turn = turn;
+            search(&reader)
+        });
+        found.await.map_err(|error| failures::node_failed(error.to_string()))?
+    }
+
+    async fn find_tenants(
+        &self,
+        request: Request<v1::SearchTenantsRequest>,
+    ) -> Result<v1::SearchTenantsResponse, Failure> {
+        let at = deadline::of_call(request.metadata(), self.cx.bounds.deadline)?;
+        let v1::SearchTenantsRequest { text, labels, page, stale } = request.into_inner();
+        let (text, labels, page) =
+            (Text::new(&text)?, decode_labels("labels", &labels)?, page.unwrap_or_default());
+        let (after, most) = (pages::after::<TenantId>(Some(&page))?, self.cx.entries_max(page.entries_max));
+        self.run((stale, at), move |reader| {
+            let (known, mut found) = (Vec::from_iter(reader.known_tenants(&text)?), BTreeSet::new());
+            for part in known.chunks(LOOK) {
+                reader.look(|reach, book| {
+                    let has_labels =
+                        |tenant: &TenantId| labels.is_empty() || book.labels_of(tenant).contains(&labels);
+                    found.extend(part.iter().filter(|tenant| reach.leads(tenant) && has_labels(tenant)));
+                })?;
+            }
+            let later = found.range::<&TenantId, _>((
+                after.as_ref().map_or(Bound::Unbounded, Bound::Excluded),
+                Bound::Unbounded,
+            ));
+            let described = later
+                .take(most + 1)
+                .map(|tenant| reader.look(|_, book| describe(book, tenant, reader.at_ms)));
+            let described = described.collect::<Result<Vec<_>, _>>()?;
+            let (tenants, next) =
+                reader.cx.listed(Some(&page), described.into_iter(), |one| one.tenant.clone())?;
+            Ok(v1::SearchTenantsResponse { at_ms: reader.at_ms, tenants, total: found.len() as u64, next })
+        })
+        .await
+    }
+
+    async fn find_keys(
+        &self,
+        request: Request<v1::SearchKeysRequest>,
+    ) -> Result<v1::ListCredentialsResponse, Failure> {
+        let at = deadline::of_call(request.metadata(), self.cx.bounds.deadline)?;
+        let v1::SearchKeysRequest { text, tenant, user, page, stale } = request.into_inner();
+        let tenant: Option<TenantId> = fields::optional_name("tenant", tenant.as_deref())?;
+        let user: Option<UserId> = fields::optional_name("user", user.as_deref())?;
+        let (text, page) = (Text::new(&text)?, page.unwrap_or_default());
+        let first = pages::after::<CredentialId>(Some(&page))?;
+        let fits = move |row: &CredentialRow| {
+            let (own, own_user) = match &row.credential.holder {
+                Holder::Tenant { tenant, user } => (Some(tenant), user.as_ref()),
+                _ => (None, None),
+            };
+            let names = [
+                Some(row.id.as_str()),
+                Some(&row.credential.label),
+                own.map(TenantId::as_str),
+                own_user.map(UserId::as_str),
+            ];
+            (tenant.is_none() || tenant.as_ref() == own)
+                && (user.is_none() || user.as_ref() == own_user)
+                && names.into_iter().flatten().any(|name| text.is_in(name))
+        };
+        self.cx.point(stale, at).await?;
+        // Every member may ask this, so it takes no turn away from the other searches.
+        let looking = self.cx.sift(first, Some(&page), |reach, book, after, found| {
+            let rows: Vec<_> = book.credentials_after(after).take(LOOK).collect();
+            found.extend(
+                rows.iter()
+                    .filter(|row| reach.sees_key(row) && fits(row))
+                    .map(|row| v1::CredentialEntry::from(*row)),
+            );
+            rows.last().map(|row| row.id.clone())
+        });
+        let (revision, found) = looking.await;
+        let (credentials, next) = self.cx.listed(Some(&page), found.into_iter(), |entry| entry.id.clone())?;
+        Ok(v1::ListCredentialsResponse { revision, credentials, next })
+    }
+
+    async fn find_balances(
+        &self,
+        request: Request<v1::SearchBalancesRequest>,
+    ) -> Result<v1::SearchBalancesResponse, Failure> {
+        let at = deadline::of_call(request.metadata(), self.cx.bounds.deadline)?;
+        let v1::SearchBalancesRequest { filter, largest, most, stale } = request.into_inner();
+        let (filter, most) = (filter.unwrap_or_default(), lines_wanted(most)?);
+        let limit: Option<LimitId> =
+            fields::optional_name("filter.limit", Some(filter.limit.as_str()).filter(|id| !id.is_empty()))?;
+        // A subject needs some limit. That of `wanted` does not count.
+        let wanted = LineageId::try_from(&v1::LimitSubject { limit: "any".into(), ..filter })
+            .map_err(|error| error.inside("filter"))?;
+        self.run((stale, at), move |reader| {
+            let plan = reader.look(|reach, book| {
+                wanted.tenant.iter().try_for_each(|tenant| reach.check_lead(Some(tenant)))?;
+                limit.iter().filter(|_| reach.is_all()).try_for_each(|limit| check_limit(book, limit))?;
+                Ok::<_, Failure>(book.plan().map(|published| Arc::clone(&published.plan)))
+            })??;
+            let totals =
+                plan.iter().flat_map(|plan| &plan.limits).filter(|known| known.shape.calendar().is_some());
+            let totals: BTreeSet<_> = totals
+                .map(|known| &known.id)
+                .filter(|id| limit.as_ref().is_none_or(|limit| limit == *id))
+                .collect();
+            let (mut first, mut subjects) = (BTreeMap::new(), 0);
+            reader.parts(|reach, book, slot| {
+                let is_wanted = |key: &LineageId| {
+                    (wanted.tenant.is_none() || wanted.tenant == key.tenant)
+                        && (wanted.user.is_none() || wanted.user == key.user)
+                        && totals.contains(&key.limit)
+                        && wanted
+                            .built_in()
+                            .into_iter()
+                            .zip(key.built_in())
+                            .all(|(one, own)| one.is_none() || one == own)
+                        && wanted.each_label().all(|label| key.each_label().any(|own| own == label))
+                        && key
+                            .tenant
+                            .as_ref()
+                            .map_or_else(|| reach.leads_group(&key.labels()), |tenant| reach.leads(tenant))
+                };
+                let (found, next) =
+                    book.find_balances((slot.unwrap_or(0), TOP_SLOTS_PER_LOOK), reader.at_ms, is_wanted);
+                for (key, line) in found.into_iter().filter(|(_, line)| line.used > 0 || line.held > 0) {
+                    subjects += 1;
+                    let size =
+                        (if largest { 0 } else { line.ratio_ppm }, line.used.saturating_add(line.held));
+                    first.insert((Reverse(size), key.clone()), line);
+                    if first.len() > most {
+                        first.pop_last();
+                    }
+                }
+                next
+            })?;
+            let lines = first.iter().map(|((_, key), line)| v1::TopLine {
+                tenant: key.tenant.as_ref().map(ToString::to_string),
+                quota: Some(line.into()),
+            });
+            Ok(v1::SearchBalancesResponse {
+                at_ms: reader.at_ms,
+                lines: pages::first(lines, most, PAGE_BYTES_MAX).0,
+                subjects,
+            })
+        })
+        .await
+    }
+
+    async fn find_freezes(
+        &self,
+        request: Request<v1::SearchFreezesRequest>,
+    ) -> Result<v1::SearchFreezesResponse, Failure> {
+        let at = deadline::of_call(request.metadata(), self.cx.bounds.deadline)?;
+        let v1::SearchFreezesRequest { tenant, page, stale } = request.into_inner();
+        let (only, page): (Option<TenantId>, _) =
+            (fields::optional_name("tenant", tenant.as_deref())?, page.unwrap_or_default());
+        let (first, most) = (pages::after::<TenantId>(Some(&page))?, self.cx.entries_max(page.entries_max));
+        self.run((stale, at), move |reader| {
+            reader.look(|reach, _| only.iter().try_for_each(|tenant| reach.check_lead(Some(tenant))))??;
+            let mut answer = v1::SearchFreezesResponse::default();
+            // Each part is one tenant.
+            reader.parts(|reach, book, after: Option<TenantId>| {
+                let tenant = match (&only, after.as_ref().or(first.as_ref())) {
+                    (Some(only), _) => only,
+                    (None, Some(after)) => book
+                        .freezes_from(after)
+                        .map(|freeze| &freeze.scope.tenant)
+                        .find(|own| *own != after)?,
+                    (None, None) => &book.freezes().next()?.scope.tenant,
+                };
+                if reach.leads(tenant) {
+                    if answer.freezes.len() >= most {
+                        answer.next = answer.freezes.last()?.scope.as_ref()?.tenant.clone();
+                        return None;
+                    }
+                    answer.freezes.extend(
+                        book.freezes_from(tenant)
+                            .take_while(|freeze| freeze.scope.tenant == *tenant)
+                            .map(v1::FreezeInForce::from),
+                    );
+                }
+                only.is_none().then(|| tenant.clone())
+            })?;
+            Ok(answer)
+        })
+        .await
+    }
+}
+
+fn describe(book: &Book, tenant: &TenantId, at_ms: u64) -> v1::FoundTenant {
+    let set = book.tenant(tenant).and_then(|version| version.record.as_deref());
+    let tier =
+        book.plan().and_then(|published| published.plan.tier_of(published.plan.record_for(tenant, set)));
+    let (lines, _) =
+        book.quota_part_of(QuerySubject::new(Some(tenant), None), Lane::Enforced, at_ms, None, 0);
+    let totals = lines.iter().filter(|line| line.epoch_start_ms.is_some());
+    let main =
+        totals.max_by_key(|line| (line.limit_amount.is_some(), line.unit == Unit::Micros, line.ratio_ppm));
+    v1::FoundTenant {
+        tenant: tenant.to_string(),
+        tier: tier.map(ToString::to_string),
+        labels: encode_labels(&book.labels_of(tenant)),
+        main: main.map(Into::into),
+    }
+}
