@@ -13,15 +13,19 @@ use super::delivery::Delivery;
 use crate::limits::WEBHOOK_ANSWER_BYTES_MAX;
 
 /// The errors of Slack's incoming webhooks that say what to repair. No other text of an answer is kept.
-const SLACK_ERRORS: [&str; 8] = [
+const SLACK_ERRORS: [&str; 12] = [
     "action_prohibited",
     "channel_is_archived",
     "channel_not_found",
     "invalid_payload",
     "invalid_token",
+    "no_active_hooks",
     "no_service",
+    "no_team",
     "no_text",
+    "posting_to_general_channel_denied",
     "rate_limited",
+    "team_disabled",
 ];
 
 /// Why a post does not count as delivered.
