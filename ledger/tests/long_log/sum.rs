@@ -7,7 +7,9 @@ use xxhash_rust::xxh3::xxh3_128;
 
 /// Fields that came with a later rules version than that of the log, so they are always empty. Each is replaced by the text that
 /// the earlier ledger had in its place.
-const LATER: [(&str, &str); 16] = [
+const LATER: [(&str, &str); 18] = [
+    (", allowed_models: {}", ""),
+    (", min_tokens: None", ""),
     (", notify: Notify { percents: [0, 0, 0, 0, 0, 0, 0, 0], forecast: false }", ""),
     (", progress: None", ""),
     (", last_row: 0, record_began_ms: 0", ""),
