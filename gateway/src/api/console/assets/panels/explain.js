@@ -10,7 +10,7 @@ import { loaded } from "../parts/loading.js";
 import { facts, table } from "../parts/table.js";
 import { capital, sentence, whoLink } from "../text/names.js";
 import { time } from "../text/times.js";
-import { figure, leftText } from "../text/units.js";
+import { figure, inMoney, leftText } from "../text/units.js";
 
 /** @import { Amount, Line, Subject } from "../app/types.js" */
 
@@ -75,7 +75,7 @@ function verdict({ admitted, lane, refusal, limits, skipped }) {
     : callout(
         "bad",
         h("b", {}, refusal?.limit ? `It would be refused by ${refusal.limit}.` : "It would be refused."),
-        refusal && h("span", {}, sentence(refusal.message)),
+        refusal && h("span", {}, sentence(inMoney(refusal.message))),
         until,
         shadow,
       );

@@ -22,10 +22,10 @@ const RUNS_MAX = 6;
 /**
  * The fullest balances of these limits.
  * @param {string} tenant
- * @param {(labels: string[]) => boolean} isWanted By the labels in the limit's scope.
+ * @param {(level: string, labels: string[]) => boolean} isWanted By the limit's scope.
  */
 async function balances(tenant, isWanted, most = BALANCES_MAX) {
-  const limits = (me.plan?.limits ?? []).filter(({ level, labels, total }) => level === "user" && total && isWanted(labels));
+  const limits = (me.plan?.limits ?? []).filter(({ level, labels, total }) => total && isWanted(level, labels));
   /** @type {{ balances: Line[] }[]} */
   const answers = await Promise.all(limits.map(({ id }) => get("balances", { tenant, limit: id, most })));
   return answers.flatMap((answer) => answer.balances).sort((one, other) => other.ratio - one.ratio);
@@ -37,7 +37,10 @@ async function balances(tenant, isWanted, most = BALANCES_MAX) {
  */
 async function readMembers(tenant) {
   /** @type {[Line[], import("../app/api.js").Page<Key>]} */
-  const [lines, keys] = await Promise.all([balances(tenant, (labels) => labels.length === 0), page("keys", { tenant, most: 1000 })]);
+  const [lines, keys] = await Promise.all([
+    balances(tenant, (level, labels) => level === "user" && labels.length === 0),
+    page("keys", { tenant, most: 1000 }),
+  ]);
   /** @type {Map<string, Line | undefined>} */
   const members = new Map();
   for (const line of lines) if (line.subject.user && !members.has(line.subject.user)) members.set(line.subject.user, line);
@@ -78,10 +81,10 @@ export function membersCard(tenant, parameters) {
 
 /** @param {string} tenant */
 export function runsCard(tenant) {
-  const labels = new Set(me.plan?.limits.filter(({ level }) => level === "user").flatMap((limit) => limit.labels));
+  const labels = new Set(me.plan?.limits.filter(({ level }) => level !== "global").flatMap((limit) => limit.labels));
   if (labels.size === 0) return null;
   const content = loaded(async () => {
-    const lines = await balances(tenant, (own) => own.length > 0, RUNS_MAX);
+    const lines = await balances(tenant, (level, own) => level !== "global" && own.length > 0, RUNS_MAX);
     if (lines.length === 0) return empty("Nothing is in use", "They appear here with their first request.");
     return subjectBars(lines.slice(0, RUNS_MAX));
   });

@@ -57,7 +57,7 @@ export function grouped(lines, column, measure) {
     if (group) group.push(line);
     else groups.set(value, [line]);
   }
-  const none = `no ${column.replace("label:", "")}`;
+  const none = column === "limit" ? "a freeze, or no price" : `no ${column.replace("label:", "")}`;
   const all = [...groups].map(([value, own]) => {
     const name = value === undefined ? "all others" : value === null ? none : legible(value);
     return { value, name, lines: own, total: total(own, measure) };

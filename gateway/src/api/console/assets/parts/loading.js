@@ -2,6 +2,7 @@
 
 import { Problem, page } from "../app/api.js";
 import { sentence } from "../text/names.js";
+import { inMoney } from "../text/units.js";
 import { callout, row, stack } from "./blocks.js";
 import { button } from "./controls.js";
 import { h, replace } from "./dom.js";
@@ -43,7 +44,7 @@ export function problemBox(error, again) {
   const mayHelp = error.status === 0 || error.status >= 500;
   return callout(
     "bad",
-    h("b", {}, sentence(error.message)),
+    h("b", {}, sentence(inMoney(error.message))),
     lines,
     advice && h("span", {}, advice),
     mayHelp && again && button("Try again", again),

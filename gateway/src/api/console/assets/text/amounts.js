@@ -95,7 +95,11 @@ export const spendable = (micros) => (BigInt(micros) < MILLION ? BigInt(micros) 
  * @param {Amount} micros
  * @param {string | null | undefined} currency
  */
-export const shortMoney = (micros, currency) => inCurrency(SHORT.format(Number(micros) / 1e6), currency);
+export function shortMoney(micros, currency) {
+  const value = Number(micros) / 1e6;
+  const short = SHORT.format(value >= 10 ? Math.round(value) : value);
+  return inCurrency(/\.\d$/.test(short) ? `${short}0` : short, currency);
+}
 
 /**
  * It says 100% only for the whole, and 0% only for nothing.

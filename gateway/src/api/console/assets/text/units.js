@@ -2,7 +2,7 @@
 
 import { me } from "../app/session.js";
 import { h } from "../parts/dom.js";
-import { count, decimal, exactMoney, money, shortCount, shortMoney, spendable } from "./amounts.js";
+import { count, counted, decimal, exactMoney, money, shortCount, shortMoney, spendable } from "./amounts.js";
 
 /** @import { Amount } from "../app/types.js" */
 
@@ -25,7 +25,8 @@ export const shortFigure = (amount, unit) => (unit === "micros" ? shortMoney(amo
  * @param {Amount | null} amount
  * @param {string} unit
  */
-export const withUnit = (amount, unit) => figure(amount, unit) + (unit === "micros" || amount === null ? "" : ` ${unit}`);
+export const withUnit = (amount, unit) =>
+  unit === "micros" || amount === null ? figure(amount, unit) : counted(amount, unit.replace(/s$/, ""));
 
 /**
  * What is left of a limit.
@@ -43,6 +44,13 @@ export const leftText = (amount, unit) => withUnit(amount !== null && unit === "
 export function exact(amount, unit, text = figure(amount, unit)) {
   return h("span", { title: unit === "micros" ? exactMoney(amount, me.currency) : count(amount) }, text);
 }
+
+/**
+ * The ledger's messages count money in millionths.
+ * @param {string} message
+ */
+export const inMoney = (message) =>
+  me?.currency ? message.replace(/\b(\d+) micros\b/g, (_, micros) => exactMoney(micros, me.currency)) : message;
 
 /** @param {string} unit */
 export const unitName = (unit) => (unit === "micros" ? (me.currency ?? "millionths") : unit);

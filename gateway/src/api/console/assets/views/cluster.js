@@ -1,11 +1,12 @@
 // The health of the cluster, and the usage that waits for an operator.
 
 import { confirmDispute, resolveUnknown, voidDispute } from "../actions/decisions.js";
-import { refresh } from "../app/address.js";
-import { get, send } from "../app/api.js";
-import { may } from "../app/session.js";
+import { addressOf, refresh } from "../app/address.js";
+import { get, page, send } from "../app/api.js";
+import { may, now } from "../app/session.js";
 import { eventsCard } from "../panels/events.js";
 import { freezeItem } from "../panels/freezes.js";
+import { total } from "../panels/sums.js";
 import { badge, callout, card, columns, empty, heading, items, soft, tiles } from "../parts/blocks.js";
 import { button, rowButton } from "../parts/controls.js";
 import { openDialog } from "../parts/dialog.js";
@@ -14,11 +15,11 @@ import { loaded, paged } from "../parts/loading.js";
 import { table } from "../parts/table.js";
 import { count, counted } from "../text/amounts.js";
 import { name, whoInTenant, whoLink } from "../text/names.js";
-import { distance, time } from "../text/times.js";
+import { DAY_MS, distance, time } from "../text/times.js";
 import { withUnit } from "../text/units.js";
 
 /** @import { Dispute, Unknown } from "../actions/decisions.js" */
-/** @import { Amount, Freeze } from "../app/types.js" */
+/** @import { Amount, Freeze, Sums } from "../app/types.js" */
 
 /**
  * @typedef {object} Member
@@ -41,6 +42,7 @@ const PAGE = { most: 10 };
 /** @param {Record<string, Amount>} amounts */
 const amountsText = (amounts) =>
   Object.entries(amounts)
+    .filter(([unit], _, all) => unit !== "slots" || all.length === 1)
     .map(([unit, amount]) => withUnit(amount, unit))
     .join(", ");
 
@@ -148,13 +150,28 @@ function unknown(all) {
   return items(all.map(item));
 }
 
-/** @param {{ name: string, boot_epoch: Amount, registered_at: string }[]} all */
-function gateways(all) {
-  if (all.length === 0) return empty("No gateway has registered", "A gateway registers when it starts, if it may have emergency shards.");
-  return table("Gateways", all, [
-    { title: "Gateway", cell: (gateway) => name(gateway.name) },
-    { title: "Started", cell: (gateway) => time(gateway.registered_at) },
-    { title: "Starts", kind: "number", cell: (gateway) => count(gateway.boot_epoch) },
+/** Only a gateway that may have emergency shards registers. The others are known by the requests that they have booked. */
+async function gateways() {
+  /** @type {[import("../app/api.js").Page<{ name: string, registered_at: string }>, { lines: Sums[] }]} */
+  const [registered, { lines }] = await Promise.all([
+    page("gateways", { most: 1000 }),
+    get("usage/report", { from: new Date(now() - DAY_MS).toISOString(), by: "gateway", most: 100 }),
+  ]);
+  const started = new Map(registered.entries.map((gateway) => [gateway.name, gateway.registered_at]));
+  const names = new Set([...started.keys(), ...lines.flatMap(({ by }) => by.gateway ?? [])]);
+  if (names.size === 0) return empty("No gateway has booked a request today", "A gateway appears here with its first request.");
+  /** @param {string} gateway */
+  const requests = (gateway) =>
+    count(
+      total(
+        lines.filter(({ by }) => by.gateway === gateway),
+        "requests",
+      ),
+    );
+  return table("Gateways", [...names].sort(), [
+    { title: "Gateway", cell: (gateway) => h("a", { href: addressOf("requests", { gateway }) }, name(gateway)) },
+    started.size > 0 && { title: "Registered", cell: (gateway) => started.has(gateway) && time(started.get(gateway) ?? "") },
+    { title: "Requests in 24 hours", kind: "number", cell: requests },
   ]);
 }
 
@@ -179,7 +196,7 @@ export function cluster() {
     heading("Cluster", "The nodes of the ledger, and what waits for an operator.", may("audit") && button("Run audit", audit)),
     loaded(async () => health(await get("cluster"))),
     columns(card("Disputed usage", paged("disputes", PAGE, disputes)), card("Unknown usage", paged("unknown", PAGE, unknown))),
-    columns(card("Gateways", paged("gateways", PAGE, gateways)), card("Emergency shards that are out", paged("shards", PAGE, shards))),
+    columns(card("Gateways", loaded(gateways)), card("Emergency shards that are out", paged("shards", PAGE, shards))),
     columns(card("Freezes", paged("freezes", PAGE, freezes)), eventsCard()),
   ];
 }

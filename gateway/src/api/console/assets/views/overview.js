@@ -24,7 +24,7 @@ async function widest() {
   const shared = quotas.flatMap((quota) => quota?.limits ?? []).filter(isTotal);
   const isGroup = (/** @type {Line} */ line) => Number(line.subject.labels !== undefined);
   if (shared.length > 0) return shared.sort((one, other) => isGroup(one) - isGroup(other) || other.ratio - one.ratio);
-  const limits = me.plan?.limits.filter(({ level, total }) => level === "tenant" && total) ?? [];
+  const limits = me.plan?.limits.filter(({ level, labels, total }) => level === "tenant" && labels.length === 0 && total) ?? [];
   const limit = (limits.find(({ unit }) => unit === "micros") ?? limits.at(0))?.id;
   /** @type {{ balances: Line[] }} */
   const { balances } = limit ? await get("balances", { limit, order: "largest", most: BARS_MAX }) : { balances: [] };
@@ -48,7 +48,7 @@ function nearLimits() {
   const content = loaded(async () => {
     /** @type {{ balances: Line[] }} */
     const { balances } = await get("balances", { most: 200 });
-    const near = balances.filter((line) => line.subject.tenant && toneOf(line));
+    const near = balances.filter((line) => line.subject.tenant && toneOf({ ...line, frozen: false }));
     // A run that has reached its cap stays full until it ends. Such runs must not hide the budgets that people live on.
     const lines = [...near.filter(({ reset_at }) => reset_at), ...near.filter(({ reset_at }) => !reset_at)].slice(0, BARS_MAX);
     return lines.length > 0

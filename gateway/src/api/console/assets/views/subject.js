@@ -126,8 +126,11 @@ export function subject(parameters) {
   const [{ kind, text }] = partsOf(who);
   const hasLabels = pairs(labels).length > 0;
   const isTenant = tenant !== undefined && !user && !hasLabels;
+  // Requests with a token of the identity provider count as those of a key with this name.
+  const isToken = labels.key?.startsWith("oidc:");
   /** @type {Promise<Key | undefined>} */
-  const key = labels.key && may("getKey") ? get(`keys/${encodeURIComponent(labels.key)}`).catch(absent) : Promise.resolve(undefined);
+  const key =
+    labels.key && !isToken && may("getKey") ? get(`keys/${encodeURIComponent(labels.key)}`).catch(absent) : Promise.resolve(undefined);
 
   const range = rangeOf(parameters);
   const filters = filtersFor(who);
@@ -149,7 +152,7 @@ export function subject(parameters) {
     heading(kind ? name(text) : "All tenants", [about, isTenant && oversees(tenant) && groupsOf(tenant)], check, stop, rangePicker(range)),
     limitsCard(who, key),
     spend,
-    labels.key && keyCard(key),
+    labels.key && !isToken && keyCard(key),
     !tenant && hasLabels && may("listTenants") && card("Tenants", tenantList({ label: pairs(labels) })),
     isTenant && oversees(tenant) && [membersCard(tenant, parameters), runsCard(tenant)],
     tenant && !hasLabels && may("listKeys") && keysCard(who, parameters),
