@@ -65,7 +65,7 @@ fn an_operator_a_lead_and_a_member_work_with_their_tokens() {
     assert!(done(&lea, "limit list").contains("oidc:lea"));
     assert!(done(&ada, "quota web --user ada").contains("25000000"));
     for user in ["ada", "bob"] {
-        done(&kim, &format!("report --tenant web --user {user} --route chat --amount micros=7"));
+        done(&kim, &format!("report web --user {user} --route chat --amount micros=7"));
     }
     let report = done(&ada, "usage report --by user --since 1h");
     assert!(report.contains("\"ada\"") && !report.contains("\"bob\""), "{report}");

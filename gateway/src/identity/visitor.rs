@@ -66,7 +66,6 @@ fn refusal(error: TokenError) -> ErrorAnswer {
     }
 }
 
-#[allow(dead_code)]
 impl Visitor {
     fn of_caller(caller: Arc<Caller>, proof: Proof) -> Visitor {
         let (of_tenant, of_platform) =

@@ -193,3 +193,20 @@ async fn no_key_can_have_the_name_of_a_person() {
     let answer = ask(&company.door, &company.provider.token(json!({"sub": "kim", "role": "operator"}))).await;
     assert!(answer.status == 403 && answer.text.contains("no_tenant"), "{}", answer.text);
 }
+
+#[tokio::test]
+async fn a_person_who_floods_the_ledger_with_changes_slows_nobody_else() {
+    let company = Company::new().await;
+    let of = |user: &str| company.as_person(json!({"sub": user, "tenant": "acme"})).with_one_attempt();
+    let (ada, key, mut made) = (of("ada"), company.key("acme", "ada", "one"), 0);
+    let refused = loop {
+        match ada.set_key(&key).await {
+            Ok(_) => made += 1,
+            refused => break refused,
+        }
+        assert!(made < 3_000, "nothing has slowed her");
+    };
+    assert_refused(refused, ErrorReason::Overloaded, "go on more slowly");
+    assert!(made >= 600);
+    of("bob").set_key(&company.key("acme", "bob", "two")).await.unwrap();
+}

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use holdfast_proto::ledger::credential::Holder;
 use http_body_util::Empty;
 use hyper_util::rt::TokioExecutor;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 
 use super::{Company, ask, trust};
@@ -12,6 +13,9 @@ use crate::client::{Answer, read};
 use crate::world::Door;
 
 const CONSOLE: (&str, &str) = ("x-holdfast-console", "1");
+
+/// What a client must encode in its secret (RFC 6749, 2.3.1).
+const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
 /// Keeps cookies, and follows no redirect by itself.
 #[derive(Clone, Default)]
@@ -29,7 +33,11 @@ impl Browser {
         let cookies =
             self.0.iter().map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>().join("; ");
         let headers = [headers, &[("cookie", cookies.as_str())]].concat();
-        let answer = read(door.send(method, path, &headers, body.to_string()).await).await;
+        let answer = read(
+            door.send(method, path, &headers, if body.is_null() { String::new() } else { body.to_string() })
+                .await,
+        )
+        .await;
         for line in answer.headers.get_all("set-cookie").into_iter().map(|line| line.to_str().unwrap()) {
             let (name, value) = line.split(';').next().unwrap().split_once('=').unwrap();
             assert!(line.contains("; HttpOnly") && name.len() + value.len() < 4_096, "{line}");
@@ -171,9 +179,7 @@ async fn a_failed_sign_in_says_why_and_gives_no_session() {
 async fn the_secret_of_the_console_comes_from_the_environment() {
     let Company { world, provider, .. } = &Company::new().await;
     // A test cannot set a variable, so it takes one that it has.
-    let (variable, secret) = std::env::vars()
-        .find(|(_, value)| value.len() > 1 && value.bytes().all(|byte| byte.is_ascii_lowercase()))
-        .unwrap();
+    let secret = utf8_percent_encode(std::env::var("PATH").unwrap().trim(), RESERVED).to_string();
     provider.orders(|orders| {
         (orders.signs_in, orders.client_secret) = (json!({"sub": "ada", "tenant": "acme"}), Some(secret))
     });
@@ -184,7 +190,7 @@ async fn the_secret_of_the_console_comes_from_the_environment() {
         })
     };
     assert_eq!(
-        Browser::default().sign_in(&world.serve(with("two", &variable), None).await.unwrap(), "").await,
+        Browser::default().sign_in(&world.serve(with("two", "PATH"), None).await.unwrap(), "").await,
         "/console/"
     );
     assert!(world.serve(with("three", "HOLDFAST_TEST_NOT_SET"), None).await.is_none());

@@ -165,7 +165,7 @@ async fn what_a_gateway_believes_gains_nothing_at_the_node() {
     let (world, stranger) = (&company.world, Provider::start().await);
     let door = world.door("misled", |config| trust(config, &stranger)).await;
     let set = async |door: &crate::world::Door, secret: &str| {
-        let body = json!({"tenant": "acme", "limitId": "team", "limit": 5});
+        let body = json!({"tenantId": "acme", "limitId": "team", "limit": 5});
         door.post("/admin/quota/set", &[("authorization", &format!("Bearer {secret}"))], &body).await
     };
     let kim = json!({"sub": "kim", "role": "operator"});
