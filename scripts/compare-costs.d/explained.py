@@ -2,7 +2,7 @@
 
 A difference counts as explained only if its reason applies, and if Holdfast's cost is what the manual's rules make of the list."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from grid import PROMPT, Case, Entry, thresholds
 
@@ -24,7 +24,17 @@ FIELDS = {
 }
 PARTS = {"cached_audio", "image_input", "video_input", "image_output", "video_output"}
 ENDINGS = {"batch": "_batches", "fast": "_priority"}
-KINDS = ("left_out", "pictures_by_tokens", "in_proportion", "no_batch_price", "batch_classes", "search_per_prompt", "search_without_price")
+KINDS = (
+    "left_out",
+    "pictures_by_tokens",
+    "in_proportion",
+    "no_batch_price",
+    "batch_classes",
+    "search_per_prompt",
+    "search_without_price",
+    "always_searches",
+    "two_entries",
+)
 
 
 @dataclass
@@ -66,11 +76,22 @@ class Rates:
 
 def explain(case: Case, ours: int | None, entries: dict[str, Entry]) -> str | None:
     """The kind of a difference. `ours`: Holdfast's cost in millionths, or None if the import has left the model out."""
-    entry, options = case.entry, case.options
+    entry = case.entry
     if ours is None:
         return None if entry.get("input_cost_per_token") or entry.get("output_cost_per_token") else "left_out"
     if case.form == "pieces":
         return "pictures_by_tokens" if entries.get(case.model, {}).get("output_cost_per_image_token") else None
+    # A list can have a model with and without its provider's prefix. The import takes one of them.
+    twins = [entries[key] for key in (case.model, f"{case.provider}/{case.model}") if entries.get(key, entry) != entry]
+    if reasons := reasons_of(case, ours):
+        return reasons[0]
+    follows_one = any(reasons_of(replace(case, entry=one), ours) is not None for one in (entry, *twins))
+    return "two_entries" if twins and follows_one else None
+
+
+def reasons_of(case: Case, ours: int) -> list[str] | None:
+    """The kinds of differences that apply. None if `ours` is not what the manual's rules make of the case's entry."""
+    entry, options = case.entry, case.options
     name = options.get("service_tier", "")
     tier = ENDINGS.get(name, f"_{name}")
     tier = tier if f"input_cost_per_token{tier}" in entry or f"output_cost_per_token{tier}" in entry else ""
@@ -82,16 +103,18 @@ def explain(case: Case, ours: int | None, entries: dict[str, Entry]) -> str | No
     for option in ("speed", "inference_geo"):
         dollars *= entry.get("provider_specific_entry", {}).get(options.get(option), 1)
     fee = entry.get("search_context_cost_per_query", {}).get("search_context_size_medium", 0)
-    dollars += fee * case.count("searches")
+    always_searches = "-search-" in case.model and entry.get("mode") == "chat"
+    dollars += fee * (1 if always_searches else case.count("searches"))
     # A derived price is rounded up to a millionth for a million tokens.
     if abs(ours - dollars * 1e6) > 1.001 + rates.is_derived * sum(tokens.values()) / 1e6:
         return None
     is_gemini_search = case.count("searches") and case.provider == "gemini"
     reasons = {
+        "always_searches": always_searches,
         "no_batch_price": name == "batch" and not tier,
         "batch_classes": name == "batch" and set(case.counts) - {"input", "output", "cached", "cache_write"},
         "search_without_price": is_gemini_search and not fee,
         "search_per_prompt": is_gemini_search and entry.get("web_search_billing_unit") != "per_query",
         "in_proportion": rates.is_derived,
     }
-    return next((kind for kind, applies in reasons.items() if applies), None)
+    return [kind for kind, applies in reasons.items() if applies]

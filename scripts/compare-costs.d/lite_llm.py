@@ -24,7 +24,7 @@ class LiteLlm:
         if case.form == "pieces":
             return self.of_pieces(case) * 1e6
         package, said = self.package, answer(case)
-        common = {"model": case.key, "custom_llm_provider": case.provider, "data_residency": case.options.get("region")}
+        common = {"model": case.key, "custom_llm_provider": case.entry["litellm_provider"], "data_residency": case.options.get("region")}
         call_type = {"responses": "responses", "embeddings": "embedding"}.get(case.form, "completion")
         if case.form == "messages":
             usage = package.AnthropicConfig().calculate_usage(said["usage"], None)

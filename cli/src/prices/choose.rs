@@ -113,7 +113,9 @@ fn one_of(
         let is_named = choice.providers.get(first) == Some(&model.provider);
         let maker = makers::place(&model.provider, &model.name).unwrap_or(usize::MAX);
         let is_as_maker = of_makers.contains(&(own_name(&model.name), rank.clone()));
-        let origin = (!is_named, maker, model.price.is_free(), !is_as_maker, !model.is_plain);
+        // Of a maker's entries with and without its prefix, the one with more prices counts.
+        let is_resold = !model.is_plain && maker == usize::MAX;
+        let origin = (!is_named, maker, model.price.is_free(), !is_as_maker, is_resold);
         (origin, Reverse(frequency.get(&rank).copied()), Reverse(rank), Reverse(model.price.details()))
     });
     best.map(|(_, model)| model)
