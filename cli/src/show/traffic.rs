@@ -161,9 +161,9 @@ impl Traffic {
         let since = instant(self.from_ms);
         let mut rows = Rows::new(["tenant", "limit", "reason", "requests"]);
         for sum in self.refusals.iter().take(most) {
-            // A freeze is not caused by a limit.
-            let is_freeze = sum.limit.is_empty() && sum.reason == "frozen";
-            let limit = if is_freeze { String::new() } else { or_others(&sum.limit) };
+            // No limit causes a freeze, or the lack of a price.
+            let has_none = sum.reason == "frozen" || sum.reason.starts_with(holdfast_proto::usage::NO_PRICE);
+            let limit = if has_none && sum.limit.is_empty() { String::new() } else { or_others(&sum.limit) };
             rows.add([or_others(&sum.tenant), limit, sum.reason.clone(), grouped(sum.requests)]);
         }
         let requests = self.refusals.iter().map(|sum| sum.requests).fold(0, u64::saturating_add);

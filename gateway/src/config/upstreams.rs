@@ -326,6 +326,10 @@ pub(crate) fn upstream_path(url: &hyper::Uri, asked: &str) -> String {
         let rest = asked.strip_prefix('/')?.strip_prefix(first)?;
         (rest.is_empty() || rest.starts_with(['/', '?'])).then_some(rest)
     };
+    // Cohere's path names its version, and servers that copy it have it beside `/v1`.
+    if asked.starts_with("/v2/rerank") && last == "v1" {
+        return [stem.trim_end_matches("/v1"), asked].concat();
+    }
     let rest = if has_version { without("v1").or_else(|| without(last)) } else { None };
     [stem, rest.unwrap_or(asked)].concat()
 }

@@ -61,13 +61,18 @@ impl Body {
         if self.raw("fallbacks").is_some_and(|text| text.starts_with('"')) {
             models.push(String::new());
         }
+        models.extend(super::cost::default_picture_model(self));
+        // Servers that are written in Go read field names in any case.
+        let other_cases =
+            self.fields().filter(|field| *field != "model" && field.eq_ignore_ascii_case("model"));
+        models.extend(other_cases.filter_map(|field| serde_json::from_str(self.raw(field)?).ok()));
         models.sort_unstable();
         models.dedup();
         models
     }
 
     /// The values at a place, as parts of the text of its first field.
-    fn written_at(&self, place: Place) -> Vec<&str> {
+    pub(super) fn written_at(&self, place: Place) -> Vec<&str> {
         let mut found = Vec::new();
         if let Some((field, inner)) = place.split_first()
             && let Some(whole) = self.raw(field).filter(|whole| may_have(whole, inner))

@@ -361,6 +361,7 @@ mod tests {
         assert_eq!(path("/v1", "/v1"), "/v1");
         assert_eq!(path("/v1", "/v1x/y"), "/v1/v1x/y");
         assert_eq!(path("/v1", "/rerank"), "/v1/rerank");
+        assert_eq!(path("/a/v1", "/v2/rerank"), "/a/v2/rerank");
         assert_eq!(path("/v1beta", "/v1beta/models"), "/v1beta/models");
         let older = "/openai/deployments/x/chat/completions?api-version=1";
         assert_eq!(path("https://a.openai.azure.com/", older), older);

@@ -146,3 +146,16 @@ async fn a_plan_degrades_a_model_by_any_of_its_names() {
         assert_eq!(world.used(tenant, "money").await, euros * 1_100, "{tenant}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_price_and_the_list_of_an_alias_are_not_those_of_the_model_that_it_hides() {
+    let lists = "allowed_models: { few: { match: { tenant: beta }, models: [big] } }\n";
+    let world = World::new(&priced(&(plan("", MONEY) + lists), &[("big", 1), ("best", 10)])).await;
+    let provider = Provider::answering(json!({})).await;
+    let door = door(&world, "a", vec![provider.named("a", &[("big", "tiny"), ("best", "big")])]).await;
+    answered(&ask(&door, "acme", "best").await);
+    assert_eq!(world.used("acme", "money").await, 11_000);
+    answered(&ask(&door, "beta", "big").await);
+    assert_eq!(world.used("beta", "money").await, 1_100);
+    refusal(&ask(&door, "beta", "best").await, 403, "model_not_allowed");
+}

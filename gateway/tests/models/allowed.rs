@@ -122,3 +122,46 @@ async fn the_other_doors_refuse_a_model_too_but_book_what_it_has_used() {
         Code::Ok
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_list_also_binds_models_that_a_request_names_in_other_ways() {
+    let (world, provider) = (world().await, Provider::answering(json!({})).await);
+    let door = door(&world, "a", vec![provider.named("a", &[])]).await;
+    let tools = json!([{"type": "image_generation"}]);
+    for (body, model) in [
+        (json!({"model": "tiny", "input": "a", "tools": tools}), "gpt-image-1"),
+        (json!({"model": "tiny", "input": [{"type": "additional_tools", "tools": tools}]}), "gpt-image-1"),
+        (json!({"model": "tiny", "input": "a", "MODEL": "big"}), "big"),
+    ] {
+        let text = refusal(&door.post("/v1/responses", &ACME, &body).await, 403, "model_not_allowed");
+        assert!(text.contains(model), "{text}");
+    }
+    assert_eq!(provider.count(), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_picture_of_a_tool_is_held_and_paid_also_if_its_tokens_are_not_reported() {
+    let money = "  money: { scope: tenant, unit: micros, period: { limit: 0.1 EUR, every: day } }
+prices:
+  models:
+    tiny: { input: 1 EUR, output: 1 EUR }
+    gpt-image-1: { input: 5 EUR, output: 40 EUR }
+";
+    let world = World::new(&plan("", money)).await;
+    let made = json!({"output": [{"type": "image_generation_call", "quality": "low"}]});
+    let provider = Provider::answering(made).await;
+    let door = door(&world, "a", vec![provider.named("a", &[])]).await;
+    let ask = async |quality: &str| {
+        let added =
+            json!({"type": "additional_tools", "tools": [{"type": "image_generation", "quality": quality}]});
+        door.post(
+            "/v1/responses",
+            &ACME,
+            &json!({"model": "tiny", "max_output_tokens": 100, "input": [added]}),
+        )
+        .await
+    };
+    refusal(&ask("high").await, 429, "insufficient_quota");
+    answered(&ask("low").await);
+    assert_eq!(world.used("acme", "money").await, 1_100 + 500 * 40);
+}

@@ -128,6 +128,8 @@ async fn refusals_name_the_caller_and_a_model_without_a_price() {
         &rows(&door, &format!("{caller}&model=new"), 1).await[0],
         json!({"reason": "no price", "refused": 1}),
     );
+    let refusals = door.get("/api/usage?by=refusals", &[]).await.text;
+    assert!(refusals.contains("no price for new"), "{refusals}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

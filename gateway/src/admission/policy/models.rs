@@ -39,6 +39,11 @@ impl Aliases {
         self.of_model.get(model).into_iter().flatten().map(String::as_str)
     }
 
+    /// Whether callers that say this name get only other models. The plan may then mean the alias by it.
+    fn hides(&self, model: &str) -> bool {
+        self.models.get(model).is_some_and(|behind| behind.iter().all(|other| other != model))
+    }
+
     /// The price of a provider's model: its own, else the dearest of its aliases, else that of all other models.
     pub(super) fn price<'a>(&self, book: &'a PriceBook, model: &str) -> Option<&'a Arc<Price>> {
         let of_aliases = || {
@@ -48,7 +53,8 @@ impl Aliases {
         if self.of_model.contains_key(model) && !has_own_price(book, model) {
             return of_aliases().or_else(|| book.price(model));
         }
-        book.price(model)
+        let hidden = self.hides(model).then(of_aliases).flatten();
+        book.price(model).into_iter().chain(hidden).max_by_key(|price| dearness(price))
     }
 }
 
@@ -75,6 +81,7 @@ pub(crate) struct Ambiguous {
 #[derive(Debug)]
 pub(crate) struct Allowed {
     plan: Arc<Plan>,
+    aliases: Arc<Aliases>,
     names: Vec<String>,
 }
 
@@ -88,7 +95,7 @@ impl Allowed {
     pub(crate) fn refusing(&self, said: &str, model: &str) -> Option<(&str, &ModelList)> {
         let mut lists =
             self.names.iter().filter_map(|name| Some((name.as_str(), self.plan.allowed_models.get(name)?)));
-        lists.find(|(_, list)| !list.allows(said) && !list.allows(model))
+        lists.find(|(_, list)| !list.allows(said) && (!list.allows(model) || self.aliases.hides(model)))
     }
 }
 
@@ -101,7 +108,11 @@ impl Policy {
             list.applies_to(tenant, tier, user.as_ref(), &labels.of_credential)
         };
         let lists = self.plan.allowed_models.iter().filter(|(_, list)| binds(list));
-        Allowed { plan: Arc::clone(&self.plan), names: lists.map(|(name, _)| name.clone()).collect() }
+        Allowed {
+            plan: Arc::clone(&self.plan),
+            aliases: Arc::clone(&self.aliases),
+            names: lists.map(|(name, _)| name.clone()).collect(),
+        }
     }
 
     /// Whether there is an alias, or a limit that tells models apart.

@@ -5,9 +5,8 @@ use serde::Deserialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-use super::{CODE_RUNS, FILE_SEARCHES, IMAGE_MODEL, IMAGES, WEB_SEARCHES};
+use super::{CODE_RUNS, FILE_SEARCHES, IMAGE_MODEL, IMAGE_MODEL_DEFAULT, IMAGES, WEB_SEARCHES};
 use crate::llm::body::{Body, whole_of};
-use crate::llm::stream::read_as;
 
 /// The provider's own tools that have a fee, by the beginning of their type.
 const TOOLS: [(&str, &str); 5] = [
@@ -45,17 +44,31 @@ struct Entry {
     size: Value,
 }
 
-/// An entry that names a field twice is read as a provider would: the last one counts.
 fn entries(body: &Body, field: &str) -> Vec<Entry> {
     let list: Vec<&RawValue> =
         body.raw(field).and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
-    let read = |raw: &RawValue| match raw.get().as_bytes().first() {
-        Some(b'"') => Some(Entry { model: read_as(Some(raw)), ..Entry::default() }),
-        _ => serde_json::from_str(raw.get())
-            .ok()
-            .or_else(|| Entry::deserialize(read_as::<Value>(Some(raw))).ok()),
-    };
-    list.into_iter().filter_map(read).collect()
+    list.into_iter().filter_map(|raw| entry(raw.get())).collect()
+}
+
+/// An entry that names a field twice is read as a provider would: the last one counts.
+fn entry(text: &str) -> Option<Entry> {
+    let whole = || serde_json::from_str::<Value>(text).ok();
+    match text.starts_with('"') {
+        true => Some(Entry { model: whole()?, ..Entry::default() }),
+        false => serde_json::from_str(text).ok().or_else(|| Entry::deserialize(whole()?).ok()),
+    }
+}
+
+/// The tools of a request, also those that items of its input add.
+fn tools(body: &Body) -> Vec<Entry> {
+    let added = body.written_at(&["input", "*", "tools", "*"]);
+    entries(body, "tools").into_iter().chain(added.into_iter().filter_map(entry)).collect()
+}
+
+/// The model that makes pictures for a tool that names none.
+pub(in crate::llm) fn default_picture_model(body: &Body) -> Option<String> {
+    let is_open = |tool: &Entry| tool.kind == "image_generation" && !tool.model.is_string();
+    tools(body).iter().any(is_open).then(|| IMAGE_MODEL_DEFAULT.to_owned())
 }
 
 /// The models besides `model` that may write a part of the answer: those to fall back to, advisors, and that of a picture tool.
@@ -66,6 +79,8 @@ pub(crate) fn other_models(body: &Body) -> Vec<String> {
     if body.raw("tools").is_some_and(|tools| tools.contains("model") || tools.contains("\\u")) {
         named.extend(entries(body, "tools").into_iter().filter(|tool| tool.kind != "function"));
     }
+    let added = body.written_at(&["input", "*", "tools", "*", "model"]);
+    named.extend(added.into_iter().filter_map(entry));
     let mut models: Vec<String> =
         named.iter().filter_map(|entry| entry.model.as_str()).map(str::to_owned).collect();
     models.sort();
@@ -97,7 +112,7 @@ impl Asked {
             asked.most.quantities.insert(WEB_SEARCHES.to_owned(), 1);
             asked.assumed.quantities.insert(WEB_SEARCHES.to_owned(), 1);
         }
-        for tool in entries(body, "tools") {
+        for tool in tools(body) {
             let kind = tool.kind.as_str().unwrap_or_default();
             let Some((_, quantity)) = TOOLS.iter().find(|(stem, _)| kind.starts_with(stem)) else { continue };
             asked.most.quantities.insert((*quantity).to_owned(), whole_of(&tool.max_uses).unwrap_or(1));

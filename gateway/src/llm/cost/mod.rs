@@ -6,6 +6,7 @@ mod pricing;
 #[cfg(test)]
 mod tests;
 
+pub(super) use asked::default_picture_model;
 pub(crate) use asked::{Asked, other_models};
 pub(crate) use charges::Charges;
 pub(super) use charges::Iterations;
@@ -19,3 +20,6 @@ const IMAGES: &str = "images";
 
 /// Not a price's option: the model that the request names for its picture tool.
 const IMAGE_MODEL: &str = "image_model";
+
+/// The model of OpenAI's picture tool if the request names none.
+const IMAGE_MODEL_DEFAULT: &str = "gpt-image-1";

@@ -6,13 +6,11 @@ use holdfast_proto::ledger::plan::{
     Bill, BillItem, Metered, Price, PriceBook, TOKENS_PER_PRICE, TokenClasses, pattern_matches, pattern_of,
 };
 
-use super::{Asked, Charges, IMAGE_MODEL, IMAGES, other_models};
+use super::{Asked, Charges, IMAGE_MODEL, IMAGE_MODEL_DEFAULT, IMAGES, other_models};
 use crate::llm::answer::{AnswerNames, read_named_answer};
+use crate::llm::media::image_tokens;
 use crate::llm::usage::without;
 use crate::llm::{Body, Form};
-
-/// The model of OpenAI's picture tool if the request names none.
-const IMAGE_MODEL_DEFAULT: &str = "gpt-image-1";
 
 /// Options that change a provider's prices, and their values that do not.
 const PRICED_OPTIONS: [&str; 3] = ["service_tier", "speed", "inference_geo"];
@@ -79,7 +77,11 @@ impl<'a> Pricing<'a> {
         let plain = Metered { options: Default::default(), ..used.clone() };
         let variants = || std::iter::once(used).chain((!used.options.is_empty()).then_some(&plain));
         let costs = self.named().flat_map(|(_, price)| variants().map(|used| price.bill(used).cost()));
-        costs.max().unwrap_or(0)
+        // The answer may have any number of pictures. The hold pays for one.
+        let pictures = || self.pictures(&Charges::default(), &mut used.clone());
+        let has_tool = used.quantities.contains_key(IMAGES) && !self.price.names(IMAGES);
+        let pictures = has_tool.then(pictures).flatten().map_or(0, |(_, bill)| bill.cost());
+        costs.max().unwrap_or(0).saturating_add(pictures)
     }
 
     /// Whether a quantity has a price. That of pictures may be the one of the tool's model.
@@ -184,14 +186,22 @@ impl<'a> Pricing<'a> {
     }
 
     /// Takes the pictures out of a usage, and bills them at the price of the tool's model: by tokens if both know them, else by number.
+    /// If the price knows only tokens and the answer has none, they are estimated.
     fn pictures(&self, charges: &Charges, used: &mut Metered) -> Option<(&'a str, Bill)> {
         let has_tokens = charges.pictures.tokens.total() > 0;
         let count = used.quantities.get(IMAGES).copied().or(has_tokens.then_some(1))?;
         used.quantities.insert(IMAGES.to_owned(), count);
         let (model, price) = self.picture_model()?;
         used.quantities.remove(IMAGES);
-        let by_tokens = has_tokens && (price.output > 0 || price.names("image_output"));
-        let pictures = Metered { options: charges.options.clone(), ..charges.pictures.clone() };
+        let by_tokens =
+            (has_tokens || !price.names(IMAGES)) && (price.output > 0 || price.names("image_output"));
+        let mut pictures = Metered { options: charges.options.clone(), ..charges.pictures.clone() };
+        if by_tokens && !has_tokens {
+            let option =
+                |name| charges.options.get(name).or(self.assumed.options.get(name)).map(String::as_str);
+            pictures.tokens.output = count.saturating_mul(image_tokens(option("quality"), option("size")));
+            pictures.quantities.insert("image_output".to_owned(), pictures.tokens.output);
+        }
         let pictures = pictures.with("requests", 0).with(IMAGES, if by_tokens { 0 } else { count });
         Some((model, self.bill_at(price, &pictures)))
     }

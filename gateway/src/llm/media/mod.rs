@@ -12,6 +12,7 @@ use holdfast_proto::ledger::plan::{Metered, Price, TokenClasses};
 use serde::{Deserialize, Serialize};
 
 pub(crate) use multipart::Multipart;
+pub(in crate::llm) use request::image_tokens;
 pub(crate) use told::MediaAnswer;
 
 /// The options that a provider chooses from if a request for images leaves them open. The first is assumed if nobody names one.

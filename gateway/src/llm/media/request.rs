@@ -89,6 +89,13 @@ pub(super) fn with_options(mut usage: Metered, quality: &str, size: &str) -> Met
     usage
 }
 
+/// The estimated tokens of one image that is made.
+pub(in crate::llm) fn image_tokens(quality: Option<&str>, size: Option<&str>) -> u64 {
+    let usual = IMAGE_TOKENS.iter().find(|(name, _)| Some(*name) == quality);
+    let pixels = size.and_then(pixels_of).unwrap_or(USUAL_PIXELS).max(USUAL_PIXELS);
+    usual.map_or(OTHER_IMAGE_TOKENS, |usual| usual.1) * pixels / USUAL_PIXELS
+}
+
 fn images(body: &Body, upload: Option<&Multipart>) -> Result<Metered, BodyError> {
     if body.raw("previous_request_id").is_some() {
         let problem =
@@ -104,11 +111,8 @@ fn images(body: &Body, upload: Option<&Multipart>) -> Result<Metered, BodyError>
         Ok::<_, BodyError>(word.filter(|word| !matches!(word.as_str(), "" | "auto")))
     };
     let (quality, size) = (option("quality")?, option("size")?);
-    let usual = IMAGE_TOKENS.iter().find(|(name, _)| Some(*name) == quality.as_deref());
-    let pixels = size.as_deref().and_then(pixels_of).unwrap_or(USUAL_PIXELS).max(USUAL_PIXELS);
     let previews = body.read_whole("partial_images")?.unwrap_or(0).min(IMAGES_MAX) * PREVIEW_TOKENS;
-    let output =
-        count * (usual.map_or(OTHER_IMAGE_TOKENS, |usual| usual.1) * pixels / USUAL_PIXELS + previews);
+    let output = count * (image_tokens(quality.as_deref(), size.as_deref()) + previews);
     let shown = match upload {
         Some(upload) => upload.files("image").chain(upload.files("images")).count(),
         None => {

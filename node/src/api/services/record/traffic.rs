@@ -93,11 +93,12 @@ fn add_rows(
         let start_ms = hour.parse::<Timestamp>().map_or(0, |start| start.as_millisecond() as u64);
         match kind.as_str() {
             "adjustment" => {}
-            "refusals" => add(
-                &mut hours.entry(start_ms).or_default().refused,
-                [tenant, limit, reason],
-                [sum(&sums, &["refused"])],
-            ),
+            "refusals" => {
+                let names_model = reason == holdfast_proto::usage::NO_PRICE && !asked.is_empty();
+                let reason = if names_model { format!("{reason} for {asked}") } else { reason };
+                let refused = &mut hours.entry(start_ms).or_default().refused;
+                add(refused, [tenant, limit, reason], [sum(&sums, &["refused"])]);
+            }
             _ => {
                 let output = sum(&sums, &["output_tokens", "reasoning_tokens", "audio_output_tokens"]);
                 let more =
