@@ -17,11 +17,12 @@ function seeded(seed) {
   return (bound) => (seed = (seed * 48271) % 2147483647) % bound;
 }
 
-test("money is rounded to the cent only from one unit on", () => {
+test("money is rounded to the cent only from ten cents on", () => {
   for (const [micros, currency, wanted] of [
     [0, "USD", "$0.00"],
     [1, "USD", "$0.000001"],
-    [999_999, "EUR", "€0.999999"],
+    [99_999, "EUR", "€0.099999"],
+    [104_999, "EUR", "€0.10"],
     [1_004_999, "USD", "$1.00"],
     [1_005_000, "USD", "$1.01"],
     [-1_005_000, "USD", "-$1.01"],

@@ -47,9 +47,6 @@ export function frame(ways, views, leave) {
   /** @param {string} id */
   const mark = (id) => {
     for (const link of links) link.ariaCurrent = link.hash === addressOf(id) ? "page" : null;
-    const current = links.find((link) => link.ariaCurrent);
-    // On a phone, the links are a row that scrolls.
-    current?.parentElement?.scrollTo({ left: current.offsetLeft - 120 });
   };
   return { element: h("div", { class: "frame" }, side, main), main, mark };
 }

@@ -80,7 +80,6 @@
  * @property {number | null} key_days_max
  * @property {string} now
  * @property {string | null} currency
- * @property {{ limit: string } | null} left
  * @property {Line[]} limits
  * @property {Freeze[]} freezes
  * @property {Outline | null} plan

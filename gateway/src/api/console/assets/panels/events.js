@@ -17,7 +17,7 @@ function item(event) {
   // The text of a new amount has no unit.
   const unit = kind === "AMOUNT_SET" && me.plan?.limits.find(({ id }) => id === limit)?.unit;
   const told = unit && amount && /^\d+$/.test(amount) ? text.replace(amount, () => withUnit(amount, unit)) : inMoney(text);
-  const who = (event.tenant || event.labels) && whoInTenant(event);
+  const who = (event.tenant || event.labels) && whoInTenant(kind === "TENANT_LABELS_SET" ? { tenant: event.tenant } : event);
   return { text: joined([h("b", {}, title), who, name(limit)]), detail: joined([time(at, "minute"), told]) };
 }
 

@@ -91,7 +91,12 @@ function verdict({ admitted, lane, refusal, limits, skipped }) {
         refuses ? badge(`refuses: ${refuses}`, "bad") : asked === null ? soft("not asked") : badge("fits", "good"),
     },
   ]);
-  const others = h("details", {}, h("summary", {}, "Limits that do not apply"), facts(skipped.map(({ limit, why }) => [limit, why])));
+  const others = h(
+    "details",
+    { open: admitted },
+    h("summary", {}, "Limits that do not apply"),
+    facts(skipped.map(({ limit, why }) => [limit, why])),
+  );
   return [said, limits.length > 0 && rows, skipped.length > 0 && others];
 }
 

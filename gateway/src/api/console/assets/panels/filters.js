@@ -43,6 +43,12 @@ export function narrowed(filters, column, value) {
 }
 
 /**
+ * Whether refusals can meet the filters. Their rows have no labels, and nothing of an answer.
+ * @param {Filters} filters
+ */
+export const fitsRefusals = (filters) => ["label", "where", "status", "upstream"].every((column) => !filters[column]?.length);
+
+/**
  * For the API.
  * @param {Filters} filters
  * @returns {Filters}

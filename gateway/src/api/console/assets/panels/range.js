@@ -98,7 +98,12 @@ export function rangePicker(range) {
 
 /** @type {Record<string, { keyLength: number, next: (ms: number) => number, short: Intl.DateTimeFormatOptions, long: Intl.DateTimeFormatOptions }>} */
 const STEPS = {
-  hour: { keyLength: 13, next: (ms) => ms + HOUR_MS, short: { timeStyle: "short" }, long: { dateStyle: "medium", timeStyle: "short" } },
+  hour: {
+    keyLength: 13,
+    next: (ms) => ms + HOUR_MS,
+    short: { weekday: "short", hour: "2-digit", minute: "2-digit", hourCycle: "h23" },
+    long: { dateStyle: "medium", timeStyle: "short" },
+  },
   day: {
     keyLength: 10,
     next: (ms) => ms + DAY_MS,

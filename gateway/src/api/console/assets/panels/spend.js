@@ -15,7 +15,7 @@ import { count, money, percent, shortCount } from "../text/amounts.js";
 import { capital, name } from "../text/names.js";
 import { DAY_MS } from "../text/times.js";
 import { exact } from "../text/units.js";
-import { narrowed, selection } from "./filters.js";
+import { fitsRefusals, narrowed, selection } from "./filters.js";
 import { columnsOf, rangeParameters, rangeQuery, rangeText } from "./range.js";
 import { SERIES_MAX, grouped, isForeign, plotOf, report, total } from "./sums.js";
 
@@ -49,7 +49,7 @@ function spendTiles(lines, range, filters) {
       figure: exact(tokens, "tokens", shortCount(tokens)),
       note: requests > 0n && `${count(tokens / requests)} a request`,
     },
-    {
+    fitsRefusals(filters) && {
       title: "Refused",
       figure: count(refused),
       note:
@@ -77,7 +77,7 @@ function showTable(range, filters, column, title) {
       me.currency !== null && figures("Spend", "micros"),
       figures("Requests", "requests"),
       figures("Tokens", "tokens"),
-      figures("Refused", "refused"),
+      fitsRefusals(narrowed(filters, column, "")) && figures("Refused", "refused"),
     ]);
   });
   const act = async () => {

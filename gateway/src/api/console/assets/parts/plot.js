@@ -21,7 +21,6 @@ import { table } from "./table.js";
 
 const MARGIN = { top: 8, bottom: 22 };
 const LETTER_PX = 7;
-const LABEL_PX = 64;
 const COLUMN_PX_MAX = 44;
 
 /** @param {bigint[]} values */
@@ -51,6 +50,7 @@ function draw({ columns, series, showShort }, width, height) {
   const floor = height - MARGIN.bottom;
   const scale = (floor - MARGIN.top) / ticks[ticks.length - 1];
   const pitch = (width - left) / columns.length;
+  const labelPx = 18 + LETTER_PX * Math.max(...columns.map(({ short }) => short.length));
   const thickness = Math.min(COLUMN_PX_MAX, pitch * 0.72);
 
   const grid = ticks.map((tick) => {
@@ -66,7 +66,7 @@ function draw({ columns, series, showShort }, width, height) {
       const box = { x: middle - thickness / 2, y, width: thickness, height: Math.max(0.75, part * scale - 1) };
       return part > 0 && svg("rect", { ...box, rx: 1.5, class: series[of].colour });
     });
-    const hasLabel = at % Math.ceil(LABEL_PX / pitch) === 0 && middle + LABEL_PX / 3 < width;
+    const hasLabel = at % Math.ceil(labelPx / pitch) === 0 && middle + labelPx / 3 < width;
     return [rectangles, hasLabel && svg("text", { x: middle, y: height - 4, "text-anchor": "middle" }, columns[at].short)];
   });
   const cursor = svg("rect", { class: "cursor", y: 0, height: floor, width: 0, rx: 3 });

@@ -23,6 +23,9 @@ import { withUnit } from "../text/units.js";
 const CONTEXT_LINES = 2;
 const CHANGES_MAX = 100;
 
+/** The gateway names at most so many balances. */
+const EFFECTS_MAX = 20;
+
 /**
  * @param {string} before
  * @param {string} after
@@ -60,7 +63,12 @@ export function effects({ same, changes, destructive, hidden, hidden_more, effec
   return [
     changed,
     changes.length > CHANGES_MAX && h("small", {}, `And ${counted(changes.length - CHANGES_MAX, "more change")}.`),
-    refused.length > 0 && callout("warn", h("b", {}, "These would be refused at once"), refused),
+    refused.length > 0 &&
+      callout(
+        "warn",
+        h("b", {}, refused.length < EFFECTS_MAX ? "These would be refused at once" : "These, and perhaps more, would be refused at once"),
+        refused,
+      ),
     unchanged.length > 0 &&
       callout(
         "",

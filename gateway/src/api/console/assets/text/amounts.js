@@ -7,6 +7,8 @@ export const LOCALE = globalThis.navigator?.languages?.find((language) => /^en(-
 
 const MILLION = 1_000_000n;
 const CENT = 10_000n;
+/** Below this, a cent is too coarse: a request often costs less than one. */
+const SMALL = 10n * CENT;
 const WHOLE = new Intl.NumberFormat(LOCALE);
 const SHORT = new Intl.NumberFormat("en-US", { notation: "compact", maximumSignificantDigits: 3 });
 
@@ -73,13 +75,13 @@ export function price(digits, currency, placesMin = 2) {
 export const exactMoney = (micros, currency) => price(decimal(micros), currency);
 
 /**
- * Money to the cent. Below one whole unit it has all its digits, since a request often costs less than a cent.
+ * Money to the cent. A small amount has all its digits.
  * @param {Amount} micros
  * @param {string | null | undefined} currency
  */
 export function money(micros, currency) {
   const value = BigInt(micros);
-  if (value > -MILLION && value < MILLION) return exactMoney(value, currency);
+  if (value > -SMALL && value < SMALL) return exactMoney(value, currency);
   const half = value < 0n ? -CENT / 2n : CENT / 2n;
   return exactMoney(((value + half) / CENT) * CENT, currency);
 }
@@ -88,7 +90,7 @@ export function money(micros, currency) {
  * What is left of a budget, cut to the cent: it never seems more than it is.
  * @param {Amount} micros
  */
-export const spendable = (micros) => (BigInt(micros) < MILLION ? BigInt(micros) : (BigInt(micros) / CENT) * CENT);
+export const spendable = (micros) => (BigInt(micros) < SMALL ? BigInt(micros) : (BigInt(micros) / CENT) * CENT);
 
 /**
  * For an axis or a forecast: `$1.5K`.

@@ -20,10 +20,17 @@ import { exact, leftText } from "../text/units.js";
 
 /** @import { Key, Line } from "../app/types.js" */
 
+/** The token of the sign-in counts as a key. Its limits matter only to somebody who sends requests with it. */
+const myLimits = () => me.limits.filter(({ subject, used }) => !subject.labels?.key?.startsWith("oidc:") || BigInt(used) > 0n);
+
 /** The total that ends first: of money if there is one. */
 function tightest() {
-  const totals = me.limits.filter(({ epoch, remaining }) => epoch !== "continuous" && remaining !== null);
-  return totals.find(({ id }) => id === me.left?.limit) ?? totals.sort((one, other) => other.ratio - one.ratio).at(0);
+  const totals = myLimits().filter(({ epoch, remaining }) => epoch !== "continuous" && remaining !== null);
+  const general = totals.filter(({ subject }) => !subject.model && !subject.route && !subject.region);
+  const money = general.filter(({ unit }) => unit === "micros").sort((one, other) => Number(one.remaining) - Number(other.remaining));
+  const [fullest] = general.toSorted((one, other) => other.ratio - one.ratio);
+  // Money that is left does not help if the tokens are used up.
+  return fullest?.ratio >= 1 ? fullest : (money.at(0) ?? fullest);
 }
 
 /** @param {Line | undefined} line */
@@ -32,7 +39,8 @@ function whatIsLeft(line) {
   const runsOut = line.forecast?.runs_out_at;
   const isSpent = BigInt(line.remaining) === 0n;
   const until = line.reset_at ? ["left until ", time(line.reset_at), `, ${distance(line.reset_at)}`] : "left, and it never resets";
-  const pace = runsOut ? ["At your pace, it runs out ", time(runsOut), "."] : line.forecast && "At your pace, it lasts.";
+  const pace = runsOut ? ["At this pace, it runs out ", time(runsOut), "."] : line.forecast && "At this pace, it lasts.";
+  const shared = me.user !== null && !line.subject.user && !line.subject.labels && ["Everybody in ", name(me.tenant), " shares this. "];
   return h(
     "div",
     { class: `left ${toneOf(line)}` },
@@ -43,7 +51,7 @@ function whatIsLeft(line) {
       " ",
       h("span", {}, until),
     ),
-    h("p", { class: "soft" }, isSpent ? "Requests are refused now. Your lead or an operator can raise the limit." : pace),
+    h("p", { class: "soft" }, shared, isSpent ? "Requests are refused now. Your lead or an operator can raise the limit." : pace),
   );
 }
 
@@ -70,7 +78,7 @@ export function mine(parameters) {
   const filters = filtersFor({ tenant: me.tenant, user: me.user });
   const advice = "Send a request with one of your keys. It appears here when it ends.";
   const spend = spendPanel({ parameters, range, filters, splits: [["model", "model"], ["key", "key"], ...labelColumns()], advice });
-  const own = me.limits.toSorted((one, other) => Number(!one.subject.user) - Number(!other.subject.user));
+  const own = myLimits().sort((one, other) => Number(!one.subject.user) - Number(!other.subject.user));
   const limits =
     own.length > 0
       ? stack(whatIsLeft(tightest()), limitBars(own))

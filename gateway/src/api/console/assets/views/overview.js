@@ -14,7 +14,8 @@ import { loaded } from "../parts/loading.js";
 
 /** @import { Line, Quota } from "../app/types.js" */
 
-const BARS_MAX = 5;
+const BARS_MAX = 4;
+const NEAR_MAX = 6;
 
 /** The widest totals that the person oversees: those of all tenants and of groups, or else those of tenants. */
 async function widest() {
@@ -50,7 +51,7 @@ function nearLimits() {
     const { balances } = await get("balances", { most: 200 });
     const near = balances.filter((line) => line.subject.tenant && toneOf({ ...line, frozen: false }));
     // A run that has reached its cap stays full until it ends. Such runs must not hide the budgets that people live on.
-    const lines = [...near.filter(({ reset_at }) => reset_at), ...near.filter(({ reset_at }) => !reset_at)].slice(0, BARS_MAX);
+    const lines = [...near.filter(({ reset_at }) => reset_at), ...near.filter(({ reset_at }) => !reset_at)].slice(0, NEAR_MAX);
     return lines.length > 0
       ? subjectBars(lines)
       : empty("Nobody is near a limit", "Whoever has used 80%, or will run out early, appears here.");

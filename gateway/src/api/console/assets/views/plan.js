@@ -93,8 +93,7 @@ async function findings(field) {
     ({ line, path, problem }) => {
       return {
         tone,
-        text: problem,
-        detail: path && h("code", {}, path),
+        text: [path && [h("code", {}, path), " "], problem],
         tools: line ? button(`Line ${line}`, () => field.goTo(line), { class: "quiet" }) : null,
       };
     };

@@ -3,7 +3,7 @@
 import { addressWith } from "../app/address.js";
 import { may } from "../app/session.js";
 import { askAbout, explainCard } from "../panels/explain.js";
-import { chips, filterButton, filtersOf } from "../panels/filters.js";
+import { chips, filterButton, filtersOf, fitsRefusals } from "../panels/filters.js";
 import { columnsOf, rangeOf, rangePicker, rangeText } from "../panels/range.js";
 import { SERIES_MAX, plotOf, report, total } from "../panels/sums.js";
 import { ranking } from "../parts/bars.js";
@@ -59,6 +59,12 @@ export function refusals(parameters) {
   const filters = { ...chosen, kind: ["refusals"] };
   const { step } = columnsOf(range);
   const content = loaded(async () => {
+    if (!fitsRefusals(chosen))
+      return h(
+        "div",
+        { class: "card" },
+        empty("Refusals have no such column", "They are recorded by tenant, user, key, model, limit and reason. Remove the other filters."),
+      );
     const [overTime, byWho] = await Promise.all([
       report(range, filters, [step, "limit"], SERIES_MAX),
       report(range, filters, ["tenant", "user", "key", "limit", "reason"], ROWS_MAX),

@@ -17,7 +17,7 @@ import { membersCard, runsCard } from "../panels/members.js";
 import { rangeOf, rangePicker } from "../panels/range.js";
 import { spendPanel } from "../panels/spend.js";
 import { groupLinks, tenantList } from "../panels/tenant-list.js";
-import { card, empty, heading, items, row } from "../parts/blocks.js";
+import { callout, card, empty, heading, items, row } from "../parts/blocks.js";
 import { button, rowButton } from "../parts/controls.js";
 import { h, joined } from "../parts/dom.js";
 import { load, loaded, paged, searched } from "../parts/loading.js";
@@ -124,6 +124,13 @@ export function subject(parameters) {
   const labels = labelsOf(parameters.getAll("label"));
   const who = { tenant, user, labels };
   const [{ kind, text }] = partsOf(who);
+  const isMine = tenant === me.tenant && (!user || !me.user || user === me.user);
+  if (tenant && !isMine && !oversees(tenant)) {
+    return [
+      heading(name(text), capital(kind)),
+      empty("This is not yours to see", "Its lead, an observer or an operator can open this address."),
+    ];
+  }
   const hasLabels = pairs(labels).length > 0;
   const isTenant = tenant !== undefined && !user && !hasLabels;
   // Requests with a token of the identity provider count as those of a key with this name.
@@ -151,6 +158,12 @@ export function subject(parameters) {
   return [
     heading(kind ? name(text) : "All tenants", [about, isTenant && oversees(tenant) && groupsOf(tenant)], check, stop, rangePicker(range)),
     limitsCard(who, key),
+    tenant &&
+      !oversees(tenant) &&
+      !user &&
+      !labels.key &&
+      me.user !== null &&
+      callout("", "The limits count everybody. The usage below is only your own."),
     spend,
     labels.key && !isToken && keyCard(key),
     !tenant && hasLabels && may("listTenants") && card("Tenants", tenantList({ label: pairs(labels) })),
