@@ -128,6 +128,7 @@ async fn bad_input_is_named_and_changes_nothing() {
         ("PATCH /tenants/acme/labels", json!({"colour": "red"}), "colour"),
         ("DELETE /tenants/%7Bplatform%7D/webhook", Value::Null, "tenant"),
         ("PUT /webhook", json!({"url": "ftp://hooks.internal"}), "url"),
+        ("GET /amounts?user=", Value::Null, "user"),
         ("GET /tenants?most=0", Value::Null, "most"),
         ("GET /tenants?after=%21", Value::Null, "cursor"),
         ("GET /keys?tenant=a&tenant=b", Value::Null, "twice"),

@@ -2,6 +2,8 @@
 
 use std::fmt::Write;
 
+use futures_util::future::join_all;
+use holdfast_client::Request;
 use serde_json::{Value, json};
 
 use super::{Company, OPERATOR, each, usual_plan};
@@ -22,15 +24,17 @@ impl Company {
 #[tokio::test(flavor = "multi_thread")]
 async fn ten_thousand_tenants_are_found_by_name_and_label_and_come_in_pages() {
     let (company, mut plan) = (Company::new().await, usual_plan());
-    (0..10_000).for_each(|number| {
-        writeln!(plan, "  team-{number:04}: {{ labels: {{ department: d{} }} }}", number % 100).unwrap()
-    });
-    company
-        .ledger
-        .with_patience(std::time::Duration::from_secs(60))
-        .publish_plan(&plan, None, false, "ops")
-        .await
-        .unwrap();
+    for hundreds in 0..100 {
+        writeln!(plan, "  team-{hundreds:02}07: {{ labels: {{ department: d7 }} }}").unwrap();
+    }
+    company.ledger.publish_plan(&plan, None, false, "ops").await.unwrap();
+    for hundreds in 0..100 {
+        let reserve = async |ones: u32| {
+            let request = Request::new(format!("team-{hundreds:02}{ones:02}"), "chat").tokens(1).micros(1);
+            company.ledger.reserve(request).await.unwrap().detach()
+        };
+        join_all((0..100).map(reserve)).await;
+    }
     company.spend("Only Usage", "ada", 1, 12_500_000).await;
     company.ask(201, OPERATOR, "POST /keys", json!({"id": "k", "tenant": "only key"})).await;
     company.ask(200, OPERATOR, "PUT /tenants/only%20record", json!({})).await;

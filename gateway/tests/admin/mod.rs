@@ -110,7 +110,9 @@ impl Company {
 
     /// A chat of 60 and 40 tokens, which costs 520 millionths.
     async fn chat(&self, secret: &str) -> Answer {
-        let body = chat(json!({"max_tokens": 40, "stand_in_prompt_tokens": 60, "stand_in_tokens": 40}));
+        let body = chat(
+            json!({"max_tokens": 40, "metadata": {"stand_in_prompt_tokens": 60, "stand_in_tokens": 40}}),
+        );
         self.door.post("/v1/chat/completions", &[("authorization", &format!("Bearer {secret}"))], &body).await
     }
 

@@ -14,17 +14,17 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
 use holdfast_ceiling::Permit;
-use holdfast_client::{Client, Labels, v1};
+use holdfast_client::{Client, ErrorReason, Labels, v1};
 use holdfast_proto::access::Role;
 use holdfast_proto::convert::labels::encode_labels;
 use holdfast_proto::json::put_u64;
-use holdfast_proto::ledger::ids::ActorName;
+use holdfast_proto::ledger::ids::{ActorName, TenantId};
 use holdfast_proto::ledger::plan::Plan;
 use holdfast_proto::ledger::rules::NEIGHBOURS;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 
-use super::fields::name;
+use super::fields::{name, optional_name};
 use super::operations::Operation;
 use super::problem::{Answer, Problem, if_there};
 use crate::answer::{ErrorAnswer, shown};
@@ -59,7 +59,7 @@ impl Call {
         let (mut head, body) = request.into_parts();
         let visitor = head.extensions.get::<Arc<Visitor>>().cloned().ok_or_else(ErrorAnswer::not_found)?;
         let client = visitor.client(&api.client)?.with_patience(ADMIN_DEADLINE).with_fast_failure();
-        let _permit = api.admin_calls.take(visitor.tenant(), 1).map_err(ErrorAnswer::gateway_busy)?;
+        let _permit = api.admin_calls.take(visitor.share().as_ref(), 1).map_err(ErrorAnswer::gateway_busy)?;
         let bytes_max = if visitor.reads_all() { ADMIN_DOCUMENT_BYTES_MAX } else { ADMIN_BODY_BYTES_MAX };
         let arrival = Duration::from_millis(api.config.requests.arrival_ms);
         let body = arrive(arrival, bytes_max, &head.headers, body).await?;
@@ -134,6 +134,12 @@ impl Call {
         let [limit, tenant, user, route, model, region] =
             ["limit", "tenant", "user", "route", "model", "region"]
                 .map(|part| self.get(part).map(str::to_owned));
+        for (part, value) in
+            [("tenant", &tenant), ("user", &user), ("route", &route), ("model", &model), ("region", &region)]
+        {
+            // All of them have the syntax of a tenant's name.
+            optional_name::<TenantId>(part, value.as_deref())?;
+        }
         let limit = limit.unwrap_or_default();
         Ok(v1::LimitSubject { limit, tenant, user, route, model, region, labels: self.labels()? })
     }
@@ -185,6 +191,12 @@ impl Call {
 }
 
 impl Visitor {
+    /// Whose share of a ceiling the caller uses. A lead without a tenant has one of their own, so as not to fill the whole.
+    pub(super) fn share(&self) -> Option<TenantId> {
+        let of_lead = || self.role().is_none().then(|| self.name().parse().ok()).flatten();
+        self.tenant().cloned().or_else(of_lead)
+    }
+
     /// Whether the caller is at least an observer.
     pub(super) fn reads_all(&self) -> bool {
         self.role().is_some_and(|role| role.includes(Role::Observer))
@@ -205,7 +217,7 @@ async fn check_rules(api: &JsonApi) -> Result<(), Problem> {
             status.members.iter().map(|member| member.supports).min().unwrap_or(0)
         }
         Ok(status) => status.rules_version,
-        Err(error) if error.reason() == Some(holdfast_client::ErrorReason::Unsupported) => 0,
+        Err(error) if error.reason() == Some(ErrorReason::Unsupported) => 0,
         Err(error) => return Err(of_call(error).into()),
     };
     match version >= NEIGHBOURS {

@@ -34,7 +34,7 @@ fn of_read(error: CallError) -> Problem {
 }
 
 fn permit(call: &Call) -> Result<Permit, ErrorAnswer> {
-    call.api.record_reads.take(call.visitor.tenant(), 1).map_err(ErrorAnswer::gateway_busy)
+    call.api.record_reads.take(call.visitor.share().as_ref(), 1).map_err(ErrorAnswer::gateway_busy)
 }
 
 pub(super) async fn list(call: &Call) -> Answer {
