@@ -36,18 +36,24 @@ function amountField(line, label, value = "", hint = "") {
 export function raise(line) {
   // A boost ends by itself, so it must not become a part of the amount.
   const own = line.limit === null ? null : BigInt(line.limit) - sum((line.boosts ?? []).map(({ amount }) => BigInt(amount)));
+  // The line of a rate has its burst, and not what it gains in each interval.
+  const isRate = line.epoch === "continuous" && line.unit !== "slots";
+  const what = isRate
+    ? "For each interval that the plan names for this rate."
+    : "It stays until somebody changes it, and may also be lower.";
   const bound = isOperator() ? "Write “unlimited” for no limit." : "It can be at most the tenant’s own amount.";
-  const amount = amountField(
-    line,
-    "New amount",
-    toTyped(own, line.unit),
-    `It stays until somebody changes it, and may also be lower. ${bound}`,
-  );
+  const amount = amountField(line, "New amount", isRate ? "" : toTyped(own, line.unit), `${what} ${bound}`);
+  const burst = input();
   const act = async () => {
-    await send("PUT", "amounts", { subject: line.subject, amount: amount.read() });
+    await send("PUT", "amounts", { subject: line.subject, amount: amount.read(), burst: fromTyped(burst.value, line.unit) || undefined });
     return `${titleOf(line)} is now ${amount.read()}.`;
   };
-  ask({ title: `Raise ${titleOf(line)}`, content: [standing(line), amount.element], confirm: "Set amount", act });
+  const content = [
+    standing(line),
+    amount.element,
+    isRate && field("Burst", burst, "The most that can be used at once. If it is empty, that is the amount."),
+  ];
+  ask({ title: `Raise ${titleOf(line)}`, content, confirm: "Set amount", act });
 }
 
 /** @param {Subject} subject */

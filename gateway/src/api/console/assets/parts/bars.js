@@ -25,7 +25,8 @@ export function meter(colour, parts) {
  * @param {bigint} whole
  */
 export function ranking(entries, whole) {
-  const most = Math.max(1, ...entries.map(({ value }) => Number(value)));
+  // The rest of many thousands would make all other bars too short to compare.
+  const most = Math.max(1, ...entries.filter(({ colour }) => colour !== "series-rest").map(({ value }) => Number(value)));
   const lines = entries.map(({ name, value, shown, colour }) => {
     const share = h("small", { class: "share" }, whole > 0n && percent(Number(value) / Number(whole)));
     return h("li", {}, h("div", {}, h("span", {}, name), shown, share), meter(colour, { used: Number(value) / most }));

@@ -6,7 +6,7 @@ import { table } from "../parts/table.js";
 import { counted } from "../text/amounts.js";
 import { hunks } from "../text/lines.js";
 import { name, whoText } from "../text/names.js";
-import { withUnit } from "../text/units.js";
+import { inMoney, withUnit } from "../text/units.js";
 
 /** @import { Amount, Subject } from "../app/types.js" */
 
@@ -14,7 +14,7 @@ import { withUnit } from "../text/units.js";
  * @typedef {object} Difference
  * @property {boolean} same
  * @property {{ path: string, before: string | null, after: string | null }[]} changes
- * @property {{ text: string }[]} destructive
+ * @property {{ limit: string, text: string }[]} destructive
  * @property {(Partial<Subject> & { remove: string })[]} hidden
  * @property {number} hidden_more
  * @property {{ subject: Subject, unit: string, used: Amount, before: Amount | null, after: Amount }[]} effect
@@ -80,7 +80,7 @@ export function effects({ same, changes, destructive, hidden, hidden_more, effec
       callout(
         "bad",
         h("b", {}, "This removes limits that are in use"),
-        destructive.map(({ text }) => h("span", {}, text)),
+        destructive.map(({ limit, text }) => h("span", {}, `${limit} ${inMoney(text)}`)),
       ),
     refused.length + destructive.length === 0 && callout("good", "Nobody has used more than the new amounts allow."),
   ];

@@ -154,7 +154,7 @@ export function subject(parameters) {
     tenant &&
     may("explain") &&
     h("a", { class: "button", href: addressOf("refusals", question({ ...stated, tenant, user, key: labels.key })) }, "Check a request");
-  const stop = tenant && mayChange(who) && button("Freeze", () => freeze(who), { "aria-label": `Freeze ${whoText(who)}` });
+  const stop = tenant && me.plan && mayChange(who) && button("Freeze", () => freeze(who), { "aria-label": `Freeze ${whoText(who)}` });
   return [
     heading(kind ? name(text) : "All tenants", [about, isTenant && oversees(tenant) && groupsOf(tenant)], check, stop, rangePicker(range)),
     limitsCard(who, key),
