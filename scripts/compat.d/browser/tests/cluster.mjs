@@ -1,0 +1,124 @@
+// Clusters for the browser: a closed one with an identity provider, and that of `holdfast dev`.
+import assert from "node:assert/strict";
+import { execFile, spawn } from "node:child_process";
+import { createHash, randomInt, randomUUID } from "node:crypto";
+import { once } from "node:events";
+import { mkdtempSync, openSync, readFileSync, writeFileSync } from "node:fs";
+import { createServer } from "node:net";
+import { join } from "node:path";
+import { createInterface } from "node:readline";
+import { setTimeout as pause } from "node:timers/promises";
+import { promisify } from "node:util";
+import { startProvider } from "./provider.mjs";
+
+const { HOLDFAST_BIN, PLAN, WORK } = process.env;
+
+/** Long enough for a busy machine. */
+export const PATIENCE_MS = 60_000;
+
+/** Repeats a check until it throws nothing, and gives its result. */
+export async function eventually(check) {
+  for (const giveUp = Date.now() + PATIENCE_MS; ; await pause(100)) {
+    try {
+      return await check();
+    } catch (error) {
+      if (Date.now() > giveUp) throw error;
+    }
+  }
+}
+
+const drawn = new Set();
+
+/** A free address, below the ports that the kernel gives to connections. */
+async function freeAddress() {
+  const port = randomInt(10_000, 20_000);
+  if (drawn.has(port)) return freeAddress();
+  drawn.add(port);
+  const server = createServer().listen(port, "127.0.0.1");
+  const isFree = await once(server, "listening").catch(() => false);
+  await new Promise((closed) => server.close(closed));
+  return isFree ? `127.0.0.1:${port}` : freeAddress();
+}
+
+/** Each process ends when its standard input closes, so none outlives the test. */
+function start(options, log, environment = {}) {
+  const stdio = ["pipe", "pipe", openSync(log, "a")];
+  const child = spawn(HOLDFAST_BIN, [...options, "--stop-with-stdin"], { stdio, env: { ...process.env, ...environment } });
+  const ended = once(child, "exit");
+  const stop = () => (child.stdin.end(), ended);
+  return { child, stop, said: () => readFileSync(log, "utf8") };
+}
+
+/** Three nodes and a gateway that need a credential for every call, a stand-in for a model, and the provider. */
+export async function startClosedCluster() {
+  const folder = mkdtempSync(join(WORK, "closed-"));
+  const [listen, upstream, admin] = [await freeAddress(), await freeAddress(), randomUUID()];
+  const gateway = `http://${listen}`;
+  const provider = await startProvider(gateway);
+  const members = [];
+  for (const id of [1, 2, 3]) members.push({ id, client: await freeAddress(), peer: await freeAddress(), http: await freeAddress() });
+  const endpoints = members.map(({ client }) => client);
+
+  const parts = [start(["stand-in", "--listen", upstream], join(folder, "upstream.log"))];
+  const configured = (name, command, text, environment) => {
+    const file = join(folder, `${name}.toml`);
+    writeFileSync(file, `data_dir = "${join(folder, name)}"\n${text}\n${provider.settings}`);
+    parts.push(start([...command, "--config", file], join(folder, `${name}.log`), environment));
+  };
+  const stop = async () => {
+    for (const part of parts.toReversed()) await part.stop();
+    provider.stop();
+  };
+  /** Runs a command as the first admin, and gives its JSON. */
+  const holdfast = async (...options) => {
+    const env = { ...process.env, HOLDFAST_TOKEN: admin, HOLDFAST_ENDPOINTS: endpoints.join() };
+    return JSON.parse((await promisify(execFile)(HOLDFAST_BIN, ["--json", ...options], { env })).stdout);
+  };
+
+  try {
+    const listed = members.map(({ id, client, peer, http }) => `{ id = ${id}, client = "${client}", peer = "${peer}", http = "${http}" }`);
+    const hash = createHash("sha256").update(admin).digest("hex");
+    for (const { id, client, peer, http } of members) {
+      const text = `node_id = ${id}
+        client.listen = "${client}"
+        peer.listen = "${peer}"
+        http.listen = "${http}"
+        members = [${listed.join()}]
+        access = { mode = "closed", admin_hash = "${hash}" }`;
+      configured(`node-${id}`, ["serve", "--bootstrap"], text);
+    }
+    await eventually(() => holdfast("plan", "apply", PLAN));
+    const text = `listen = "${listen}"
+      endpoints = ${JSON.stringify(endpoints)}
+      access.mode = "closed"
+      ledger.token_env = "LEDGER_TOKEN"
+      upstream = { url = "http://${upstream}", dialect = "both" }`;
+    configured("gateway", ["gateway"], text, { LEDGER_TOKEN: (await holdfast("key", "create", "gateway", "--gateway")).secret });
+    await eventually(async () => assert.ok((await fetch(`${gateway}/readyz`)).ok));
+  } catch (error) {
+    await stop();
+    throw new Error(`the cluster did not start:\n${parts.map((part) => part.said().slice(-1000)).join("\n")}`, { cause: error });
+  }
+  return { gateway, holdfast, stop };
+}
+
+/** `holdfast dev` with the company's month. `keys` has the secrets by name. */
+export async function startDemo() {
+  const log = join(mkdtempSync(join(WORK, "demo-")), "dev.log");
+  const { child, stop, said } = start(["dev", "--json", "--no-traffic", "--sample", "company", "--days", "35"], log);
+  for await (const line of createInterface(child.stdout)) {
+    const ready = JSON.parse(line);
+    const keys = Object.fromEntries(ready.keys.map(({ id, secret }) => [id, secret]));
+    return { gateway: `http://${ready.gateway.addr}`, keys, stop };
+  }
+  throw new Error(`holdfast dev did not become ready:\n${said()}`);
+}
+
+/** Asks a model for an answer of so many tokens. Nearly all are reasoning, which the stand-in need not write. */
+export async function chat(gateway, key, tokens, { model = "large", headers = {} } = {}) {
+  const metadata = { stand_in_reasoning_tokens: String(tokens - 10) };
+  const body = JSON.stringify({ model, max_completion_tokens: tokens, metadata, messages: [{ role: "user", content: "Hello" }] });
+  const request = { method: "POST", body, headers: { Authorization: `Bearer ${key}`, "Content-Type": "application/json", ...headers } };
+  const answer = await fetch(`${gateway}/v1/chat/completions`, request);
+  return { status: answer.status, headers: answer.headers, ...(await answer.json()) };
+}
