@@ -67,7 +67,7 @@ operations! {
         "Removes the record that was set, so that the plan's counts again";
     setTenantLabels "PATCH /api/admin/tenants/{tenant}/labels" (NewLabels) -> Changed = tenants::set_labels,
         "Sets labels of a tenant. Null gives a label the plan's value again";
-    listWebhooks "GET /api/admin/webhooks" ? "tenant after most" -> Webhooks = webhooks::list, "The webhooks of tenants";
+    listWebhooks "GET /api/admin/webhooks" ? "tenant after most" -> Webhooks = webhooks::list, "The webhooks of tenants. With the tenant `{platform}`: that of the platform, or none";
     setWebhook "PUT /api/admin/tenants/{tenant}/webhook" (NewWebhook) -> Changed = webhooks::set, "Sets the webhook of a tenant";
     removeWebhook "DELETE /api/admin/tenants/{tenant}/webhook" -> Changed = webhooks::remove, "Removes the webhook of a tenant";
     getPlatformWebhook "GET /api/admin/webhook" -> Webhook = webhooks::of_platform, "The webhook of the whole platform";

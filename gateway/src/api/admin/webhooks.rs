@@ -12,7 +12,11 @@ use super::fields::name;
 use super::problem::{Answer, Problem};
 
 pub(super) async fn list(call: &Call) -> Answer {
-    let ((client, after), tenant) = (call.paging()?, call.parsed::<TenantId>("tenant")?);
+    let (client, after) = call.paging()?;
+    let tenant = match call.get("tenant") {
+        Some(TenantId::PLATFORM) => Some(TenantId::platform()),
+        _ => call.parsed("tenant")?,
+    };
     let page = client.webhooks_page(tenant.as_ref().map(TenantId::as_str), &after).await?;
     listed("webhooks", page.webhooks.iter().map(webhook_document), &page.next)
 }

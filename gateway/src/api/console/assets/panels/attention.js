@@ -1,7 +1,7 @@
 // What waits for a person.
 
 import { addressOf } from "../app/address.js";
-import { absent, get, page } from "../app/api.js";
+import { get, page } from "../app/api.js";
 import { may } from "../app/session.js";
 import { card, empty, items } from "../parts/blocks.js";
 import { h } from "../parts/dom.js";
@@ -49,9 +49,9 @@ async function members() {
 
 /** @returns {Promise<Items>} */
 async function webhooks() {
-  /** @type {[Webhook | undefined, import("../app/api.js").Page<Webhook>]} */
-  const [platform, { entries }] = await Promise.all([get("webhook").catch(absent), page("webhooks", { most: 1000 })]);
-  const all = platform ? [{ ...platform, tenant: "the platform" }, ...entries] : entries;
+  /** @type {import("../app/api.js").Page<Webhook>[]} */
+  const [platform, tenants] = await Promise.all([page("webhooks", { tenant: "{platform}" }), page("webhooks", { most: 1000 })]);
+  const all = [...platform.entries.map((webhook) => ({ ...webhook, tenant: "the platform" })), ...tenants.entries];
   const failing = all.filter(({ failures }) => failures > 0).slice(0, SHOWN_MAX);
   return failing.map(({ tenant, problem }) => ({ tone: "warn", text: ["The webhook of ", name(tenant), " fails"], detail: problem }));
 }
