@@ -173,9 +173,10 @@ def test_only_a_gateway_without_labels_is_asked_without(
     async def run() -> None:
         async with holdfast.AsyncClient(gateway.url) as client:
             callback = ours.Callback(client=client)
-            for _ in range(2):
+            for id in "ab":
+                data = {**chat("usual")["json"], "litellm_call_id": id}
                 with suppress(HTTPException):
-                    await callback.async_pre_call_hook(key, None, chat("usual")["json"], "acompletion")
+                    await callback.async_pre_call_hook(key, None, data, "acompletion")
 
     asyncio.run(run())
     gateway.close()
