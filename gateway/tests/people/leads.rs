@@ -78,6 +78,7 @@ async fn a_lead_divides_what_the_tenant_has_and_no_more() {
         lea.adjust(&adjustment(&lea, subject("person", "acme", "ada"), boost(1))).await,
         "more than",
     );
+    assert_denied(lea.set_amount(&amount(subject("person", "acme", "ada"), 61)).await, "more than");
     // The amount of all members.
     lea.set_amount(&amount(subject("person", "acme", ""), 10)).await.unwrap();
     assert_eq!(company.world.line("acme", Some("bob"), "person").await.limit, Some(10));

@@ -31,7 +31,11 @@ impl Asking<'_> {
             Some(Override::Unlimited) => u64::MAX,
             Some(Override::Amount { amount, burst }) => burst.unwrap_or(amount),
         };
-        self.check_within_tenant(subject, most)?;
+        let boosts = self.line_of(subject).map(|line| line.boosts).unwrap_or_default();
+        self.check_within_tenant(
+            subject,
+            boosts.iter().map(|boost| boost.amount).fold(most, u64::saturating_add),
+        )?;
         let rows = self.book.amounts_after(None, Some((&subject.limit, subject.tenant.as_ref())));
         let others = rows.filter(|row| row.amount.is_some() && *row.subject != *subject);
         match amount.is_some() && others.take(LEAD_ROWS_MAX).count() >= LEAD_ROWS_MAX {
@@ -46,18 +50,22 @@ impl Asking<'_> {
             Adjustment::Take(_) | Adjustment::EndBoost { .. } => return self.check_within_tenant(subject, 0),
             _ => return Err(denied("only an operator can change what was used")),
         };
+        let has = self.line_of(subject).and_then(|line| line.limit_amount);
+        self.check_within_tenant(subject, has.unwrap_or(0).saturating_add(more))
+    }
+
+    fn line_of(&self, subject: &LineageId) -> Option<QuotaLine> {
         let (labels, key) = (subject.labels(), subject.key());
         let lines = self.lines(QuerySubject {
             tenant: key.tenant.as_ref(),
             user: key.user.as_ref(),
             labels: &labels,
         });
-        let is_its = |line: &&QuotaLine| {
+        let is_its = |line: &QuotaLine| {
             (&line.limit, &line.route, &line.model, &line.region)
                 == (&key.limit, &key.route, &key.model, &key.region)
         };
-        let has = lines.iter().find(is_its).and_then(|line| line.limit_amount);
-        self.check_within_tenant(subject, has.unwrap_or(0).saturating_add(more))
+        lines.into_iter().find(is_its)
     }
 
     /// `amount`: what the subject would have.
