@@ -138,8 +138,9 @@ mod tests {
             acme      chat   rate                  3\n\
             (others)  chat   money                 2\n";
         assert_eq!(text, expected, "{text}");
-        let document = rollout_document(&route);
-        assert_eq!(document["rejected_by_tenant"]["acme"]["money"], 5, "{document}");
+        let status = v1::PlanStatusResponse { routes: vec![route], ..Default::default() };
+        let document = holdfast_proto::json::plan_status_document(&status);
+        assert_eq!(document["rollouts"][0]["rejected_by_tenant"]["acme"]["money"], 5, "{document}");
         assert_eq!(refused_text(&[v1::RouteRollout::default()]), "");
     }
 
