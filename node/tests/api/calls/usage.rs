@@ -27,9 +27,12 @@ async fn counts_under(rules_version: u32) {
     lists_top(Usage::new(channel.clone())).await;
     shows_global_limits(Quotas::new(channel.clone())).await;
     // The usage record counts these, and earlier rules count the reports of gateways.
-    for _ in 0..5 {
+    for user in 0..5 {
         let (id, details) = (id(), Some(v1::UsageDetails { model: "large".into(), ..Default::default() }));
-        ledger.reserve(reserve(&id, "acme", 1)).await.unwrap();
+        // One user's rate would refuse the last of them on a fast machine.
+        let mut asked = reserve(&id, "acme", 1);
+        asked.request.as_mut().unwrap().user = Some(format!("user-{user}"));
+        ledger.reserve(asked).await.unwrap();
         ledger.start(start(&id, "op")).await.unwrap();
         ledger.settle(v1::SettleRequest { details, ..settle(&id, "op", 1) }).await.unwrap();
     }
