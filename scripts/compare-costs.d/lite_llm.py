@@ -5,7 +5,7 @@ import importlib.metadata
 import os
 import re
 from pathlib import Path
-from typing import Any
+from typing import Any, cast
 
 from grid import Case, answer
 
@@ -14,7 +14,7 @@ class LiteLlm:
     def __init__(self) -> None:
         # Otherwise it loads the newest price list from the internet.
         os.environ["LITELLM_LOCAL_MODEL_COST_MAP"] = "True"
-        self.package: Any = importlib.import_module("litellm")
+        self.package = cast(Any, importlib.import_module("litellm"))
         self.package.suppress_debug_info = True
         self.version = importlib.metadata.version("litellm")
         self.price_list = Path(self.package.__file__).with_name("model_prices_and_context_window_backup.json")

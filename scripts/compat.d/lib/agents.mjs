@@ -11,7 +11,7 @@ import { after } from "node:test";
 
 assert.deepEqual(Object.keys(networkInterfaces()), ["lo"], "agents are run only in a network namespace with nothing but loopback");
 
-const { UPSTREAM, HOLDFAST_BIN } = process.env;
+const { UPSTREAM = "", HOLDFAST_BIN = "" } = process.env;
 // The prices of the agents' models in the sample plan, in millionths of a USD for a token.
 const [INPUT_MICROS, OUTPUT_MICROS] = [5, 25];
 const [PROMPT_TOKENS, ANSWER_TOKENS] = [1_000, 4_000];
@@ -19,13 +19,26 @@ const [PROMPT_TOKENS, ANSWER_TOKENS] = [1_000, 4_000];
 const LAST_MICROS = 160_000;
 const TURNS_MAX = 4;
 
+/**
+ * @typedef {{ max_tokens?: number, max_output_tokens?: number }} Body
+ * @typedef {{ input_tokens: number, output_tokens: number }} Usage
+ * @typedef {{ requests: { body: Body, usage: Usage }[], micros: number, promptTokens: number }} Provider
+ * @typedef {{ status: number, text: string, session: string, retries: number }} Turn
+ */
+
+/** @param {string[]} words */
 const holdfast = (...words) => execFileSync(HOLDFAST_BIN, words, { encoding: "utf8" });
 export const key = holdfast("key", "create", "agent", "--tenant", "agents", "--user", "grace").trim();
 // Outside of the repository, since agents read files in the folders above their own.
 export const home = mkdtempSync(join(tmpdir(), "holdfast-agent-"));
 after(() => rmSync(home, { recursive: true }));
 
-/** Runs an agent at home, with only these variables. Returns its exit status and the JSON lines that it has printed. */
+/**
+ * Runs an agent at home, with only these variables. Returns its exit status and the JSON lines that it has printed.
+ * @param {string} program
+ * @param {string[]} words
+ * @param {Record<string, string>} variables
+ */
 export async function run(program, words, variables) {
   const env = { HOME: home, PATH: "/usr/bin:/bin", ...variables };
   const child = spawn(program, words, { cwd: home, env, stdio: ["ignore", "pipe", "pipe"], timeout: 120_000 });
@@ -34,11 +47,15 @@ export async function run(program, words, variables) {
   return { status, events, output: stderr + stdout.slice(-2_000) };
 }
 
-/** Starts the provider. `eventsOf(body, usage)` gives the events of an answer. `promptTokens` counts for the next request only. */
+/**
+ * Starts the provider. `eventsOf(body, usage)` gives the events of an answer. `promptTokens` counts for the next request only.
+ * @param {(body: Body, usage: Usage) => { type: string }[]} eventsOf
+ */
 export async function startProvider(eventsOf) {
+  /** @type {Provider} */
   const provider = { requests: [], micros: 0, promptTokens: PROMPT_TOKENS };
   const server = createServer(async (request, response) => {
-    const body = await json(request);
+    const body = /** @type {Body} */ (await json(request));
     const limit = body.max_tokens ?? body.max_output_tokens ?? Infinity;
     const usage = { input_tokens: provider.promptTokens, output_tokens: Math.min(limit, ANSWER_TOKENS) };
     provider.requests.push({ body, usage });
@@ -52,17 +69,26 @@ export async function startProvider(eventsOf) {
   return provider;
 }
 
-/** What the run has used, in millionths, once nothing is held. */
+/**
+ * What the run has used, in millionths, once nothing is held.
+ * @param {string} session
+ */
 export function usedBy(session) {
   for (const until = Date.now() + 60_000; Date.now() < until; ) {
+    /** @type {{ limits: { id: string, held: number, used: number }[] }} */
     const quota = JSON.parse(holdfast("quota", "agents", "--label", `run=${session}`, "--json"));
     const line = quota.limits.find(({ id }) => id === "run-cap");
-    if (line.held === 0) return line.used;
+    if (line?.held === 0) return line.used;
   }
   return assert.fail("the run's last request is never settled");
 }
 
-/** The only session so far uses up its run's budget, stops, and goes on after the raise that it shows. `turn` gives `status` and `text`. */
+/**
+ * The only session so far uses up its run's budget, stops, and goes on after the raise that it shows. `turn` gives `status` and `text`.
+ * @param {Provider} provider
+ * @param {string} session
+ * @param {(session?: string) => Promise<Turn>} turn
+ */
 export async function assertEndAndRaise(provider, session, turn) {
   assert.equal(usedBy(session), provider.micros, "the run has paid what the provider bills");
   const cap = provider.micros + LAST_MICROS;

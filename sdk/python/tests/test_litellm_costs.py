@@ -34,7 +34,7 @@ async def check(request, api_key):
     """A key names its team."""
     return UserAPIKeyAuth(api_key=api_key, team_id=api_key.split("sk-")[-1], user_role="proxy_admin")
 '''
-MODELS = {
+MODELS: dict[str, dict[str, Any]] = {
     "painter": {"model": "openai/dall-e-3", "input_cost_per_image": 0.04},
     "speaker": {"model": "openai/tts-1"},
     "listener": {"model": "openai/whisper-1", "input_cost_per_second": 0.001, "output_cost_per_second": 0},
@@ -169,7 +169,10 @@ def rows(cluster: Cluster, team: str, count: int) -> list[int]:
     """The micros of the team's rows in the usage record, when there are so many."""
     with holdfast.Client(cluster.url) as client:
         until(lambda: len(client.usage_rows(tenant=team)["rows"]) >= count)
-        return [round(float(row.get("cost", 0)) * 10**6) for row in client.usage_rows(tenant=team, order="oldest")["rows"]]
+        return [
+            round(float(row.get("cost", 0)) * 10**6)
+            for row in client.usage_rows(tenant=team, order="oldest")["rows"]
+        ]
 
 
 @pytest.mark.parametrize("team", CALLS)

@@ -76,7 +76,9 @@ def job_of(report: Mapping[str, Any]) -> str:
         id = Responses.decode_responses_api_response_id(decrypted_response_id(id))["response_id"]
         id = get_original_file_id(id)
     except Exception as error:
-        log.warning("this LiteLLM does not tell the provider's id of a job, so it may be booked twice: %s", error)
+        log.warning(
+            "this LiteLLM does not tell the provider's id of a job, so it may be booked twice: %s", error
+        )
     return id if len(id.encode()) <= TEXT_BYTES_MAX else hashlib.sha256(id.encode()).hexdigest()
 
 

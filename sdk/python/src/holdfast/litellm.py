@@ -404,7 +404,7 @@ def piece_price(model: str, piece: str, minute: int) -> float:
 def billed_for_failure(request: Mapping[str, Any]) -> tuple[int, float]:
     """The tokens and the USD that LiteLLM reports for a failed request, such as a stream that broke off."""
     # A caller can send fields with these names, but no objects with attributes.
-    parts = [(request.get("combined_usage_object"), request.get("response_cost"))]
+    parts: list[tuple[Any, Any]] = [(request.get("combined_usage_object"), request.get("response_cost"))]
     earlier = request.get("billed_failed_attempts")
     if isinstance(earlier, tuple):
         parts += [(attempt.usage, attempt.response_cost) for attempt in earlier]
