@@ -91,6 +91,14 @@ impl GatewayProcess {
         call(&self.address, request).await.is_ok_and(|answer| answer.status == 200)
     }
 
+    /// Whether it can use an emergency shard. The ledger lists a shard before its gateway has it.
+    pub(super) async fn has_shard(&self) -> bool {
+        let request = format!("GET /metrics HTTP/1.1\r\nhost: {}\r\nconnection: close\r\n\r\n", self.address);
+        let is_some =
+            |line: &str| line.strip_prefix("holdfast_gateway_shards ").is_some_and(|count| count != "0");
+        exchange(&self.address, request).await.is_ok_and(|page| page.lines().any(is_some))
+    }
+
     pub(super) async fn ask(&self, tenant: &str) -> io::Result<Answered> {
         ask(&self.address, tenant, PLAIN).await
     }
@@ -171,12 +179,17 @@ fn chat(address: &str, tenant: &str, body: &str) -> String {
     )
 }
 
-async fn call(address: &str, request: String) -> io::Result<Answered> {
+/// The whole answer, in lower case.
+async fn exchange(address: &str, request: String) -> io::Result<String> {
     let mut stream = TcpStream::connect(address).await?;
     stream.write_all(request.as_bytes()).await?;
     let mut answer = Vec::new();
     stream.read_to_end(&mut answer).await?;
-    let answer = String::from_utf8_lossy(&answer).to_ascii_lowercase();
+    Ok(String::from_utf8_lossy(&answer).to_ascii_lowercase())
+}
+
+async fn call(address: &str, request: String) -> io::Result<Answered> {
+    let answer = exchange(address, request).await?;
     let head = answer.split("\r\n\r\n").next().unwrap_or_default();
     let status = head.split(' ').nth(1).and_then(|status| status.parse().ok());
     let status = status.ok_or_else(|| io::Error::other(format!("no HTTP answer: {head:?}")))?;

@@ -168,6 +168,10 @@ async fn warm(gateway_processes: &[GatewayProcess], ledger: &Client) -> Result<u
     while began.elapsed() < TIMEOUT {
         let shards = ledger.shards(v1::ListShardsRequest::default()).await?.shards;
         if shards.iter().filter(|shard| requests(shard) == 10).count() == gateway_processes.len() {
+            for gateway_process in gateway_processes {
+                until("a gateway has its shard", async || gateway_process.has_shard().await.then_some(()))
+                    .await?;
+            }
             return Ok(asked);
         }
         if asked < WARM_MAX {
