@@ -53,9 +53,9 @@ fn dev_has_a_gateway_that_degrades_before_it_refuses() {
     // On a busy machine, a short run may end before its first answer.
     let measure = |bench: &[&str]| {
         let mut runs =
-            ["1", "4", "16"].into_iter().map(|seconds| dev.ask(&[bench, &["--seconds", seconds]].concat()));
-        runs.find(|run| run.code == 0)
-            .unwrap_or_else(|| dev.ask(&[bench, &["--seconds", "30"]].concat()))
+            ["1", "4", "30"].into_iter().map(|seconds| dev.ask(&[bench, &["--seconds", seconds]].concat()));
+        runs.find(|run| !run.stderr.contains("no command succeeded"))
+            .expect("a run with an answer")
             .document()
     };
     let bench = ["bench", "--http", gateway, "--stream", "--clients", "2"];
@@ -69,8 +69,8 @@ fn dev_has_a_gateway_that_degrades_before_it_refuses() {
 
     let paced = ["bench", "--mix", "reserve", "--route", "chat.generate", "--clients", "2", "--rate", "10"];
     let paced = measure(&paced);
-    // Each client may also send at the very start.
-    assert!((f64::MIN_POSITIVE..=14.0).contains(&paced["ops_per_s"].as_f64().unwrap()), "{paced}");
+    // In a run of one second, each of the two clients may also send at the very start.
+    assert!((f64::MIN_POSITIVE..=12.0).contains(&paced["ops_per_s"].as_f64().unwrap()), "{paced}");
 
     // The same with a valid key, and with an invalid one.
     let secret = dev.ask(&["key", "create", "load", "--tenant", "beta"]).document()["secret"].clone();

@@ -53,12 +53,10 @@ const RULES: &[Rule] = &[
         breaks: |line| {
             let names =
                 ["SystemTime", "UNIX_EPOCH", "Timestamp::now", "Zoned::now", "Utc::now", "Local::now"];
-            // Unlike the constant of std, that of jiff has no method that reads the clock.
-            let line = line.replace("Timestamp::UNIX_EPOCH", "");
-            names.iter().any(|name| has(&line, name))
+            names.iter().any(|name| has(line, name))
         },
         bad: &["SystemTime::now()", "jiff::Timestamp::now()", "since(std::time::UNIX_EPOCH)"],
-        good: &["R::Instant::now()", "clock.now_ms()", "Timestamp::UNIX_EPOCH"],
+        good: &["R::Instant::now()", "clock.now_ms()"],
     },
     Rule {
         sentence: "only support/tls/ and support/http-client/ name a type of rustls",

@@ -97,7 +97,7 @@ impl Focus {
         if !usage::BOOKINGS.contains(&kind) {
             return false;
         }
-        let booked = second(row.at_ms).unwrap_or(Timestamp::UNIX_EPOCH);
+        let booked = second(row.at_ms).unwrap_or_default();
         if !self.month.contains(&booked) {
             self.month = month_of(booked, &self.zone).unwrap_or(booked..Timestamp::MAX);
         }
