@@ -219,6 +219,12 @@ impl Client {
         self.core().router.members()
     }
 
+    /// Continues with the members in this list, beside the endpoints. For a list from a [single member](Client::at), which the client
+    /// does not use by itself. Make sure that the list is of the right cluster.
+    pub fn learn_members(&self, list: holdfast_proto::v1::ListMembersResponse) {
+        self.core().router.learn(list);
+    }
+
     pub(crate) fn core(&self) -> &Arc<Core> {
         &self.shared.core
     }
