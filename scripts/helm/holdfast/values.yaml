@@ -5,7 +5,7 @@ image:
   pullPolicy: IfNotPresent
   pullSecrets: []
 
-# The name of the cluster, which its certificates name too. Nodes refuse data of another cluster.
+# The name of the cluster. Nodes refuse data of another cluster.
 cluster: holdfast
 
 # Nodes. Three or five; each pod has its own address and volume.
@@ -20,19 +20,44 @@ nodes:
     requests: { cpu: 500m, memory: 1Gi }
   # Further keys of docs/reference/configuration.md, as TOML.
   config: ""
+  # Where the pods run, as in a pod's spec. Without constraints, they are spread over the machines if possible. A constraint without a
+  # labelSelector selects these pods.
+  nodeSelector: {}
+  tolerations: []
+  affinity: {}
+  topologySpreadConstraints: []
+  priorityClassName: ""
+  podLabels: {}
+  podAnnotations: {}
 
-# The secret with the files of `holdfast cert`; docs/start/install.md says how to make it. It has ca.pem, node-1 and so on for each node,
+backups:
+  # A volume that all nodes can write to, such as {persistentVolumeClaim: {claimName: holdfast-backups}} with the mode ReadWriteMany.
+  # Each node writes its backups there; `backup.every_ms` and `backup.keep` go into nodes.config. Empty: no backups.
+  volume: {}
+  # These two are for a restore; docs/operate/kubernetes.md has the steps. The file in that volume from which a new cluster begins:
+  restore: ""
+  # A stopped pod, such as holdfast-2. A job makes survivor.backup from its volume.
+  survivor: ""
+
+# The secret with the files of `holdfast cert`; docs/operate/kubernetes.md says how to make it. It has ca.pem, node-1 and so on for each node,
 # gateway-pods, and admin-kubectl for commands in the pods: each as .pem and .key.
 # Empty: no TLS, and everybody who reaches a node may do everything. That is for trials.
 tls:
   secret: holdfast-certificates
   # The list of revoked certificates in this secret: ca.crl. Empty: every certificate is accepted until its end.
   crl: ""
+  # The cluster that the certificates name, if that is not `cluster`: after a restore.
+  cluster: ""
 
+# Gateways. Each pod has its own name, and a volume for its journal. An update stops one pod at a time, so run at least two.
 gateway:
   replicas: 2
-  # Keys of docs/reference/gateway-keys.md, as TOML. The chart sets listen, name, endpoints and data_dir.
+  storage: { size: 1Gi, class: "" }
+  # Keys of docs/reference/gateway-keys.md, as TOML. The chart sets listen, name, endpoints and data_dir. The pods' grace period follows
+  # requests.not_ready_ms and requests.drain_ms, so set them here and not in the secret.
   config: |
+    requests.drain_ms = 300_000
+
     [[upstreams]]
     name = "openai"
     url = "https://api.openai.com/v1"
@@ -43,3 +68,20 @@ gateway:
   certificate: ""
   resources:
     requests: { cpu: 500m, memory: 512Mi }
+  # As for the nodes.
+  nodeSelector: {}
+  tolerations: []
+  affinity: {}
+  topologySpreadConstraints: []
+  priorityClassName: ""
+  podLabels: {}
+  podAnnotations: {}
+
+metrics:
+  # Makes PodMonitors for the Prometheus Operator, with these labels.
+  podMonitor: false
+  labels: {}
+  # A secret whose entry `key` is a key of the role observer. A closed cluster needs it.
+  secret: holdfast-metrics
+  # With gateway.certificate: the PodMonitor's tlsConfig for the gateways, such as {serverName: llm.my.internal}.
+  gatewayTlsConfig: {}

@@ -19,7 +19,8 @@ DOCUMENTS = "usr/share/doc/holdfast"
 UNITS = ("holdfast", "holdfast-gateway")
 
 
-def run(program):
+def run(program, then):
+    """`then` gets the folder with the files, before it is removed."""
     target = pathlib.Path(os.environ.get("CARGO_TARGET_DIR", "target")).absolute()
     target.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(prefix="contents-", dir=target) as folder:
@@ -33,6 +34,7 @@ def run(program):
         check_parts(made, files)
         check_image(made, pathlib.Path(folder, "image"), files)
         print(f"{len(files)} files in the package; its units, manual, completions and lists of parts are right, and so is the image")
+        then(made)
 
 
 def check_sums(made):

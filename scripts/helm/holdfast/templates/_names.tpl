@@ -27,18 +27,3 @@ imagePullPolicy: {{ .Values.image.pullPolicy }}
 {{- define "holdfast.endpoints" -}}
 {{- range $pod := until (int (min 3 .Values.nodes.replicas)) }}{{ if $pod }},{{ end }}{{ include "holdfast.host" (dict "root" $ "pod" $pod) }}:7401{{ end }}
 {{- end }}
-
-{{- define "holdfast.pod-security" -}}
-runAsNonRoot: true
-runAsUser: 65532
-runAsGroup: 65532
-fsGroup: 65532
-fsGroupChangePolicy: OnRootMismatch
-seccompProfile: { type: RuntimeDefault }
-{{- end }}
-
-{{- define "holdfast.container-security" -}}
-allowPrivilegeEscalation: false
-readOnlyRootFilesystem: true
-capabilities: { drop: [ALL] }
-{{- end }}

@@ -1,36 +1,34 @@
 {{- if .Values.gateway.replicas }}
 {{- $name := printf "%s-gateway" (include "holdfast.name" .) }}
 {{- $scheme := ternary "HTTPS" "HTTP" (not (empty .Values.gateway.certificate)) }}
+{{- $pods := dict "root" . "component" "gateway" "values" .Values.gateway }}
+{{- $notReady := include "holdfast.gateway-ms" (dict "root" . "key" "not_ready_ms" "default" 5000) }}
+{{- $drain := include "holdfast.gateway-ms" (dict "root" . "key" "drain_ms" "default" 30000) }}
+# A gateway keeps its name and its journal when its pod is replaced, so it ends what it began, such as background responses.
 apiVersion: apps/v1
-kind: Deployment
+kind: StatefulSet
 metadata:
   name: {{ $name }}
   labels: {{- include "holdfast.labels" . | nindent 4 }}
 spec:
+  serviceName: {{ $name }}
   replicas: {{ .Values.gateway.replicas }}
-  strategy:
-    rollingUpdate: { maxUnavailable: 0, maxSurge: 1 }
+  # Updates still take one pod after the other.
+  podManagementPolicy: Parallel
+  minReadySeconds: 5
   selector:
-    matchLabels: {{- include "holdfast.labels" . | nindent 6 }}
-      app.kubernetes.io/component: gateway
+    matchLabels: {{- include "holdfast.selector" $pods | nindent 6 }}
   template:
     metadata:
-      labels: {{- include "holdfast.labels" . | nindent 8 }}
-        app.kubernetes.io/component: gateway
+      labels: {{- include "holdfast.pod-labels" $pods | nindent 8 }}
       annotations:
         holdfast/configuration: {{ list .Values.gateway.config .Values.gateway.certificate .Values.tls | toJson | sha256sum }}
-        prometheus.io/scrape: "true"
-        prometheus.io/port: "8080"
-        prometheus.io/scheme: {{ lower $scheme }}
+        {{- $scrape := dict "prometheus.io/scrape" "true" "prometheus.io/port" "8080" "prometheus.io/scheme" (lower $scheme) }}
+        {{- merge (dict) (.Values.gateway.podAnnotations | default dict) $scrape | toYaml | nindent 8 }}
     spec:
-      # Requests may go on for requests.drain_ms (30 s). Then the gateway settles them, which may take 20 s.
-      terminationGracePeriodSeconds: 75
-      automountServiceAccountToken: false
-      enableServiceLinks: false
-      {{- with .Values.image.pullSecrets }}
-      imagePullSecrets: {{- toYaml . | nindent 8 }}
-      {{- end }}
-      securityContext: {{- include "holdfast.pod-security" . | nindent 8 }}
+      # A gateway accepts for requests.not_ready_ms, lets requests go on for requests.drain_ms, and then settles for at most 20 s.
+      terminationGracePeriodSeconds: {{ add (div (add $notReady $drain 999) 1000) 25 }}
+      {{- include "holdfast.pod" $pods | nindent 6 }}
       containers:
         - name: gateway
           {{- include "holdfast.image" . | nindent 10 }}
@@ -60,11 +58,6 @@ spec:
           {{- end }}
           ports:
             - { name: http, containerPort: 8080 }
-          {{- if semverCompare ">=1.30.0-0" .Capabilities.KubeVersion.Version }}
-          # Callers still come for a moment after a pod was asked to stop.
-          lifecycle:
-            preStop: { sleep: { seconds: 5 } }
-          {{- end }}
           livenessProbe:
             httpGet: { path: /livez, port: http, scheme: {{ $scheme }} }
             periodSeconds: 10
@@ -87,8 +80,6 @@ spec:
             - { name: certificate, mountPath: /etc/holdfast/certificate, readOnly: true }
             {{- end }}
       volumes:
-        # The journal of running requests. It survives a crash of the gateway, and the pod's end only after a stop in order.
-        - { name: data, emptyDir: {} }
         - name: config
           configMap: { name: {{ $name }} }
         {{- if .Values.tls.secret }}
@@ -108,6 +99,7 @@ spec:
         - name: certificate
           secret: { secretName: {{ .Values.gateway.certificate }}, defaultMode: 0440 }
         {{- end }}
+  volumeClaimTemplates: {{- include "holdfast.claim" (.Values.gateway.storage | default (dict "size" "1Gi")) | nindent 4 }}
 ---
 apiVersion: v1
 kind: ConfigMap
@@ -124,8 +116,7 @@ metadata:
   name: {{ $name }}
   labels: {{- include "holdfast.labels" . | nindent 4 }}
 spec:
-  selector: {{- include "holdfast.labels" . | nindent 4 }}
-    app.kubernetes.io/component: gateway
+  selector: {{- include "holdfast.selector" $pods | nindent 4 }}
   ports:
     - { name: http, port: 8080, targetPort: http }
 ---
@@ -137,6 +128,5 @@ metadata:
 spec:
   maxUnavailable: 1
   selector:
-    matchLabels: {{- include "holdfast.labels" . | nindent 6 }}
-      app.kubernetes.io/component: gateway
+    matchLabels: {{- include "holdfast.selector" $pods | nindent 6 }}
 {{- end }}

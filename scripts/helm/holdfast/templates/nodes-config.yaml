@@ -9,6 +9,9 @@ data:
   {{- $id := include "holdfast.id" (dict "root" $ "pod" $pod) }}
   {{ include "holdfast.name" $ }}-{{ $pod }}.toml: |
     cluster_id = {{ $.Values.cluster | quote }}
+    {{- with $.Values.tls.cluster }}
+    cluster_in_certificates = {{ . | quote }}
+    {{- end }}
     node_id = {{ $id }}
     data_dir = "/var/lib/holdfast/node"
     client = { listen = "0.0.0.0:7401", advertise = "{{ $host }}:7401" }

@@ -1,5 +1,8 @@
 {{- $name := include "holdfast.name" . }}
 {{- $scheme := ternary "HTTPS" "HTTP" (not (empty .Values.tls.secret)) }}
+{{- $backups := .Values.backups | default dict }}
+{{- if and $backups.restore (not $backups.volume) }}{{ fail "backups.restore names a file in backups.volume, which is empty" }}{{ end }}
+{{- $pods := dict "root" . "component" "node" "values" .Values.nodes }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -12,40 +15,25 @@ spec:
   podManagementPolicy: Parallel
   minReadySeconds: 10
   selector:
-    matchLabels: {{- include "holdfast.labels" . | nindent 6 }}
-      app.kubernetes.io/component: node
+    matchLabels: {{- include "holdfast.selector" $pods | nindent 6 }}
   template:
     metadata:
-      labels: {{- include "holdfast.labels" . | nindent 8 }}
-        app.kubernetes.io/component: node
+      labels: {{- include "holdfast.pod-labels" $pods | nindent 8 }}
       annotations:
         # Another configuration restarts the nodes. Other replicas or ids do not: they are for nodes that start anyway.
         holdfast/configuration: {{ list .Values.cluster .Values.nodes.config .Values.tls | toJson | sha256sum }}
-        prometheus.io/scrape: "true"
-        prometheus.io/port: "7441"
-        prometheus.io/scheme: {{ lower $scheme }}
+        {{- $scrape := dict "prometheus.io/scrape" "true" "prometheus.io/port" "7441" "prometheus.io/scheme" (lower $scheme) }}
+        {{- merge (dict) (.Values.nodes.podAnnotations | default dict) $scrape | toYaml | nindent 8 }}
     spec:
       # A leader that is asked to stop hands leadership over first, while it still answers. A node stops within 10 s.
       terminationGracePeriodSeconds: 30
-      automountServiceAccountToken: false
-      enableServiceLinks: false
-      {{- with .Values.image.pullSecrets }}
-      imagePullSecrets: {{- toYaml . | nindent 8 }}
-      {{- end }}
-      securityContext: {{- include "holdfast.pod-security" . | nindent 8 }}
-      topologySpreadConstraints:
-        - maxSkew: 1
-          topologyKey: kubernetes.io/hostname
-          whenUnsatisfiable: ScheduleAnyway
-          labelSelector:
-            matchLabels: {{- include "holdfast.labels" . | nindent 14 }}
-              app.kubernetes.io/component: node
+      {{- include "holdfast.pod" $pods | nindent 6 }}
       containers:
         - name: node
           {{- include "holdfast.image" . | nindent 10 }}
           # --bootstrap creates a cluster only if no node has data. A node that has lost its volume is refused under its old id.
           args: [serve, --bootstrap, --config, /etc/holdfast/config/$(POD_NAME).toml]
-          env:
+          env: &env
             - name: POD_NAME
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
             # For commands in the pod, such as `kubectl exec {{ $name }}-0 -- holdfast status`.
@@ -54,6 +42,9 @@ spec:
             {{- if .Values.tls.secret }}
             - { name: HOLDFAST_CACERT, value: /etc/holdfast/tls/ca.pem }
             - { name: HOLDFAST_CERT, value: /etc/holdfast/tls/admin-kubectl.pem }
+            {{- end }}
+            {{- if $backups.volume }}
+            - { name: HOLDFAST_BACKUP_DIR, value: /var/backups/holdfast }
             {{- end }}
           ports:
             - { name: client, containerPort: 7401 }
@@ -76,27 +67,37 @@ spec:
             failureThreshold: 2
           resources: {{- toYaml .Values.nodes.resources | nindent 12 }}
           securityContext: {{- include "holdfast.container-security" . | nindent 12 }}
-          volumeMounts:
+          volumeMounts: &mounts
             - { name: data, mountPath: /var/lib/holdfast }
             - { name: config, mountPath: /etc/holdfast/config, readOnly: true }
             {{- if .Values.tls.secret }}
             - { name: tls, mountPath: /etc/holdfast/tls, readOnly: true }
             {{- end }}
+            {{- if $backups.volume }}
+            - { name: backups, mountPath: /var/backups/holdfast }
+            {{- end }}
+      {{- with $backups.restore }}
+      # Only the first node takes the backup, and only once. The others get the ledger from it.
+      initContainers:
+        - name: restore
+          {{- include "holdfast.image" $ | nindent 10 }}
+          args: [snapshot, restore, {{ printf "/var/backups/holdfast/%s" . | quote }}, --if-needed, --config, /etc/holdfast/config/$(POD_NAME).toml]
+          env: *env
+          resources: {{- toYaml $.Values.nodes.resources | nindent 12 }}
+          securityContext: {{- include "holdfast.container-security" $ | nindent 12 }}
+          volumeMounts: *mounts
+      {{- end }}
       volumes:
+        {{- with $backups.volume }}
+        - {{- merge (dict "name" "backups") . | toYaml | nindent 10 }}
+        {{- end }}
         - name: config
           configMap: { name: {{ $name }}-nodes }
         {{- if .Values.tls.secret }}
         - name: tls
           secret: { secretName: {{ .Values.tls.secret }}, defaultMode: 0440 }
         {{- end }}
-  volumeClaimTemplates:
-    - metadata: { name: data }
-      spec:
-        accessModes: [ReadWriteOnce]
-        {{- with .Values.nodes.storage.class }}
-        storageClassName: {{ . }}
-        {{- end }}
-        resources: { requests: { storage: {{ .Values.nodes.storage.size }} } }
+  volumeClaimTemplates: {{- include "holdfast.claim" .Values.nodes.storage | nindent 4 }}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -106,8 +107,7 @@ metadata:
 spec:
   maxUnavailable: 1
   selector:
-    matchLabels: {{- include "holdfast.labels" . | nindent 6 }}
-      app.kubernetes.io/component: node
+    matchLabels: {{- include "holdfast.selector" $pods | nindent 6 }}
 ---
 # Names of the single nodes. They find each other before they are ready.
 apiVersion: v1
@@ -118,8 +118,7 @@ metadata:
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
-  selector: {{- include "holdfast.labels" . | nindent 4 }}
-    app.kubernetes.io/component: node
+  selector: {{- include "holdfast.selector" $pods | nindent 4 }}
   ports:
     - { name: client, port: 7401 }
     - { name: peer, port: 7421 }
