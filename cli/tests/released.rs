@@ -187,14 +187,22 @@ fn the_data_of_every_release_opens_whole() {
 
 #[test]
 fn the_backup_of_every_release_begins_a_new_cluster() {
-    for release in releases().filter(|release| *release != FIRST) {
+    // Each release's own backup, and one from the directory of a stopped member.
+    let own = releases().filter(|release| *release != FIRST).map(|release| (release, true));
+    for (release, is_own) in own.chain(releases().map(|release| (release, false))) {
         let folder = unpacked(release);
         let backup = folder.path().join("ledger.backup").display().to_string();
         let run = |args: &[&str]| Answer::of(common::program().arg("--json").args(args).output().unwrap());
-        let found = run(&["snapshot", "status", &backup]).document();
-        let mut earlier = expected(folder.path(), "backup");
-        earlier["file"] = backup.as_str().into();
-        assert!(still_says(&found, &earlier), "{release}: {found}\n{earlier}");
+        if is_own {
+            let found = run(&["snapshot", "status", &backup]).document();
+            let mut earlier = expected(folder.path(), "backup");
+            earlier["file"] = backup.as_str().into();
+            assert!(still_says(&found, &earlier), "{release}: {found}\n{earlier}");
+        } else {
+            std::fs::remove_file(&backup).ok();
+            let member = folder.path().join("data/node-1").display().to_string();
+            run(&["snapshot", "save", &backup, "--data-dir", &member]).document();
+        }
 
         let new = folder.path().join("new");
         std::fs::create_dir(&new).unwrap();

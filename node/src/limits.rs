@@ -221,6 +221,18 @@ pub const BACKUP_FREE_BYTES_MIN: u64 = 64 << 20;
 /// Records of a backup that are written between two checks of the free disk space: a few MB.
 pub const BACKUP_RECORDS_PER_LOOK: u64 = 1 << 14;
 
+/// How often the schedule checks whether a backup is due and can begin.
+pub const BACKUP_DUE_POLL: Duration = Duration::from_millis(250);
+
+/// The pause after a scheduled backup has failed. It doubles with each further failure.
+pub const BACKUP_RETRY_MIN: Duration = Duration::from_secs(10);
+
+/// The longest such pause.
+pub const BACKUP_RETRY_MAX: Duration = Duration::from_secs(600);
+
+/// A backup whose time is further ahead than this does not delay the next one, seconds.
+pub const BACKUP_AHEAD_S: u64 = 60;
+
 /// How often a member that does not lead checks whether it has applied what a backup must have.
 pub const BACKUP_POLL: Duration = Duration::from_millis(5);
 

@@ -14,7 +14,15 @@ use crate::common::{Answer, program};
 use crate::operate::page;
 
 /// The sections of the page that these tests run.
-pub const SECTIONS: &[&str] = &["Back up and restore"];
+pub const SECTIONS: &[&str] = &["Take a backup"];
+
+/// A restore without systemd and TLS. `restore.rs` runs the one of the page.
+const RESTORE: [&str; 4] = [
+    "holdfast snapshot restore ledger.backup --config node-1.toml",
+    "holdfast serve --config node-1.toml",
+    "holdfast serve --config node-2.toml --join",
+    "holdfast member add 2 --peer 10.0.0.2:7421",
+];
 
 const PLAN: &str = "schema: admissionBudget.v1
 routes:
@@ -124,8 +132,12 @@ fn a_lost_cluster_begins_anew_with_its_backup() {
         ("node-2.toml", second.config.to_str().unwrap()),
         ("10.0.0.2:7421", second.peer.as_str()),
     ];
-    let commands: Vec<Vec<String>> =
-        page::commands(SECTIONS[0]).iter().map(|command| words(command, &replaced)).collect();
+    let commands: Vec<Vec<String>> = page::commands(SECTIONS[0])
+        .iter()
+        .map(String::as_str)
+        .chain(RESTORE)
+        .map(|command| words(command, &replaced))
+        .collect();
     let [save, status, restore, serve_first, serve_second, add] = commands.as_slice() else {
         panic!("the section has other commands: {commands:?}");
     };

@@ -47,7 +47,7 @@ impl Machine {
     /// Replaces the paths and addresses of a text of the page by those of this machine.
     pub fn here(&self, text: &str) -> String {
         let mut text = text.replace("10.0.0.", &self.network);
-        for path in ["/etc/", "/usr/bin/", "/var/lib/"] {
+        for path in ["/etc/", "/usr/bin/", "/var/backups/", "/var/lib/"] {
             text = text.replace(path, &format!("{}{path}", self.root.display()));
         }
         text
@@ -70,6 +70,8 @@ impl Machine {
             ["systemctl", "enable", "--now", service] | ["systemctl", "start", service] => {
                 self.start(service)?;
             }
+            ["systemctl", "stop", service] if !self.services.contains_key(*service) => {}
+            ["systemctl", "stop", service] => self.stop(service),
             ["systemctl", "restart", service] => {
                 self.stop(service);
                 self.start(service)?;
@@ -82,7 +84,7 @@ impl Machine {
             ["holdfast", arguments @ ..] => {
                 return self.output(program_at(&self.root.join("usr/bin/holdfast")).args(arguments));
             }
-            [program @ ("install" | "df"), arguments @ ..] => {
+            [program @ ("install" | "df" | "mv"), arguments @ ..] => {
                 return self.output(Command::new(program).args(arguments));
             }
             _ => panic!("a test cannot run this command: {command}"),

@@ -7,12 +7,21 @@ mod disks;
 mod machine;
 mod members;
 mod page;
+mod restore;
+mod schedule;
 mod service;
 mod sign_in;
+mod survivor;
 
 /// Sections whose commands a module of this program runs.
-const SECTIONS: [&[&str]; 5] =
-    [backup::SECTIONS, clocks::SECTIONS, disks::SECTIONS, members::SECTIONS, service::SECTIONS];
+const SECTIONS: [&[&str]; 6] = [
+    backup::SECTIONS,
+    clocks::SECTIONS,
+    disks::SECTIONS,
+    members::SECTIONS,
+    restore::SECTIONS,
+    service::SECTIONS,
+];
 
 #[test]
 fn every_command_of_the_page_is_run() {

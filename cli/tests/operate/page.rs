@@ -1,6 +1,9 @@
-//! Reads docs/operate/runbook.md, and the sections of docs/start/install.md that set up its cluster.
+//! Reads docs/operate/runbook.md with backups.md, and the sections of docs/start/install.md that set up its cluster.
 
-const PAGE: &str = include_str!("../../../docs/operate/runbook.md");
+const PAGE: &str = concat!(
+    include_str!("../../../docs/operate/runbook.md"),
+    include_str!("../../../docs/operate/backups.md")
+);
 const INSTALL: &str = include_str!("../../../docs/start/install.md");
 
 /// The headings of the page's sections.

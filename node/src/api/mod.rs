@@ -62,6 +62,8 @@ pub(crate) struct Context {
     pub(crate) node: Node,
     pub(crate) node_id: u64,
     pub(crate) cluster_id: String,
+    /// The cluster that the certificates of callers must name.
+    pub(crate) certified_cluster: String,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) access: Access,
     pub(crate) bounds: Bounds,

@@ -219,16 +219,17 @@ impl Counts {
     }
 }
 
-/// A part of a file, for reading.
-struct Stretch {
-    file: Arc<dyn DiskFile>,
-    from: u64,
-    bytes: u64,
+/// A part of a file.
+pub(super) struct Stretch {
+    pub(super) file: Arc<dyn DiskFile>,
+    pub(super) from: u64,
+    /// Reading ends here.
+    pub(super) bytes: u64,
 }
 
 impl DiskFile for Stretch {
-    fn write_at(&self, _offset: u64, _bytes: &[u8]) -> io::Result<()> {
-        Err(io::ErrorKind::Unsupported.into())
+    fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        self.file.write_at(self.from.saturating_add(offset), bytes)
     }
 
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
@@ -245,6 +246,6 @@ impl DiskFile for Stretch {
     }
 
     fn sync(&self) -> io::Result<()> {
-        Err(io::ErrorKind::Unsupported.into())
+        self.file.sync()
     }
 }

@@ -1,12 +1,16 @@
 //! The head of a backup file: magic, version, length, checksum, and a protobuf message. In version 2, the place of the usage
 //! record is before the message.
 
+use bytes::Bytes;
+use holdfast_ledger::BookSnapshot;
 use holdfast_proto::v1;
 use prost::Message;
 
 use super::error::BackupError;
 use crate::storage::codec::Cursor;
 use crate::storage::disk::{DiskFile, read_up_to};
+use crate::storage::log::LogPosition;
+use crate::storage::snapshot::SnapshotMeta;
 use crate::storage::usage::Numbers;
 
 const MAGIC: [u8; 4] = *b"HBAK";
@@ -41,6 +45,18 @@ pub fn encode_head(head: &v1::BackupHead) -> Vec<u8> {
 pub(super) fn encode_head_with_usage(head: &v1::BackupHead, usage: &UsagePart) -> Vec<u8> {
     let part = [usage.snapshot_bytes, usage.numbers.start, usage.numbers.end].map(u64::to_le_bytes);
     frame(VERSION_WITH_USAGE, &[part.as_flattened(), &head.encode_to_vec()].concat())
+}
+
+/// The header of the snapshot that follows the head.
+pub(super) fn snapshot_meta(book: &BookSnapshot) -> SnapshotMeta {
+    let header = book.header();
+    SnapshotMeta {
+        group: 0,
+        last: Some(LogPosition { term: header.term, leader_node: 0, index: header.index }),
+        revision: header.revision,
+        // A new cluster has other members.
+        membership: Bytes::new(),
+    }
 }
 
 fn read_usage_part(cursor: &mut Cursor<'_>) -> Option<UsagePart> {

@@ -1,4 +1,5 @@
-//! Backups of the whole ledger: a member sends one, and a new cluster begins with it.
+//! Backups of the whole ledger: a member sends one, writes one on a schedule or gives one from its stopped directory,
+//! and a new cluster begins with it.
 //!
 //! A backup file is a head and a snapshot of the book in the format of the node's own snapshots. The blocks of the usage record may
 //! follow. Layout: docs/internals/format.md.
@@ -8,19 +9,27 @@
 //! - The book is frozen only until the member has written it to its disk, and never waits for a caller.
 //! - A backup with the usage record has every row from the first one that is kept to the last one of its book, and no other.
 //! - A file is read to its end before anything is done with its content.
+//! - A node removes only its own backups, and only after it has checked a newer one.
 //! - A restored cluster has another cluster id than the backup, and continues nothing of the old cluster.
 
+mod begun;
 mod error;
 mod file;
+mod folder;
 mod head;
 mod past;
 mod restore;
 mod rows;
+mod schedule;
 mod send;
+mod survivor;
 
+pub use begun::why_not_needed;
 pub use error::BackupError;
 pub use file::{Contents, inspect, verify};
 pub use head::encode_head;
 pub use past::Past;
 pub use restore::restore;
+pub(crate) use schedule::keep_schedule;
 pub(crate) use send::{Backups, Sending};
+pub use survivor::{Progress, Salvaged, save_stopped};

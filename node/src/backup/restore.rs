@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use holdfast_ledger::limits::ID_AHEAD_MS;
 
+use super::begun::runs_already;
 use super::error::BackupError;
 use super::file::{Contents, OpenBackup};
 use super::rows::Blocks;
@@ -24,7 +25,8 @@ pub fn restore(path: &Path, config: &NodeConfig) -> Result<Contents, BackupError
     if backup.head.cluster_id == config.cluster_id {
         return refused(format!(
             "the backup is of cluster {:?}, and the configuration has the same cluster_id. Clients and members of the old cluster \
-             could take the new one for it: give a new cluster_id",
+             could take the new one for it: give a new cluster_id. To keep the certificates, name the old one in \
+             cluster_in_certificates",
             config.cluster_id
         ));
     }
@@ -38,6 +40,9 @@ pub fn restore(path: &Path, config: &NodeConfig) -> Result<Contents, BackupError
     // A large backup takes minutes to read, so look at the directory first. This creates nothing.
     if config.data_dir.exists() {
         check_empty(config, &open(config)?)?;
+    }
+    if let Some(why) = runs_already(config)? {
+        return refused(format!("{why}. Only one node restores: start this one with --join, and add it"));
     }
     let blocks = backup.blocks.clone();
     let (mut book, contents) = backup.read()?;

@@ -6,7 +6,6 @@
 use std::io;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use holdfast_ledger::BookSnapshot;
 use holdfast_proto::records::encode_record;
 use holdfast_proto::v1::save_backup_response::Part;
@@ -15,14 +14,13 @@ use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tonic::Status;
 
-use super::head::{UsagePart, encode_head, encode_head_with_usage};
+use super::head::{UsagePart, encode_head, encode_head_with_usage, snapshot_meta};
 use crate::limits::{
     BACKUP_BLOCK_BYTES, BACKUP_FREE_BYTES_MIN, BACKUP_IDLE, BACKUP_RECORDS_PER_LOOK, BACKUP_RECORDS_PER_STEP,
     BACKUPS_AT_ONCE_MAX,
 };
 use crate::storage::disk::read_up_to;
-use crate::storage::log::LogPosition;
-use crate::storage::snapshot::{SnapshotError, SnapshotMeta, SnapshotWriter};
+use crate::storage::snapshot::{SnapshotError, SnapshotWriter};
 use crate::storage::usage::Numbers;
 use crate::storage::{Disk, DiskFile};
 use crate::usage::{Reader, RowsError, UsageRecord};
@@ -94,11 +92,14 @@ impl From<io::Error> for Unsent {
 }
 
 impl Sending {
-    /// Blocks until the caller has the whole backup or does not want it any more. Call it from a blocking thread.
-    pub(crate) fn run(mut self, book: BookSnapshot) {
+    /// Blocks until the caller has the whole backup or does not want it any more. Returns whether it was sent to its end. Call it
+    /// from a blocking thread.
+    pub(crate) fn run(mut self, book: BookSnapshot) -> bool {
         let revision = book.header().revision;
-        match self.send(book) {
-            Ok(bytes) => tracing::info!(revision, bytes, "sent a backup"),
+        let sent = self.send(book);
+        let is_whole = sent.is_ok();
+        match sent {
+            Ok(()) => {}
             Err(Unsent::Ended(why)) => tracing::warn!(revision, why, "a backup was not sent to its end"),
             Err(Unsent::Disk(why)) => {
                 tracing::warn!(revision, why, "a backup could not be written");
@@ -114,9 +115,10 @@ impl Sending {
                 drop(self.push(Err(failure.to_status())));
             }
         }
+        is_whole
     }
 
-    fn send(&mut self, book: BookSnapshot) -> Result<u64, Unsent> {
+    fn send(&mut self, book: BookSnapshot) -> Result<(), Unsent> {
         let header = book.header();
         let (record, end) = (self.record.clone(), header.last_row + 1);
         let rows = || record.as_ref().map(|record| record.kept().start.min(end)..end);
@@ -156,7 +158,7 @@ impl Sending {
             bytes += self.send_rows(&record, usage.numbers, &mut progress)?;
             self.push(Ok(part(Part::Progress(v1::BackupProgress { bytes, ..progress }))))?;
         }
-        Ok(bytes)
+        Ok(())
     }
 
     /// Sends the blocks with exactly these rows. Returns their length, bytes.
@@ -186,15 +188,7 @@ impl Sending {
         book: &BookSnapshot,
         progress: &mut v1::BackupProgress,
     ) -> Result<(Arc<dyn DiskFile>, u64), Unsent> {
-        let header = book.header();
-        let meta = SnapshotMeta {
-            group: 0,
-            last: Some(LogPosition { term: header.term, leader_node: 0, index: header.index }),
-            revision: header.revision,
-            // A new cluster has other members.
-            membership: Bytes::new(),
-        };
-        let mut writer = SnapshotWriter::unnamed(&self.disk, meta)?;
+        let mut writer = SnapshotWriter::unnamed(&self.disk, snapshot_meta(book))?;
         let mut bytes = Vec::new();
         for record in book.records() {
             if progress.records_written.is_multiple_of(BACKUP_RECORDS_PER_LOOK) {

@@ -24,6 +24,9 @@ pub use holdfast_config::{ConfigProblem, ConfigProblem as Problem, Layer};
 pub struct NodeConfig {
     /// The cluster's name. Peers and data directories of another cluster are refused.
     pub cluster_id: String,
+    /// The cluster that certificates name; empty: `cluster_id`. With it, a restored cluster keeps the certificates of the old one.
+    #[serde(default)]
+    pub cluster_in_certificates: String,
     /// This node's id in the cluster, from 1. A node that lost its disk needs a new one.
     pub node_id: u64,
     /// Where this node stores everything; made if absent.
@@ -52,6 +55,9 @@ pub struct NodeConfig {
     pub queue: QueueBounds,
     /// The usage record.
     pub usage: UsagePolicy,
+    /// Backups on a schedule.
+    #[serde(default)]
+    pub backup: BackupPolicy,
     /// The history index.
     pub history: HistoryPolicy,
     /// Sending events to tenants' webhooks.
@@ -188,6 +194,26 @@ impl Default for UsagePolicy {
     }
 }
 
+/// Backups that the node takes by itself.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct BackupPolicy {
+    /// Their directory, made if absent; empty: the node takes none.
+    pub dir: PathBuf,
+    /// The time between two, ms.
+    pub every_ms: u64,
+    /// How many of this node's backups stay.
+    pub keep: u64,
+    /// Whether they include the usage record.
+    pub with_usage: bool,
+}
+
+impl Default for BackupPolicy {
+    fn default() -> Self {
+        BackupPolicy { dir: PathBuf::new(), every_ms: 3_600_000, keep: 24, with_usage: false }
+    }
+}
+
 /// The settings of the history index, which is written until the usage record begins.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -214,6 +240,7 @@ impl Default for NodeConfig {
     fn default() -> Self {
         NodeConfig {
             cluster_id: "holdfast".into(),
+            cluster_in_certificates: String::new(),
             node_id: 1,
             data_dir: "holdfast-data".into(),
             shard_key_file: PathBuf::new(),
@@ -228,6 +255,7 @@ impl Default for NodeConfig {
             snapshot: SnapshotPolicy::default(),
             queue: QueueBounds::default(),
             usage: UsagePolicy::default(),
+            backup: BackupPolicy::default(),
             history: HistoryPolicy::default(),
             webhooks: WebhookPolicy::default(),
             access: AccessPolicy::default(),
@@ -318,6 +346,11 @@ impl Configuration for NodeConfig {
 }
 
 impl NodeConfig {
+    /// The cluster that the certificates of members and callers must name.
+    pub fn certified_cluster(&self) -> &str {
+        if self.cluster_in_certificates.is_empty() { &self.cluster_id } else { &self.cluster_in_certificates }
+    }
+
     /// Everything that is wrong with the values; empty: nothing.
     pub fn validate(&self) -> Vec<ConfigProblem> {
         holdfast_config::validate(self)

@@ -23,6 +23,7 @@ pub(super) fn check(config: &NodeConfig, findings: &mut Findings) {
     check.members(config);
     check.timing(config);
     check.sizes(config);
+    check.backups(config);
     if let Err(problem) = config.access.admin_hash() {
         check.say("access.admin_hash", problem);
     }
@@ -59,6 +60,11 @@ impl Check<'_> {
             self.say("cluster_id", problem.to_string());
         } else if config.cluster_id.len() > CLUSTER_ID_BYTES_MAX {
             self.say("cluster_id", format!("is too long; must have at most {CLUSTER_ID_BYTES_MAX} bytes"));
+        }
+        if !config.cluster_in_certificates.is_empty()
+            && let Err(problem) = config.cluster_in_certificates.parse::<holdfast_ledger::ids::GatewayName>()
+        {
+            self.say("cluster_in_certificates", problem.to_string());
         }
         if config.node_id == 0 {
             self.say("node_id", "is 0; must be at least 1");
@@ -181,6 +187,21 @@ impl Check<'_> {
             );
         }
         self.within("raft.clock_bound_ms", raft.clock_bound_ms, 10, 60_000);
+    }
+
+    fn backups(&mut self, config: &NodeConfig) {
+        let backup = &config.backup;
+        self.within("backup.every_ms", backup.every_ms, 1_000, 366 * 24 * 3_600_000);
+        self.within("backup.keep", backup.keep, 1, 100_000);
+        if let (Ok(dir), Ok(data_dir)) =
+            (std::path::absolute(&backup.dir), std::path::absolute(&config.data_dir))
+            && dir.starts_with(data_dir)
+        {
+            self.say(
+                "backup.dir",
+                "is inside data_dir; must be elsewhere, since backups have to outlive the node's data",
+            );
+        }
     }
 
     fn sizes(&mut self, config: &NodeConfig) {

@@ -8,6 +8,7 @@ mod sample;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use prometheus_client::encoding::{EncodeLabelSet, prometheus_text};
@@ -51,6 +52,12 @@ pub struct Metrics {
     pub access_refused: Counter,
     /// Calls that were served without a role, because access is open.
     pub access_unproven: Counter,
+    /// The time of this node's newest backup, in seconds since the Unix epoch.
+    backup_at: Gauge,
+    /// Seconds between two scheduled backups.
+    pub(crate) backup_interval: Gauge<f64, AtomicU64>,
+    /// Scheduled backups that failed.
+    pub(crate) backup_failures: Counter,
 }
 
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
@@ -122,6 +129,9 @@ impl Metrics {
             access_open: Gauge::default(),
             access_refused: Counter::default(),
             access_unproven: Counter::default(),
+            backup_at: Gauge::default(),
+            backup_interval: Gauge::default(),
+            backup_failures: Counter::default(),
         };
         metrics.register(by_command);
         metrics
@@ -150,6 +160,11 @@ impl Metrics {
         r.register("access_refused", refused, self.access_refused.clone());
         let unproven = "Calls that were served because access is open, and that a closed node would refuse";
         r.register("access_unproven", unproven, self.access_unproven.clone());
+        let newest = "The time of this node's newest backup; 0 if there is none";
+        r.register_with_unit("backup_last_success_timestamp", newest, Unit::Seconds, self.backup_at.clone());
+        let interval = "Time between two scheduled backups; 0 without a schedule";
+        r.register_with_unit("backup_interval", interval, Unit::Seconds, self.backup_interval.clone());
+        r.register("backup_failures", "Scheduled backups that failed", self.backup_failures.clone());
         r.register_collector(Box::new(Arc::clone(&self.sample)));
     }
 
@@ -188,6 +203,11 @@ impl Metrics {
     pub fn count_failed(&self, kind: Kind, reason: ErrorReason) {
         self.commands[usize::from(kind.0)][2].inc();
         self.count_failure(reason);
+    }
+
+    /// Notes a backup of this node, with its time in seconds since the Unix epoch.
+    pub(crate) fn note_backup(&self, at_s: u64) {
+        self.backup_at.inner().fetch_max(i64::try_from(at_s).unwrap_or(0), Ordering::Relaxed);
     }
 
     /// Counts a call that failed.

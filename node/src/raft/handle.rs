@@ -307,6 +307,12 @@ impl<R: AsyncRuntime> NodeHandle<R> {
         status(shared, raft, log, metrics, proposer.queued())
     }
 
+    /// The index of the newest log entry that any member has, as far as the heartbeats have told this node. 0: none is known.
+    pub(crate) fn newest_acknowledged(&self) -> u64 {
+        let known = self.inner.shared.acknowledged();
+        known.iter().map(|at| (at.term, at.index)).max().map_or(0, |(_, index)| index)
+    }
+
     /// What this node lacks because its disk was put back to an older copy, and what to do about it. `None` if it lacks nothing.
     pub fn old_copy(&self) -> Option<String> {
         self.inner.shared.rollback.problem()

@@ -50,7 +50,7 @@ use self::data::DataDirectory;
 use self::history::History;
 use self::usage_index::IndexThread;
 use crate::api::{Access, Context, Readers, Shares};
-use crate::backup::Backups;
+use crate::backup::{Backups, keep_schedule};
 use crate::config::NodeConfig;
 use crate::events::EventBell;
 use crate::limits::{CLIENT_THREADS_MAX, DRAIN_TIMEOUT, RUNTIME_STOP_TIMEOUT};
@@ -63,7 +63,7 @@ use crate::storage::usage::UsageIndex;
 
 pub use fatal::Fatal;
 pub use ports::{Addresses, Ports};
-pub(crate) use tls::open;
+pub(crate) use tls::{open, read_certificates};
 
 /// How a node becomes part of its cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -157,6 +157,7 @@ impl Running {
             node: node.clone(),
             node_id: config.node_id,
             cluster_id: config.cluster_id.clone(),
+            certified_cluster: config.certified_cluster().to_owned(),
             metrics,
             access,
             bounds: (&config.queue).into(),
@@ -175,6 +176,7 @@ impl Running {
             transport,
             stop: stopped,
         });
+        on.spawn(keep_schedule(Arc::clone(&cx), config.backup.clone()).boxed());
         let indexing =
             IndexThread::start(Arc::clone(node.record()), index).map_err(|error| Fatal::thread(&error));
         let started = indexing.and_then(|indexing| {

@@ -7,17 +7,28 @@ use crate::config::NodeConfig;
 
 /// Reads the certificates. `None` if none are configured: the ports then have no TLS, which the log says.
 pub(super) fn certificates(config: &NodeConfig) -> Result<Option<Certificates>, Fatal> {
-    let certificates = match config.tls.is_empty() {
-        true => None,
-        false => {
-            let owner = Peer::node(config.cluster_id.as_str(), config.node_id);
-            Some(Certificates::open(&config.tls, Some(owner)).map_err(refused)?)
-        }
-    };
+    let certificates = read_certificates(config).map_err(Fatal::Start)?;
     if let Some(open) = open(certificates.as_ref()) {
         tracing::warn!("{open}");
     }
     Ok(certificates)
+}
+
+/// As [`certificates`], without a line in the log.
+pub(crate) fn read_certificates(config: &NodeConfig) -> Result<Option<Certificates>, String> {
+    if config.tls.is_empty() {
+        return Ok(None);
+    }
+    let owner = Peer::node(config.certified_cluster(), config.node_id);
+    Certificates::open(&config.tls, Some(owner)).map(Some).map_err(|error| {
+        let holder = Certificates::open(&config.tls, None).ok().and_then(|found| found.holder());
+        match holder.filter(|holder| holder.cluster != config.certified_cluster()) {
+            Some(Peer { cluster, .. }) => format!(
+                "tls: {error}. If this cluster is restored from a backup of that one, set cluster_in_certificates = {cluster:?}"
+            ),
+            None => format!("tls: {error}"),
+        }
+    })
 }
 
 /// Describes what anyone who reaches the ports can access. `None`: every connection needs TLS.

@@ -60,6 +60,22 @@ impl DirectoryLock {
         sign(&mut file).map_err(failed)?;
         Ok(Self { _file: file })
     }
+
+    /// Keeps nodes out of a data directory, and writes nothing. `None`: it has no lock file, as a copy may not.
+    pub(super) fn to_read(directory: &Path) -> Result<Option<Self>, LockError> {
+        let failed = |error| LockError::Io { directory: directory.to_owned(), error };
+        let mut file = match File::open(directory.join(FILE)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            opened => opened.map_err(failed)?,
+        };
+        match file.try_lock_shared() {
+            Ok(()) => Ok(Some(Self { _file: file })),
+            Err(TryLockError::WouldBlock) => {
+                Err(LockError::InUse { directory: directory.to_owned(), holder: holder(&mut file) })
+            }
+            Err(TryLockError::Error(error)) => Err(failed(error)),
+        }
+    }
 }
 
 fn sign(file: &mut File) -> io::Result<()> {

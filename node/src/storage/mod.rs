@@ -11,6 +11,7 @@
 
 pub mod acknowledgements;
 pub mod applied_log;
+pub(crate) mod backup_note;
 pub mod clock_note;
 pub(crate) mod codec;
 mod directory;
@@ -20,6 +21,7 @@ pub mod identity;
 pub mod limits;
 mod lock;
 pub mod log;
+mod read_only;
 mod real_disk;
 mod secret_file;
 pub mod snapshot;
@@ -30,6 +32,8 @@ pub mod usage;
 pub use disk::{Disk, DiskFile, DiskSpace};
 pub use identity::{DiskId, Identity, IdentityError};
 pub use lock::{DirectoryLock, LockError};
+pub(crate) use read_only::ReadOnlyDisk;
+pub(crate) use real_disk::open_to_write;
 pub use real_disk::{RealDisk, open_to_read};
 pub use secret_file::{read_secret, write_secret};
 pub use synced_by::{SyncFile, SyncedBy};

@@ -2,7 +2,7 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 
@@ -38,6 +38,11 @@ impl RealDisk {
         self.sync_dir("")
     }
 
+    /// As [`Disk::create`], for a file that only its owner may read.
+    pub(crate) fn create_private(&self, path: &str) -> io::Result<Arc<dyn DiskFile>> {
+        open(OpenOptions::new().write(true).create_new(true).mode(0o600), self.path(path)?)
+    }
+
     fn path(&self, relative: &str) -> io::Result<PathBuf> {
         let path = Path::new(relative);
         if path.components().all(|part| matches!(part, Component::Normal(_))) {
@@ -54,6 +59,11 @@ impl RealDisk {
 /// Opens a file that belongs to no data directory, only for reading.
 pub fn open_to_read(path: &Path) -> io::Result<Arc<dyn DiskFile>> {
     open(OpenOptions::new().read(true), path.to_owned())
+}
+
+/// Opens an existing file that belongs to no data directory, only for writing.
+pub(crate) fn open_to_write(path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+    open(OpenOptions::new().write(true), path.to_owned())
 }
 
 impl Disk for RealDisk {

@@ -5,4 +5,5 @@ pub mod clock;
 pub mod member;
 pub mod snapshot;
 pub mod status;
+mod survivor;
 pub mod upgrade;

@@ -14,6 +14,7 @@ use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use serde_json::{Map, Value, json};
 use tempfile::NamedTempFile;
 
+use super::survivor;
 use crate::calls;
 use crate::failure::{Failure, Outcome};
 use crate::output::{Rows, grouped, put_u64};
@@ -25,7 +26,7 @@ use crate::stopping::signalled;
 /// Commands on backups.
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
-    /// Take a backup of the whole ledger from a running cluster
+    /// Take a backup of the whole ledger from a running cluster, or from one stopped member
     Save(SaveArgs),
     /// Check every byte of a backup and show what is in it; needs no cluster
     Status(FileArgs),
@@ -41,6 +42,10 @@ pub struct SaveArgs {
     /// Include the usage record, which may be much larger than the ledger
     #[arg(long)]
     with_usage: bool,
+    /// Read the data directory of one stopped member, if the quorum is lost for good. Includes the usage record, changes nothing in
+    /// the directory, and says what may be missing
+    #[arg(long, value_name = "DIR")]
+    data_dir: Option<PathBuf>,
 }
 
 /// The backup.
@@ -61,18 +66,23 @@ pub struct RestoreArgs {
     /// Set a key, as for `holdfast serve`; may be repeated
     #[arg(long = "set", value_name = "KEY=VALUE", value_parser = service::layer)]
     set: Vec<Layer>,
+    /// For a step before each start of every node: succeed without a restore, unless this node has the lowest id of `members`, its
+    /// directory is empty, and no other member answers that the cluster runs
+    #[arg(long)]
+    if_needed: bool,
 }
 
 /// Runs the command.
 pub fn run(settings: &Settings, command: Command) -> Outcome {
     match command {
-        Command::Save(args) => crate::commands::wait(save(settings, &args.file, args.with_usage)),
+        Command::Save(args) => crate::commands::wait(save(settings, &args)),
         Command::Status(args) => status(settings, &args.file),
         Command::Restore(args) => restore(settings, args),
     }
 }
 
-async fn save(settings: &Settings, path: &Path, with_usage: bool) -> Outcome {
+async fn save(settings: &Settings, args: &SaveArgs) -> Outcome {
+    let path = args.file.as_path();
     if path.symlink_metadata().is_ok() {
         let exists = Failure::failed(format!("{} exists already, and nothing was changed", path.display()));
         return Err(exists.advise("Give another name, or remove the file first."));
@@ -85,7 +95,9 @@ async fn save(settings: &Settings, path: &Path, with_usage: bool) -> Outcome {
         Some(folder) if !folder.as_os_str().is_empty() => folder,
         _ => Path::new("."),
     };
-    let client = calls::client(settings)?;
+    if let Some(data_dir) = &args.data_dir {
+        survivor::check_outside(data_dir, folder)?;
+    }
     // The file name shows that the file is unfinished. Dropping `partial` removes the file.
     let mut partial = tempfile::Builder::new()
         .prefix(&format!("{}.", name.to_string_lossy()))
@@ -97,8 +109,20 @@ async fn save(settings: &Settings, path: &Path, with_usage: bool) -> Outcome {
     if let Ok(style) = ProgressStyle::with_template("{msg} {wide_bar} {elapsed}") {
         bar.set_style(style);
     }
-    let progress = tokio::select! {
-        received = receive(&client, with_usage, &mut partial, &bar) => received?,
+    let writing = async {
+        Outcome::Ok(match &args.data_dir {
+            Some(data_dir) => {
+                let found = survivor::save(data_dir, partial.path(), &bar).await?;
+                (found.revision, found.bytes, Some(found))
+            }
+            None => {
+                let sent = receive(&calls::client(settings)?, args.with_usage, &mut partial, &bar).await?;
+                (sent.revision, sent.bytes, None)
+            }
+        })
+    };
+    let (revision, bytes, salvaged) = tokio::select! {
+        written = writing => written?,
         Ok(signal) = signalled() => return Err(cannot(&format!("stopped by {signal}"))),
     };
     bar.set_message("checking the file");
@@ -109,13 +133,14 @@ async fn save(settings: &Settings, path: &Path, with_usage: bool) -> Outcome {
     put_in_place(partial, folder, path).map_err(|error| cannot(&error))?;
     let mut document = Map::new();
     document.insert("file".into(), path.display().to_string().into());
-    put_u64(&mut document, "revision", progress.revision);
-    put_u64(&mut document, "bytes", progress.bytes);
+    put_u64(&mut document, "revision", revision);
+    put_u64(&mut document, "bytes", bytes);
     put_rows(&mut document, rows.as_ref());
+    let notes = salvaged.map_or(String::new(), |found| survivor::report(&found, &mut document));
     settings.output.show(&document.into(), || {
-        let (revision, bytes) = (grouped(progress.revision), grouped(progress.bytes));
+        let (revision, bytes) = (grouped(revision), grouped(bytes));
         let rows = rows.as_ref().map_or(String::new(), |rows| format!(", usage record: {}", rows_text(rows)));
-        format!("{}: backup at revision {revision}, {bytes} bytes{rows}\n", path.display())
+        format!("{}: backup at revision {revision}, {bytes} bytes{rows}\n{notes}", path.display())
     })
 }
 
@@ -127,7 +152,7 @@ fn put_rows(document: &mut Map<String, Value>, rows: Option<&Range<u64>>) {
     }
 }
 
-fn rows_text(rows: &Range<u64>) -> String {
+pub(super) fn rows_text(rows: &Range<u64>) -> String {
     match rows.is_empty() {
         true => "no rows".to_owned(),
         false => format!("rows {} to {}", grouped(rows.start), grouped(rows.end - 1)),
@@ -186,14 +211,19 @@ fn status(settings: &Settings, path: &Path) -> Outcome {
 }
 
 fn restore(settings: &Settings, args: RestoreArgs) -> Outcome {
-    let RestoreArgs { file, config, set } = args;
+    let RestoreArgs { file, config, set, if_needed } = args;
     let Some(config) = service::configuration::<NodeConfig>(settings, config.as_deref(), set, false)? else {
         return Ok(());
     };
-    let contents = backup::restore(&file, &config)
-        .map_err(|error| Failure::failed(format!("cannot restore the backup: {error}")))?;
+    let cannot = |error| Failure::failed(format!("cannot restore the backup: {error}"));
+    if if_needed && let Some(why) = backup::why_not_needed(&config).map_err(cannot)? {
+        let document = json!({"restored": false, "why": why});
+        return settings.output.show(&document, || format!("nothing to restore: {why}\n"));
+    }
+    let contents = backup::restore(&file, &config).map_err(cannot)?;
     let NodeConfig { cluster_id, node_id, data_dir, .. } = &config;
     let document = json!({
+        "restored": true,
         "cluster_id": cluster_id,
         "node_id": node_id,
         "data_dir": data_dir.display().to_string(),

@@ -255,7 +255,7 @@ impl Context {
     fn recognize(&self, claim: &Claim) -> Result<Caller, Unproven> {
         let Some(secret) = claim.secret else {
             return match &claim.peer {
-                Some(peer) => Caller::of_certificate(peer, &self.cluster_id),
+                Some(peer) => Caller::of_certificate(peer, &self.certified_cluster),
                 None => Err(Unproven::Nothing),
             };
         };

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use holdfast_ledger::BookSnapshot;
 use holdfast_proto::v1::backups_client::BackupsClient;
 use holdfast_proto::{ErrorReason, Failure, v1};
 use tokio::runtime::Handle;
-use tokio::sync::mpsc;
+use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::time::{Instant, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Request, Response, Status};
@@ -15,13 +16,15 @@ use crate::backup::Sending;
 use crate::limits::{BACKUP_MESSAGES_WAITING, BACKUP_POLL};
 use crate::propose::LeaderAt;
 use crate::raft::{MemberStatus, ReadError};
+use crate::storage::backup_note;
 use crate::usage::RowsError;
 
 pub(crate) struct BackupsService {
     pub(crate) cx: Arc<Context>,
 }
 
-type Parts = ReceiverStream<Result<v1::SaveBackupResponse, Status>>;
+type Part = Result<v1::SaveBackupResponse, Status>;
+type Parts = ReceiverStream<Part>;
 
 #[tonic::async_trait]
 impl v1::backups_server::Backups for BackupsService {
@@ -48,34 +51,20 @@ impl BackupsService {
             Failure::new(ErrorReason::Overloaded, message).with_metadata("ceiling", "backups")
         })?;
         self.reach_point(at).await?;
-        let members = self.settled_members(at).await?;
-        let book = self.cx.replica().begin_snapshot();
-        let record = request.get_ref().with_usage.then(|| Arc::clone(self.cx.node.record()));
-        let missing = record.iter().flat_map(|record| record.missing(1..book.header().last_row + 1)).next();
-        if let Some(numbers) = missing {
-            return Err(RowsError::Lacks(numbers).into());
-        }
-        let head = v1::BackupHead {
-            cluster_id: self.cx.cluster_id.clone(),
-            taken_at_ms: self.cx.now_ms(),
-            program: env!("CARGO_PKG_VERSION").to_owned(),
-            members: members.iter().map(encode_member).collect(),
-        };
-        let (parts, stream) = mpsc::channel(BACKUP_MESSAGES_WAITING);
-        let backups = &self.cx.backups;
-        let sending = Sending {
-            disk: backups.disk(),
-            free_bytes_min: backups.free_bytes_min(),
-            head,
-            record,
-            parts,
-            stop: self.cx.stop.clone(),
-            runtime: Handle::current(),
-            _place: place,
-        };
+        let (sending, book, parts) = self.cx.begin_backup(place, request.get_ref().with_usage, at).await?;
+        let (metrics, disk) = (Arc::clone(&self.cx.metrics), self.cx.backups.disk());
+        let (at_s, revision) = (sending.head.taken_at_ms / 1_000, book.header().revision);
         // The task ends by itself when the caller has gone, and when the node stops.
-        drop(tokio::task::spawn_blocking(move || sending.run(book)));
-        Ok(ReceiverStream::new(stream))
+        drop(tokio::task::spawn_blocking(move || {
+            if sending.run(book) {
+                tracing::info!(revision, "sent a backup");
+                if let Err(error) = backup_note::store(disk.as_ref(), at_s) {
+                    tracing::warn!("cannot note the time of the backup: {error}");
+                }
+                metrics.note_backup(at_s);
+            }
+        }));
+        Ok(ReceiverStream::new(parts))
     }
 
     /// Waits until this member has applied every command that was acknowledged before this call.
@@ -125,22 +114,6 @@ impl BackupsService {
         }
     }
 
-    /// The members, once no change of them is under way.
-    async fn settled_members(&self, at: Instant) -> Result<Vec<MemberStatus>, Failure> {
-        loop {
-            let status = self.cx.node.status();
-            if !status.members_change {
-                return Ok(status.members);
-            }
-            if Instant::now() >= at {
-                let message = "the members of the cluster are changing, so no backup was taken; try again when \
-                               `holdfast member list` shows the result";
-                return Err(Failure::new(ErrorReason::DroppedLate, message));
-            }
-            tokio::time::sleep(BACKUP_POLL).await;
-        }
-    }
-
     async fn confirm_point(
         &self,
         request: Request<v1::ReadPointRequest>,
@@ -154,6 +127,59 @@ impl BackupsService {
         }
         self.cx.point(false, at).await?;
         Ok(v1::ReadPointResponse { revision: self.cx.replica().revision() })
+    }
+}
+
+impl Context {
+    /// Freezes this member's book as it is now. [`Sending::run`] then gives the parts of the backup to the receiver.
+    pub(crate) async fn begin_backup(
+        &self,
+        place: OwnedSemaphorePermit,
+        with_usage: bool,
+        at: Instant,
+    ) -> Result<(Sending, BookSnapshot, mpsc::Receiver<Part>), Failure> {
+        let members = self.settled_members(at).await?;
+        let book = self.replica().begin_snapshot();
+        let record = with_usage.then(|| Arc::clone(self.node.record()));
+        let missing = record.iter().flat_map(|record| record.missing(1..book.header().last_row + 1)).next();
+        if let Some(numbers) = missing {
+            return Err(RowsError::Lacks(numbers).into());
+        }
+        let head = v1::BackupHead {
+            cluster_id: self.cluster_id.clone(),
+            taken_at_ms: self.now_ms(),
+            program: env!("CARGO_PKG_VERSION").to_owned(),
+            members: members.iter().map(encode_member).collect(),
+        };
+        let (parts, stream) = mpsc::channel(BACKUP_MESSAGES_WAITING);
+        let backups = &self.backups;
+        let sending = Sending {
+            disk: backups.disk(),
+            free_bytes_min: backups.free_bytes_min(),
+            head,
+            record,
+            parts,
+            stop: self.stop.clone(),
+            runtime: Handle::current(),
+            _place: place,
+        };
+        Ok((sending, book, stream))
+    }
+
+    /// The members, once no change of them is under way.
+    async fn settled_members(&self, at: Instant) -> Result<Vec<MemberStatus>, Failure> {
+        loop {
+            let status = self.node.status();
+            if !status.members_change {
+                return Ok(status.members);
+            }
+            if Instant::now() >= at {
+                let message = "the members of the cluster are changing, so no backup was taken; try again when \
+                               `holdfast member list` shows the result";
+                return Err(Failure::new(ErrorReason::DroppedLate, message));
+            }
+            tokio::time::sleep(BACKUP_POLL).await;
+        }
     }
 }
 

@@ -43,7 +43,15 @@ impl SnapshotWriter {
         }
         let file = disk.create(UNNAMED)?;
         disk.remove(UNNAMED)?;
-        // Its name is removed already, so there is nothing to remove later.
+        Self::onto(disk, file, meta)
+    }
+
+    /// Begins a snapshot in a file of the caller. Nothing is renamed or removed on `disk`.
+    pub(crate) fn onto(
+        disk: &Arc<dyn Disk>,
+        file: Arc<dyn DiskFile>,
+        meta: SnapshotMeta,
+    ) -> Result<Self, SnapshotError> {
         let (disk, path) = (Arc::clone(disk), UNNAMED.to_owned());
         Self::new(Temporary { disk, file, path, renamed: true }, meta)
     }

@@ -1,0 +1,62 @@
+//! Finds out whether a new cluster has begun already. A second restore would begin a second cluster with the same id, and both
+//! would give out the same capacity.
+
+use futures_util::future::join_all;
+use holdfast_proto::v1;
+
+use super::error::BackupError;
+use crate::config::{Member, NodeConfig};
+use crate::peers::grpc::GrpcTransport;
+use crate::peers::transport::{Lane, Transport};
+use crate::raft::limits::PEER_CALL_TIMEOUT;
+use crate::storage::{Identity, RealDisk};
+
+/// Why this node need not restore a backup, if every node of `members` asks this before each start. `None`: it has to.
+///
+/// # Errors
+/// The data directory has the data of another cluster or node, or the certificates cannot be used.
+pub fn why_not_needed(config: &NodeConfig) -> Result<Option<String>, BackupError> {
+    let NodeConfig { cluster_id, node_id, data_dir, members, .. } = config;
+    if data_dir.exists() {
+        let found = Identity::load_expected(&RealDisk::new(data_dir)?, cluster_id, *node_id);
+        let refused = |error| BackupError::Refused(format!("data directory {}: {error}", data_dir.display()));
+        if found.map_err(refused)?.is_some() {
+            return Ok(Some(format!("{} belongs to cluster {cluster_id:?} already", data_dir.display())));
+        }
+    }
+    match members.iter().map(|member| member.id).min().filter(|first| first != node_id) {
+        Some(first) => Ok(Some(format!("node {first} begins the cluster, and this node is added to it"))),
+        None => runs_already(config),
+    }
+}
+
+/// Says which other node of `members` answers that it is a member of the configured cluster.
+pub(super) fn runs_already(config: &NodeConfig) -> Result<Option<String>, BackupError> {
+    let others: Vec<&Member> = config.members.iter().filter(|member| member.id != config.node_id).collect();
+    if others.is_empty() {
+        return Ok(None);
+    }
+    let certificates = crate::serve::read_certificates(config).map_err(BackupError::Refused)?;
+    let transport = GrpcTransport::new(certificates);
+    let question = v1::IdentifyRequest { cluster_id: config.cluster_id.clone(), ..Default::default() };
+    let ask = async |member: &&Member| {
+        let peer = transport.peer(member.id, &member.peer, Lane::Control);
+        let answer = peer.identify(question.clone(), PEER_CALL_TIMEOUT).await.ok()?;
+        (!answer.members.is_empty()).then(|| {
+            format!(
+                "cluster {:?} runs already: node {} at {} is a member",
+                config.cluster_id, member.id, member.peer
+            )
+        })
+    };
+    let asking = || {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let answers = runtime.block_on(join_all(others.iter().map(ask)));
+        // The look-up of a name may still wait.
+        runtime.shutdown_background();
+        Ok(answers.into_iter().flatten().next())
+    };
+    // The caller's thread may belong to another runtime.
+    std::thread::scope(|scope| scope.spawn(asking).join())
+        .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+}

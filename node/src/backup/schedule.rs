@@ -1,0 +1,133 @@
+//! Takes backups by itself.
+//!
+//! Each node with `backup.dir` writes its own files, whoever leads. The names of these files are all the state of the schedule. So
+//! a restart or another leader causes neither an extra backup nor a gap.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::task::spawn_blocking;
+use tokio::time::{Instant, sleep};
+
+use super::folder::Folder;
+use crate::api::Context;
+use crate::config::BackupPolicy;
+use crate::limits::{BACKUP_AHEAD_S, BACKUP_DUE_POLL, BACKUP_RETRY_MAX, BACKUP_RETRY_MIN};
+use crate::storage::backup_note;
+
+/// Sets the metrics of backups, and follows the schedule until the node stops.
+pub(crate) async fn keep_schedule(cx: Arc<Context>, policy: BackupPolicy) {
+    let mut stop = cx.stop.clone();
+    let disk = cx.backups.disk();
+    let sent_s = blocking(move || backup_note::load(disk.as_ref())).await.ok().flatten();
+    cx.metrics.note_backup(sent_s.unwrap_or(0));
+    if policy.dir.as_os_str().is_empty() {
+        return;
+    }
+    cx.metrics.backup_interval.set(Duration::from_millis(policy.every_ms).as_secs_f64());
+    let folder = Folder::new(policy.dir.clone(), &cx.cluster_id, cx.node_id);
+    let schedule = Schedule { cx, policy, folder };
+    tokio::select! {
+        biased;
+        _ = stop.wait_for(|stop| *stop) => {}
+        () = schedule.run() => {}
+    }
+}
+
+struct Schedule {
+    cx: Arc<Context>,
+    policy: BackupPolicy,
+    folder: Folder,
+}
+
+impl Schedule {
+    async fn run(&self) {
+        let folder = self.folder.clone();
+        // If the directory cannot be read, the first backup fails and says why.
+        let times = blocking(move || folder.times()).await.unwrap_or_default();
+        let mut last_s = times.into_iter().rfind(|at_s| !self.is_ahead(*at_s)).unwrap_or(0);
+        self.cx.metrics.note_backup(last_s);
+        let mut pause = BACKUP_RETRY_MIN;
+        loop {
+            while !self.is_due(last_s) {
+                sleep(BACKUP_DUE_POLL).await;
+            }
+            match self.take().await {
+                Ok(at_s) => (last_s, pause) = (at_s, BACKUP_RETRY_MIN),
+                Err(error) => {
+                    self.fail("the backup failed; the node tries again", &error);
+                    sleep(pause.min(Duration::from_millis(self.policy.every_ms))).await;
+                    pause = (pause * 2).min(BACKUP_RETRY_MAX);
+                }
+            }
+        }
+    }
+
+    /// Whether a time comes from a clock that was ahead. The schedule must not wait for it.
+    fn is_ahead(&self, at_s: u64) -> bool {
+        at_s > self.cx.node.now_ms() / 1_000 + BACKUP_AHEAD_S
+    }
+
+    fn is_due(&self, last_s: u64) -> bool {
+        self.cx.node.now_ms() >= last_s * 1_000 + self.policy.every_ms || self.is_ahead(last_s)
+    }
+
+    /// Waits until this node has a leader, and has applied what the members had when the wait began. Otherwise a member that is cut
+    /// off would write the same old book again and again, and look healthy. It goes by the heartbeats, since a node of a closed
+    /// cluster without TLS has no credential with which to ask the leader.
+    async fn catch_up(&self) {
+        let node = &self.cx.node;
+        let mut wanted = u64::MAX;
+        loop {
+            if node.leader().is_some() {
+                // A new leader may have removed the end of the log.
+                wanted = wanted.min(node.newest_acknowledged());
+                if node.status().applied_index >= Some(wanted) {
+                    return;
+                }
+            } else {
+                wanted = u64::MAX;
+            }
+            sleep(BACKUP_DUE_POLL).await;
+        }
+    }
+
+    /// Takes one backup, and then removes old ones. Returns its time, in seconds since the Unix epoch.
+    async fn take(&self) -> io::Result<u64> {
+        let cx = &self.cx;
+        let place = loop {
+            self.catch_up().await;
+            match cx.backups.place() {
+                Some(place) => break place,
+                None => sleep(BACKUP_DUE_POLL).await,
+            }
+        };
+        let begun = cx.begin_backup(place, self.policy.with_usage, Instant::now() + cx.bounds.deadline).await;
+        let (sending, book, mut parts) = begun.map_err(|failure| io::Error::other(failure.message))?;
+        let (at_s, revision) = (sending.head.taken_at_ms / 1_000, book.header().revision);
+        drop(spawn_blocking(move || sending.run(book)));
+        // The directory may be on the node's own disk, which needs room for the log and the next snapshot.
+        let needed_bytes = cx.node.disk_usage().map_or(0, |usage| usage.needed_bytes);
+        let free_bytes_min = needed_bytes.max(cx.backups.free_bytes_min());
+        let folder = self.folder.clone();
+        let add = move || folder.add(at_s, std::iter::from_fn(|| parts.blocking_recv()), free_bytes_min);
+        let path = blocking(add).await?;
+        tracing::info!(file = %path.display(), revision, "wrote and checked a backup");
+        let (folder, keep) = (self.folder.clone(), self.policy.keep);
+        if let Err(error) = blocking(move || folder.prune(at_s, keep)).await {
+            self.fail("old backups cannot be removed", &error);
+        }
+        cx.metrics.note_backup(at_s);
+        Ok(at_s)
+    }
+
+    fn fail(&self, what: &str, error: &io::Error) {
+        self.cx.metrics.backup_failures.inc();
+        tracing::error!(directory = %self.policy.dir.display(), "{what}: {error}");
+    }
+}
+
+async fn blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
+    spawn_blocking(work).await.map_err(io::Error::other)?
+}
