@@ -7,19 +7,20 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
 
-use bytes::Bytes;
 use http_body_util::Full;
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper::rt::{Read, Write};
 use parking_lot::Mutex;
 use tokio::task::coop::unconstrained;
 
+use crate::Pieces;
+
 /// Rounds of one poll, before other tasks may run.
 const ROUNDS_MAX: usize = 8;
 
 /// Both halves of a connection. Dropping it closes the connection.
 pub(crate) struct Driven {
-    pub(crate) sender: SendRequest<Full<Bytes>>,
+    pub(crate) sender: SendRequest<Full<Pieces>>,
     /// `None` once the connection has ended. hyper reports its error to the request or to the body.
     io: Option<Pin<Box<dyn Future<Output = hyper::Result<()>> + Send + Sync>>>,
     relay: Arc<Relay>,

@@ -3,6 +3,7 @@
 
 mod connector;
 mod driven;
+mod pieces;
 mod pool;
 mod proxy;
 mod stream;
@@ -19,6 +20,7 @@ use hyper_util::client::legacy::Client;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 
 pub use connector::Connector;
+pub use pieces::Pieces;
 pub use pool::{Pool, PooledBody, SendError};
 pub use proxy::Proxy;
 pub use stream::Stream;

@@ -24,7 +24,7 @@ use crate::connector::Failure;
 use crate::driven::Driven;
 use crate::proxy::is_https;
 use crate::stream::is_unread;
-use crate::{Connector, Proxy, Trust, with_causes};
+use crate::{Connector, Pieces, Proxy, Trust, with_causes};
 
 /// How often the pool closes connections that the server has closed, or that were idle for too long.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
@@ -111,7 +111,13 @@ impl Pool {
 
     /// Sends a request whose address has only a path and a query. Returns as soon as the head of the answer is there. A request is
     /// sent again only if the server has closed an idle connection without reading it.
-    pub async fn send(&self, mut request: Request<Full<Bytes>>) -> Result<Response<PooledBody>, SendError> {
+    pub async fn send(&self, request: Request<Full<Bytes>>) -> Result<Response<PooledBody>, SendError> {
+        self.send_pieces(request.map(|body| body.into_inner().unwrap_or_default().into())).await
+    }
+
+    /// As [`Pool::send`], with a body in pieces.
+    pub async fn send_pieces(&self, request: Request<Pieces>) -> Result<Response<PooledBody>, SendError> {
+        let mut request = request.map(Full::new);
         if let Some(host) = &self.host {
             request.headers_mut().insert(HOST, host.clone());
         }
