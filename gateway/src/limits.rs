@@ -13,6 +13,13 @@ pub const EVENT_BYTES_MAX: usize = 8 << 20;
 /// than its text.
 pub const BODY_FIELDS_MAX: usize = 1_000;
 
+/// A body of this size is read on another thread. A smaller one usually takes less than 0.1 ms, and changing the thread takes time too.
+pub const LARGE_BODY_BYTES: usize = 128 << 10;
+
+/// A body gets room for its announced length once that is at most this many times what has arrived. From then on it is not moved in
+/// memory. The length alone must not get room, since announcing costs a caller nothing.
+pub const BODY_ROOM_FACTOR: u64 = 16;
+
 /// While all connections are taken, the gateway checks this often whether one has been silent for too long.
 pub const SEAT_PAUSE: Duration = Duration::from_millis(100);
 

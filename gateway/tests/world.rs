@@ -130,6 +130,16 @@ impl World {
     ) -> Option<Door> {
         let runtime =
             tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
+        self.serve_on(runtime, config, receipts).await
+    }
+
+    /// As [`World::serve`], on this runtime.
+    pub async fn serve_on(
+        &self,
+        runtime: Runtime,
+        config: GatewayConfig,
+        receipts: Option<Arc<dyn OperationReceipts>>,
+    ) -> Option<Door> {
         let gateway = runtime.spawn(Gateway::bind(config)).await.unwrap().unwrap();
         let gateway = receipts.into_iter().fold(gateway, Gateway::with_receipts);
         let address = gateway.address().unwrap();

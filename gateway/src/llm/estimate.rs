@@ -55,7 +55,7 @@ pub fn estimate(form: Form, body: &Body, completion_default: u64) -> Result<Esti
     }
     let mut size = Size::default();
     for field in form.spec().prompt_fields {
-        size.add(body.read::<Size>(field)?.unwrap_or_default());
+        size.add(body.size_of(field)?);
     }
     let bound = bound_of(form, body)?;
     let mut choices = 1;

@@ -28,7 +28,6 @@ mod estimate;
 mod events;
 mod media;
 mod openai;
-mod places;
 mod rewrite;
 mod size;
 mod spec;
@@ -48,7 +47,7 @@ pub(crate) use batches::{
 };
 pub use body::{Body, BodyError};
 pub use cost::bill_of_answer;
-pub(crate) use cost::{Asked, Pricing, is_priced_option, other_models};
+pub(crate) use cost::{Asked, Pricing, is_priced_option};
 pub use estimate::{Estimate, bound_of, estimate, estimator_digest, satisfies_estimator};
 pub use events::{Events, data_of};
 pub(crate) use media::{Media, MediaAnswer, Medium, Multipart};

@@ -33,6 +33,9 @@ pub(super) const SEALED_FIELDS: [&str; 4] =
 /// The field with a picture that the model has made, or with the result of a tool.
 const RESULT_FIELD: &str = "result";
 
+/// The field that gives the type of the files in its object.
+pub(super) const MEDIA_TYPE_FIELD: &str = "media_type";
+
 /// Fields of an answer that the model did not write.
 const LABELS: [&str; 14] = [
     "id",
@@ -76,6 +79,21 @@ pub(super) struct Size {
 }
 
 impl Size {
+    /// In a prompt that is a list of tokens, a number is one token. Elsewhere in a prompt it takes about one.
+    pub(super) const NUMBER: Size = Size { text_bytes: TEXT_BYTES_PER_TOKEN, media: 0, untyped_bytes: 0 };
+
+    /// A string of a prompt, in the field `name`. Only fields that may have something else than text need more than its length.
+    pub(super) fn of_string<'a>(
+        name: &str,
+        length: usize,
+        text: impl FnOnce() -> Option<Cow<'a, str>>,
+    ) -> Option<Size> {
+        match Field::named(name) {
+            Field::Text => Some(Size::text(length)),
+            field => Some(SizeVisitor { field, is_answer: false }.string(&text()?)),
+        }
+    }
+
     pub(super) fn add(&mut self, other: Size) {
         self.text_bytes = self.text_bytes.saturating_add(other.text_bytes);
         self.media = self.media.saturating_add(other.media);
@@ -122,6 +140,33 @@ impl Size {
         };
         self.add(Size::text((tokens.min(FILE_TOKENS_MAX) * TEXT_BYTES_PER_TOKEN) as usize));
         self
+    }
+}
+
+/// Adds up the members of an object in a prompt.
+#[derive(Default)]
+pub(super) struct ObjectSize {
+    size: Size,
+    /// The text of its last [`MEDIA_TYPE_FIELD`].
+    pub(super) media_type: Option<String>,
+}
+
+impl ObjectSize {
+    pub(super) fn add(&mut self, name: &str, value: Size) {
+        self.size.add(Size::text(name.len()));
+        self.add_value(name, value);
+    }
+
+    fn add_value(&mut self, name: &str, value: Size) {
+        self.size.add(match name {
+            "file_data" => value.typed("application/pdf"),
+            "input_audio" => value.typed("audio"),
+            _ => value,
+        });
+    }
+
+    pub(super) fn end(self) -> Size {
+        self.media_type.map_or(self.size, |media_type| self.size.typed(&media_type))
     }
 }
 
@@ -183,9 +228,23 @@ struct SizeVisitor {
 }
 
 impl SizeVisitor {
-    /// In a prompt that is a list of tokens, a number is one token. Elsewhere in a prompt it takes about one.
     fn number(self) -> Size {
-        if self.is_answer { Size::default() } else { Size::text(TEXT_BYTES_PER_TOKEN as usize) }
+        if self.is_answer { Size::default() } else { Size::NUMBER }
+    }
+
+    fn string(self, text: &str) -> Size {
+        let is_address = || text.starts_with("https://") || text.starts_with("http://");
+        // A shorter result takes fewer tokens as text than as a picture.
+        let is_long = || tokens_of_text(text.len() as u64) > MEDIA_TOKENS;
+        match self.field {
+            Field::Media if is_media(text) && !self.is_answer => Size::file(text),
+            Field::Media if is_media(text) => Size { media: 1, ..Size::default() },
+            Field::Media if is_address() => Size { media: 1, ..Size::text(text.len()) },
+            Field::Result if is_long() && is_media(text) => Size { media: 1, ..Size::default() },
+            // Base64 has four characters for three bytes.
+            Field::Sealed if is_media(text) => Size::text(text.len().div_ceil(4) * 3),
+            _ => Size::text(text.len()),
+        }
     }
 }
 
@@ -203,8 +262,13 @@ fn is_media(text: &str) -> bool {
         Some(rest) => rest.split_once(";base64,").map(|(_, encoded)| encoded),
         None => Some(text).filter(|text| text.len() > 64),
     };
-    let is_base64 = |byte: u8| byte.is_ascii_alphanumeric() || b"+/=-_\r\n".contains(&byte);
-    encoded.is_some_and(|encoded| encoded.bytes().all(is_base64))
+    // Without branches within a block, the compiler looks at many bytes at a time.
+    let is_base64 = |byte: u8| {
+        let is_sign = b"+/=-_\r\n".iter().fold(false, |is_any, sign| is_any | (*sign == byte));
+        ((byte | 0x20).wrapping_sub(b'a') < 26) | (byte.wrapping_sub(b'0') < 10) | is_sign
+    };
+    let is_encoded = |block: &[u8]| block.iter().fold(true, |are_all, byte| are_all & is_base64(*byte));
+    encoded.is_some_and(|encoded| encoded.as_bytes().chunks(256).all(is_encoded))
 }
 
 impl<'de> Visitor<'de> for SizeVisitor {
@@ -215,18 +279,7 @@ impl<'de> Visitor<'de> for SizeVisitor {
     }
 
     fn visit_str<E>(self, text: &str) -> Result<Size, E> {
-        let is_address = || text.starts_with("https://") || text.starts_with("http://");
-        // A shorter result takes fewer tokens as text than as a picture.
-        let is_long = || tokens_of_text(text.len() as u64) > MEDIA_TOKENS;
-        Ok(match self.field {
-            Field::Media if is_media(text) && !self.is_answer => Size::file(text),
-            Field::Media if is_media(text) => Size { media: 1, ..Size::default() },
-            Field::Media if is_address() => Size { media: 1, ..Size::text(text.len()) },
-            Field::Result if is_long() && is_media(text) => Size { media: 1, ..Size::default() },
-            // Base64 has four characters for three bytes.
-            Field::Sealed if is_media(text) => Size::text(text.len().div_ceil(4) * 3),
-            _ => Size::text(text.len()),
-        })
+        Ok(self.string(text))
     }
 
     fn visit_u64<E>(self, _: u64) -> Result<Size, E> {
@@ -258,29 +311,21 @@ impl<'de> Visitor<'de> for SizeVisitor {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<Size, A::Error> {
-        let (mut size, mut media_type) = (Size::default(), None);
+        let mut size = ObjectSize::default();
         while let Some(name) = fields.next_key::<Name<'de>>()? {
             let name = name.as_str();
-            if self.is_answer && LABELS.contains(&name) {
-                fields.next_value::<IgnoredAny>()?;
-                continue;
+            let inner = SizeVisitor { field: Field::named(name), ..self };
+            match self.is_answer {
+                true if LABELS.contains(&name) => _ = fields.next_value::<IgnoredAny>()?,
+                true => size.add_value(name, fields.next_value_seed(inner)?),
+                false if name == MEDIA_TYPE_FIELD => {
+                    let value = fields.next_value::<Value>()?;
+                    size.add(name, Size::deserialize(&value).unwrap_or_default());
+                    size.media_type = value.as_str().map(str::to_owned);
+                }
+                false => size.add(name, fields.next_value_seed(inner)?),
             }
-            if !self.is_answer {
-                size.add(Size::text(name.len()));
-            }
-            if name == "media_type" && !self.is_answer {
-                let value = fields.next_value::<Value>()?;
-                size.add(Size::deserialize(&value).unwrap_or_default());
-                media_type = value.as_str().map(str::to_owned);
-                continue;
-            }
-            let inner = fields.next_value_seed(SizeVisitor { field: Field::named(name), ..self })?;
-            size.add(match name {
-                "file_data" => inner.typed("application/pdf"),
-                "input_audio" => inner.typed("audio"),
-                _ => inner,
-            });
         }
-        Ok(media_type.map_or(size, |media_type| size.typed(&media_type)))
+        Ok(size.end())
     }
 }

@@ -1,6 +1,6 @@
 //! Where bodies name objects that a provider has stored for an earlier request.
 
-use super::places::Place;
+use super::body::Place;
 
 /// A place in a request for the id of a stored object.
 pub(crate) struct Reference {

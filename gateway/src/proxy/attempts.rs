@@ -11,7 +11,6 @@ use holdfast_client::{Amounts, Unit};
 use super::answering::Last;
 use super::exchange::Caller;
 use super::job::Job;
-use super::models::with_models_of;
 use super::outgoing::{Added, Outgoing};
 use crate::upstream::{Takes, Upstream, UpstreamSlot};
 
@@ -112,7 +111,7 @@ impl Job {
         let mut takes = if has_added { upstream.takes_for(self.model()) } else { Takes::default() };
         let mut corrected = None;
         loop {
-            let body = self.body.with_files(with_models_of(upstream, self.body.for_upstream(takes, added)));
+            let body = self.body.for_upstream(takes, added, &upstream.config.aliases);
             if self.candidates.is_empty() && added == Added::default() {
                 // The body is not sent again, so its memory is freed right after sending.
                 self.body = Outgoing::default();

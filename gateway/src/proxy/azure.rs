@@ -54,7 +54,7 @@ pub(super) fn deployment_in(path: &str) -> Option<String> {
 /// The body of a request with its deployment as the model. A body that is not a JSON object, such as an upload, stays as it is.
 pub(super) fn with_model(head: &Parts, bytes: Bytes) -> Bytes {
     let Some(Deployment(name)) = head.extensions.get() else { return bytes };
-    let Ok(mut body) = Body::parse(&bytes) else { return bytes };
+    let Ok(mut body) = Body::of(bytes.clone()) else { return bytes };
     if body.read::<String>("model").is_ok_and(|model| model.as_ref() == Some(name)) {
         return bytes;
     }

@@ -10,11 +10,10 @@ use axum::http::StatusCode;
 use axum::http::header::{CONTENT_ENCODING, CONTENT_TYPE, HeaderMap, RETRY_AFTER};
 use axum::http::request::Parts;
 use axum::response::Response;
-use bytes::Bytes;
 use holdfast_ceiling::Permit;
 use holdfast_client::core::OperationEnd;
 use holdfast_client::{Amounts, TenantId};
-use holdfast_https::PooledBody;
+use holdfast_https::{Pieces, PooledBody};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
@@ -118,7 +117,7 @@ impl Job {
     pub(super) async fn ask(
         &mut self,
         upstream: &Upstream,
-        body: Bytes,
+        body: Pieces,
         corrected: Option<Takes>,
         mut caller: Caller,
     ) -> Attempt {
@@ -247,7 +246,7 @@ impl Job {
         answer: Response<PooledBody>,
         mut caller: Caller,
         upstream: &Upstream,
-        sent: Bytes,
+        sent: Pieces,
     ) -> Attempt {
         let proxy = Arc::clone(&self.proxy);
         let (head, body) = answer.into_parts();

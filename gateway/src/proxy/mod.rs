@@ -16,6 +16,7 @@ mod named;
 mod outgoing;
 mod path;
 mod prices;
+mod reading;
 mod replay;
 mod request;
 mod state;
@@ -50,11 +51,11 @@ use crate::answer::{Agent, ErrorAnswer, Style, shown};
 use crate::config::{PathRule, Requests};
 use crate::identity::{Caller, seat};
 use crate::lazy_timeout::lazy_timeout;
-use crate::limits::KEY_TRIES_MAX;
+use crate::limits::{BODY_ROOM_FACTOR, KEY_TRIES_MAX};
 use crate::llm::{Api, Form, PathKind, estimator_digest, satisfies_estimator};
-use crate::upstream::{FreeSlot, Target};
+use crate::upstream::FreeSlot;
 use exchange::Exchange;
-use models::Models;
+use reading::{Arrived, Read, Sender};
 use replay::{Begun, InProgress};
 use request::Key;
 
@@ -113,58 +114,24 @@ async fn handle(
         Some(_) => Box::pin(media::unpack(&mut head.headers, bytes)).await?,
         None => (bytes, None),
     };
-    let bytes = azure::with_model(&head, bytes);
     let policy = proxy.admission.awaited_policy().await;
-    let named = policy.as_ref().map(|policy| named::labels(&head.headers, policy.plan())).transpose()?;
-    let labels = SentLabels { named: named.unwrap_or_default(), of_credential: of_credential.clone() };
-    let user = match user {
-        None if *names_users => {
-            named::user(&head.headers, &proxy.config.requests.user_header, rule.read_as(), &bytes)?
-        }
-        own => own.clone(),
-    };
-    // It may have a person's address, which the provider need not know.
-    if let Some(header) = &proxy.user_header {
-        head.headers.remove(header);
-    }
-    let user_name = user.as_ref().map_or("", |user| user.as_str());
-    let whose = [tenant.as_str(), user_name, rule.path.as_str()];
-    let key = Key::read(&head, &whose, &labels, &bytes)?;
-    let fingerprint = request::fingerprint(&head, &whose, &labels, &bytes);
-    let mut parsed =
-        media::read(rule, &head.headers, (bytes, upload), proxy.config.requests.completion_tokens)?;
-    proxy.stored_ids.claim(
-        &mut ids,
-        (tenant, api),
-        &mut parsed,
-        budget_end::counts_tokens(head.uri.path()),
-    )?;
-    let home = ids.as_ref().map(|ids| ids.home).unwrap_or_default();
-    let target = Target {
-        api,
-        path: head.uri.path(),
-        form: parsed.form,
-        model: parsed.model.as_ref(),
-        body: &parsed.bytes,
-        home,
-    };
-    let mut upstreams = proxy.upstreams.for_request(&proxy.config, target)?;
-    let policy =
-        policy.ok_or_else(|| ErrorAnswer::ledger_unavailable("the gateway has not read the plan yet"))?;
-    let route = rule.route.parse().map_err(|error| ErrorAnswer::invalid(&format!("route {error}")))?;
-    let mut request = command::Request {
-        tenant: tenant.clone(),
-        user,
-        route,
-        model: parsed.model.clone(),
-        region: proxy.region.clone(),
-        amounts: Amounts::NONE,
-        minimum: Amounts::NONE,
-        hold_ttl_ms: None,
-    };
-    let models = Models::of(&policy, &request, &labels, &parsed);
+    let (user, of_credential) = (user.clone(), of_credential.clone());
+    let sender = Sender { tenant: tenant.clone(), user, names_users: *names_users, of_credential };
+    let arrived = Arrived { head, api, sender, ids, bytes, upload, memory, policy };
+    let Read {
+        mut head,
+        mut parsed,
+        mut request,
+        mut upstreams,
+        models,
+        labels,
+        policy,
+        key,
+        fingerprint,
+        ids,
+        memory,
+    } = arrived.read(proxy, rule).await?;
     let note = |problem: &ErrorAnswer| proxy.notices.refused(tenant, models.said(), problem);
-    models.choose(&head.uri, &mut parsed, &mut request, &mut upstreams).inspect_err(note)?;
     budget_end::set_least(&mut parsed, &head, rule, &policy, &request);
     check_estimator(&policy, &request)?;
     let price =
@@ -220,14 +187,16 @@ async fn handle(
     // The exchange continues if the caller hangs up, since what runs has to be settled.
     let (answer, answered) = oneshot::channel();
     proxy.tasks.spawn(Box::pin(exchange.run(answer)).map(|()| drop(slots)).in_current_span());
-    let gone = |_| {
-        ErrorAnswer::new(
-            StatusCode::INTERNAL_SERVER_ERROR,
-            "internal",
-            "the gateway has failed to process the request",
-        )
-    };
-    answered.await.map_err(gone)?
+    answered.await.map_err(|_| failed())?
+}
+
+/// The answer if a task of the request has ended without a result.
+fn failed() -> ErrorAnswer {
+    ErrorAnswer::new(
+        StatusCode::INTERNAL_SERVER_ERROR,
+        "internal",
+        "the gateway has failed to process the request",
+    )
 }
 
 /// The gateway reads bodies, and cannot read compressed ones.
@@ -266,7 +235,8 @@ async fn arrive(proxy: &Proxy, tenant: &TenantId, mut body: Body) -> Result<(Byt
         let detail = format!("the body is too large: it has more than {body_bytes_max} bytes");
         ErrorAnswer::new(StatusCode::PAYLOAD_TOO_LARGE, "body_too_large", detail)
     };
-    if body.size_hint().lower() > body_bytes_max {
+    let announced = body.size_hint().lower();
+    if announced > body_bytes_max {
         return Err(too_large());
     }
     let until = Instant::now() + Duration::from_millis(arrival_ms);
@@ -284,6 +254,9 @@ async fn arrive(proxy: &Proxy, tenant: &TenantId, mut body: Body) -> Result<(Byt
         }
         let grown = lazy_timeout(until - Instant::now(), memory.grow(data.len() as u64)).await;
         grown.unwrap_or_else(|_| Err(proxy.body_memory.no_room())).map_err(ErrorAnswer::gateway_busy)?;
+        if length.saturating_mul(BODY_ROOM_FACTOR) >= announced {
+            whole.reserve((announced as usize).saturating_sub(whole.len()));
+        }
         whole.extend_from_slice(&data);
         if body.is_end_stream() {
             return Ok((whole.freeze(), memory));

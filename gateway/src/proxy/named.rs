@@ -47,7 +47,7 @@ pub(super) fn user(
     headers: &HeaderMap,
     header: &str,
     form: Form,
-    body: &[u8],
+    body: Option<&Body>,
 ) -> Result<Option<UserId>, ErrorAnswer> {
     let name = |place: &str, text: &str| {
         text.parse().map(Some).map_err(|error| ErrorAnswer::invalid(&format!("{place} {error}")))
@@ -55,10 +55,7 @@ pub(super) fn user(
     if let Some(text) = only_value(headers, header)? {
         return name(&format!("the header {header}"), text);
     }
-    if form == Form::Plain {
-        return Ok(None);
-    }
-    let Some((field, value)) = form.spec().api.user_in(&Body::parse(body)?) else { return Ok(None) };
+    let Some((field, value)) = body.and_then(|body| form.spec().api.user_in(body)) else { return Ok(None) };
     let not_text = || ErrorAnswer::invalid(&format!("{field} must be a text, since it names the user"));
     name(&field, value.as_str().ok_or_else(not_text)?)
 }
@@ -152,7 +149,8 @@ limits: { runs: { scope: tenant+run, unit: requests, bucket: { amount: 1 } } }
     #[test]
     fn each_api_has_its_field_for_the_user() {
         let read = |all: &[(&'static str, &str)], form, body: &str| {
-            let user = user(&headers(all), "X-Who", form, body.as_bytes());
+            let body = Body::parse(body.as_bytes()).ok().filter(|_| form != Form::Plain);
+            let user = user(&headers(all), "X-Who", form, body.as_ref());
             user.map_or_else(
                 |problem| problem.detail().to_owned(),
                 |user| user.map_or(String::new(), |user| user.to_string()),

@@ -6,8 +6,11 @@
 //!
 //! Some servers ignore the newer name without a word. After one of them has overrun a limit, it gets the limit under both names.
 
+use std::collections::BTreeMap;
+
 use axum::http::StatusCode;
 use bytes::Bytes;
+use holdfast_https::Pieces;
 
 use super::request::ParsedRequest;
 use crate::config::CompletionBound;
@@ -33,9 +36,11 @@ pub(super) struct Added {
 /// The body of a request.
 #[derive(Debug, Default)]
 pub(super) struct Outgoing {
-    /// With the fields of [`Takes::default`].
+    /// With the fields of [`Takes::default`]. `None` if it is forwarded unread.
+    body: Option<Body>,
+    /// The body if it is forwarded unread, otherwise empty.
     bytes: Bytes,
-    /// The files, if `bytes` has the fields of a multipart body.
+    /// The files, if `body` has the fields of a multipart body.
     upload: Option<Box<Multipart>>,
     added: Added,
     /// The limit of the completion, if only a server that knows the newer name keeps to it.
@@ -45,8 +50,7 @@ pub(super) struct Outgoing {
 }
 
 impl Outgoing {
-    /// Takes the body out of a request. This frees the memory of the parsed body while the answer arrives, which can take
-    /// minutes.
+    /// Takes the body out of a request. So its memory can be freed while the answer arrives, which can take minutes.
     ///
     /// # Errors
     /// If `stream_options` is not an object.
@@ -67,7 +71,14 @@ impl Outgoing {
         let is_lone =
             parsed.form.bound_fields().contains(&bound) && matches!(body.read_whole(OLDER_BOUND), Ok(None));
         let lone_bound = body.read_whole(bound).ok().flatten().filter(|_| is_lone);
-        Ok(Outgoing { bytes: body.to_bytes(), upload: parsed.upload.take(), added, lone_bound, hides_usage })
+        Ok(Outgoing {
+            body: Some(body),
+            bytes: Bytes::new(),
+            upload: parsed.upload.take(),
+            added,
+            lone_bound,
+            hides_usage,
+        })
     }
 
     /// The fields that the gateway adds. `ignores_bound`: the upstream has ignored the newer name of the limit.
@@ -80,22 +91,36 @@ impl Outgoing {
         self.lone_bound
     }
 
-    /// The bytes to send: those of [`Outgoing::for_upstream`], with the files of an upload.
-    pub(super) fn with_files(&self, fields: Bytes) -> Bytes {
-        self.upload.as_ref().map(|upload| upload.write(&fields)).unwrap_or(fields)
+    /// The bytes for an upstream that accepts the fields in `takes`, with its own models in place of its aliases.
+    pub(super) fn for_upstream(
+        &self,
+        takes: Takes,
+        added: Added,
+        aliases: &BTreeMap<String, String>,
+    ) -> Pieces {
+        let rename = |body: &mut Body| {
+            !aliases.is_empty() && body.rename_models(|name| aliases.get(name).map(String::as_str))
+        };
+        let Some(mut body) = self.body.clone() else {
+            let mut body = if aliases.is_empty() { None } else { Body::of(self.bytes.clone()).ok() };
+            return body
+                .take_if(rename)
+                .map_or_else(|| self.bytes.clone().into(), |body| Pieces::from_iter(body.pieces()));
+        };
+        self.adapt(&mut body, takes, added);
+        rename(&mut body);
+        match &self.upload {
+            Some(upload) => upload.write(&body.to_bytes()).into(),
+            None => Pieces::from_iter(body.pieces()),
+        }
     }
 
-    /// The body for an upstream that accepts the fields in `takes`.
-    pub(super) fn for_upstream(&self, takes: Takes, added: Added) -> Bytes {
+    /// Removes or renames the added fields that an upstream does not accept.
+    fn adapt(&self, body: &mut Body, takes: Takes, added: Added) {
         let usual = Takes::default();
         let without_options = self.added.stream_options && !takes.stream_options;
         let renames_bound = self.added.bound && takes.bound != usual.bound;
         let second_bound = self.lone_bound.filter(|_| added.second_bound && takes.both_bounds);
-        if !without_options && !renames_bound && second_bound.is_none() {
-            return self.bytes.clone();
-        }
-        // The gateway wrote this body itself, so parsing succeeds.
-        let Ok(mut body) = Body::parse(&self.bytes) else { return self.bytes.clone() };
         if without_options {
             body.remove(STREAM_OPTIONS);
         }
@@ -105,7 +130,6 @@ impl Outgoing {
         } else if let Some(most) = second_bound {
             body.set(OLDER_BOUND, &most);
         }
-        body.to_bytes()
     }
 }
 
@@ -168,7 +192,10 @@ mod tests {
     #[test]
     fn case_116_only_what_the_gateway_has_added_is_left_out_or_renamed() {
         let sent = |text, takes| {
-            String::from_utf8(outgoing(text).for_upstream(takes, Added::default()).to_vec()).unwrap()
+            String::from_utf8(
+                outgoing(text).for_upstream(takes, Added::default(), &BTreeMap::new()).joined().to_vec(),
+            )
+            .unwrap()
         };
         let bare = r#"{"model":"m","stream":true}"#;
         assert_eq!(

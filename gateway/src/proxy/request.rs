@@ -15,7 +15,7 @@ use super::batches::BatchCall;
 use super::prices::Prices;
 use crate::answer::ErrorAnswer;
 use crate::limits::KEY_BYTES_MAX;
-use crate::llm::{Asked, Body, Estimate, Form, Media, Multipart, bound_of, estimate, other_models};
+use crate::llm::{Asked, Body, Estimate, Form, Media, Multipart, bound_of, estimate};
 
 /// What a request asks for.
 #[derive(Clone, Debug)]
@@ -54,38 +54,38 @@ pub(super) struct ParsedRequest {
 const LEAST: &str = "x-quota-min-tokens";
 
 impl ParsedRequest {
+    /// A request whose body is forwarded unread.
+    pub(super) fn unread(bytes: Bytes) -> ParsedRequest {
+        ParsedRequest {
+            form: Form::Plain,
+            body: None,
+            bytes,
+            model: None,
+            streams: false,
+            is_background: false,
+            estimate: Estimate::default(),
+            is_bounded: false,
+            least: None,
+            asked: Metered::default(),
+            other_models: Vec::new(),
+            prices: Prices::default(),
+            media: None,
+            upload: None,
+            batch: None,
+        }
+    }
+
     /// Reads a body.
-    pub(super) fn read(
+    pub(super) fn of(
         form: Form,
         headers: &HeaderMap,
-        bytes: Bytes,
+        body: Body,
         completion_default: u64,
     ) -> Result<ParsedRequest, ErrorAnswer> {
-        if form == Form::Plain {
-            let estimate = Estimate::default();
-            return Ok(ParsedRequest {
-                form,
-                body: None,
-                bytes,
-                model: None,
-                streams: false,
-                is_background: false,
-                estimate,
-                is_bounded: false,
-                least: None,
-                asked: Metered::default(),
-                other_models: Vec::new(),
-                prices: Prices::default(),
-                media: None,
-                upload: None,
-                batch: None,
-            });
-        }
         let number =
             |value: &axum::http::HeaderValue| value.to_str().ok()?.parse::<u64>().ok().filter(|n| *n > 0);
         let wrong = || ErrorAnswer::invalid("X-Quota-Min-Tokens must be a whole number of at least 1");
         let least = headers.get(LEAST).map(|value| number(value).ok_or_else(wrong)).transpose()?;
-        let body = Body::parse(&bytes)?;
         let model: Option<String> = body.read("model")?;
         // A stored prompt may name the model.
         if model.is_none() && !form.spec().is_stored {
@@ -104,7 +104,7 @@ impl ParsedRequest {
         Ok(ParsedRequest {
             form,
             asked,
-            other_models: other_models(&body),
+            other_models: body.other_models(),
             prices: Prices { assumed, ..Prices::default() },
             media: None,
             upload: None,
@@ -310,6 +310,20 @@ mod tests {
     use holdfast_client::Labels;
 
     use super::*;
+
+    impl ParsedRequest {
+        pub(in crate::proxy) fn read(
+            form: Form,
+            headers: &HeaderMap,
+            bytes: Bytes,
+            completion_default: u64,
+        ) -> Result<ParsedRequest, ErrorAnswer> {
+            match form {
+                Form::Plain => Ok(ParsedRequest::unread(bytes)),
+                _ => ParsedRequest::of(form, headers, Body::of(bytes)?, completion_default),
+            }
+        }
+    }
 
     const NONE: &SentLabels = &SentLabels::NONE;
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use axum::http::HeaderName;
 use holdfast_ceiling::Ceiling;
+use holdfast_client::Scheduler;
 use holdfast_proto::ledger::ids::RegionName;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -38,6 +39,8 @@ pub(crate) struct Proxy {
     pub(super) runs: Arc<Runs>,
     pub(super) traffic: Arc<Traffic>,
     pub(super) metrics: Arc<Metrics>,
+    /// Turns to read a large body: one for each core.
+    pub(super) readers: Scheduler,
     /// The gateway waits for these tasks when it stops.
     pub(super) tasks: TaskTracker,
     /// Identifies the tenant that created each object which the upstreams store.
@@ -74,6 +77,7 @@ impl Proxy {
             runs: Arc::clone(&accounting.runs),
             traffic: Arc::clone(&accounting.traffic),
             metrics: Arc::clone(&accounting.metrics),
+            readers: Scheduler::new(std::thread::available_parallelism().map_or(1, usize::from), usize::MAX),
             tasks: accounting.tasks.clone(),
             stored_ids: StoredIds::new(upstreams.keepers.clone()),
             upstreams,

@@ -3,7 +3,7 @@
 use axum::http::header::CONTENT_ENCODING;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, Response, StatusCode};
-use holdfast_https::PooledBody;
+use holdfast_https::{Pieces, PooledBody};
 use http_body_util::BodyExt;
 use percent_encoding::percent_decode_str;
 use serde_json::Value;
@@ -30,13 +30,16 @@ pub(super) fn about_account(
     status: StatusCode,
     said: &[u8],
     head: &Parts,
-    sent: &[u8],
+    sent: &Pieces,
 ) -> Option<AccountError> {
     let read = if status.is_success() { AccountError::despite_success } else { AccountError::of };
     read(said, &[])?;
     let address: Vec<u8> = percent_decode_str(&head.uri.to_string().replace('+', " ")).collect();
-    let request: Vec<&[u8]> =
-        [sent, &address].into_iter().chain(head.headers.values().map(HeaderValue::as_bytes)).collect();
+    let sent = sent.joined();
+    let request: Vec<&[u8]> = [&sent[..], &address[..]]
+        .into_iter()
+        .chain(head.headers.values().map(HeaderValue::as_bytes))
+        .collect();
     read(said, &request)
 }
 

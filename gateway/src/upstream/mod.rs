@@ -14,12 +14,10 @@ use axum::http::header::{self, HeaderMap, HeaderValue};
 use axum::http::request::Parts;
 use axum::http::uri::PathAndQuery;
 use axum::http::{Request, Response, StatusCode, Uri};
-use bytes::Bytes;
 use holdfast_client::Scheduler;
-use holdfast_https::{Pool, PooledBody, SendError};
+use holdfast_https::{Pieces, Pool, PooledBody, SendError};
 use holdfast_proto::ledger::ids::TenantId;
 use holdfast_proto::ledger::plan::Match;
-use http_body_util::Full;
 use parking_lot::{Mutex, MutexGuard};
 use quick_cache::sync::Cache;
 
@@ -139,16 +137,16 @@ impl Upstream {
     pub(crate) async fn send(
         &self,
         from: &Parts,
-        body: Bytes,
+        body: Pieces,
         tenant: &TenantId,
         asked: &Api,
     ) -> Result<Response<PooledBody>, NoAnswer> {
         let sending = {
-            let mut request = Request::new(Full::new(body));
+            let mut request = Request::new(body);
             (*request.method_mut(), *request.uri_mut()) = (from.method.clone(), self.target(&from.uri)?);
             *request.headers_mut() = for_upstream(&from.headers);
             self.identify(request.headers_mut(), tenant, asked);
-            Box::pin(self.pool.send(request))
+            Box::pin(self.pool.send_pieces(request))
         };
         sending.await.map_err(|error| match error {
             SendError::NotSent(why) => NoAnswer::NotSent(why),

@@ -22,6 +22,18 @@ async fn case_221_the_model_that_answers_is_paid_and_the_dearest_is_held() {
     }
 }
 
+/// Servers that are written in Go take `MODEL` for `model`.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_model_in_a_field_of_another_case_is_held_too() {
+    let (_world, door) = before_echo(|_| {}).await;
+    let answer = usage(10, 10, json!({}));
+    assert_eq!(ask(&door, "poor", CHAT, json!({"model": "small"}), answer.clone()).await.status, 200);
+    let dearer = json!({"model": "small", "MODEL": "wise"});
+    assert_eq!(ask(&door, "poor", CHAT, dearer, answer.clone()).await.status, 429);
+    let unpriced = ask(&door, "acme", CHAT, json!({"model": "small", "Model": "secret"}), answer).await;
+    assert!(unpriced.text.contains("no price for the model"), "{}", unpriced.text);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn case_222_an_advisor_has_its_own_price() {
     let (world, door) = before_echo(|_| {}).await;

@@ -4,6 +4,7 @@ mod accounts;
 mod background;
 mod errors;
 mod idempotency;
+mod large;
 mod limits;
 mod messages;
 mod names;

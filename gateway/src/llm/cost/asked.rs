@@ -71,23 +71,6 @@ pub(in crate::llm) fn default_picture_model(body: &Body) -> Option<String> {
     tools(body).iter().any(is_open).then(|| IMAGE_MODEL_DEFAULT.to_owned())
 }
 
-/// The models besides `model` that may write a part of the answer: those to fall back to, advisors, and that of a picture tool.
-pub(crate) fn other_models(body: &Body) -> Vec<String> {
-    let mut named: Vec<Entry> =
-        ["models", "fallbacks"].iter().flat_map(|field| entries(body, field)).collect();
-    // Most requests have no tool with a model, and many have long tools.
-    if body.raw("tools").is_some_and(|tools| tools.contains("model") || tools.contains("\\u")) {
-        named.extend(entries(body, "tools").into_iter().filter(|tool| tool.kind != "function"));
-    }
-    let added = body.written_at(&["input", "*", "tools", "*", "model"]);
-    named.extend(added.into_iter().filter_map(entry));
-    let mut models: Vec<String> =
-        named.iter().filter_map(|entry| entry.model.as_str()).map(str::to_owned).collect();
-    models.sort();
-    models.dedup();
-    models
-}
-
 impl Asked {
     pub(crate) fn of(body: &Body) -> Asked {
         let value = |field| body.read::<Value>(field).ok().flatten().unwrap_or_default();

@@ -6,8 +6,8 @@ mod pricing;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use asked::Asked;
 pub(super) use asked::default_picture_model;
-pub(crate) use asked::{Asked, other_models};
 pub(crate) use charges::Charges;
 pub(super) use charges::Iterations;
 pub use pricing::bill_of_answer;

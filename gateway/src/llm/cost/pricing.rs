@@ -6,7 +6,7 @@ use holdfast_proto::ledger::plan::{
     Bill, BillItem, Metered, Price, PriceBook, TOKENS_PER_PRICE, TokenClasses, pattern_matches, pattern_of,
 };
 
-use super::{Asked, Charges, IMAGE_MODEL, IMAGE_MODEL_DEFAULT, IMAGES, other_models};
+use super::{Asked, Charges, IMAGE_MODEL, IMAGE_MODEL_DEFAULT, IMAGES};
 use crate::llm::answer::{AnswerNames, read_named_answer};
 use crate::llm::media::image_tokens;
 use crate::llm::usage::without;
@@ -46,7 +46,7 @@ pub fn bill_of_answer(
 ) -> Option<Bill> {
     let (answer, names) = read_named_answer(form, answer);
     let priced = |model: String| book.price(&model).cloned().map(|price| (model, price));
-    let others: Vec<_> = other_models(request).into_iter().filter_map(priced).collect();
+    let others: Vec<_> = request.other_models().into_iter().filter_map(priced).collect();
     let assumed = Asked::of(request).assumed;
     let pricing =
         Pricing { book: Some(book), model, price: book.price(model)?, others: &others, assumed: &assumed };

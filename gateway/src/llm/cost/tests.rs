@@ -221,17 +221,16 @@ fn a_stream_that_breaks_off_pays_its_searches_and_its_dearest_model() {
 
 #[test]
 fn every_model_of_a_request_is_found() {
-    let models = |text: &str| other_models(&Body::parse(text.as_bytes()).unwrap());
+    let models = |text: &str| Body::parse(text.as_bytes()).unwrap().other_models();
     assert_eq!(models(r#"{"models":["b","a","b"],"fallbacks":[{"model":"c"},7]}"#), ["a", "b", "c"]);
     assert_eq!(
         models(r#"{"tools":[{"type":"advisor_20260301","mod\u0065l":"a"}],"fallbacks":"default"}"#),
         ["a"]
     );
-    assert_eq!(models(r#"{"tools":[{"type":"advisor_20260301","model":"a","model":"b"}]}"#), ["b"]);
-    assert!(
-        models(r#"{"tools":[{"type":"function","model":"a"},{"name":"x","input_schema":{"model":"a"}}]}"#)
-            .is_empty()
-    );
+    // Servers differ in which of two they read.
+    assert_eq!(models(r#"{"tools":[{"type":"advisor_20260301","model":"a","model":"b"}]}"#), ["a", "b"]);
+    assert_eq!(models(r#"{"model":"a","Model":"b","models":[{"model":"c"}]}"#), ["b", "c"]);
+    assert!(models(r#"{"tools":[{"name":"x","input_schema":{"model":"a"}}]}"#).is_empty());
 }
 
 /// Whatever a usage has, reading it ends, and a token is never free.

@@ -160,7 +160,7 @@ pub(in crate::proxy) async fn get(
     address: &str,
 ) -> Result<Option<PooledBody>, String> {
     let (head, ()) = Request::get(address).body(()).map_err(|error| error.to_string())?.into_parts();
-    let answer = timeout(RESPONSE_TIMEOUT, upstream.send(&head, Bytes::new(), tenant, api)).await;
+    let answer = timeout(RESPONSE_TIMEOUT, upstream.send(&head, Bytes::new().into(), tenant, api)).await;
     let answer = answer.map_err(|_| TOO_SLOW)?.map_err(|no_answer| format!("{no_answer:?}"))?;
     match answer.status() {
         StatusCode::NOT_FOUND | StatusCode::GONE => Ok(None),

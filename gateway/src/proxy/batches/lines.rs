@@ -96,9 +96,10 @@ impl<'a> Lines<'a> {
             let (line, field) = (Body::parse(&self.texts[at])?, self.batches.body_field);
             self.check_endpoint(&url_of(self.batches, &line)?)?;
             let body = line.raw(field).ok_or_else(|| ErrorAnswer::invalid(&format!("{field} is missing")))?;
-            let (body, default) =
+            let (bytes, default) =
                 (Bytes::copy_from_slice(body.as_bytes()), self.proxy.config.requests.completion_tokens);
-            let parsed = media::read(&self.rule, &HeaderMap::new(), (body, None), default)?;
+            let body = media::parse(&self.rule, &bytes)?;
+            let parsed = media::read(&self.rule, &HeaderMap::new(), (bytes, body, None), default)?;
             let problem = match () {
                 () if parsed.model.is_none() => "model is missing",
                 () if parsed.is_background => "background is true; leave it out in a batch",

@@ -15,7 +15,7 @@ use super::tally::UsageTally;
 use crate::admission::policy::Policy;
 use crate::answer::{ErrorAnswer, shown};
 use crate::config::PathRule;
-use crate::llm::{Body, Estimate, MEDIA_FORM, Media, MediaAnswer, Multipart, PathKind};
+use crate::llm::{Body, BodyError, Estimate, Form, MEDIA_FORM, Media, MediaAnswer, Multipart, PathKind};
 
 /// Tokens that are held for the model that writes an SVG.
 const AUTHOR: Estimate = Estimate { prompt: 2_000, completion: 8_000, choices: 1 };
@@ -31,24 +31,28 @@ pub(super) async fn unpack(
     })
 }
 
-/// Reads the body of a request to any path.
+/// Parses a body, unless its path forwards it unread.
+pub(super) fn parse(rule: &PathRule, bytes: &Bytes) -> Result<Option<Body>, BodyError> {
+    (rule.read_as() != Form::Plain).then(|| Body::of(bytes.clone())).transpose()
+}
+
+/// Reads a request to any path. `body` is the result of [`parse`].
 pub(super) fn read(
     rule: &PathRule,
     headers: &HeaderMap,
-    (mut bytes, upload): (Bytes, Option<Box<Multipart>>),
+    (bytes, body, upload): (Bytes, Option<Body>, Option<Box<Multipart>>),
     completion_default: u64,
 ) -> Result<ParsedRequest, ErrorAnswer> {
+    let Some(mut body) = body else { return Ok(ParsedRequest { upload, ..ParsedRequest::unread(bytes) }) };
     let Some(PathKind::Media(medium)) = rule.kind() else {
         return Ok(ParsedRequest {
             upload,
-            ..ParsedRequest::read(rule.form, headers, bytes, completion_default)?
+            ..ParsedRequest::of(rule.form, headers, body, completion_default)?
         });
     };
-    let mut body = Body::parse(&bytes)?;
     // The upstream is told the model too, since its own default may cost more.
     if let Some(model) = medium.default_model().filter(|_| body.raw("model").is_none()) {
         body.set("model", &model);
-        bytes = body.to_bytes();
     }
     let media = Some(Box::new(Media::read(medium, &body, upload.as_deref())?));
     Ok(ParsedRequest {
@@ -57,7 +61,7 @@ pub(super) fn read(
         asked: Metered::default(),
         other_models: Media::author(&body).into_iter().collect(),
         prices: Prices::default(),
-        ..ParsedRequest::read(MEDIA_FORM, headers, bytes, completion_default)?
+        ..ParsedRequest::of(MEDIA_FORM, headers, body, completion_default)?
     })
 }
 

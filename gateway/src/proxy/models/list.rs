@@ -71,7 +71,7 @@ impl Job {
     /// The models that an upstream lists. `None` if the upstream returns no list.
     async fn models_of(&self, upstream: &Upstream) -> Option<Vec<Value>> {
         let asked = async {
-            let answer = upstream.send(&self.head, Bytes::new(), &self.tenant, self.api).await.ok()?;
+            let answer = upstream.send(&self.head, Bytes::new().into(), &self.tenant, self.api).await.ok()?;
             let (head, body) = answer.into_parts();
             if head.status.is_success() { collect(body, &upstream.config).await.ok() } else { None }
         };

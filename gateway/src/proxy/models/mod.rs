@@ -11,7 +11,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use axum::http::Uri;
-use bytes::Bytes;
 use holdfast_client::SentLabels;
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::ModelName;
@@ -76,7 +75,7 @@ impl Models {
         let mut names = match &parsed.body {
             Some(body) => body.models(),
             None if self.allowed.is_all() => Vec::new(),
-            None => Body::parse(&parsed.bytes).map(|body| body.models()).unwrap_or_default(),
+            None => Body::of(parsed.bytes.clone()).map(|body| body.models()).unwrap_or_default(),
         };
         names.extend(model_in_path(address.path()).or_else(|| deployment_in(address.path())));
         names.retain(|name| Some(name) != self.said.as_ref());
@@ -164,14 +163,4 @@ impl Job {
         self.tally.prices.others =
             further.filter_map(|model| Some((model.to_owned(), policy.price(model)?))).collect();
     }
-}
-
-/// A body with the upstream's own models in place of its aliases.
-pub(super) fn with_models_of(upstream: &Upstream, bytes: Bytes) -> Bytes {
-    let aliases = &upstream.config.aliases;
-    if aliases.is_empty() {
-        return bytes;
-    }
-    let Ok(mut body) = Body::parse(&bytes) else { return bytes };
-    if body.rename_models(|name| aliases.get(name).map(String::as_str)) { body.to_bytes() } else { bytes }
 }

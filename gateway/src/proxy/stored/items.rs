@@ -12,7 +12,7 @@ use super::scan_ids::{RESPONSES, with_ids};
 use super::tags::split;
 use super::{TenantIds, absent};
 use crate::answer::ErrorAnswer;
-use crate::llm::Body;
+use crate::llm::{Body, BodyError};
 
 /// Types of items that are useless without what the provider has stored under their id, unless they are sealed.
 const STORED_ITEMS: [&str; 10] = [
@@ -35,7 +35,8 @@ impl TenantIds {
     /// Puts the provider's ids into a list of items.
     pub(super) fn claim_items(&mut self, body: &mut Body, field: &'static str) -> Result<(), ErrorAnswer> {
         let Some(text) = body.raw(field).filter(|text| text.starts_with('[')) else { return Ok(()) };
-        let items = body.read::<Vec<Item>>(field)?.unwrap_or_default();
+        let items: Vec<Item<'_>> = serde_json::from_str(text)
+            .map_err(|error| BodyError::Field { field, problem: error.to_string() })?;
         let mut sealed = items.iter().rev().filter(|item| item.is_sealed());
         let index = sealed.find_map(|item| Some(self.tags.find(item.id.as_deref()?)?.1));
         self.home.sealed_at = self.home.sealed_at.or(index);
@@ -62,9 +63,8 @@ impl TenantIds {
             self.tags.find(id).map(|(own, _)| own).or_else(earlier).map(str::to_owned)
         });
         // Only ids have changed, so the text is still UTF-8 and JSON.
-        let own = own.or(shorter).and_then(|own| RawValue::from_string(String::from_utf8(own).ok()?).ok());
-        if let Some(own) = own {
-            body.set(field, &own);
+        if let Some(own) = own.or(shorter).and_then(|own| String::from_utf8(own).ok()) {
+            body.set_raw(field, own);
         }
         Ok(())
     }
@@ -91,18 +91,20 @@ fn without_ids(list: &str, positions: &[usize]) -> Result<Vec<u8>, ErrorAnswer> 
 
 /// What decides whether the provider looks up an item of the input.
 #[derive(Deserialize)]
-struct Item {
+struct Item<'a> {
     #[serde(rename = "type")]
     kind: Option<String>,
     id: Option<String>,
     role: Option<IgnoredAny>,
     call_id: Option<IgnoredAny>,
     output: Option<IgnoredAny>,
-    content: Option<Box<RawValue>>,
-    encrypted_content: Option<Box<RawValue>>,
+    #[serde(borrow)]
+    content: Option<&'a RawValue>,
+    #[serde(borrow)]
+    encrypted_content: Option<&'a RawValue>,
 }
 
-impl Item {
+impl Item<'_> {
     fn is_stored(&self) -> bool {
         match &self.kind {
             Some(kind) => STORED_ITEMS.contains(&kind.as_str()),
@@ -121,12 +123,12 @@ impl Item {
     fn is_sealed(&self) -> bool {
         let is_kind =
             !self.is_stored() || self.kind.as_deref().is_some_and(|kind| SEALED_ITEMS.contains(&kind));
-        is_kind && is_filled(self.encrypted_content.as_deref())
+        is_kind && is_filled(self.encrypted_content)
     }
 
     /// Whether this is reasoning with its text, as providers of open models return it. They ignore its id.
     fn is_open_reasoning(&self) -> bool {
-        self.kind.as_deref() == Some("reasoning") && is_filled(self.content.as_deref())
+        self.kind.as_deref() == Some("reasoning") && is_filled(self.content)
     }
 }
 

@@ -85,7 +85,7 @@ impl StoredIds {
         let has_items = ids.as_ref().is_some_and(|ids| ids.has_items);
         let mut unread = match &asked.body {
             None if (has_items || counts_tokens) && !asked.bytes.is_empty() => {
-                Some(Body::parse(&asked.bytes)?)
+                Some(Body::of(asked.bytes.clone())?)
             }
             _ => None,
         };

@@ -88,14 +88,10 @@ fn after_space(text: &[u8], at: usize) -> usize {
 
 /// The position of the quote that ends the string which begins at `start`.
 fn end_of_string(text: &[u8], start: usize) -> Option<usize> {
-    let mut at = start + 1;
-    loop {
-        match text.get(at)? {
-            b'"' => return Some(at),
-            b'\\' => at += 2,
-            _ => at += 1,
-        }
-    }
+    let rest = text.get(start + 1..)?;
+    // A quote is escaped if an odd number of backslashes comes before it.
+    let is_end = |at: &usize| rest[..*at].iter().rev().take_while(|byte| **byte == b'\\').count() % 2 == 0;
+    memchr::memchr_iter(b'"', rest).find(is_end).map(|at| start + 1 + at)
 }
 
 /// The position after an object, a list or a string. Other values contain no strings, so their beginning is enough.

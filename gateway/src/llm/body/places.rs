@@ -6,17 +6,21 @@ use serde::de::{Deserializer, MapAccess, Visitor};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-use super::body::Body;
+use super::Body;
+use crate::llm::cost::default_picture_model;
 
 /// The keys that lead from the top of a body to a text. `*` stands for each element of a list.
 pub(crate) type Place = &'static [&'static str];
 
-/// Where a body names a model.
-const MODELS: [Place; 8] = [
-    &["model"],
+/// The field with the request's own model.
+const MODEL: &str = "model";
+
+/// Where a body names further models.
+const OTHER_MODELS: [Place; 8] = [
     &["svg", "model"],
     &["svg[model]"],
     &["models", "*"],
+    &["models", "*", "model"],
     &["fallbacks", "*"],
     &["fallbacks", "*", "model"],
     &["tools", "*", "model"],
@@ -50,59 +54,80 @@ impl Body {
             return Ok(false);
         }
         changed.push_str(&whole[copied..]);
-        // Only values were replaced, so the text is still JSON.
-        Ok(RawValue::from_string(changed).map(|raw| self.set(field, &raw)).is_ok())
+        Ok(self.set_raw(field, changed))
     }
 
     /// All models that the body names. An empty name stands for those that it lets the provider choose.
     pub(crate) fn models(&self) -> Vec<String> {
-        let written = MODELS.iter().flat_map(|place| self.written_at(place));
-        let mut models: Vec<String> = written.filter_map(|text| serde_json::from_str(text).ok()).collect();
+        let mut models = self.other_models();
+        models.extend(self.read::<String>(MODEL).ok().flatten());
         if self.raw("fallbacks").is_some_and(|text| text.starts_with('"')) {
             models.push(String::new());
         }
-        models.extend(super::cost::default_picture_model(self));
-        // Servers that are written in Go read field names in any case.
-        let other_cases =
-            self.fields().filter(|field| *field != "model" && field.eq_ignore_ascii_case("model"));
-        models.extend(other_cases.filter_map(|field| serde_json::from_str(self.raw(field)?).ok()));
+        models.extend(default_picture_model(self));
         models.sort_unstable();
         models.dedup();
         models
     }
 
+    /// The models that the body names elsewhere than in `model`, and that may write a part of the answer: those to fall back to,
+    /// advisors, and that of a picture tool.
+    pub(crate) fn other_models(&self) -> Vec<String> {
+        let in_other_cases =
+            self.model_fields().filter(|field| *field != MODEL).filter_map(|field| self.raw(field));
+        let written = OTHER_MODELS.iter().flat_map(|place| self.written_at(place)).chain(in_other_cases);
+        let mut models: Vec<String> = written.filter_map(|text| serde_json::from_str(text).ok()).collect();
+        models.sort_unstable();
+        models.dedup();
+        models
+    }
+
+    /// Servers that are written in Go read field names in any case.
+    fn model_fields(&self) -> impl Iterator<Item = &str> {
+        self.fields().filter(|field| field.eq_ignore_ascii_case(MODEL))
+    }
+
     /// The values at a place, as parts of the text of its first field.
-    pub(super) fn written_at(&self, place: Place) -> Vec<&str> {
+    pub(in crate::llm) fn written_at(&self, place: Place) -> Vec<&str> {
         let mut found = Vec::new();
-        if let Some((field, inner)) = place.split_first()
-            && let Some(whole) = self.raw(field).filter(|whole| may_have(whole, inner))
-        {
-            find(whole, inner, &mut found);
+        let Some((field, keys)) = place.split_first() else { return found };
+        let Some(whole) = self.raw(field) else { return found };
+        // The outline has the first key, so the rest of a long prompt is not read.
+        let outlined = match (whole.as_bytes().first(), keys) {
+            (Some(b'['), ["*", key, inner @ ..]) | (Some(b'{'), [key, inner @ ..]) if *key != "*" => {
+                self.outline(field).and_then(|outline| Some((outline.values_of(whole, key)?, inner)))
+            }
+            _ => None,
+        };
+        match outlined {
+            Some((values, inner)) => values.for_each(|value| find(value, inner, &mut found)),
+            None => find(whole, keys, &mut found),
         }
         found
     }
 
     /// Replaces each model for which `other` gives a name. Returns whether there was one.
     pub(crate) fn rename_models<'a>(&mut self, other: impl Fn(&str) -> Option<&'a str>) -> bool {
+        let renamed = |field: &str| {
+            let model: String = serde_json::from_str(self.raw(field)?).ok()?;
+            Some((field.to_owned(), other(&model)?))
+        };
+        let own: Vec<(String, &str)> = self.model_fields().filter_map(renamed).collect();
+        own.iter().for_each(|(field, model)| self.set(field, model));
         let rename = |model: &str| Ok::<_, ()>(other(model).map(Value::from));
         // Each place is changed, so this must not stop at the first.
-        MODELS.iter().filter(|place| self.replace_at(place, rename) == Ok(true)).count() > 0
+        OTHER_MODELS.iter().filter(|place| self.replace_at(place, rename) == Ok(true)).count() + own.len() > 0
     }
-}
-
-/// False if the text certainly lacks one of the keys. Most prompts do, and searching is much faster than parsing.
-fn may_have(text: &str, keys: &[&str]) -> bool {
-    // A key may be written with escapes. Those of small letters and of `_` are \u005f to \u007a.
-    let is_letter =
-        |(at, escape): (usize, &str)| matches!(text.as_bytes().get(at + escape.len()), Some(b'5'..=b'7'));
-    let has_escapes = || text.contains("\\u00") && text.match_indices("\\u00").any(is_letter);
-    keys.iter().all(|key| *key == "*" || text.contains(&format!("\"{key}\""))) || has_escapes()
 }
 
 /// Adds the values that the keys lead to, in the order of the text. A key that is repeated counts each time, since servers differ
 /// in which one they read.
 fn find<'a>(text: &'a str, keys: &[&str], found: &mut Vec<&'a str>) {
     let Some((key, inner)) = keys.split_first() else { return found.push(text) };
+    // serde_json would copy a string into its error.
+    if !text.starts_with(if *key == "*" { '[' } else { '{' }) {
+        return;
+    }
     let values = match *key {
         "*" => serde_json::from_str::<Vec<&RawValue>>(text),
         key => serde_json::Deserializer::from_str(text).deserialize_map(ValuesOf(key)),
@@ -152,6 +177,7 @@ mod tests {
         let text = r#"{"fallbacks":[{"model":"smart","z":1.10,"a":"smart"}],"model":"smart","models":[ "a", "smart" ]}"#;
         let wanted = r#"{"fallbacks":[{"model":"big\"","z":1.10,"a":"smart"}],"model":"big\"","models":[ "a", "big\"" ]}"#;
         assert_eq!(renamed(text), wanted);
+        assert_eq!(renamed(r#"{"MODEL":"smart","model":"a"}"#), r#"{"MODEL":"big\"","model":"a"}"#);
         assert_eq!(
             renamed(r#"{"tools":[7,{"\ud800":1,"\u006dodel":"sm\u0061rt","\u006dodel":"smart"}]}"#),
             r#"{"tools":[7,{"\ud800":1,"\u006dodel":"big\"","\u006dodel":"big\""}]}"#

@@ -1,0 +1,231 @@
+//! The JSON object of a request. Only its top level is parsed, and its values stay in the memory in which they have arrived.
+
+mod places;
+mod scan;
+mod strings;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use bytestring::ByteString;
+use serde::Serialize;
+use serde::de::{Deserialize, DeserializeOwned, Deserializer, Error, MapAccess, Visitor};
+use serde_json::Value;
+use serde_json::value::RawValue;
+
+use self::scan::Outline;
+use super::size::Size;
+use crate::limits::BODY_FIELDS_MAX;
+
+pub(crate) use places::Place;
+
+/// A value of this size is not copied when the body is written. Smaller ones cost less to copy than to send apart.
+const PIECE_BYTES_MIN: usize = 4 << 10;
+
+/// A JSON object whose values stay text, so that the gateway forwards unchanged fields exactly as they were sent. Clones share the
+/// texts.
+///
+/// If a field appears twice, only its last value is kept and forwarded. So the upstream gets what was estimated.
+#[derive(Clone, Debug)]
+pub struct Body(BTreeMap<String, Field>);
+
+#[derive(Clone, Debug)]
+struct Field {
+    /// A JSON value.
+    text: ByteString,
+    outline: Option<Arc<Outline>>,
+}
+
+impl Field {
+    /// `text` must be a JSON value.
+    fn new(text: ByteString) -> Field {
+        Field { outline: scan::outline(&text).map(Arc::new), text }
+    }
+}
+
+/// Why a body was refused.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum BodyError {
+    /// The body is not a JSON object.
+    #[error("the body is not a JSON object: {0}")]
+    NotAnObject(String),
+    /// A field that the gateway reads has the wrong type.
+    #[error("{field} {problem}")]
+    Field {
+        /// The field.
+        field: &'static str,
+        /// What is wrong with it.
+        problem: String,
+    },
+}
+
+impl<'de> Deserialize<'de> for Body {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Body, D::Error> {
+        deserializer.deserialize_map(Fields)
+    }
+}
+
+struct Fields;
+
+impl<'de> Visitor<'de> for Fields {
+    type Value = Body;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<Body, A::Error> {
+        let mut fields = BTreeMap::new();
+        while let Some((name, value)) = entries.next_entry::<String, Box<RawValue>>()? {
+            fields.insert(name, Field::new(Box::<str>::from(value).into()));
+            if fields.len() > BODY_FIELDS_MAX {
+                return Err(A::Error::custom(format_args!("it has more than {BODY_FIELDS_MAX} fields")));
+            }
+        }
+        Ok(Body(fields))
+    }
+}
+
+impl Body {
+    /// Reads an object.
+    ///
+    /// # Errors
+    /// If the text is not a JSON object.
+    pub fn parse(text: &[u8]) -> Result<Body, BodyError> {
+        Body::of(Bytes::copy_from_slice(text))
+    }
+
+    /// As [`Body::parse`], without a copy.
+    pub(crate) fn of(bytes: Bytes) -> Result<Body, BodyError> {
+        match Body::scanned(bytes.clone()) {
+            Some(body) => Ok(body),
+            None => serde_json::from_slice(&bytes).map_err(|error| BodyError::NotAnObject(error.to_string())),
+        }
+    }
+
+    fn scanned(bytes: Bytes) -> Option<Body> {
+        let (text, mut fields) = (ByteString::try_from(bytes).ok()?, BTreeMap::new());
+        for (name, value, outline) in scan::fields(&text)? {
+            fields.insert(
+                name.into_owned(),
+                Field { text: text.slice_ref(value), outline: Some(outline.into()) },
+            );
+        }
+        Some(Body(fields))
+    }
+
+    /// The names of the fields.
+    pub fn fields(&self) -> impl Iterator<Item = &str> {
+        self.0.keys().map(String::as_str)
+    }
+
+    /// The text of a field; `None` if it is absent or `null`.
+    pub fn raw(&self, field: &str) -> Option<&str> {
+        self.0.get(field).map(|field| field.text.as_str()).filter(|text| *text != "null")
+    }
+
+    /// The value of a field; `None` if it is absent or `null`.
+    ///
+    /// # Errors
+    /// If the field has another type.
+    pub fn read<T: DeserializeOwned>(&self, field: &'static str) -> Result<Option<T>, BodyError> {
+        let wrong = |error: serde_json::Error| BodyError::Field { field, problem: error.to_string() };
+        self.raw(field).map(|text| serde_json::from_str(text).map_err(wrong)).transpose()
+    }
+
+    /// The whole number in a field, which may be written as `2973.0`; `None` if it is absent or `null`.
+    ///
+    /// # Errors
+    /// If the field has anything else.
+    pub fn read_whole(&self, field: &'static str) -> Result<Option<u64>, BodyError> {
+        let as_float = || whole(self.raw(field)?.parse().ok()?);
+        self.read(field).or_else(|wrong| as_float().map(Some).ok_or(wrong))
+    }
+
+    /// The size of a field as a part of a prompt.
+    ///
+    /// # Errors
+    /// If it has a string that is not Unicode or a number beyond all floats, or is nested too deeply.
+    pub(super) fn size_of(&self, field: &'static str) -> Result<Size, BodyError> {
+        match self.outline(field) {
+            Some(outline) => Ok(outline.size),
+            None => Ok(self.read(field)?.unwrap_or_default()),
+        }
+    }
+
+    fn outline(&self, field: &str) -> Option<&Outline> {
+        self.0.get(field)?.outline.as_deref()
+    }
+
+    /// Sets a field.
+    pub fn set(&mut self, field: &str, value: &impl Serialize) {
+        // Never fails for numbers, strings and maps of them.
+        if let Ok(text) = serde_json::to_string(value) {
+            self.0.insert(field.to_owned(), Field::new(text.into()));
+        }
+    }
+
+    /// Sets a field to a JSON text. Returns false, and changes nothing, if the text is something else.
+    pub(crate) fn set_raw(&mut self, field: &str, text: String) -> bool {
+        let value = Field::new(text.into());
+        let is_json = value.outline.is_some() || serde_json::from_str::<&RawValue>(&value.text).is_ok();
+        if is_json {
+            self.0.insert(field.to_owned(), value);
+        }
+        is_json
+    }
+
+    /// Removes a field.
+    pub fn remove(&mut self, field: &str) {
+        self.0.remove(field);
+    }
+
+    /// The object as text.
+    pub fn to_bytes(&self) -> Bytes {
+        match <[Bytes; 1]>::try_from(self.pieces()) {
+            Ok([whole]) => whole,
+            Err(pieces) => pieces.concat().into(),
+        }
+    }
+
+    /// The object as text, in pieces that share the memory of its large values.
+    pub(crate) fn pieces(&self) -> Vec<Bytes> {
+        let is_small = |field: &Field| field.text.len() < PIECE_BYTES_MIN;
+        let room = |(name, field): (&String, &Field)| {
+            name.len() + 4 + if is_small(field) { field.text.len() } else { 0 }
+        };
+        let (mut pieces, mut small) =
+            (Vec::new(), Vec::with_capacity(self.0.iter().map(room).sum::<usize>() + 2));
+        small.push(b'{');
+        for (at, (name, field)) in self.0.iter().enumerate() {
+            small.extend((at > 0).then_some(b','));
+            // Writing a text to memory never fails.
+            let _ = serde_json::to_writer(&mut small, name);
+            small.push(b':');
+            if is_small(field) {
+                small.extend_from_slice(field.text.as_bytes());
+            } else {
+                pieces.extend([std::mem::take(&mut small).into(), field.text.as_bytes().clone()]);
+            }
+        }
+        small.push(b'}');
+        pieces.push(small.into());
+        pieces
+    }
+}
+
+/// The whole number in a JSON value, which may be written as `2973.0`.
+pub(super) fn whole_of(value: &Value) -> Option<u64> {
+    value.as_u64().or_else(|| whole(value.as_f64()?))
+}
+
+/// Converts a float without a fraction to an integer. JSON Schema treats such floats as integers.
+fn whole(number: f64) -> Option<u64> {
+    // As a float, the largest integer is 2^64.
+    let is_whole = number.is_sign_positive() && number.fract() == 0.0 && number < u64::MAX as f64;
+    is_whole.then_some(number as u64)
+}

@@ -1,0 +1,152 @@
+//! The steps between the arrival of a body and its admission that take longer for a larger body.
+//!
+//! A large body is read on another thread, so that the small requests of this thread do not wait for it. Tenants take turns there, by
+//! the time that their bodies have taken.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use axum::http::StatusCode;
+use axum::http::request::Parts;
+use bytes::Bytes;
+use holdfast_ceiling::Permit;
+use holdfast_client::{Amounts, Labels, SentLabels, TenantId, Turn};
+use holdfast_proto::ledger::command;
+use holdfast_proto::ledger::ids::UserId;
+use tracing::Span;
+
+use super::models::Models;
+use super::request::{Key, ParsedRequest, fingerprint};
+use super::stored::TenantIds;
+use super::{Proxy, azure, budget_end, failed, media, named};
+use crate::admission::policy::Policy;
+use crate::answer::ErrorAnswer;
+use crate::config::PathRule;
+use crate::limits::LARGE_BODY_BYTES;
+use crate::llm::{Api, Multipart};
+use crate::upstream::{Target, Upstream};
+
+/// About how much of a usual body is read in a microsecond.
+const BYTES_PER_US: u64 = 1_000;
+
+/// Who has sent a request, by its credential.
+pub(super) struct Sender {
+    pub(super) tenant: TenantId,
+    pub(super) user: Option<UserId>,
+    /// Whether the request may name its user.
+    pub(super) names_users: bool,
+    pub(super) of_credential: Labels,
+}
+
+/// A request whose body is in memory.
+pub(super) struct Arrived {
+    pub(super) head: Parts,
+    pub(super) api: &'static Api,
+    pub(super) sender: Sender,
+    pub(super) ids: Option<TenantIds>,
+    pub(super) bytes: Bytes,
+    pub(super) upload: Option<Box<Multipart>>,
+    /// It stays with the body, which is still read after its caller has hung up.
+    pub(super) memory: Permit,
+    pub(super) policy: Option<Arc<Policy>>,
+}
+
+/// A request that has been read. [`Exchange`](super::exchange::Exchange) describes the fields. `request` has no amounts yet.
+pub(super) struct Read {
+    pub(super) head: Parts,
+    pub(super) parsed: ParsedRequest,
+    pub(super) request: command::Request,
+    pub(super) upstreams: Vec<Arc<Upstream>>,
+    pub(super) models: Models,
+    pub(super) labels: SentLabels,
+    pub(super) policy: Arc<Policy>,
+    pub(super) key: Option<Key>,
+    pub(super) fingerprint: u128,
+    pub(super) ids: Option<TenantIds>,
+    pub(super) memory: Permit,
+}
+
+impl Arrived {
+    pub(super) async fn read(self, proxy: &Arc<Proxy>, rule: &PathRule) -> Result<Read, ErrorAnswer> {
+        if self.bytes.len() < LARGE_BODY_BYTES {
+            return self.read_here(proxy, rule);
+        }
+        Box::pin(self.read_elsewhere(Arc::clone(proxy), rule.clone())).await
+    }
+
+    async fn read_elsewhere(self, proxy: Arc<Proxy>, rule: PathRule) -> Result<Read, ErrorAnswer> {
+        let tenant = self.sender.tenant.clone();
+        let weight = self.policy.as_ref().map_or(1, |policy| policy.weight(&tenant));
+        let turn = Turn { tenant, weight, priority: 0, cost: self.bytes.len() as u64 / BYTES_PER_US };
+        let slot = proxy.readers.turn(turn).await.map_err(|_| {
+            let detail = "the gateway is busy: too many large bodies wait to be read; try again later";
+            ErrorAnswer::new(StatusCode::SERVICE_UNAVAILABLE, "gateway_busy", detail).with_retry_after(1_000)
+        })?;
+        let span = Span::current();
+        let reading = tokio::task::spawn_blocking(move || {
+            let began = Instant::now();
+            let read = span.in_scope(|| self.read_here(&proxy, &rule));
+            slot.finish(u64::try_from(began.elapsed().as_micros()).unwrap_or(u64::MAX).max(1));
+            read
+        });
+        reading.await.map_err(|_| failed())?
+    }
+
+    fn read_here(self, proxy: &Proxy, rule: &PathRule) -> Result<Read, ErrorAnswer> {
+        let Arrived { mut head, api, sender, mut ids, bytes, upload, memory, policy } = self;
+        let Sender { tenant, user, names_users, of_credential } = sender;
+        let bytes = azure::with_model(&head, bytes);
+        let named = policy.as_ref().map(|policy| named::labels(&head.headers, policy.plan())).transpose()?;
+        let labels = SentLabels { named: named.unwrap_or_default(), of_credential };
+        let body = media::parse(rule, &bytes)?;
+        let user = match user {
+            None if names_users => {
+                named::user(&head.headers, &proxy.config.requests.user_header, rule.read_as(), body.as_ref())?
+            }
+            own => own,
+        };
+        // It may have a person's address, which the provider need not know.
+        if let Some(header) = &proxy.user_header {
+            head.headers.remove(header);
+        }
+        let user_name = user.as_ref().map_or("", |user| user.as_str());
+        let whose = [tenant.as_str(), user_name, rule.path.as_str()];
+        let key = Key::read(&head, &whose, &labels, &bytes)?;
+        let fingerprint = fingerprint(&head, &whose, &labels, &bytes);
+        let mut parsed =
+            media::read(rule, &head.headers, (bytes, body, upload), proxy.config.requests.completion_tokens)?;
+        proxy.stored_ids.claim(
+            &mut ids,
+            (&tenant, api),
+            &mut parsed,
+            budget_end::counts_tokens(head.uri.path()),
+        )?;
+        let home = ids.as_ref().map(|ids| ids.home).unwrap_or_default();
+        let target = Target {
+            api,
+            path: head.uri.path(),
+            form: parsed.form,
+            model: parsed.model.as_ref(),
+            body: &parsed.bytes,
+            home,
+        };
+        let mut upstreams = proxy.upstreams.for_request(&proxy.config, target)?;
+        let policy =
+            policy.ok_or_else(|| ErrorAnswer::ledger_unavailable("the gateway has not read the plan yet"))?;
+        let route = rule.route.parse().map_err(|error| ErrorAnswer::invalid(&format!("route {error}")))?;
+        let mut request = command::Request {
+            tenant: tenant.clone(),
+            user,
+            route,
+            model: parsed.model.clone(),
+            region: proxy.region.clone(),
+            amounts: Amounts::NONE,
+            minimum: Amounts::NONE,
+            hold_ttl_ms: None,
+        };
+        let models = Models::of(&policy, &request, &labels, &parsed);
+        let note = |problem: &ErrorAnswer| proxy.notices.refused(&tenant, models.said(), problem);
+        models.choose(&head.uri, &mut parsed, &mut request, &mut upstreams).inspect_err(note)?;
+        Ok(Read { head, parsed, request, upstreams, models, labels, policy, key, fingerprint, ids, memory })
+    }
+}

@@ -1,0 +1,45 @@
+//! Requests with large bodies.
+
+use holdfast_gateway::limits::LARGE_BODY_BYTES;
+use serde_json::json;
+use tokio::runtime::Builder;
+
+use crate::client::{Upstream, chat};
+use crate::cluster::eventually;
+use crate::world::{World, plan};
+
+const TOKENS: &str = "  tokens: { scope: tenant, unit: tokens, period: { limit: 1_000_000, every: day } }\n";
+
+/// The gateway has one thread for requests and one for long work. The test occupies the second, as a slow body would.
+#[tokio::test(flavor = "multi_thread")]
+async fn small_requests_pass_while_a_large_body_is_being_read() {
+    let world = World::new(&plan("", TOKENS)).await;
+    let runtime =
+        Builder::new_multi_thread().worker_threads(1).max_blocking_threads(1).enable_all().build().unwrap();
+    let threads = runtime.handle().clone();
+    let door = world.serve_on(runtime, world.config("a", |_| {}), None).await.unwrap();
+    let (release, released) = std::sync::mpsc::channel::<()>();
+    threads.spawn_blocking(move || released.recv());
+
+    let content = "print(\"Größe\")\n".repeat(LARGE_BODY_BYTES / 8);
+    let more = json!({"messages": [{"role": "user", "content": content}], "max_tokens": 5, "stream": true});
+    let has_arrived = format!("{{ceiling=\"body_bytes\"}} {}\n", chat(more.clone()).to_string().len());
+    let small = async {
+        eventually("the large body is in memory", async || {
+            assert_eq!(world.seen.count(), 0, "the large body was read on the thread for requests");
+            door.get("/metrics", &[]).await.text.contains(&has_arrived).then_some(())
+        })
+        .await;
+        assert_eq!(door.chat("beta", json!({})).await.status, 200);
+        assert_eq!(world.seen.count(), 1);
+        drop(release);
+    };
+    let (large, ()) = tokio::join!(door.chat("acme", more.clone()), small);
+    assert!(large.status == 200 && large.is_whole, "{}", large.text);
+
+    // The provider has got the whole prompt.
+    let mut direct = chat(more);
+    direct["stream"] = false.into();
+    let direct = Upstream::start().await.post("/v1/chat/completions", &direct).await.document();
+    assert_eq!(world.used("acme", "tokens").await, direct["usage"]["total_tokens"].as_u64().unwrap());
+}
