@@ -28,7 +28,7 @@ fn dev_has_a_gateway_that_degrades_before_it_refuses() {
     assert_eq!(admitted.document()["model"], "large");
 
     let set = json!({"tenantId": "acme", "used": 48_000_000}).to_string();
-    let gateway = gateway["addr"].as_str().unwrap();
+    let (pid, gateway) = (&gateway["pid"], gateway["addr"].as_str().unwrap());
     let set = send(gateway, "POST", "/admin/quota/set", &[("content-type", "application/json")], &set);
     assert_eq!(set.status, 200, "{}", set.body);
     let cheaper = chat(&dev, "acme");
@@ -59,7 +59,12 @@ fn dev_has_a_gateway_that_degrades_before_it_refuses() {
             .document()
     };
     let bench = ["bench", "--http", gateway, "--stream", "--clients", "2"];
-    let measured = measure(&bench);
+    let pids = format!("gateway={pid}");
+    let long = ["--prompt-bytes", "3000", "--answer-tokens", "30", "--pids", &pids];
+    let measured = measure(&[&bench[..], &long[..]].concat());
+    assert_eq!(measured["request_bytes"], 3_000);
+    assert!(measured["answer_bytes"].as_u64().unwrap() > 30 * 150, "{measured}");
+    assert!(measured["cpu_ms_per_mb"]["gateway"].is_f64(), "{measured}");
     assert!(measured["ops_per_s"].as_f64().unwrap() > 0.0, "{measured}");
     assert_eq!((&measured["mix"], &measured["gateways"]), (&"http-stream".into(), &1.into()));
 

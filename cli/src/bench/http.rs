@@ -2,6 +2,7 @@
 //! JSON API.
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use bytes::Bytes;
 use holdfast_tls::Connector;
@@ -10,7 +11,6 @@ use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HeaderName, HeaderValue};
 use hyper::{Request, StatusCode};
 use parking_lot::Mutex;
 use rand::seq::IndexedRandom;
-use serde_json::json;
 use tokio::task::JoinSet;
 
 use super::json_api::{self, Bodies};
@@ -20,9 +20,6 @@ use super::tally::Tally;
 use crate::failure::{Failure, Outcome};
 use crate::http::{Connection, HttpError};
 use crate::task::task;
-
-/// The maximum number of tokens of an answer. Small, so that the gateway is measured and not its upstream.
-const ANSWER_TOKENS: u64 = 10;
 
 /// The gateway to measure.
 #[derive(Clone, Debug)]
@@ -35,6 +32,8 @@ pub struct Target {
     pub keys: Arc<[HeaderValue]>,
     /// What to ask for.
     pub asks: Asks,
+    /// The body of each chat.
+    pub chat: Bytes,
 }
 
 /// What callers ask a gateway for.
@@ -72,20 +71,14 @@ impl Target {
 /// the gateway reserves, starts and settles for it.
 pub async fn run(load: &Load, target: &Target) -> Outcome<Tally> {
     let tally: Arc<Mutex<Tally>> = Arc::default();
-    let body = json!({
-        "model": "large",
-        "messages": [{"role": "user", "content": "How many?"}],
-        "max_tokens": ANSWER_TOKENS,
-        "stream": target.asks == Asks::Streams,
-    });
-    let (body, bodies) = (Bytes::from(body.to_string()), Bodies::new(load));
+    let bodies = Bodies::new(load);
     let mut callers = JoinSet::new();
     for _ in 0..load.callers {
         let (load, target, tally) = (load.clone(), target.clone(), Arc::clone(&tally));
         let gateway = Connection::new(&target.address, target.tls.clone());
         callers.spawn(match target.asks {
             Asks::Reservations => task(json_api::drive(load, target, gateway, bodies.clone(), tally)),
-            _ => task(drive(load, target, gateway, body.clone(), tally)),
+            _ => task(drive(load, target, gateway, tally)),
         });
     }
     while let Some(ended) = callers.join_next().await {
@@ -95,19 +88,22 @@ pub async fn run(load: &Load, target: &Target) -> Outcome<Tally> {
     Ok(total)
 }
 
-async fn drive(load: Load, target: Target, mut gateway: Connection, body: Bytes, tally: Arc<Mutex<Tally>>) {
+async fn drive(load: Load, target: Target, mut gateway: Connection, tally: Arc<Mutex<Tally>>) {
     let mut pace = Pace::new(&load);
     while let Some(begun) = pace.next_round().await {
-        let answer = ask(&load, &target, &mut gateway, body.clone()).await;
-        if load.counts(begun) {
+        let answer = ask(&load, &target, &mut gateway).await;
+        {
             let mut tally = tally.lock();
-            tally.waited(begun.elapsed());
-            match answer {
-                Ok(()) => {
-                    tally.operations += u64::from(load.in_time());
-                    tally.rounds += u64::from(load.in_time());
-                }
-                Err(kind) => tally.failed(kind),
+            if load.counts(begun) {
+                tally.waited(begun.elapsed());
+                answer.err().into_iter().for_each(|kind| tally.failed(kind));
+            }
+            // Also a chat that began during the warm-up. Otherwise long chats would seem to be fewer, and to take more CPU time.
+            if let Some(answer_bytes) = answer.ok().filter(|_| load.counts(Instant::now()) && load.in_time())
+            {
+                tally.operations += 1;
+                tally.rounds += 1;
+                tally.bytes += target.chat.len() as u64 + answer_bytes;
             }
         }
         if answer.is_err() {
@@ -116,33 +112,30 @@ async fn drive(load: Load, target: Target, mut gateway: Connection, body: Bytes,
     }
 }
 
-/// Asks for one completion.
-async fn ask(
-    load: &Load,
-    target: &Target,
-    gateway: &mut Connection,
-    body: Bytes,
-) -> Result<(), &'static str> {
+/// Asks for one completion. Returns the size of the answer.
+async fn ask(load: &Load, target: &Target, gateway: &mut Connection) -> Result<u64, &'static str> {
     let (name, value) = target.caller(load)?;
     let request = Request::post("/v1/chat/completions").header(CONTENT_TYPE, "application/json");
-    let request = request.header(name, value).body(Full::new(body)).map_err(|_| "malformed")?;
+    let request =
+        request.header(name, value).body(Full::new(target.chat.clone())).map_err(|_| "malformed")?;
     send(gateway, request).await
 }
 
-/// Sends a request and reads the whole answer. An error is the name under which it is counted.
-pub async fn send(gateway: &mut Connection, request: Request<Full<Bytes>>) -> Result<(), &'static str> {
+/// Sends a request and reads the whole answer. Returns its size. An error is the name under which it is counted.
+pub async fn send(gateway: &mut Connection, request: Request<Full<Bytes>>) -> Result<u64, &'static str> {
     let answer = gateway.send(request).await.map_err(|error| match error {
         HttpError::Connect(_) => "no connection",
         HttpError::Broken(_) => "broken connection",
     })?;
     let status = answer.status();
-    let mut body = answer.into_body();
+    let (mut body, mut bytes) = (answer.into_body(), 0);
     while let Some(frame) = body.frame().await {
-        frame.map_err(|_| "broken answer")?;
+        bytes += frame.map_err(|_| "broken answer")?.data_ref().map_or(0, |data| data.len() as u64);
     }
     match status {
-        StatusCode::OK => Ok(()),
+        StatusCode::OK => Ok(bytes),
         StatusCode::UNAUTHORIZED => Err("401"),
+        StatusCode::PAYLOAD_TOO_LARGE => Err("413"),
         StatusCode::TOO_MANY_REQUESTS => Err("429"),
         StatusCode::BAD_GATEWAY => Err("502"),
         StatusCode::SERVICE_UNAVAILABLE => Err("503"),

@@ -78,7 +78,7 @@ async fn round(
             let mut tally = tally.lock();
             tally.waited(begun.elapsed());
             match answer {
-                Ok(()) => tally.operations += u64::from(load.in_time()),
+                Ok(_) => tally.operations += u64::from(load.in_time()),
                 Err(kind) => tally.failed(kind),
             }
         }

@@ -5,6 +5,7 @@ mod http;
 mod json_api;
 mod load;
 mod pace;
+mod prompt;
 mod report;
 mod shards;
 mod tally;
@@ -19,6 +20,7 @@ use indicatif::{ProgressBar, ProgressStyle};
 pub use cpu::Process;
 pub use http::{Asks, Target};
 pub use load::Mix;
+pub use prompt::Chat;
 pub use report::Report;
 
 use self::load::Load;
@@ -26,8 +28,6 @@ use crate::calls;
 use crate::failure::{Failure, Outcome};
 use crate::settings::Token;
 
-/// Time before counting begins: connections are made, accounts opened, caches filled.
-const WARM_UP: Duration = Duration::from_secs(2);
 /// Deadline of each command. Longer than an election, so that an election shows as latency and not as an error.
 const COMMAND_DEADLINE: Duration = Duration::from_secs(10);
 /// How long the stand-in is measured without the gateway.
@@ -66,6 +66,8 @@ pub struct Plan {
     pub batch: usize,
     /// Whether to use the stream of the first release.
     pub old_stream: bool,
+    /// Time before counting begins: connections are made, accounts opened, caches filled.
+    pub warm_up: Duration,
     /// Measured time, in seconds.
     pub seconds: u64,
     /// The user of the requests, the same name in each tenant.
@@ -92,7 +94,7 @@ pub async fn measure(plan: &Plan) -> Outcome<Report> {
         _ => None,
     };
     let begun = Instant::now();
-    let count_from = begun + WARM_UP;
+    let count_from = begun + plan.warm_up;
     let seconds = Duration::from_secs(plan.seconds);
     let load = Load {
         mix: plan.mix,
@@ -135,6 +137,11 @@ pub async fn measure(plan: &Plan) -> Outcome<Report> {
     Ok(Report {
         direct_p50_ms: direct_p50_ms(plan, load).await?,
         mix: plan.target.as_ref().map_or(plan.mix.name(), Target::mix),
+        body_bytes: plan
+            .target
+            .as_ref()
+            .filter(|target| target.asks != Asks::Reservations)
+            .map(|target| target.chat.len()),
         accounts,
         clients: plan.clients,
         storm: plan.storm,
@@ -154,7 +161,7 @@ async fn direct_p50_ms(plan: &Plan, load: Load) -> Outcome<Option<f64>> {
     let count_from = Instant::now();
     let load = Load { callers: 1, rate: None, count_from, until: count_from + DIRECT_TIME, ..load };
     let tally = http::run(&load, &target).await?;
-    Ok(tally.errors.is_empty().then(|| tally.latency_ms(0.5)))
+    Ok((tally.operations > 0 && tally.errors.is_empty()).then(|| tally.latency_ms(0.5)))
 }
 
 async fn connect(plan: &Plan) -> Outcome<Vec<Client>> {

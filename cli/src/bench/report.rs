@@ -12,6 +12,8 @@ use crate::output::{Rows, grouped};
 pub struct Report {
     /// Name of the mix.
     pub mix: &'static str,
+    /// The size of a request, if the callers send chats.
+    pub body_bytes: Option<usize>,
     /// Number of accounts.
     pub accounts: u32,
     /// Callers at the same time.
@@ -44,6 +46,18 @@ impl Report {
         self.direct_p50_ms.map(|direct_ms| rounded(self.tally.latency_ms(quantile) - direct_ms))
     }
 
+    /// CPU milliseconds for a million bytes of requests and answers, by process. Empty unless the callers send chats.
+    fn cpu_ms_per_mb(&self) -> BTreeMap<&str, f64> {
+        let bytes_per_op = self.tally.bytes as f64 / self.tally.operations.max(1) as f64;
+        let processes = self.cpu_us_per_op.iter().filter(|_| self.tally.bytes > 0);
+        processes.map(|(name, us)| (name.as_str(), rounded(us * 1_000.0 / bytes_per_op))).collect()
+    }
+
+    /// The mean size of the answer to a chat.
+    fn answer_bytes(&self) -> Option<u64> {
+        self.tally.bytes.checked_div(self.tally.operations)?.checked_sub(self.body_bytes? as u64)
+    }
+
     /// The JSON document.
     pub fn document(&self) -> Value {
         json!({
@@ -64,6 +78,9 @@ impl Report {
             "max_ms": self.tally.latency_ms(1.0),
             "added_p50_ms": self.added_ms(0.5),
             "added_p99_ms": self.added_ms(0.99),
+            "request_bytes": self.body_bytes,
+            "answer_bytes": self.answer_bytes(),
+            "cpu_ms_per_mb": self.cpu_ms_per_mb(),
             "settled": self.tally.settled,
             "settled_unknown": self.tally.settled_unknown,
             "errors": self.tally.errors,
@@ -100,9 +117,18 @@ impl Report {
         for (kind, count) in &self.tally.errors {
             rows.add_fact(&format!("errors: {kind}"), grouped(*count));
         }
+        if let (Some(request), Some(answer)) = (self.body_bytes, self.answer_bytes()) {
+            let sizes = format!("{} and {} bytes", grouped(request as u64), grouped(answer));
+            rows.add_fact("request and answer", sizes);
+        }
+        let per_mb = self.cpu_ms_per_mb();
         for (name, us) in &self.cpu_us_per_op {
-            // Microseconds per operation are the same number as seconds per million operations.
-            rows.add_fact(&format!("CPU of {name}"), format!("{us:.2} s per million operations"));
+            let cpu = match per_mb.get(name.as_str()) {
+                Some(ms) => format!("{:.3} ms per request, {ms:.2} ms per megabyte", us / 1_000.0),
+                // Microseconds per operation are the same number as seconds per million operations.
+                None => format!("{us:.2} s per million operations"),
+            };
+            rows.add_fact(&format!("CPU of {name}"), cpu);
         }
         text.push_str(&rows.text());
         text

@@ -9,13 +9,15 @@ const LATENCY_US_MAX: u64 = 3_600_000_000;
 const DIGITS: u8 = 3;
 
 /// Counts of one caller, or the sum of many. Every operation that began in the measured time is counted. The rates include only
-/// operations that also ended in that time.
+/// operations that also ended in that time. The rate of chats has all that ended in it.
 #[derive(Clone, Debug)]
 pub struct Tally {
     /// Commands that succeeded.
     pub operations: u64,
     /// Complete rounds of the mix.
     pub rounds: u64,
+    /// Bytes of the requests and answers of the chats among them.
+    pub bytes: u64,
     /// Requests of the storm that were refused, as intended.
     pub refused: u64,
     /// Settlements that were acknowledged, also outside the measured time.
@@ -33,6 +35,7 @@ impl Default for Tally {
         Tally {
             operations: 0,
             rounds: 0,
+            bytes: 0,
             refused: 0,
             settled: 0,
             settled_unknown: 0,
@@ -57,6 +60,7 @@ impl Tally {
     pub fn merge(&mut self, other: &Tally) {
         self.operations += other.operations;
         self.rounds += other.rounds;
+        self.bytes += other.bytes;
         self.refused += other.refused;
         self.settled += other.settled;
         self.settled_unknown += other.settled_unknown;

@@ -2,11 +2,12 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use holdfast_ledger::ids::{RouteName, UserId};
 use hyper::header::HeaderValue;
 
-use crate::bench::{self, Asks, Mix, Plan, Process, Target};
+use crate::bench::{self, Asks, Chat, Mix, Plan, Process, Target};
 use crate::dev::{FirstPlan, Running, StopSignal, Wanted};
 use crate::failure::{Failure, Outcome};
 use crate::settings::Settings;
@@ -56,6 +57,14 @@ pub struct Args {
     /// With --http: ask for streamed answers
     #[arg(long, requires = "http")]
     stream: bool,
+    /// With --http: bytes of each request, which then looks like a coding agent's, with tools and their results [default: one
+    /// short question]
+    #[arg(long, value_name = "N", requires = "http", value_parser = clap::value_parser!(u32).range(200..=64 << 20))]
+    prompt_bytes: Option<u32>,
+    /// With --http: tokens of each answer. With --stream, each token is one event
+    #[arg(long, value_name = "N", requires = "http", default_value_t = 10)]
+    #[arg(value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
+    answer_tokens: u64,
     /// The commands of each round
     #[arg(long, value_enum, default_value_t = Mix::Pairs)]
     mix: Mix,
@@ -87,7 +96,10 @@ pub struct Args {
     /// Use the stream of the first release, to compare both
     #[arg(long, hide = true, conflicts_with_all = ["http", "json_api"])]
     old_stream: bool,
-    /// Seconds to measure, after two seconds of warm-up
+    /// Milliseconds of load before the measurement
+    #[arg(long, value_name = "MS", default_value_t = 2_000, value_parser = clap::value_parser!(u64).range(..=3_600_000))]
+    warm_up_ms: u64,
+    /// Seconds to measure, after the warm-up
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     seconds: u64,
     /// The route of the requests
@@ -108,6 +120,8 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
         (None, true) => Asks::Streams,
         (None, false) => Asks::Chats,
     };
+    let chat =
+        Chat { bytes: args.prompt_bytes.map(|bytes| bytes as usize), answer_tokens: args.answer_tokens };
     let target = match args.http.or(args.json_api) {
         None => None,
         Some(address) if address.is_some() == args.dev => {
@@ -121,6 +135,7 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
             tls: None,
             keys: args.keys.as_deref().map_or(Ok(Arc::default()), keys)?,
             asks,
+            chat: chat.body(args.stream).into(),
         }),
     };
     let (clients_default, gateways) =
@@ -140,6 +155,7 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
         shards: args.shards,
         batch: args.batch.into(),
         old_stream: args.old_stream,
+        warm_up: Duration::from_millis(args.warm_up_ms),
         seconds: args.seconds,
         user: args.three_levels.then(user).transpose()?,
         route: args.route,
@@ -190,8 +206,15 @@ async fn report(settings: &Settings, plan: &Plan) -> Outcome {
     settings.output.show(&report.document(), || report.text())?;
     if report.tally.operations == 0 {
         let kinds: Vec<&str> = report.tally.errors.keys().copied().collect();
-        return Err(Failure::failed(format!("no command succeeded; errors: {}", kinds.join(", ")))
-            .advise("Check that the plan in force has the route. `holdfast plan apply scripts/plans/bench.yaml` applies one with it."));
+        let advice = match kinds.contains(&"413") {
+            true => "Use a smaller --prompt-bytes, or raise requests.body_bytes_max of the gateway.",
+            false => {
+                "Check that the plan in force has the route. `holdfast plan apply scripts/plans/bench.yaml` applies one with it."
+            }
+        };
+        return Err(
+            Failure::failed(format!("no command succeeded; errors: {}", kinds.join(", "))).advise(advice)
+        );
     }
     Ok(())
 }
