@@ -16,7 +16,9 @@ pub const SECTIONS: &[&str] = &["What status says", "Wrong clock"];
 fn run(dev: &Dev, command: &str) -> String {
     let words: Vec<&str> = command.split_whitespace().collect();
     if words[0] == "curl" {
-        let reply = http::curl(&command.replace("10.0.0.1:7441", &dev.node(0, "http")));
+        // This cluster has no TLS. `restore.rs` runs the command as it is.
+        let reply =
+            http::curl(&command.replace("--cacert ca.pem https://10.0.0.1:7441", &dev.node(0, "http")));
         assert_eq!(reply.status, 200, "{command}: {}", reply.body);
         return reply.body;
     }

@@ -89,6 +89,19 @@ impl Site {
         self.machine(name, &format!("node-{number}"), "holdfast.toml", &configuration)
     }
 
+    /// Runs the runbook's look at a healthy cluster.
+    fn looks_healthy(&self, machine: &mut Machine) {
+        let commands = page::commands("What status says");
+        let curl = machine.here(commands.iter().find_map(|command| command.strip_prefix("curl ")).unwrap());
+        eventually("the node is ready", || {
+            let mut command = Command::new("curl");
+            command.args(["--noproxy", "*"]).args(curl.split(' ')).current_dir(&self.folder);
+            let answer = Answer::of(command.output().unwrap());
+            if answer.stdout.starts_with("ok") { Ok(()) } else { Err(answer.stdout + &answer.stderr) }
+        });
+        assert_eq!(document(machine, "holdfast status")["open"], Value::Array(Vec::new()));
+    }
+
     /// Sends a request through the gateway until it is answered.
     fn ask(&self, key: &str) {
         eventually("the gateway answers", || {
@@ -146,7 +159,7 @@ fn case_248_the_installed_cluster_serves_again_from_its_last_survivor() {
     let plan = folder.path().join("plan.yaml");
     std::fs::write(&plan, block("tokens-month")).unwrap();
     run(&mut first, &[format!("holdfast plan apply {}", plan.display())]);
-    assert_eq!(document(&mut first, "holdfast status")["open"], Value::Array(Vec::new()));
+    site.looks_healthy(&mut first);
 
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
     let stand_in = runtime.block_on(StandIn::bind("127.0.0.1:0")).unwrap();
@@ -174,6 +187,7 @@ fn case_248_the_installed_cluster_serves_again_from_its_last_survivor() {
     assert!(said.contains("the log of node 1 of cluster \"prod\" up to entry"), "{said}");
     let mut others = restore(&site, &mut first, &mut gateway);
 
+    site.looks_healthy(&mut first);
     assert_eq!(used_above(&mut first, 0), used);
     site.ask(&key);
     used_above(&mut first, used);

@@ -19,9 +19,11 @@ const FOREIGN: [&str; 3] = [
 ];
 
 fn metric(node: &Node, name: &str) -> f64 {
-    let page = send(&node.http, "GET", "/metrics", &[], "").body;
-    let value = page.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok());
-    value.unwrap_or_else(|| panic!("{name} is missing"))
+    eventually(name, || {
+        let page = send(&node.http, "GET", "/metrics", &[], "").body;
+        let value = page.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok());
+        value.ok_or("it is missing".to_owned())
+    })
 }
 
 /// Waits until a metric is above a value, and returns it.
@@ -92,4 +94,15 @@ fn a_node_keeps_its_newest_backups_through_failures_and_restarts() {
     let node = site.start(&["--set=backup.dir="]);
     assert!(above(&node, NEWEST, 0.0) >= sent);
     assert_eq!(metric(&node, INTERVAL), 0.0);
+    node.stop();
+
+    // The log may now grow to 1 TiB before a snapshot. A backup leaves that room, and the old ones stay.
+    let node = site.start(&["--set=backup.every_ms=1000", "--set=snapshot.log_bytes=1099511627776"]);
+    if metric(&node, "holdfast_disk_free_bytes") < 1e12 {
+        above(&node, FAILURES, 0.0);
+        let (_, log) = node.stop();
+        assert!(log.contains("would be free on its disk"), "{log}");
+        // The stop may have cut the next attempt short.
+        assert_eq!(own(&directory)[..2], names);
+    }
 }
