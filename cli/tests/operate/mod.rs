@@ -7,6 +7,7 @@ mod disks;
 mod machine;
 mod members;
 mod page;
+mod regions;
 mod restore;
 mod schedule;
 mod service;
