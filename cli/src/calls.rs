@@ -73,6 +73,10 @@ fn of_error(what: &str, error: CallError) -> Failure {
             of_answer(what, Kind::Refused, &answered)
         }
         CallError::Invalid(answered) => of_answer(what, kind_of_invalid(answered.reason), &answered),
+        // Waiting does not help, as with a refused key.
+        CallError::Unavailable(answered) if answered.is_of_tls() => {
+            of_answer(what, kind_of_decision(answered.reason), &answered)
+        }
         CallError::Unavailable(answered) => of_answer(what, Kind::Unavailable, &answered),
         CallError::Unknown(unknown) => {
             let failure =
@@ -115,6 +119,13 @@ fn advice(kind: Kind, answered: &Answered) -> Option<String> {
     }
     let advice = match (kind, answered.reason) {
         _ if lacks_plan(answered) => "Publish a plan with `holdfast plan apply FILE`.",
+        (_, ErrorReason::Unauthenticated) if answered.is_of_tls() => {
+            "Nothing was changed. Pass a valid certificate with --cert; `holdfast cert` makes one (docs/operate/tls.md)."
+        }
+        (_, ErrorReason::WrongIdentity) if answered.is_of_tls() => {
+            "Nothing was changed. Check --endpoints, --cacert and the member's certificate. Members without TLS need no --cacert \
+             (docs/operate/tls.md)."
+        }
         (_, ErrorReason::DroppedLate) => {
             "Nothing was changed: the command waited for the whole --deadline. Try again, or allow more time."
         }

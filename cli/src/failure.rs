@@ -91,9 +91,11 @@ impl Failure {
         self
     }
 
-    /// Writes the failure to standard error. With `as_json`, writes it as one JSON document.
+    /// Writes the failure to standard error. With `as_json`, writes it as one JSON document. In a log in JSON, it is the last line.
     pub fn write(&self, as_json: bool) {
-        if as_json {
+        if crate::logs::is_json() {
+            crate::logs::last_line(&self.problem, self.document().as_object().cloned().unwrap_or_default());
+        } else if as_json {
             eprintln!("{}", self.document());
         } else {
             eprintln!("{self}");

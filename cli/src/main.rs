@@ -11,7 +11,7 @@ mod failure;
 mod http;
 mod import;
 mod listing;
-mod log_throttle;
+mod logs;
 mod output;
 mod parse;
 mod prices;

@@ -30,9 +30,16 @@ pub struct MemberReply {
 impl MemberReply {
     /// Whether the member refuses the caller. Such a member is running, but does not report its status.
     pub fn refuses(&self) -> bool {
-        let reason = self.answer.as_ref().err().and_then(|failure| failure.reason);
-        matches!(reason, Some(ErrorReason::Unauthenticated | ErrorReason::Denied))
+        self.answer.as_ref().is_err_and(is_refusal)
     }
+}
+
+/// Whether a member has refused the caller, or the caller has refused the member's certificate.
+fn is_refusal(failure: &Failure) -> bool {
+    matches!(
+        failure.reason,
+        Some(ErrorReason::Unauthenticated | ErrorReason::Denied | ErrorReason::WrongIdentity)
+    )
 }
 
 /// The answers of all members.
@@ -104,7 +111,8 @@ async fn members(client: &Client, deadline: Duration) -> Outcome<v1::ListMembers
             Ok(list) if !list.members.is_empty() => return Ok(list),
             // A node without a cluster. Another endpoint may be a member.
             Ok(list) => outcome = Ok(list),
-            Err(failure) if outcome.is_err() => outcome = Err(failure),
+            // A refusal says more than a member that is down.
+            Err(failure) if outcome.as_ref().is_err_and(|known| !is_refusal(known)) => outcome = Err(failure),
             Err(_) => {}
         }
     }

@@ -6,25 +6,13 @@ use std::path::Path;
 
 use holdfast_config::{ConfigProblem, Configuration, Layer, Source};
 use serde_json::json;
-use tracing_subscriber::EnvFilter;
-use tracing_subscriber::layer::SubscriberExt;
-use tracing_subscriber::util::SubscriberInitExt;
 
 use crate::failure::{Failure, Kind, Outcome};
-use crate::log_throttle::{Quiet, with_quiet_raft};
+pub use crate::logs::log_to_stderr;
 use crate::settings::Settings;
 
 /// Longest configuration file, bytes. Without a limit, a device such as `/dev/zero` would be read forever.
 const FILE_BYTES_MAX: u64 = 16 << 20;
-
-/// Writes log lines that match `filter` to standard error, but not the same ones again and again.
-pub fn log_to_stderr(filter: &str) -> Outcome {
-    let parsed = EnvFilter::try_new(with_quiet_raft(filter))
-        .map_err(|e| Failure::failed(format!("log_level: {filter:?} is not a filter: {e}")))?;
-    let lines = tracing_subscriber::fmt::layer().with_writer(std::io::stderr).with_ansi(false);
-    let subscriber = tracing_subscriber::registry().with(parsed).with(Quiet::default()).with(lines);
-    subscriber.try_init().map_err(|e| Failure::failed(format!("cannot log: {e}")))
-}
 
 /// Reads `--set KEY=VALUE`.
 pub fn layer(text: &str) -> Result<Layer, String> {
@@ -53,6 +41,9 @@ pub fn configuration_with<C: Configuration>(
 ) -> Outcome<Option<C>> {
     let name = file.map_or_else(|| "the configuration".to_owned(), |path| path.display().to_string());
     let text = file.map_or_else(|| Ok(String::new()), read)?;
+    if !check_only {
+        crate::logs::note_format::<C>(&text, &flags);
+    }
     let text_of =
         |name: OsString, value: OsString| Some((name.into_string().ok()?, value.into_string().ok()?));
     let env = std::env::vars_os().filter_map(|(name, value)| text_of(name, value));

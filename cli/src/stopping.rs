@@ -83,7 +83,7 @@ async fn limit(
     loop {
         tokio::select! {
             () = &mut too_long => {
-                tracing::warn!("the node has not stopped in {stop_max:?}, so the process ends; nothing is lost");
+                tracing::warn!("the node has not stopped in {} ms, so the process ends; nothing is lost", stop_max.as_millis());
                 return late_code;
             }
             (signal, code) = signals.next() => {

@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod alerts;
+mod causes;
 mod cluster;
 mod common;
 mod company;

@@ -437,7 +437,8 @@ impl Core {
                         if !matches!(reply, Reply::Done) {
                             (at, random) = (Instant::now(), rand::random());
                         }
-                        let now_ms = if self.is_futile(options, &reply) { u64::MAX } else { self.ms_at(at) };
+                        let now_ms =
+                            if self.is_futile(options, pinned, &reply) { u64::MAX } else { self.ms_at(at) };
                         call.on_reply_of(now_ms, reply, told, random)
                     }
                 };
@@ -452,7 +453,7 @@ impl Core {
                         if matches!(ended, Err(CallError::Unknown(_))) {
                             self.unresolved.keep(id, &ask.labels);
                         }
-                        return ended;
+                        return ended.map_err(|error| self.with_cause(error, pinned));
                     }
                 }
             };
@@ -489,8 +490,30 @@ impl Core {
     }
 
     /// Whether a call should make no further attempt after this reply, although it has time left.
-    pub(crate) fn is_futile(&self, options: &CallOptions, reply: &Reply) -> bool {
-        options.fails_fast && matches!(reply, Reply::NotSent(_)) && self.router.all_refuse()
+    pub(crate) fn is_futile(&self, options: &CallOptions, pinned: Option<&Arc<Peer>>, reply: &Reply) -> bool {
+        let Reply::NotSent(failure) = reply else { return false };
+        let all_refuse_tls = || {
+            let members = self.router.members();
+            self.router.connecting().tls_refusals.of(&members).len() == members.len()
+        };
+        options.fails_fast && self.router.all_refuse()
+            || failure.is_of_tls() && (pinned.is_some() || all_refuse_tls())
+    }
+
+    /// If no member could serve a call and TLS with one of them has failed, names that as the cause. The last attempt alone may
+    /// have met a member that is down, or a follower of the member that refuses.
+    pub(crate) fn with_cause(&self, error: CallError, pinned: Option<&Arc<Peer>>) -> CallError {
+        use holdfast_proto::ErrorReason::{DroppedLate, NoLeader, NoQuorum, NotLeader, Unreachable};
+        let CallError::Unavailable(last) = &error else { return error };
+        if !matches!(last.reason, DroppedLate | NoLeader | NoQuorum | NotLeader | Unreachable) {
+            return error;
+        }
+        let members = pinned.map_or_else(|| self.router.members(), |peer| vec![peer.address().to_owned()]);
+        let Some(mut refusal) = self.router.connecting().tls_refusals.of(&members).pop() else {
+            return error;
+        };
+        refusal.message = format!("{}; the last attempt: {}", refusal.message, last.message);
+        CallError::Unavailable(refusal)
     }
 
     /// Updates the routes by what a reply says about the member that gave it.

@@ -16,7 +16,8 @@ pub enum CallError {
     /// The call is malformed. The failure names each wrong field and its problem. Nothing was changed.
     #[error("invalid: {0}")]
     Invalid(Failure),
-    /// No member could execute the call in time. The call had no effect and will have none.
+    /// No member could execute the call in time. The call had no effect and will have none. If a certificate was refused, the
+    /// reason is `UNAUTHENTICATED` or `WRONG_IDENTITY`: see [`Failure::of_tls`].
     #[error("unavailable, nothing was done: {0}")]
     Unavailable(Failure),
     /// The call may have been done, or may still be. Ask with [`Client::resolve`](crate::Client::resolve), or release the id.

@@ -54,6 +54,9 @@ pub const BACKOFF_FIRST_MS: u64 = 10;
 /// Longest pause of the back-off, ms: half an election, so that calls reach a new leader soon.
 pub const BACKOFF_MAX_MS: u64 = 400;
 
+/// How long a member's refusal in TLS explains failed calls. In this time, a call that goes on asks every member again.
+pub(crate) const TLS_REFUSAL_KEPT: Duration = Duration::from_secs(3);
+
 /// Redirections to a leader that a call follows at once. Later ones pause first, in case members name each other.
 pub const REDIRECTS_AT_ONCE_MAX: u32 = 3;
 

@@ -197,6 +197,7 @@ impl ClientBuilder {
                 only_batch: self.only_batch,
                 members_interval: self.members_interval,
                 refusals: std::sync::Arc::default(),
+                tls_refusals: Default::default(),
             },
             self.options,
         ))

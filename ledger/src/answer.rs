@@ -69,6 +69,8 @@ pub enum Answer {
     },
     /// The counts of a gateway were added (or had been already).
     TrafficReported,
+    /// An act has its event.
+    ActRecorded,
     /// Runs have rows in the usage record.
     RunsAdded {
         /// How many of them had none before.

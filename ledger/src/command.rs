@@ -8,6 +8,7 @@ use smallvec::SmallVec;
 use crate::adjust::Adjust;
 use crate::credential::{Credential, KeyOptions};
 use crate::dispute::ResolveDispute;
+use crate::event::Act;
 use crate::exact::Exact;
 use crate::ids::{
     ActorName, CredentialId, IdempotencyKey, LimitId, ModelName, OperationId, RegionName, ReservationId,
@@ -128,6 +129,8 @@ pub enum Command {
     AddRuns(AddRuns),
     /// Remember the id and the disk of a member that is being removed, so that neither is used again.
     RetireMember(RetireMember),
+    /// Make an event of an act on the cluster itself. The leader proposes it.
+    RecordAct(Box<Act>),
     /// Do timer work that is due: expiry, usage deadlines, forgetting. The leader proposes it.
     Tick,
     /// Raise the rules version.
@@ -259,6 +262,7 @@ impl Command {
             | Command::ReportTraffic(_)
             | Command::AddRuns(_)
             | Command::RetireMember(_)
+            | Command::RecordAct(_)
             | Command::Tick
             | Command::RaiseRules { .. } => None,
         }

@@ -47,6 +47,17 @@ pub struct Progress {
     pub runs_out_ms: Option<u64>,
 }
 
+/// An act on the cluster itself, which changes nothing else in the book: a backup, a change of the members, and the like.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Act {
+    /// The kind of its event, in capitals, such as `MEMBER_REMOVED`. It is text, so that a further kind needs no rules version.
+    pub kind: String,
+    /// Who did it.
+    pub actor: ActorName,
+    /// What was done, for people.
+    pub what: String,
+}
+
 /// What happened.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum EventKind {
@@ -194,6 +205,8 @@ pub enum EventKind {
         /// Who did it.
         actor: ActorName,
     },
+    /// Somebody acted on the cluster itself.
+    Acted(Box<Act>),
     /// A gateway process was registered. Earlier processes of this gateway get no more shards.
     GatewayRegistered {
         /// The gateway.
@@ -264,6 +277,7 @@ impl EventKind {
             | EventKind::ShardKeySet { .. }
             | EventKind::PlanPublished { .. }
             | EventKind::RolledBack { .. }
+            | EventKind::Acted(_)
             | EventKind::RulesRaised { .. } => None,
         }
     }

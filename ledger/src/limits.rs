@@ -350,6 +350,12 @@ pub const TRAFFIC_REPORTERS_MAX: usize = 4_096;
 /// Most removed members that the book remembers: one a day, for eleven years. The book then refuses to remove more.
 pub const RETIRED_MEMBERS_MAX: usize = 4_096;
 
+/// Longest kind of an act, bytes. It is one column in lists of events.
+pub const ACT_KIND_BYTES_MAX: usize = 32;
+
+/// Longest text of an act, bytes. Enough for the three addresses of a member.
+pub const ACT_TEXT_BYTES_MAX: usize = 1_024;
+
 /// Most open reservations. The book then refuses new ones; it never evicts.
 pub const RESERVATIONS_OPEN_MAX: usize = 4_000_000;
 

@@ -21,7 +21,8 @@
 //! | 9 | an entry replays half as many old plans; its first timer work counts toward the work for its new rows |
 //! | 10 | reports; disputed usage; a gateway's own reservations; a tenant's share of each ceiling; unknown usage ends;
 //! |   | labels; amounts for one subject; options of keys, and a million of them; the usage record;
-//! |   | the plan key `notify`; amounts in the events of a ladder; the platform's webhook; webhooks in Slack's form |
+//! |   | the plan key `notify`; amounts in the events of a ladder; the platform's webhook; webhooks in Slack's form;
+//! |   | events of acts on the cluster |
 
 use std::borrow::Cow;
 use std::fmt;
@@ -107,6 +108,7 @@ static PLATFORM_NEED: Need =
     Need { rules_version: NEIGHBOURS, what: Cow::Borrowed("the webhook of the platform") };
 static SLACK_NEED: Need =
     Need { rules_version: NEIGHBOURS, what: Cow::Borrowed("a webhook in Slack's form") };
+static ACTS_NEED: Need = Need { rules_version: NEIGHBOURS, what: Cow::Borrowed("the event of an act") };
 static LABELS_NEED: Need = Need { rules_version: NEIGHBOURS, what: Cow::Borrowed("a label") };
 static AMOUNTS_NEED: Need =
     Need { rules_version: NEIGHBOURS, what: Cow::Borrowed("an amount for one subject") };
@@ -250,6 +252,7 @@ impl Command {
             | Command::SetKey(_) | Command::SetAmount(_) | Command::SetTenantLabels(_)
             | Command::ReportTraffic(_) | Command::AddRuns(_)
             | Command::RetireMember(_)
+            | Command::RecordAct(_)
             | Command::Tick
             | Command::RaiseRules { .. } => None,
         }
@@ -281,6 +284,7 @@ impl Command {
             Command::SetAmount(_) => Some(&AMOUNTS_NEED),
             Command::SetTenantLabels(_) => Some(&LABELS_NEED),
             Command::RetireMember(_) => Some(&RETIREMENTS_NEED),
+            Command::RecordAct(_) => Some(&ACTS_NEED),
             Command::SetCredential(set) => match set.credential.holder {
                 Holder::Tenant { .. } | Holder::Operator => None,
                 Holder::Gateway | Holder::Observer | Holder::Admin => Some(&ROLES_NEED),

@@ -346,6 +346,14 @@ const RPCS: &[(&str, &[(&str, Rule)])] = &[
     ("envoy.service.ratelimit.v3.RateLimitService", &[("ShouldRateLimit", only(&[Gateway]))]),
 ];
 
+/// The calls that only an admin may make, or a member for an admin, as `SERVICE/CALL`.
+pub fn calls_of_admins() -> Vec<String> {
+    let all =
+        RPCS.iter().flat_map(|(service, calls)| calls.iter().map(move |(call, rule)| (service, call, rule)));
+    let of_admins = all.filter(|(_, _, rule)| rule.may.admits(Admin) && !rule.may.admits(Operator));
+    of_admins.map(|(service, call, _)| format!("{service}/{call}")).collect()
+}
+
 /// The routes of a node's HTTP port.
 const NODE_ROUTES: &[(&str, Rule)] = &[
     ("/livez", EVERYBODY),

@@ -161,7 +161,9 @@ impl ErrorReason {
     pub fn meaning(self) -> &'static str {
         match self {
             Invalid => "A field is missing or wrong. The facts name every wrong field with its problem.",
-            Unauthenticated => "The call has no credential, or an unknown one.",
+            Unauthenticated => {
+                "The call has no valid credential. Or the member has refused the client's certificate, or needs TLS."
+            }
             Denied => "The credential does not allow this call.",
             RejectedFrozen => "The subject is frozen on this route until an operator lifts the freeze.",
             RejectedNeverFits => "The request is larger than the limit can ever allow.",
@@ -203,7 +205,9 @@ impl ErrorReason {
             DroppedLate => "The deadline passed before the command was proposed, so the member dropped it.",
             TimedOut => "The deadline passed after the command was proposed. It may still take effect.",
             OutcomeUnknown => "The command was proposed, but the member does not know its outcome.",
-            WrongIdentity => "The cluster, node or disk identity is not the expected one.",
+            WrongIdentity => {
+                "The cluster, node or disk identity is not the expected one. Or the client has refused the member's certificate."
+            }
             Unsupported => {
                 "The member does not support the call, or not under the rules version in force. Or it lacks rows of the usage record: ask another member."
             }

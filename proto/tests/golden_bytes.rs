@@ -320,6 +320,16 @@ fn report_traffic() {
 }
 
 #[test]
+fn record_act() {
+    let act = holdfast_ledger::event::Act {
+        kind: "A".into(),
+        actor: "kim".parse().unwrap(),
+        what: "node 3".into(),
+    };
+    check(Command::RecordAct(Box::new(act)), "08011a13d205100a014112036b696d1a066e6f64652033");
+}
+
+#[test]
 fn retire_member() {
     let retire = RetireMember { node_id: 3, disk_id: ID.0 };
     check(Command::RetireMember(retire), "08011a17ba0314080312100123456789abcdef0011223344556677");

@@ -39,7 +39,7 @@ pub fn send(address: &str, method: &str, path: &str, headers: &[(&str, &str)], b
 }
 
 /// Sends it on a new connection, by HTTP/1.0: the answer ends with the connection.
-fn send_once(address: &str, method: &str, path: &str, headers: &[(&str, &str)], body: &str) -> Reply {
+pub fn send_once(address: &str, method: &str, path: &str, headers: &[(&str, &str)], body: &str) -> Reply {
     let mut stream = TcpStream::connect(address).unwrap();
     let headers: String = headers.iter().map(|(name, value)| format!("{name}: {value}\r\n")).collect();
     let length = body.len();

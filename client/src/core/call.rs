@@ -262,6 +262,7 @@ pub fn advice(reply: &Reply) -> Advice {
     match reply {
         Reply::Done => Advice::Keep,
         Reply::Lost(_) => Advice::Leave,
+        Reply::NotSent(failure) if failure.is_of_tls() => Advice::Leave,
         Reply::NotSent(failure) | Reply::Failed(failure) => match failure.reason {
             ErrorReason::NotLeader => match &failure.facts.leader {
                 Some(leader) => Advice::Leader(leader.clone()),

@@ -16,9 +16,9 @@ use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 
 use crate::client::{Client, as_ms};
-use crate::core::{Call, Kind, Reply, Step};
+use crate::core::{Call, Kind, Reply, Step, Verdict};
 use crate::error::{CallError, failed};
-use crate::transport::dial::AUTHORIZATION;
+use crate::transport::dial::{AUTHORIZATION, Dial};
 use crate::transport::link::status_text;
 use crate::transport::peer::closed;
 
@@ -106,6 +106,8 @@ impl Client {
         let mut call = Call::new(kind, deadline_ms);
         let mut step = call.resume(core.now_ms());
         let mut answer = None;
+        // What a member has said about a missing leader. It explains more than a later attempt at a member that is down.
+        let mut no_leader = None;
         loop {
             match step {
                 Step::Send { .. } => {}
@@ -116,8 +118,16 @@ impl Client {
                 }
                 Step::Close => return Err(CallError::Unavailable(closed())),
                 Step::End(verdict) => {
+                    let verdict = match (verdict, no_leader) {
+                        (Verdict::Unavailable(last), Some(said))
+                            if last.reason == ErrorReason::Unreachable =>
+                        {
+                            Verdict::Unavailable(said)
+                        }
+                        (verdict, _) => verdict,
+                    };
                     return match (failed(verdict, None, call.attempts()), answer) {
-                        (Some(error), _) => Err(error),
+                        (Some(error), _) => Err(core.with_cause(error, self.pinned())),
                         (None, Some(answer)) => Ok(answer),
                         (None, None) => Err(CallError::Unavailable(closed())),
                     };
@@ -131,9 +141,7 @@ impl Client {
             let left_ms = deadline_ms.saturating_sub(core.now_ms());
             let timeout = Duration::from_millis(left_ms).min(self.options.attempt_timeout);
             let answering = async {
-                let channel = asked.peer.dial().channel().await;
-                let channel =
-                    channel.map_err(|why| Reply::NotSent(Failure::new(ErrorReason::Unreachable, why)))?;
+                let channel = asked.peer.dial().channel().await.map_err(Reply::NotSent)?;
                 let mut request = core.router.connecting().request(());
                 if let Some(token) = &self.token {
                     request.metadata_mut().insert(AUTHORIZATION, token.clone());
@@ -142,7 +150,11 @@ impl Client {
                     request.metadata_mut().insert(STRICT_METADATA, 1.into());
                 }
                 request.set_timeout(timeout);
-                attempt(channel, request).await.map_err(|status| read(&status, asked.peer.address()))
+                let status = match attempt(channel, request).await {
+                    Ok(answer) => return Ok(answer),
+                    Err(status) => status,
+                };
+                Err(read(status, kind, asked.peer.dial()).await)
             };
             let reply = match tokio::time::timeout(timeout, answering).await {
                 Ok(Ok(answered)) => {
@@ -152,6 +164,11 @@ impl Client {
                 Ok(Err(reply)) => reply,
                 Err(_) => Reply::Lost(format!("{} did not answer in time", asked.peer.address())),
             };
+            if let Reply::Failed(failure) = &reply
+                && matches!(failure.reason, ErrorReason::NoLeader | ErrorReason::NoQuorum)
+            {
+                no_leader = Some(failure.clone());
+            }
             if matches!(reply, Reply::Lost(_)) {
                 asked.peer.dial().forget_channel();
             }
@@ -161,7 +178,7 @@ impl Client {
                 core.tell(&asked, &reply);
             }
             // `u64::MAX` is after every deadline, so the call then makes no further attempt.
-            let is_last = self.options.once || core.is_futile(&self.options, &reply);
+            let is_last = self.options.once || core.is_futile(&self.options, self.pinned(), &reply);
             let now_ms = if is_last { u64::MAX } else { core.now_ms() };
             step = call.on_reply(now_ms, reply, rand::random());
         }
@@ -186,26 +203,15 @@ pub(crate) fn of_earlier_release(status: Status) -> Status {
 
 /// Reads a gRPC status. Only a status with our error domain says what happened. Other statuses come from gRPC libraries and
 /// proxies.
-fn read(status: &Status, address: &str) -> Reply {
-    if let Some(failure) = Failure::from_status(status) {
+async fn read(status: Status, kind: Kind, dial: &Dial) -> Reply {
+    if let Some(failure) = Failure::from_status(&status) {
         return Reply::Failed(failure);
     }
-    let why = format!("{address}: {}", status_text(status));
-    match why.contains(NO_TLS) {
-        // The member has refused the connection, so it has read no call.
-        true => Reply::NotSent(Failure::new(ErrorReason::Unreachable, why)),
-        false => Reply::Lost(why),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_member_that_needs_tls_has_done_nothing() {
-        let refused = Status::from_error(Box::new(std::io::Error::other(NO_TLS)));
-        assert!(matches!(read(&refused, "a:1"), Reply::NotSent(failure) if failure.message.contains("a:1")));
-        assert!(matches!(read(&Status::unavailable("broken"), "a:1"), Reply::Lost(_)));
+    let why = format!("{}: {}", dial.address(), status_text(&status));
+    match dial.lacks_tls(&why).await {
+        // The member has refused this very connection, so it has read no call.
+        Some(refusal) if kind == Kind::Read || why.contains(NO_TLS) => Reply::NotSent(refusal),
+        Some(refusal) => Reply::Lost(refusal.message),
+        None => Reply::Lost(why),
     }
 }

@@ -97,7 +97,7 @@ impl Admission {
         let _permit = match self.reach.enter(Some(&request.tenant)) {
             Ok(permit) => permit,
             Err(NotAsked::Busy(full)) => return Some(Err(Refusal::Full(full))),
-            Err(NotAsked::Away) => return None,
+            Err(NotAsked::Away(_)) => return None,
         };
         let id = ReservationId::from_parts(self.client.ledger_ms(), rand::random());
         let name = operation_id(&self.name, id).ok()?;

@@ -11,6 +11,7 @@ pub(crate) mod details;
 pub(crate) mod journal;
 pub(crate) mod names;
 pub(crate) mod operations;
+pub(crate) mod outage;
 pub(crate) mod policy;
 pub(crate) mod reach;
 pub(crate) mod reports;
@@ -196,10 +197,10 @@ impl Admission {
         deadline: Duration,
     ) -> Result<Admitted, Refusal> {
         let policy =
-            self.policy().ok_or_else(|| Refusal::Unavailable("the plan was not read yet".to_owned()))?;
+            self.policy().ok_or_else(|| Refusal::Unavailable(self.reach.why_no_plan().to_owned()))?;
         let _permit = self.reach.enter(Some(&request.tenant)).map_err(|why| match why {
             NotAsked::Busy(full) => Refusal::Full(full),
-            NotAsked::Away => Refusal::Unavailable(why.as_str().to_owned()),
+            NotAsked::Away(_) => Refusal::Unavailable(why.as_str().to_owned()),
         })?;
         let (began, asked) =
             (Instant::now(), key.into_iter().fold(request.clone().into(), Request::idempotency_key));
@@ -235,10 +236,10 @@ impl Admission {
             Some(OnUnavailable::Open) => {
                 self.metrics.uncounted.inc();
                 tracing::warn!(
-                    tenant = ?request.tenant,
-                    route = ?request.route,
+                    tenant = request.tenant.as_str(),
+                    route = request.route.as_str(),
                     why,
-                    "a request was admitted UNCOUNTED, since the ledger does not answer and the route has `on_unavailable: open`"
+                    "a request was admitted UNCOUNTED, since the ledger did not decide and the route has `on_unavailable: open`"
                 );
                 Ok(Admitted::uncounted(policy))
             }
@@ -262,7 +263,12 @@ impl Admission {
             self.shards.refused(request, rejection, policy);
         }
         let user = request.user.as_ref().map_or("", |user| user.as_str());
-        tracing::debug!(tenant = ?request.tenant, user, route = ?request.route, "refused: {no}");
+        tracing::debug!(
+            tenant = request.tenant.as_str(),
+            user,
+            route = request.route.as_str(),
+            "refused: {no}"
+        );
     }
 
     /// Tells all parts of the gateway about the outcome of a reserve.

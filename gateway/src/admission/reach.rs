@@ -11,6 +11,7 @@ use tokio::sync::Notify;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
+use super::outage::Outage;
 use crate::breaker::Breaker;
 use crate::config::Ledger;
 use crate::limits::{PROBE_DEADLINE_MIN, PROBE_PAUSE, PROBE_PAUSE_REFUSED};
@@ -25,6 +26,8 @@ pub(crate) struct Reach {
     /// The same for calls that find out who a caller is. Anybody can cause these, so they have their own ceiling.
     unnamed: Ceiling,
     breaker: Mutex<Breaker>,
+    /// The cause of the latest failure.
+    outage: Mutex<Outage>,
     started: Instant,
     /// When the ledger last answered a caller, ms after `started`.
     answered_ms: AtomicU64,
@@ -42,15 +45,15 @@ pub(crate) struct Reach {
 pub(crate) enum NotAsked {
     /// The ledger answers, but too many calls wait for it.
     Busy(Full),
-    /// The ledger did not answer lately.
-    Away,
+    /// The ledger did not decide lately.
+    Away(Outage),
 }
 
 impl NotAsked {
     pub(crate) fn as_str(self) -> &'static str {
         match self {
             NotAsked::Busy(_) => "too many requests wait for the ledger",
-            NotAsked::Away => "the ledger did not answer lately",
+            NotAsked::Away(outage) => outage.why(),
         }
     }
 }
@@ -92,6 +95,7 @@ impl Reach {
             waiting,
             unnamed,
             breaker: Mutex::new(Breaker::new(bounds.breaker_failures, bounds.breaker_ms)),
+            outage: Mutex::default(),
             started: Instant::now(),
             answered_ms: AtomicU64::new(0),
             prober,
@@ -117,7 +121,7 @@ impl Reach {
     fn enter_by(&self, ceiling: &Ceiling, tenant: Option<&TenantId>) -> Result<Permit, NotAsked> {
         // In an outage the plan decides, however many earlier calls still wait.
         if !self.is_reachable() {
-            return Err(NotAsked::Away);
+            return Err(NotAsked::Away(*self.outage.lock()));
         }
         ceiling.take(tenant, 1).map_err(NotAsked::Busy)
     }
@@ -171,6 +175,16 @@ impl Reach {
         !self.breaker().is_open()
     }
 
+    /// Why the ledger does not decide. `None` if it answered lately.
+    pub(crate) fn outage(&self) -> Option<Outage> {
+        (!self.is_reachable()).then(|| *self.outage.lock())
+    }
+
+    /// Why the gateway has no plan.
+    pub(crate) fn why_no_plan(&self) -> &'static str {
+        self.outage().map_or("the gateway has not read the plan yet", Outage::why)
+    }
+
     /// Reports that the ledger answered, also if it refused.
     pub(crate) fn answered(&self) {
         self.answered_ms.store(self.now_ms(), Ordering::Relaxed);
@@ -192,12 +206,26 @@ impl Reach {
     /// `is_certain`: no further failure is needed to know that the ledger is away.
     fn note_failure(&self, why: &str, is_certain: bool) {
         let note = if is_certain { Breaker::trip } else { Breaker::failed };
-        if note(&mut self.breaker(), self.now_ms()) {
+        let outage = Outage::of(why);
+        let before = std::mem::replace(&mut *self.outage.lock(), outage);
+        let has_opened = note(&mut self.breaker(), self.now_ms());
+        if has_opened {
             self.opened.notify_one();
-            tracing::warn!(
-                why,
-                "the ledger does not answer; until it does, requests follow the plan's on_unavailable"
-            );
+        }
+        match outage.refusal() {
+            Some(refusal) if has_opened || before != outage && !self.is_reachable() => {
+                tracing::error!(
+                    why,
+                    "{refusal}; until that is corrected, requests follow the plan's on_unavailable"
+                );
+            }
+            None if has_opened => {
+                tracing::warn!(
+                    why,
+                    "the ledger does not answer; until it does, requests follow the plan's on_unavailable"
+                );
+            }
+            _ => {}
         }
     }
 

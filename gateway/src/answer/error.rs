@@ -15,6 +15,7 @@ use serde_json::{Map, Value};
 
 use super::{Standing, Style};
 use crate::admission::Refusal;
+use crate::admission::outage::Outage;
 use crate::admission::policy::Policy;
 use crate::limits::RETRY_WORTHWHILE;
 use crate::llm::{Api, BodyError, ErrorFacts};
@@ -109,10 +110,10 @@ impl ErrorAnswer {
         ErrorAnswer::new(StatusCode::NOT_FOUND, "not_found", detail)
     }
 
-    /// The ledger cannot be reached, so no limit has decided. `why` goes only into the log, since it may name nodes.
+    /// No limit has decided. The caller learns the kind of cause; `why` goes only into the log, since it may name nodes.
     pub fn ledger_unavailable(why: &str) -> Self {
         tracing::debug!(why, "the gateway refused a request, since the ledger did not decide");
-        let detail = "the rate limiter cannot be reached, so the request was not served; try again later";
+        let detail = Outage::of(why).detail();
         ErrorAnswer::new(StatusCode::SERVICE_UNAVAILABLE, "limiter_unavailable", detail)
             .with_retry_after(1_000)
     }

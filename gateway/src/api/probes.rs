@@ -10,6 +10,7 @@ use holdfast_proto::ledger::plan::OnUnavailable;
 use holdfast_tls::Certificates;
 
 use super::JsonApi;
+use crate::admission::outage::Outage;
 use crate::admission::policy::Policy;
 use crate::limits::CLOCK_OFF_MAX;
 use crate::metrics::ByCertificate;
@@ -21,15 +22,17 @@ pub(super) async fn live() -> &'static str {
 
 /// Says whether requests should be sent to this gateway: whether it can serve any route.
 pub(super) async fn ready(State(api): State<Arc<JsonApi>>) -> Response {
+    let refusal = api.reach.outage().and_then(Outage::refusal);
+    let away = refusal.unwrap_or("the ledger is out of reach");
     let why = match api.admission.policy() {
         _ if api.tasks.is_closed() => "the gateway is stopping",
-        None => "the gateway has not read the plan yet",
+        None => refusal.unwrap_or("the gateway has not read the plan yet"),
         Some(_) if api.reach.is_reachable() => return format!("ok\n{}", clock_note(&api)).into_response(),
         Some(policy) if has_open_route(&policy) || api.shards.can_admit() => {
-            let away = "the ledger is out of reach; only open routes and emergency shards admit requests";
-            return format!("ok\n{away}\n{}", clock_note(&api)).into_response();
+            let only = "only open routes and emergency shards admit requests";
+            return format!("ok\n{away}; {only}\n{}", clock_note(&api)).into_response();
         }
-        Some(_) => "the ledger is out of reach",
+        Some(_) => away,
     };
     (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")).into_response()
 }

@@ -46,6 +46,8 @@ pub struct GatewayConfig {
     pub data_dir: PathBuf,
     /// What is logged: a level, or a filter such as `info,holdfast_gateway=debug`.
     pub log_level: String,
+    /// The form of the log's lines.
+    pub log_format: holdfast_config::LogFormat,
     /// The longest `Retry-After` that callers are told, ms; 0: no limit.
     pub retry_after_max_ms: u64,
     /// Origins whose web pages may call the gateway, such as `https://app.my.internal`; `*`: all.
@@ -110,6 +112,7 @@ impl Default for GatewayConfig {
             endpoints: vec!["127.0.0.1:7401".into()],
             data_dir: "holdfast-gateway".into(),
             log_level: "info".into(),
+            log_format: holdfast_config::LogFormat::Text,
             retry_after_max_ms: 0,
             cors_origins: Vec::new(),
             built_in_paths: true,

@@ -49,6 +49,11 @@ impl Outage {
         Some(Duration::from_millis(now_ms.saturating_sub(noted.err().unwrap_or(now_ms))))
     }
 
+    /// Why the ledger is not asked.
+    pub(super) fn why(&self) -> &'static str {
+        self.reach.outage().unwrap_or_default().why()
+    }
+
     /// Notes that the ledger has not answered in time.
     pub(super) fn suspect(&self) {
         if self.client.all_members_refuse() {
@@ -60,7 +65,7 @@ impl Outage {
     fn begin(&self) {
         if !self.is_on.swap(true, Ordering::Relaxed) {
             tracing::warn!(
-                "the ledger is out of reach for Envoy's requests; the plan's on_unavailable decides about them"
+                "the ledger does not decide Envoy's requests; the plan's on_unavailable decides about them"
             );
         }
     }

@@ -159,14 +159,17 @@ impl Decisions {
         until: Instant,
         permit: Permit,
     ) -> Result<RateLimitResponse, Undecided> {
-        let why = "the ledger is out of reach".to_owned();
+        let why = self.door.outage.why().to_owned();
         let Some(policy) = self.door.admission.policy() else { return Err(Undecided::Unavailable(why)) };
         let mut admission =
             match self.door.admission.without_ledger(&asked.request, &asked.labels, policy, why) {
                 Ok(admission) => admission,
                 Err(Refusal::Unavailable(why)) => return self.without_decision(asked, why),
                 Err(Refusal::Invalid(failure)) => return Err(wrong_label(failure)),
-                Err(other) => return self.without_decision(asked, format!("{other:?}")),
+                Err(_) => {
+                    return self
+                        .without_decision(asked, "the request was refused without the ledger".to_owned());
+                }
             };
         let answer = admitted(asked, &admission);
         // A request with 0 hits uses nothing. Dropping its run returns the amounts to the shard.

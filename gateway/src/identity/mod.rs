@@ -262,7 +262,7 @@ impl Credentials {
     async fn find(&self, secret: &str) -> Result<Found, ErrorAnswer> {
         let _permit = self.reach.enter_unnamed().map_err(|why| match why {
             NotAsked::Busy(full) => ErrorAnswer::limiter_busy(&full.into()),
-            NotAsked::Away => ErrorAnswer::ledger_unavailable(why.as_str()),
+            NotAsked::Away(_) => ErrorAnswer::ledger_unavailable(why.as_str()),
         })?;
         let found = self.client.find_credential(secret).await.map_err(CallError::without_access);
         match &found {

@@ -17,6 +17,7 @@ mod freeze;
 mod issue_shard;
 mod publish_plan;
 mod raise_rules;
+mod record_act;
 mod register_gateway;
 mod release;
 mod renew;
@@ -105,6 +106,7 @@ impl Book {
             Command::ReportTraffic(report) => Ok(self.apply_report_traffic(report)),
             Command::AddRuns(add) => Ok(self.apply_add_runs(add)),
             Command::RetireMember(retire) => self.apply_retire_member(retire),
+            Command::RecordAct(act) => self.apply_record_act(act),
             Command::Tick => Ok(self.apply_tick()),
             Command::RaiseRules { rules_version, actor } => {
                 Ok(self.apply_raise_rules(*rules_version, actor.as_ref()))

@@ -214,6 +214,12 @@ fn write_kind(kind: &EventKind, out: &mut RowBytes) {
             out.put_u32(*rules_version);
             out.put_text(actor.as_str());
         }
+        EventKind::Acted(act) => {
+            out.put_u8(80);
+            out.put_text(&act.kind);
+            out.put_text(act.actor.as_str());
+            out.put_text(&act.what);
+        }
         EventKind::GatewayRegistered { name, boot_epoch } => {
             out.put_u8(40);
             out.put_text(name.as_str());

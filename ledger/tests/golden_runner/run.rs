@@ -527,6 +527,11 @@ impl Run {
                 actor: actor(),
             }),
             "report" => traffic::command(words),
+            "act" => Command::RecordAct(Box::new(holdfast_ledger::event::Act {
+                kind: words.plain[0].clone(),
+                actor: actor(),
+                what: words.plain[1..].join(" "),
+            })),
             "tick" => Command::Tick,
             "rules" => Command::RaiseRules {
                 rules_version: words.plain[0].parse().unwrap(),

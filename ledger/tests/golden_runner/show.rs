@@ -47,6 +47,7 @@ pub fn answer(answer: &Answer) -> String {
         }
         Answer::Rules { rules_version } => format!("rules version {rules_version}"),
         Answer::DisputeResolved => "decided".to_owned(),
+        Answer::ActRecorded => "recorded".to_owned(),
         Answer::TrafficReported => "reported".to_owned(),
         Answer::Refused(found) => refusal(found),
         other => shards::answer(other).unwrap(),
@@ -345,6 +346,7 @@ pub fn event(kind: &EventKind) -> String {
             let whose = tenant.as_ref().map_or("an operator", |tenant| tenant.as_str());
             format!("credential {did} {id} of {whose} by {actor}")
         }
+        EventKind::Acted(act) => format!("{} by {}: {}", act.kind, act.actor, act.what),
         EventKind::RulesRaised { rules_version, actor } => format!("rules {rules_version} by {actor}"),
         EventKind::TenantSet { generation, tenant, actor } => {
             format!("tenant set {tenant}, {generation} by {actor}")

@@ -221,6 +221,7 @@ impl Model {
             | Command::CloseShard(_)
             | Command::SetShardKey(_) => unreachable!("golden scripts have the shards"),
             Command::RetireMember(_) => unreachable!("the book's own tests have the members"),
+            Command::RecordAct(_) => unreachable!("golden scripts have the acts"),
             Command::ReportTraffic(report) => self.report_traffic(report),
             Command::Tick | Command::RaiseRules { .. } => Verdict::Done,
         }

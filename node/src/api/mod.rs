@@ -9,6 +9,7 @@
 //! - Every service stands behind [`guard`], which checks the caller's role.
 
 mod access;
+mod acts;
 mod connections;
 mod deadline;
 mod failures;
@@ -234,7 +235,10 @@ impl Context {
 
     /// The result of a call as gRPC sends it. Counts malformed calls. Other failures are counted with their command.
     fn answer<T>(&self, outcome: Result<T, Failure>) -> Result<Response<T>, Status> {
-        outcome.map(Response::new).map_err(|failure| {
+        outcome.map(Response::new).map_err(|mut failure| {
+            if matches!(failure.reason, ErrorReason::NoLeader | ErrorReason::NoQuorum) {
+                failure.message.extend(self.transport.refusals().iter().flat_map(|why| [". ", why.as_str()]));
+            }
             if failure.reason == ErrorReason::Invalid {
                 self.metrics.count_failure(failure.reason);
             }

@@ -35,6 +35,8 @@ pub struct NodeConfig {
     pub shard_key_file: PathBuf,
     /// What is logged: `error`, `warn`, `info`, `debug`, `trace`, or a filter such as `info,openraft=warn`.
     pub log_level: String,
+    /// The form of the log's lines.
+    pub log_format: holdfast_config::LogFormat,
     /// Where clients reach the node (gRPC).
     pub client: Listen,
     /// Where the other members reach the node (gRPC).
@@ -245,6 +247,7 @@ impl Default for NodeConfig {
             data_dir: "holdfast-data".into(),
             shard_key_file: PathBuf::new(),
             log_level: "info".into(),
+            log_format: holdfast_config::LogFormat::Text,
             client: Listen::on("127.0.0.1:7401"),
             peer: Listen::on("127.0.0.1:7421"),
             http: Listen::on("127.0.0.1:7441"),

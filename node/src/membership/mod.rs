@@ -3,6 +3,7 @@
 //! Each call checks the requested change, stores it, and answers. The leader then completes the change ([`reconciler`]). A
 //! repeated call does nothing twice and reports the progress.
 
+pub(crate) mod acts;
 pub(crate) mod bootstrap;
 pub(crate) mod newcomer;
 pub(crate) mod reconciler;

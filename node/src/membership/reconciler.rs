@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::raft::members::{Change, MembershipVersion};
 use holdfast_ledger::Command;
+use holdfast_ledger::ids::ActorName;
 use holdfast_ledger::member::RetireMember;
 use openraft_rt::{AsyncRuntime, Instant};
 
@@ -82,6 +83,19 @@ pub(super) enum Duty {
     Remove(NodeId),
     /// Hand leadership over, so that the next leader removes this one.
     HandOver,
+}
+
+impl std::fmt::Display for Duty {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Duty::Finish => f.write_str("finish a change of the voters"),
+            Duty::Readdress(id, _) => write!(f, "store the new addresses of node {id}"),
+            Duty::Promote(id) => write!(f, "give node {id} a vote"),
+            Duty::Retire(id) => write!(f, "remember node {id} as removed"),
+            Duty::Remove(id) => write!(f, "remove node {id}"),
+            Duty::HandOver => f.write_str("hand leadership over"),
+        }
+    }
 }
 
 impl Seats {
@@ -202,9 +216,19 @@ impl<R: AsyncRuntime> NodeHandle<R> {
         let seats = self.seats();
         let Some(duty) = seats.next_duty() else { return };
         match self.fulfil(&seats, &duty).await {
-            Ok(true) => tracing::info!(node = seats.me, ?duty, "changed the members"),
+            Ok(true) => {
+                tracing::info!(node = seats.me, %duty, "changed the members");
+                // No call of an admin moves a member: it reports its addresses itself, and its disk proves who it is.
+                if let Duty::Readdress(id, member) = &duty
+                    && let Ok(actor) = ActorName::new(format!("node-{id}"))
+                {
+                    let Member { peer_address, client_address, .. } = member;
+                    let what = format!("node {id} is now at {peer_address}, for clients at {client_address}");
+                    self.record_act("MEMBER_MOVED", actor, what).await;
+                }
+            }
             Ok(false) => {}
-            Err(error) => tracing::debug!(node = seats.me, ?duty, "the members did not change: {error}"),
+            Err(error) => tracing::debug!(node = seats.me, %duty, "the members did not change: {error}"),
         }
     }
 

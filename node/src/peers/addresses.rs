@@ -24,6 +24,14 @@ use crate::raft::types::{Member, NodeId};
 use crate::raft::wire;
 use crate::storage::identity::Identity;
 
+/// Members of all releases tell a removed member so with these words.
+const WAS_REMOVED: &str = "was removed from the cluster";
+
+/// Whether the reason for which a node stops is its removal. That is the end that an admin has asked for, not a failure.
+pub(crate) fn is_removal(node_id: NodeId, why: &str) -> bool {
+    why.starts_with(&format!("node {node_id} {WAS_REMOVED}"))
+}
+
 /// The addresses of a member, as others reach it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Addresses {
@@ -147,7 +155,7 @@ impl<R: AsyncRuntime> Shared<R> {
         let removed = self.replica.read(|book| book.retired_member(node.node_id, node.disk_id.0).copied())?;
         Some(match removed.disk_id == node.disk_id.0 {
             true => format!(
-                "node {} was removed from the cluster, and its disk {} is never used again. To use this machine again, \
+                "node {} {WAS_REMOVED}, and its disk {} is never used again. To use this machine again, \
                  delete the data directory and join the cluster under a new id",
                 removed.node_id, node.disk_id
             ),
@@ -190,7 +198,10 @@ impl<R: AsyncRuntime> Presence<R> {
                 if !has_told {
                     tracing::info!(
                         node = me,
-                        "this node has new addresses, and tells the other members: {own:?}"
+                        peer = own.peer,
+                        client = own.client,
+                        http = own.http,
+                        "this node has new addresses, and tells the other members"
                     );
                 }
                 self.shared.moved.note(me, known.clone(), own, true);

@@ -1,14 +1,18 @@
 //! Calls between members over gRPC: one connection per peer and lane, and the service that answers.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures_util::{Stream, StreamExt};
 use holdfast_proto::v1;
 use holdfast_proto::v1::raft_client::RaftClient;
 use holdfast_proto::v1::raft_server::{Raft, RaftServer};
-use holdfast_tls::{Caller, Certificates, Connector, Peer as Holder, Protocol, Server, first_cause, grpc};
+use holdfast_tls::{
+    Caller, Certificates, Connector, NO_TLS, Peer as Holder, Protocol, Refused, Server, first_cause, grpc,
+};
 use openraft_rt::BoxStream;
+use parking_lot::Mutex;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request, Response, Status, Streaming};
 
@@ -17,6 +21,7 @@ use super::transport::{
 };
 use crate::raft::limits::{
     CONNECT_TIMEOUT, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, PEER_MESSAGE_BYTES_MAX, STREAM_WINDOW_BYTES,
+    TLS_REFUSAL_KEPT,
 };
 use crate::raft::types::NodeId;
 
@@ -25,12 +30,42 @@ use crate::raft::types::NodeId;
 pub struct GrpcTransport {
     /// For connections with TLS. `None`: they have none.
     certificates: Option<Certificates>,
+    refusals: Arc<Refusals>,
+}
+
+/// The peers with which TLS fails, by their addresses: when it last did, and why. Such a peer runs, so it is not enough to say that it
+/// does not answer.
+#[derive(Debug, Default)]
+struct Refusals(Mutex<BTreeMap<String, (Instant, String)>>);
+
+impl Refusals {
+    /// Notes the result of a call.
+    fn note(&self, address: &str, failure: Option<&Status>) {
+        let Some(status) = failure else { return drop(self.0.lock().remove(address)) };
+        let lacks_tls =
+            || first_cause(status).is_some_and(|cause| cause.contains(NO_TLS)).then(|| NO_TLS.to_owned());
+        let Some(why) = Refused::within(status).map(Refused::to_string).or_else(lacks_tls) else { return };
+        let sentence = format!("TLS with the member at {address} fails: {why} (docs/operate/tls.md)");
+        let mut all = self.0.lock();
+        all.retain(|_, (at, _)| at.elapsed() < TLS_REFUSAL_KEPT);
+        let before = all.insert(address.to_owned(), (Instant::now(), sentence.clone()));
+        drop(all);
+        if before.is_none_or(|(_, known)| known != sentence) {
+            tracing::warn!("{sentence}");
+        }
+    }
 }
 
 impl GrpcTransport {
     /// Connects with these certificates, or without TLS if there are none.
     pub fn new(certificates: Option<Certificates>) -> Self {
-        GrpcTransport { certificates }
+        GrpcTransport { certificates, refusals: Arc::default() }
+    }
+
+    /// One sentence for each member with which TLS has failed lately.
+    pub(crate) fn refusals(&self) -> Vec<String> {
+        let all = self.refusals.0.lock();
+        all.values().filter(|(at, _)| at.elapsed() < TLS_REFUSAL_KEPT).map(|(_, why)| why.clone()).collect()
     }
 
     /// Connects when it is first used, and again after a failure.
@@ -54,7 +89,11 @@ impl Transport for GrpcTransport {
     fn peer(&self, node: NodeId, address: &str, _lane: Lane) -> Arc<dyn Peer> {
         // One channel per call of this function, so one per peer and lane.
         match self.channel(node, address) {
-            Ok(channel) => Arc::new(GrpcPeer { client: client(channel) }),
+            Ok(channel) => Arc::new(GrpcPeer {
+                client: client(channel),
+                address: address.into(),
+                refusals: Arc::clone(&self.refusals),
+            }),
             Err(problem) => Arc::new(NoPeer(problem)),
         }
     }
@@ -99,6 +138,8 @@ fn to_error(status: Status) -> PeerError {
 #[derive(Clone)]
 struct GrpcPeer {
     client: RaftClient<Channel>,
+    address: Arc<str>,
+    refusals: Arc<Refusals>,
 }
 
 impl GrpcPeer {
@@ -108,9 +149,13 @@ impl GrpcPeer {
         F: Future<Output = Result<Response<T>, Status>> + Send + 'static,
     {
         let calling = call(self.client.clone());
+        let (address, refusals) = (Arc::clone(&self.address), Arc::clone(&self.refusals));
         Box::pin(async move {
             match tokio::time::timeout(within, calling).await {
-                Ok(answer) => answer.map(Response::into_inner).map_err(to_error),
+                Ok(answer) => {
+                    refusals.note(&address, answer.as_ref().err());
+                    answer.map(Response::into_inner).map_err(to_error)
+                }
                 Err(_) => Err(PeerError::TimedOut(within)),
             }
         })

@@ -102,7 +102,8 @@ fn computed(calendar: &Arc<Calendar>, stamp_ms: u64, known: Option<u64>) -> Opti
     bounds_wanted(calendar, stamp_ms, known)
         .inspect_err(|error| {
             tracing::error!(
-                "cannot compute the periods of {calendar:?}: {error}; requests under its limits will be refused. \
+                zone = %calendar.zone,
+                "cannot compute the periods of a calendar: {error}; requests under its limits will be refused. \
                  Update this machine's time zone data"
             );
         })

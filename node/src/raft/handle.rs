@@ -326,16 +326,21 @@ impl<R: AsyncRuntime> NodeHandle<R> {
     /// Asks Raft to hand leadership to `to`, or to the most suitable member. Returns the member. `None` if this node does not lead, or
     /// the member cannot lead now.
     pub async fn transfer_leader(&self, to: Option<NodeId>) -> Option<NodeId> {
+        let to = self.next_leader(to).await?;
+        self.inner.leadership.transfer_to(to).await;
+        Some(to)
+    }
+
+    /// The member that [`NodeHandle::transfer_leader`] would ask.
+    pub(crate) async fn next_leader(&self, to: Option<NodeId>) -> Option<NodeId> {
         if !self.seems_to_lead() {
             return None;
         }
         let leadership = &self.inner.leadership;
-        let to = match to {
-            Some(to) => leadership.will_lead(to).await.then_some(to)?,
-            None => leadership.successor()?,
-        };
-        leadership.transfer_to(to).await;
-        Some(to)
+        match to {
+            Some(to) => leadership.will_lead(to).await.then_some(to),
+            None => leadership.successor(),
+        }
     }
 
     /// Hands leadership over before a stop, if this node leads. Tries the members that answered recently, one after

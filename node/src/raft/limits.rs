@@ -167,6 +167,12 @@ pub const CHANGE_DEADLINE: Duration = Duration::from_secs(10);
 /// Interval of the checks while a call waits for a change of the membership.
 pub const CHANGE_POLL: Duration = Duration::from_millis(20);
 
+/// How long an act on the cluster waits for its event. A quorum answers much sooner, and without one the log has the act.
+pub(crate) const ACT_EVENT_WAIT: Duration = Duration::from_secs(1);
+
+/// How long a failure of TLS with another member is reported. Members call each other much more often.
+pub(crate) const TLS_REFUSAL_KEPT: Duration = Duration::from_secs(10);
+
 /// How often a node compares the applied bytes and commands with the snapshot policy.
 pub const SNAPSHOT_POLL: Duration = Duration::from_millis(500);
 

@@ -159,7 +159,9 @@ impl<R: AsyncRuntime> Shared<R> {
         self.fatal.lock().send_if_modified(|held| {
             let first = held.is_none();
             if first {
-                tracing::error!(node = self.me(), "this node stops after a fatal error: {why}");
+                if !crate::peers::addresses::is_removal(self.me(), &why) {
+                    tracing::error!(node = self.me(), "this node stops after a fatal error: {why}");
+                }
                 *held = Some(why);
             }
             first

@@ -109,7 +109,8 @@ impl Clients {
             Err(_) => {
                 tracing::warn!(
                     streams = self.cx.metrics.streams.get(),
-                    "closed client connections that were still in use {within:?} after the stop began"
+                    "closed client connections that were still in use {} ms after the stop began",
+                    within.as_millis()
                 );
                 self.grpc.abort();
             }

@@ -50,7 +50,10 @@ impl StatusSource for NodeStatusSource {
         if let Some(why) = self.cx.node.old_copy() {
             return Err(why);
         }
-        self.cx.node.known_leader().map(drop).map_err(|_| self.cx.node.attendance().to_string())
+        self.cx.node.known_leader().map(drop).map_err(|_| {
+            let attendance = self.cx.node.attendance().to_string();
+            [vec![attendance], self.cx.transport.refusals()].concat().join(". ")
+        })
     }
 
     fn warning(&self) -> Option<String> {

@@ -55,6 +55,7 @@ use crate::config::NodeConfig;
 use crate::events::EventBell;
 use crate::limits::{CLIENT_THREADS_MAX, DRAIN_TIMEOUT, RUNTIME_STOP_TIMEOUT};
 use crate::metrics::Metrics;
+use crate::peers::addresses::is_removal;
 use crate::peers::grpc::GrpcTransport;
 use crate::replica::EffectSink;
 use crate::serve::raft_thread::{RaftThread, TokioNode};
@@ -116,7 +117,12 @@ impl Running {
         let options = options.into();
         let addresses = ports.addresses().clone();
         let version = env!("CARGO_PKG_VERSION");
-        tracing::info!(version, mode = ?options.mode, "starting: {}", config.one_line());
+        let mode = match options.mode {
+            StartMode::Normal => "normal",
+            StartMode::Bootstrap => "bootstrap",
+            StartMode::Join => "join",
+        };
+        tracing::info!(version, mode, "starting: {}", config.one_line());
         crate::failpoints::read_environment().map_err(Fatal::Start)?;
         let Ports { client, peer, http, .. } = ports;
         let certificates = tls::certificates(config)?;
@@ -235,7 +241,7 @@ impl Running {
     /// Stops the node cleanly. Blocks until it has stopped.
     ///
     /// # Errors
-    /// The node had failed before.
+    /// The node had failed before. Its removal from the cluster is no failure.
     pub fn stop(self) -> Result<(), Fatal> {
         let Running { node, clients, raft, runtime, history, indexing, data } = self;
         let failure = node.watch_fatal().borrow_watched().clone();
@@ -259,6 +265,10 @@ impl Running {
         match failure {
             None => {
                 tracing::info!("stopped");
+                Ok(())
+            }
+            Some(Fatal::Stopped(why)) if is_removal(node.identity().node_id, &why) => {
+                tracing::warn!("stopped for good: {why}");
                 Ok(())
             }
             Some(fatal) => Err(fatal),

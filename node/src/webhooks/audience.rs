@@ -20,6 +20,7 @@ pub(crate) fn gets(owner: &TenantId, is_slack: bool, kind: &EventKind) -> bool {
         | EventKind::Repaid { lineage } => lineage.lane == Lane::Enforced,
         EventKind::Breached { lane, .. } => *lane == Lane::Enforced,
         EventKind::Frozen { .. } | EventKind::Unfrozen { .. } => true,
+        EventKind::Acted(_) | EventKind::RulesRaised { .. } => true,
         EventKind::Dispute(event) => event.step == DisputeStep::Opened,
         EventKind::Shard(event) => event.step == ShardStep::Lost,
         // It shows that the address works.

@@ -239,7 +239,7 @@ impl Sender {
             TaskResult::Delivery(DueEvent { tenant, event, .. }, Err(why)) => {
                 self.cx.deliveries.failed.fetch_add(1, Ordering::Relaxed);
                 tracing::info!(
-                    ?tenant,
+                    tenant = tenant.as_str(),
                     event = event.sequence,
                     "cannot deliver an event to a webhook, will try again: {}",
                     why.problem

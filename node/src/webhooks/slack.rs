@@ -70,6 +70,20 @@ fn message(event: &Event, plan: Option<&Plan>) -> Text {
             text.words("Set by ").name(actor.as_str());
             text
         }
+        EventKind::Acted(act) => {
+            let words = act.kind.replace('_', " ");
+            let (first, rest) = words.split_at_checked(1).unwrap_or_default();
+            let mut text = about(&format!("{first}{}", rest.to_lowercase()));
+            text.words("By ").name(act.actor.as_str()).words(": ").name(&act.what);
+            text
+        }
+        EventKind::RulesRaised { rules_version, actor } => {
+            let mut text = about("Upgrade finished");
+            text.words("By ")
+                .name(actor.as_str())
+                .words(&format!(": rules version {rules_version} is in force."));
+            text
+        }
         // It waited already when the webhook had the other form.
         _ => {
             let mut text = about(&wire.kind);

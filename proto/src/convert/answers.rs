@@ -63,6 +63,7 @@ pub fn encode_answer(
         | Answer::Shard(_)
         | Answer::ShardKey { .. }
         | Answer::TrafficReported
+        | Answer::ActRecorded
         | Answer::RunsAdded { .. }
         | Answer::MemberRetired { .. }
         | Answer::Ticked { .. }

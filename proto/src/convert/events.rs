@@ -142,6 +142,12 @@ fn described(kind: &EventKind) -> v1::Event {
             text: format!("rules version {rules_version}, by {actor}"),
             ..Default::default()
         },
+        EventKind::Acted(act) => v1::Event {
+            kind: act.kind.clone(),
+            actor: Some(act.actor.to_string()),
+            text: format!("{}, by {}", act.what, act.actor),
+            ..Default::default()
+        },
         EventKind::GatewayRegistered { name, boot_epoch } => v1::Event {
             kind: "GATEWAY_REGISTERED".into(),
             gateway: Some(name.to_string()),

@@ -1,9 +1,10 @@
-//! Converts removed members between the ledger and stored messages.
+//! Converts removed members, and acts on the cluster, between the ledger and stored messages.
 
 use bytes::Bytes;
+use holdfast_ledger::event::Act;
 use holdfast_ledger::member::{RetireMember, RetiredMember};
 
-use crate::field::{FieldError, fixed};
+use crate::field::{FieldError, fixed, name};
 use crate::v1;
 
 fn encode_disk(disk_id: u128) -> Bytes {
@@ -40,5 +41,19 @@ impl TryFrom<v1::StoredRetiredMember> for RetiredMember {
     fn try_from(wire: v1::StoredRetiredMember) -> Result<Self, FieldError> {
         let v1::StoredRetiredMember { node_id, disk_id, at_ms } = wire;
         Ok(RetiredMember { node_id, disk_id: decode_disk(&disk_id)?, at_ms })
+    }
+}
+
+impl From<&Act> for v1::StoredAct {
+    fn from(Act { kind, actor, what }: &Act) -> Self {
+        v1::StoredAct { kind: kind.clone(), actor: actor.as_str().to_owned(), what: what.clone() }
+    }
+}
+
+impl TryFrom<&v1::StoredAct> for Act {
+    type Error = FieldError;
+
+    fn try_from(v1::StoredAct { kind, actor, what }: &v1::StoredAct) -> Result<Self, FieldError> {
+        Ok(Act { kind: kind.clone(), actor: name("actor", actor)?, what: what.clone() })
     }
 }

@@ -116,6 +116,17 @@ impl Failure {
         self.reason == ErrorReason::Denied && self.facts.metadata.contains_key("run_by")
     }
 
+    /// TLS between the client and a member has failed, so nothing was sent. `reason` is `UNAUTHENTICATED` if the member has refused
+    /// the client, and `WRONG_IDENTITY` if the client has refused the member.
+    pub fn of_tls(reason: ErrorReason, message: impl Into<String>) -> Self {
+        Failure::new(reason, message).with_metadata("refused", "tls")
+    }
+
+    /// Whether it is [`Failure::of_tls`]. It is about the connection, whatever credential the call has.
+    pub fn is_of_tls(&self) -> bool {
+        self.facts.metadata.contains_key("refused")
+    }
+
     /// Adds the ledger's revision.
     #[must_use]
     pub fn at_revision(mut self, revision: u64) -> Self {

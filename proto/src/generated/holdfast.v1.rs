@@ -11049,6 +11049,12 @@ pub struct ReadPointRequest {
     /// The cluster of the member that asks.
     #[prost(string, tag = "1")]
     pub cluster_id: ::prost::alloc::string::String,
+    /// Who has taken a backup, for its event. The name of a credential that is no member's replaces it. Absent: there is no event.
+    #[prost(string, optional, tag = "2")]
+    pub actor: ::core::option::Option<::prost::alloc::string::String>,
+    /// The member that sends the backup.
+    #[prost(uint64, tag = "3")]
+    pub node_id: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReadPointResponse {
@@ -15179,7 +15185,7 @@ pub struct LogCommand {
     pub details: ::prost::bytes::Bytes,
     #[prost(
         oneof = "log_command::Command",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 20, 25, 26, 30, 31, 40, 41, 42, 43, 50, 55, 60, 61, 63, 70, 71, 80"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 20, 25, 26, 30, 31, 40, 41, 42, 43, 50, 55, 60, 61, 63, 70, 71, 80, 90"
     )]
     pub command: ::core::option::Option<log_command::Command>,
 }
@@ -15255,6 +15261,8 @@ pub mod log_command {
         SetTenantLabels(super::LogSetTenantLabels),
         #[prost(message, tag = "80")]
         AddRuns(super::AddRunsRequest),
+        #[prost(message, tag = "90")]
+        RecordAct(super::StoredAct),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -15526,6 +15534,17 @@ pub struct LogRetireMember {
     /// 16 bytes.
     #[prost(bytes = "bytes", tag = "2")]
     pub disk_id: ::prost::bytes::Bytes,
+}
+/// An act on the cluster itself: a command, and its event.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StoredAct {
+    /// The kind of the event, for example `MEMBER_REMOVED`.
+    #[prost(string, tag = "1")]
+    pub kind: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub actor: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub what: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LogReport {
@@ -16289,7 +16308,7 @@ pub struct StoredEvent {
     pub revision: u64,
     #[prost(
         oneof = "stored_event::Kind",
-        tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 20, 25, 30, 35, 40, 41, 42, 43, 60, 70, 71"
+        tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 20, 25, 30, 35, 40, 41, 42, 43, 60, 70, 71, 80"
     )]
     pub kind: ::core::option::Option<stored_event::Kind>,
 }
@@ -16346,6 +16365,8 @@ pub mod stored_event {
         AmountSet(super::AmountEntry),
         #[prost(message, tag = "71")]
         TenantLabelsSet(super::EventTenantLabelsSet),
+        #[prost(message, tag = "80")]
+        Acted(super::StoredAct),
     }
 }
 #[derive(Eq, Hash)]

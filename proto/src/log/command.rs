@@ -189,6 +189,7 @@ fn encode(command: &Command) -> Wire {
         Command::AddRuns(add) => Wire::AddRuns(add.into()),
         Command::ReportTraffic(report) => Wire::ReportTraffic(report.into()),
         Command::RetireMember(retire) => Wire::RetireMember(retire.into()),
+        Command::RecordAct(act) => Wire::RecordAct(act.as_ref().into()),
         Command::Tick => Wire::Tick(v1::LogTick {}),
         Command::RaiseRules { rules_version, actor } => Wire::RaiseRules(v1::LogRaiseRules {
             rules_version: *rules_version,
@@ -299,6 +300,7 @@ fn decode(wire: &Wire) -> Result<Command, FieldError> {
         Wire::AddRuns(wire) => Command::AddRuns(wire.try_into()?),
         Wire::ReportTraffic(wire) => Command::ReportTraffic(wire.try_into()?),
         Wire::RetireMember(wire) => Command::RetireMember(wire.try_into()?),
+        Wire::RecordAct(wire) => Command::RecordAct(Box::new(wire.try_into()?)),
         Wire::Tick(v1::LogTick {}) => Command::Tick,
         Wire::RaiseRules(wire) => Command::RaiseRules {
             rules_version: supported_rules(wire.rules_version)?,

@@ -168,6 +168,7 @@ fn encode_kind(kind: &EventKind) -> Wire {
             removed: *removed,
             actor: text(actor.as_str()),
         }),
+        EventKind::Acted(act) => Wire::Acted(act.as_ref().into()),
         EventKind::AmountSet(version) => Wire::AmountSet(version.as_ref().into()),
         EventKind::TenantLabelsSet { generation, tenant, labels, actor } => {
             Wire::TenantLabelsSet(v1::EventTenantLabelsSet {
@@ -309,6 +310,7 @@ fn decode_kind(wire: Wire) -> Result<EventKind, FieldError> {
             removed: wire.removed,
             actor: name("shard_key_set.actor", &wire.actor)?,
         },
+        Wire::Acted(wire) => EventKind::Acted(Box::new((&wire).try_into().in_field("acted")?)),
         Wire::AmountSet(wire) => EventKind::AmountSet(Box::new((&wire).try_into().in_field("amount_set")?)),
         Wire::TenantLabelsSet(wire) => EventKind::TenantLabelsSet {
             generation: wire.generation,

@@ -4,7 +4,7 @@ use holdfast_ledger::command::{Report, Request, Sender};
 use holdfast_ledger::dispute::{
     Dispute, DisputeEvent, DisputeStep, DisputedLeg, Excess, ResolveDispute, Verdict,
 };
-use holdfast_ledger::event::EventKind;
+use holdfast_ledger::event::{Act, EventKind};
 use holdfast_ledger::{Amounts, Command, Unit};
 use rand::RngExt;
 
@@ -22,11 +22,16 @@ impl Random {
         Command::Report(Box::new(Report { id: self.id(), request, key: self.maybe(Random::name) }))
     }
 
+    fn act(&mut self) -> Box<Act> {
+        Box::new(Act { kind: self.text(), actor: self.name(), what: self.text() })
+    }
+
     pub fn neighbours_command(&mut self) -> Command {
-        match self.0.random_range(0..4) {
+        match self.0.random_range(0..5) {
             0 => self.report().sent_by(self.maybe(Random::sender).as_ref()),
             1 => self.batched().sent_by(Some(&self.sender())),
             2 => self.labels_command(),
+            3 => Command::RecordAct(self.act()),
             _ => Command::ResolveDispute(ResolveDispute {
                 id: self.id(),
                 verdict: self
@@ -64,6 +69,9 @@ impl Random {
     pub fn neighbours_event(&mut self) -> EventKind {
         if self.flip() {
             return self.labels_event();
+        }
+        if self.flip() {
+            return EventKind::Acted(self.act());
         }
         let Dispute { id, tenant, user, route, .. } = self.dispute();
         let step = self.one_of(&[DisputeStep::Opened, DisputeStep::Confirmed, DisputeStep::Voided]);

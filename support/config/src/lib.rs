@@ -12,12 +12,23 @@ mod fit;
 mod problem;
 mod text;
 
-use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 
 pub use problem::{ConfigProblem, Findings, Source};
 pub use text::{decode, from_bytes, lookalike};
 pub use toml::{Table, Value};
+
+/// The key `log_format` of nodes and gateways.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum LogFormat {
+    /// Lines for people.
+    #[default]
+    Text,
+    /// One JSON object on each line.
+    Json,
+}
 
 /// A struct whose fields are the keys of a configuration file.
 ///

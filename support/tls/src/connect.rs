@@ -11,14 +11,17 @@ use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
 use rustls::client::Resumption;
 use rustls::pki_types::ServerName;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
+use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tower::Service;
 
-use crate::accept::Protocol;
+use crate::accept::{NO_TLS, Protocol};
 use crate::certificates::{Certificates, TlsError, provider};
 use crate::connection::Connection;
-use crate::error::{is_without_tls, readable};
+use crate::error::{is_without_tls, readable_for_caller};
+use crate::limits::GREETING_WAIT;
 use crate::settings::Mode;
 use crate::verify::{OwnCertificate, Server, ServerVerifier};
 
@@ -70,9 +73,22 @@ impl Connector {
                 let (stream, address) = open(host, port).await?;
                 Ok(Connection::plain(stream, address))
             }
-            Err(error) => Err(readable(error)),
+            Err(error) => Err(readable_for_caller(error)),
         }
     }
+}
+
+/// Whether the gRPC port at `address` tells callers without TLS that it needs TLS. An HTTP/2 library loses these words if they arrive
+/// before its first call.
+pub async fn needs_tls(address: &str) -> bool {
+    let asking = async {
+        let mut stream = TcpStream::connect(address).await?;
+        stream.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await?;
+        let mut answer = [0; 64];
+        let length = stream.read(&mut answer).await?;
+        io::Result::Ok(answer[..length].ends_with(NO_TLS.as_bytes()))
+    };
+    matches!(timeout(GREETING_WAIT, asking).await, Ok(Ok(true)))
 }
 
 async fn open(host: &str, port: u16) -> io::Result<(TcpStream, SocketAddr)> {
@@ -100,7 +116,11 @@ impl Service<Uri> for Connector {
                     format!("{address} has no host and port"),
                 ));
             };
-            connector.connect(host, port).await.map(TokioIo::new)
+            let mut connection = connector.connect(host, port).await?;
+            // In TLS 1.3 a server refuses a certificate after the caller's handshake has ended. An HTTP/2 server that accepts it
+            // sends its settings at once. So a refusal is an error of connecting, and no call is lost on such a connection.
+            timeout(GREETING_WAIT, connection.first_bytes()).await.unwrap_or(Ok(()))?;
+            Ok(TokioIo::new(connection))
         })
     }
 }

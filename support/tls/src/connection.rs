@@ -5,13 +5,14 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsStream;
 use tonic::transport::server::Connected;
 
 use crate::certificate::holder;
 use crate::certificates::Certificates;
+use crate::error::readable;
 use crate::peer::Peer;
 
 /// A connection whose handshake is over. It ends if the certificate of the other end is revoked: then no byte is read or written any
@@ -106,6 +107,14 @@ impl Connection {
         checked
     }
 
+    /// Waits until the other end of a connection with TLS has sent something, and leaves it unread.
+    pub(crate) async fn first_bytes(&mut self) -> io::Result<()> {
+        match &mut self.io {
+            Io::Plain(_) => Ok(()),
+            Io::Tls(secured) => secured.stream.fill_buf().await.map(drop).map_err(readable),
+        }
+    }
+
     /// The holder of the other end's certificate. `None` without a certificate.
     pub fn peer(&self) -> Option<&Peer> {
         self.peer.as_ref()
@@ -150,7 +159,7 @@ impl AsyncRead for Connection {
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         self.check()?;
-        io!(self.poll_read(cx, buf))
+        io!(self.poll_read(cx, buf)).map_err(readable)
     }
 }
 

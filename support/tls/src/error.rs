@@ -11,18 +11,63 @@ pub fn first_cause(error: &dyn std::error::Error) -> Option<String> {
     causes.last().map(|cause| cause.to_string())
 }
 
-/// An error of a handshake without the library's own words.
+/// TLS has failed because one end has refused the other. Waiting does not help.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{text}")]
+pub struct Refused {
+    /// True: the other end has refused this program. False: this program has refused the other end.
+    pub by_other_end: bool,
+    text: String,
+}
+
+impl Refused {
+    /// The refusal among the causes of an error, if there is one.
+    pub fn within<'a>(error: &'a (dyn std::error::Error + 'static)) -> Option<&'a Refused> {
+        let mut causes = std::iter::successors(Some(error), |cause| cause.source());
+        causes.find_map(|cause| cause.downcast_ref::<io::Error>()?.get_ref()?.downcast_ref())
+    }
+}
+
+/// Why the other end has refused this program's certificate. `None`: the alert is about something else.
+fn refusal_in(alert: AlertDescription) -> Option<&'static str> {
+    Some(match alert {
+        AlertDescription::CertificateRevoked => "it is revoked",
+        AlertDescription::CertificateExpired => "it has expired, or is not valid yet",
+        AlertDescription::UnknownCA | AlertDescription::DecryptError => "another authority has signed it",
+        AlertDescription::CertificateRequired => "there is none, and this port needs one",
+        AlertDescription::BadCertificate
+        | AlertDescription::UnsupportedCertificate
+        | AlertDescription::CertificateUnknown
+        | AlertDescription::AccessDenied
+        | AlertDescription::HandshakeFailure => {
+            "it may be for another cluster or role; the log of the other end says why"
+        }
+        _ => return None,
+    })
+}
+
+/// An error of TLS without the library's own words.
 pub(crate) fn readable(error: io::Error) -> io::Error {
-    let text = match of_library(&error) {
+    in_words(error, "")
+}
+
+/// As [`readable`], for a program that connects.
+pub(crate) fn readable_for_caller(error: io::Error) -> io::Error {
+    in_words(error, "this program refused the certificate of the other end: ")
+}
+
+/// `refusing` begins the text if this program refuses a certificate.
+fn in_words(error: io::Error, refusing: &str) -> io::Error {
+    let refused =
+        |by_other_end, text| io::Error::new(io::ErrorKind::InvalidData, Refused { by_other_end, text });
+    let why = match of_library(&error) {
         None => return error,
         Some(Error::General(why)) => why.clone(),
-        Some(Error::InvalidMessage(_)) => "the other end speaks no TLS".to_owned(),
+        Some(Error::InvalidMessage(_)) => return refused(false, "the other end speaks no TLS".to_owned()),
         Some(Error::NoCertificatesPresented) => "it has no certificate".to_owned(),
-        Some(Error::AlertReceived(AlertDescription::CertificateRevoked)) => {
-            "the other end refused this program's certificate: it is revoked".to_owned()
-        }
         Some(Error::AlertReceived(alert)) => {
-            format!("the other end refused this program's certificate: {alert:?}")
+            let Some(why) = refusal_in(*alert) else { return error };
+            return refused(true, format!("the other end refused this program's certificate: {why}"));
         }
         Some(Error::InvalidCertificate(why)) => match why {
             CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
@@ -37,9 +82,9 @@ pub(crate) fn readable(error: io::Error) -> io::Error {
             CertificateError::Revoked => "the certificate is revoked".to_owned(),
             other => other.to_string(),
         },
-        Some(other) => other.to_string(),
+        Some(_) => return error,
     };
-    io::Error::new(io::ErrorKind::InvalidData, text)
+    refused(false, format!("{refusing}{why}"))
 }
 
 /// Whether the other end answered a handshake like a server without TLS: with other bytes, or by hanging up.

@@ -33,9 +33,9 @@ mod watch;
 
 pub use accept::{Acceptor, Incoming, NO_TLS, Protocol};
 pub use certificates::{Certificates, TlsError};
-pub use connect::Connector;
+pub use connect::{Connector, needs_tls};
 pub use connection::{Caller, Connection};
-pub use error::first_cause;
+pub use error::{Refused, first_cause};
 pub use peer::{Peer, Role, check_part};
 pub use permissions::report_permissions;
 pub use settings::{Mode, ServerSettings, Settings};

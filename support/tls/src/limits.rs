@@ -23,3 +23,7 @@ pub const END_NOTICE_INTERVAL: Duration = Duration::from_secs(86_400);
 
 /// Pause after a failure to accept a connection (no file descriptor is free), to avoid a busy loop.
 pub const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+
+/// How long a caller waits for the first bytes of an HTTP/2 server, which may be a refusal. Some proxies send nothing before the caller
+/// does, so it then goes on.
+pub const GREETING_WAIT: Duration = Duration::from_millis(500);

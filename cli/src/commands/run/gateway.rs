@@ -63,7 +63,7 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
     )?;
     let Some(mut config) = config else { return Ok(()) };
     config.demo_data = args.demo_data;
-    service::log_to_stderr(&config.log_level)?;
+    service::log_to_stderr(&config.log_level, config.log_format)?;
     let mut stop = StopSignal::listen(args.stop_with_stdin)?;
     let failed = |error: ServeError| Failure::failed(format!("the gateway: {error}"));
     let manager = ServiceManager::from_environment();

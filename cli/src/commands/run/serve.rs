@@ -73,7 +73,7 @@ pub fn run(settings: &Settings, args: Args) -> Outcome {
     if let Some(version) = args.rules_version {
         config.rules_version = version;
     }
-    service::log_to_stderr(&config.log_level)?;
+    service::log_to_stderr(&config.log_level, config.log_format)?;
     let mode = match (args.bootstrap, args.join) {
         (true, _) => StartMode::Bootstrap,
         (_, true) => StartMode::Join,

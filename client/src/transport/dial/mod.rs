@@ -9,8 +9,8 @@ use holdfast_proto::fast::BytesCodec;
 use holdfast_proto::limits::MESSAGE_BYTES_MAX;
 use holdfast_proto::upgrades::{GATEWAY_METADATA, RULES_METADATA};
 use holdfast_proto::v1::members_client::MembersClient;
-use holdfast_proto::{Failure, v1};
-use holdfast_tls::{Connector, grpc};
+use holdfast_proto::{ErrorReason, Failure, v1};
+use holdfast_tls::{Connector, NO_TLS, Refused, grpc, needs_tls};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
@@ -22,7 +22,7 @@ use tonic::{Code, Request, Status};
 
 use crate::limits::{HEADER_BYTES_MAX, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT};
 use crate::transport::link::{OpenError, Stream, Wire, status_text};
-use refusals::Refusals;
+use refusals::{Refusals, TlsRefusals};
 
 /// The metadata with the credential.
 pub(crate) const AUTHORIZATION: &str = "authorization";
@@ -45,6 +45,7 @@ pub(crate) struct Connecting {
     /// How often the client asks who the members are.
     pub(crate) members_interval: Duration,
     pub(crate) refusals: Arc<Refusals>,
+    pub(crate) tls_refusals: Arc<TlsRefusals>,
 }
 
 impl Connecting {
@@ -71,6 +72,8 @@ pub(crate) struct Dial {
     connecting: Connecting,
     on_members: OnMembers,
     channel: Mutex<Option<Channel>>,
+    /// When the latest connection was opened.
+    opened: Mutex<Option<Instant>>,
 }
 
 impl std::fmt::Debug for Dial {
@@ -84,9 +87,19 @@ pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
+fn unreachable(why: String) -> Failure {
+    Failure::new(ErrorReason::Unreachable, why)
+}
+
 impl Dial {
     pub(crate) fn new(address: String, connecting: Connecting, on_members: OnMembers) -> Arc<Self> {
-        Arc::new(Dial { address, connecting, on_members, channel: Mutex::new(None) })
+        Arc::new(Dial {
+            address,
+            connecting,
+            on_members,
+            channel: Mutex::new(None),
+            opened: Mutex::new(None),
+        })
     }
 
     pub(crate) fn address(&self) -> &str {
@@ -98,12 +111,12 @@ impl Dial {
     }
 
     /// Returns the open connection, or opens one.
-    pub(crate) async fn channel(&self) -> Result<Channel, String> {
+    pub(crate) async fn channel(&self) -> Result<Channel, Failure> {
         if let Some(channel) = lock(&self.channel).as_ref() {
             return Ok(channel.clone());
         }
         let endpoint = Endpoint::from_shared(format!("http://{}", self.address))
-            .map_err(|error| format!("{:?} is not an address: {error}", self.address))?
+            .map_err(|error| unreachable(format!("{:?} is not an address: {error}", self.address)))?
             .connect_timeout(self.connecting.timeout)
             .tcp_nodelay(true)
             .http2_max_header_list_size(HEADER_BYTES_MAX)
@@ -113,19 +126,45 @@ impl Dial {
         let began = Instant::now();
         let channel = grpc::connect(endpoint, self.connecting.tls.clone()).await;
         match &channel {
-            Ok(_) => self.connecting.refusals.clear(),
+            Ok(_) => {
+                self.connecting.refusals.clear();
+                self.connecting.tls_refusals.remove(&self.address);
+                *lock(&self.opened) = Some(Instant::now());
+            }
             // A name that is gone counts too. A member that does not answer in time may only be slow.
             Err(_) if began.elapsed() < self.connecting.timeout => {
                 self.connecting.refusals.add(&self.address)
             }
             Err(_) => {}
         }
-        let channel = channel.map_err(|error| self.unreachable(&error))?;
+        let channel = channel.map_err(|error| match Refused::within(&error) {
+            Some(refused) if refused.by_other_end => self.refusal(ErrorReason::Unauthenticated, refused),
+            Some(refused) => self.refusal(ErrorReason::WrongIdentity, refused),
+            None => unreachable(self.cannot_connect(&error)),
+        })?;
         // If two callers connect at the same time, the first connection is kept.
         Ok(lock(&self.channel).get_or_insert(channel).clone())
     }
 
-    fn unreachable(&self, error: &dyn std::error::Error) -> String {
+    /// Notes that TLS with the member has failed.
+    fn refusal(&self, reason: ErrorReason, why: impl std::fmt::Display) -> Failure {
+        let failure = Failure::of_tls(reason, format!("cannot connect to {}: {why}", self.address));
+        self.connecting.tls_refusals.add(&self.address, &failure);
+        failure
+    }
+
+    /// The refusal, if a call has failed with the text `why` because the member needs TLS and the client has none.
+    pub(crate) async fn lacks_tls(&self, why: &str) -> Option<Failure> {
+        let is_new = lock(&self.opened).is_some_and(|at| at.elapsed() < self.connecting.timeout);
+        let may_lack = is_new && self.connecting.tls.is_none();
+        if !(why.contains(NO_TLS) || may_lack && needs_tls(&self.address).await) {
+            return None;
+        }
+        self.forget_channel();
+        Some(self.refusal(ErrorReason::Unauthenticated, NO_TLS))
+    }
+
+    fn cannot_connect(&self, error: &dyn std::error::Error) -> String {
         let mut text = format!("cannot connect to {}: {error}", self.address);
         let mut source = error.source();
         while let Some(cause) = source {
@@ -157,12 +196,17 @@ impl Dial {
                 // The member runs an earlier release.
                 opened = self.open(Wire::Batch, channel, messages).await;
             }
-            opened.map_err(|status| match Failure::from_status(&status) {
-                Some(failure) => OpenError::Refused(failure),
-                None => OpenError::Unreachable(status_text(&status)),
-            })
+            let status = match opened {
+                Ok(stream) => return Ok(stream),
+                Err(status) => status,
+            };
+            if let Some(failure) = Failure::from_status(&status) {
+                return Err(OpenError::Refused(failure));
+            }
+            let why = status_text(&status);
+            Err(OpenError::Unreachable(self.lacks_tls(&why).await.unwrap_or_else(|| unreachable(why))))
         };
-        let late = || OpenError::Unreachable(format!("{} did not answer in time", self.address));
+        let late = || OpenError::Unreachable(unreachable(format!("{} did not answer in time", self.address)));
         tokio::time::timeout(self.connecting.timeout, opening).await.unwrap_or_else(|_| Err(late()))
     }
 

@@ -1,8 +1,12 @@
 //! Which members refuse connections.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 
+use holdfast_proto::Failure;
+use tokio::time::Instant;
+
+use crate::limits::TLS_REFUSAL_KEPT;
 use crate::transport::dial::lock;
 
 /// The members that have refused a connection since the last sign of life from any member.
@@ -24,5 +28,29 @@ impl Refusals {
     pub(crate) fn has_all(&self, members: &[String]) -> bool {
         let refusing = lock(&self.0);
         members.iter().all(|member| refusing.contains(member))
+    }
+}
+
+/// The members with which TLS has failed lately, and why. Such a member runs, so its refusal is the cause of a failed call, not a
+/// missing leader or quorum.
+#[derive(Debug, Default)]
+pub(crate) struct TlsRefusals(Mutex<BTreeMap<String, (Instant, Failure)>>);
+
+impl TlsRefusals {
+    pub(crate) fn add(&self, address: &str, failure: &Failure) {
+        let mut all = lock(&self.0);
+        all.retain(|_, (at, _)| at.elapsed() < TLS_REFUSAL_KEPT);
+        all.insert(address.to_owned(), (Instant::now(), failure.clone()));
+    }
+
+    pub(crate) fn remove(&self, address: &str) {
+        lock(&self.0).remove(address);
+    }
+
+    /// The refusals of these members.
+    pub(crate) fn of(&self, members: &[String]) -> Vec<Failure> {
+        let all = lock(&self.0);
+        let known = members.iter().filter_map(|member| all.get(member));
+        known.filter(|(at, _)| at.elapsed() < TLS_REFUSAL_KEPT).map(|(_, failure)| failure.clone()).collect()
     }
 }

@@ -146,7 +146,7 @@ impl Link {
             Err(OpenError::Unreachable(why)) => {
                 tracing::debug!(member = %self.dial.address(), %why, "the member cannot be reached");
                 self.dial.forget_channel();
-                self.end_unsent(|| Ending::NotSent(Failure::new(ErrorReason::Unreachable, why.clone())));
+                self.end_unsent(|| Ending::NotSent(why.clone()));
             }
         }
     }
@@ -355,7 +355,7 @@ pub(crate) enum OpenError {
     /// The member refuses this client.
     Refused(Failure),
     /// No connection, or no answer.
-    Unreachable(String),
+    Unreachable(Failure),
 }
 
 fn too_late() -> Failure {

@@ -31,7 +31,10 @@ impl Records {
     /// Applies an entry from the ledger. An entry without a record removes the tenant's record.
     pub(super) fn set(&mut self, entry: &v1::TenantEntry) {
         let Ok(tenant) = entry.tenant.parse::<TenantId>() else {
-            tracing::warn!(tenant = ?entry.tenant, "the ledger has a record of a tenant whose name this gateway cannot read");
+            tracing::warn!(
+                tenant = entry.tenant.as_str(),
+                "the ledger has a record of a tenant whose name this gateway cannot read"
+            );
             return;
         };
         let record = match entry.record.as_ref().map(TenantRecord::try_from).transpose() {
@@ -39,7 +42,7 @@ impl Records {
             Err(error) => {
                 // Only the ledger decides by the record. The gateway needs it for the tenant's weight and for headers.
                 tracing::warn!(
-                    ?tenant, %error,
+                    tenant = tenant.as_str(), %error,
                     "this gateway cannot read a tenant's record and leaves it out; start it with the program that the members run"
                 );
                 None

@@ -49,7 +49,7 @@ impl Shards {
         let now_ms = self.clock.now_ms();
         for (shard, unit) in sharing.claims.read(std::mem::take(&mut sharing.pages)) {
             tracing::info!(
-                tenant = ?shard.subject.tenant, route = ?shard.subject.route, %unit,
+                tenant = shard.subject.tenant.as_str(), route = shard.subject.route.as_str(), %unit,
                 "another gateway gets too little for its emergency shards, so this one gives back half of a shard"
             );
             self.book().keeper.give_way(&shard.subject, shard.id, unit, now_ms);
@@ -91,7 +91,8 @@ impl Shards {
             sharing.logged.insert(ask.subject.clone(), now_ms);
             let ShardSubject { tenant, route, model, region } = &ask.subject;
             tracing::warn!(
-                ?tenant, ?route, model = model.as_ref().map(|name| name.as_str()),
+                tenant = tenant.as_str(), route = route.as_str(),
+                model = model.as_ref().map(|name| name.as_str()),
                 region = region.as_ref().map(|name| name.as_str()), why = %failure,
                 "the ledger refused an emergency shard, so these requests get 503 while it is out of reach. The gateway asks again; \
                  docs/concepts/emergency.md says how much a limit gives"

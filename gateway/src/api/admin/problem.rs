@@ -64,6 +64,8 @@ impl From<CallError> for Problem {
     fn from(error: CallError) -> Self {
         let Some(failure) = error.failure() else { return Problem(of_call(error)) };
         let (status, code) = match failure.reason {
+            // The connection is the gateway's, so the caller must not be asked to sign in again.
+            _ if failure.is_of_tls() => return Problem(of_call(error)),
             ErrorReason::Unauthenticated => return Problem(ErrorAnswer::unauthenticated(&failure.message)),
             ErrorReason::Denied => (StatusCode::FORBIDDEN, "denied"),
             ErrorReason::NotFound => (StatusCode::NOT_FOUND, "not_found"),

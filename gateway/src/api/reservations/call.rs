@@ -136,14 +136,14 @@ impl Call {
         let _permit = reach.enter(self.caller.tenant()).map_err(|why| {
             CallError::Unavailable(match why {
                 NotAsked::Busy(full) => full.into(),
-                NotAsked::Away => Failure::new(ErrorReason::Unreachable, why.as_str()),
+                NotAsked::Away(outage) => Failure::new(outage.reason(), "the ledger was not asked"),
             })
         })?;
         let outcome = call.await.map_err(CallError::without_access);
         match &outcome {
             Err(CallError::Unknown(unknown)) => reach.failed(&unknown.why),
             Err(CallError::Unavailable(failure)) if failure.reason != ErrorReason::Overloaded => {
-                reach.failed(&failure.message);
+                reach.failed(&failure.to_string());
             }
             _ => reach.answered(),
         }

@@ -18,9 +18,7 @@ use std::sync::Arc;
 use axum::Router;
 use axum::response::Response;
 use axum::routing::{post, put};
-use holdfast_client::{
-    CallError, Client, Command, Decided, Done, ErrorReason, State, Unknown, operation_of, v1,
-};
+use holdfast_client::{CallError, Client, Command, Decided, Done, State, Unknown, operation_of, v1};
 use holdfast_proto::convert::operators::checked_reason;
 use holdfast_proto::ledger::command::{Renew, Settle, Start};
 use holdfast_proto::ledger::ids::{ModelName, OperationId, TenantId, UserId};
@@ -242,7 +240,7 @@ async fn correct(Id(id): Id, call: Call) -> Result<Response, ErrorAnswer> {
     }
     call.own(id).await?;
     let decided = call.ask(client.correct_by_id(id, actual)).await.map_err(of_call)?;
-    tracing::debug!(%id, ?reason, "a caller has corrected its settlement");
+    tracing::debug!(%id, reason, "a caller has corrected its settlement");
     Ok(call.answer(&decided))
 }
 
@@ -250,8 +248,10 @@ impl Call {
     /// The plan in force.
     async fn policy(&self) -> Result<Arc<Policy>, ErrorAnswer> {
         let policy = self.api.admission.awaited_policy().await;
-        let why = "the gateway has not read the plan yet";
-        policy.ok_or_else(|| problem::unavailable(ErrorReason::Unreachable, why))
+        let reach = &self.api.reach;
+        policy.ok_or_else(|| {
+            problem::unavailable(reach.outage().unwrap_or_default().reason(), reach.why_no_plan())
+        })
     }
 
     /// The quota lines of a tenant and a user for one of their reservations, if the caller wants them.

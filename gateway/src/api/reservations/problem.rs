@@ -6,6 +6,7 @@ use axum::http::StatusCode;
 use holdfast_client::{CallError, ErrorReason, Failure, FieldError};
 use serde_json::{Map, Value};
 
+use crate::admission::outage::Outage;
 use crate::answer::ErrorAnswer;
 
 /// A request that is refused before the ledger is asked.
@@ -85,7 +86,8 @@ pub(crate) fn of_identity(problem: ErrorAnswer) -> ErrorAnswer {
     let members = match problem.code() {
         "invalid_api_key" => named(ErrorReason::Unauthenticated),
         "limiter_unavailable" | "identity_provider_unavailable" => {
-            let mut members = named(ErrorReason::Unreachable);
+            let outage = Outage::ALL.into_iter().find(|outage| outage.detail() == problem.detail());
+            let mut members = named(outage.unwrap_or_default().reason());
             members.insert("effect".into(), "none".into());
             members
         }

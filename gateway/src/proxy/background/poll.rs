@@ -16,7 +16,7 @@ use crate::llm::{Api, BACKGROUND_FORM, BatchState, ResponseState};
 use crate::proxy::answering::collect;
 use crate::proxy::batches::BatchUsage;
 use crate::proxy::tally::UsageTally;
-use crate::upstream::Upstream;
+use crate::upstream::{NoAnswer, Upstream};
 
 const TOO_SLOW: &str = "it took too long";
 
@@ -161,7 +161,9 @@ pub(in crate::proxy) async fn get(
 ) -> Result<Option<PooledBody>, String> {
     let (head, ()) = Request::get(address).body(()).map_err(|error| error.to_string())?.into_parts();
     let answer = timeout(RESPONSE_TIMEOUT, upstream.send(&head, Bytes::new().into(), tenant, api)).await;
-    let answer = answer.map_err(|_| TOO_SLOW)?.map_err(|no_answer| format!("{no_answer:?}"))?;
+    let answer = answer
+        .map_err(|_| TOO_SLOW)?
+        .map_err(|(NoAnswer::NotSent(why) | NoAnswer::Lost(why) | NoAnswer::Refused(why))| why)?;
     match answer.status() {
         StatusCode::NOT_FOUND | StatusCode::GONE => Ok(None),
         status if status.is_success() => Ok(Some(answer.into_body())),

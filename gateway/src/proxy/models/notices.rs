@@ -21,7 +21,13 @@ impl Notices {
         let (code, model) = (problem.code(), shown(model));
         if self.is_due(code, &model) {
             let why = problem.detail();
-            tracing::warn!(?tenant, model, code, why, "the gateway has refused a request for its model");
+            tracing::warn!(
+                tenant = tenant.as_str(),
+                model,
+                code,
+                why,
+                "the gateway has refused a request for its model"
+            );
         }
     }
 

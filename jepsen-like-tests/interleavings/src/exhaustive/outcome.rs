@@ -22,7 +22,7 @@ pub(super) fn word(answer: &Answer, revision: u64) -> &'static str {
         Answer::Gateway(_) => "registered",
         Answer::Shard(shard) => shard.state.as_str(),
         Answer::ShardKey { .. } => "shard key",
-        Answer::RunsAdded { .. } | Answer::TrafficReported => "reported",
+        Answer::RunsAdded { .. } | Answer::TrafficReported | Answer::ActRecorded => "reported",
         Answer::MemberRetired { .. } => "member retired",
         Answer::Ticked { .. } => "ticked",
         Answer::Rules { .. } => "rules",

@@ -319,6 +319,7 @@ impl Tally {
             | Command::ReportTraffic(_)
             | Command::AddRuns(_)
             | Command::RetireMember(_)
+            | Command::RecordAct(_)
             | Command::Tick
             | Command::RaiseRules { .. }
             | Command::UnreadablePlan(_) => {}

@@ -217,6 +217,7 @@ impl Tally {
             EventKind::Crossed { .. }
             | EventKind::WebhookSet { .. }
             | EventKind::CredentialSet { .. }
+            | EventKind::Acted(_)
             | EventKind::RulesRaised { .. } => return None,
         })
     }

@@ -375,6 +375,7 @@ pub fn words(command: &Command) -> String {
             format!("report {} of the traffic of {}", report.sequence, report.gateway)
         }
         Command::RetireMember(retire) => format!("retire member {}", retire.node_id),
+        Command::RecordAct(act) => format!("record {}", act.kind),
         Command::Tick => "tick".to_owned(),
         Command::RaiseRules { rules_version, .. } => format!("raise rules to {rules_version}"),
     }

@@ -220,6 +220,7 @@ fn actor_of(command: &mut Command) -> Option<&mut ActorName> {
         Command::RemoveCredential(remove) => Some(&mut remove.actor),
         Command::SetShardKey(set) => Some(&mut set.actor),
         Command::RaiseRules { actor, .. } => actor.as_mut(),
+        Command::RecordAct(act) => Some(&mut act.actor),
         Command::IssueShard(issue) => match &mut issue.holder {
             ShardHolder::Limiter { actor, .. } => Some(actor),
             ShardHolder::Gateway { .. } => None,

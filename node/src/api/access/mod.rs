@@ -112,7 +112,7 @@ impl Admitted {
 pub(super) struct Served {
     /// `None`: access is open, or the call is for everybody.
     caller: Option<Arc<Caller>>,
-    authorization: Option<HeaderValue>,
+    claim: Arc<Claim>,
 }
 
 tokio::task_local! {
@@ -246,6 +246,14 @@ impl Context {
         Err(failure)
     }
 
+    /// The name that the caller of this task has proved, also if access is open. `None` for another member, which calls for somebody
+    /// else.
+    pub(super) fn proven_name(&self) -> Option<ActorName> {
+        let Served { caller, claim } = SERVED.try_with(Served::clone).ok()?;
+        let caller = caller.or_else(|| self.recognize(&claim).ok().map(Arc::new))?;
+        (caller.role != Role::Node).then(|| caller.name.clone())
+    }
+
     /// The token of a claim with its verifier, if this member takes tokens.
     fn token_of<'a>(&'a self, claim: &'a Claim) -> Option<(&'a Verifier, &'a str)> {
         self.access.tokens.as_deref().zip(claim.token.as_deref())
@@ -365,7 +373,7 @@ fn denied(caller: &Caller, needed: Option<impl ToString>) -> Failure {
 
 impl Served {
     pub(super) fn new(caller: Option<Arc<Caller>>, claim: Claim) -> Self {
-        Served { caller, authorization: claim.authorization }
+        Served { caller, claim: Arc::new(claim) }
     }
 
     /// Runs a service. Meanwhile [`caller`] and [`on_behalf`] know its caller.
@@ -387,7 +395,7 @@ pub(super) fn tenant() -> Option<TenantId> {
 /// A call to another member for the caller that this task serves, with the caller's credential.
 pub(super) fn on_behalf<T>(message: T) -> Request<T> {
     let mut request = Request::new(message);
-    let sent = SERVED.try_with(|served| served.authorization.clone()).ok().flatten();
+    let sent = SERVED.try_with(|served| served.claim.authorization.clone()).ok().flatten();
     let value = sent.and_then(|value| MetadataValue::<Ascii>::try_from(value.as_bytes()).ok());
     if let Some(mut value) = value {
         value.set_sensitive(true);

@@ -31,14 +31,23 @@ impl v1::backups_server::Backups for BackupsService {
     type SaveStream = Parts;
 
     async fn save(&self, request: Request<v1::SaveBackupRequest>) -> Result<Response<Parts>, Status> {
-        self.cx.answer(self.begin(request).await)
+        let begun = self.begin(request).await;
+        if begun.is_ok() {
+            self.cx.backup_taken().await;
+        }
+        self.cx.answer(begun)
     }
 
     async fn read_point(
         &self,
         request: Request<v1::ReadPointRequest>,
     ) -> Result<Response<v1::ReadPointResponse>, Status> {
-        self.cx.answer(self.confirm_point(request).await)
+        let report = request.get_ref().clone();
+        let confirmed = self.confirm_point(request).await;
+        if confirmed.is_ok() {
+            self.cx.backup_reported(&report).await;
+        }
+        self.cx.answer(confirmed)
     }
 }
 
@@ -97,7 +106,10 @@ impl BackupsService {
         let asking = async {
             let channel = self.cx.channel_to(client_address, within).await;
             let channel = channel.map_err(|error| unconfirmed(ErrorReason::NoQuorum, &error.to_string()))?;
-            let request = access::on_behalf(v1::ReadPointRequest { cluster_id: self.cx.cluster_id.clone() });
+            let request = access::on_behalf(v1::ReadPointRequest {
+                cluster_id: self.cx.cluster_id.clone(),
+                ..Default::default()
+            });
             let answer = BackupsClient::new(channel).read_point(request).await;
             let answer = answer.map_err(|status| match Failure::from_status(&status) {
                 Some(failure) => failure,

@@ -45,6 +45,8 @@ impl ClocksService {
         let ledger_ms = node.now_ms();
         // Time also passes without a step.
         let moved_ms = clocks_ms.saturating_sub(before_ms).min(ledger_ms.saturating_sub(before_ms));
+        let what = format!("the ledger's time follows the members' clocks, by a step of {}", span(moved_ms));
+        self.cx.acted("CLOCKS_ACCEPTED", what).await;
         Ok(v1::AcceptClocksResponse { ledger_ms, clocks_ms, moved_ms })
     }
 }

@@ -138,6 +138,7 @@ impl MembersService {
     fn notes(&self) -> Vec<String> {
         let mut notes = self.cx.certificates.as_ref().map(Certificates::notices).unwrap_or_default();
         notes.extend(self.cx.node.copied_disks());
+        notes.extend(self.cx.transport.refusals());
         notes
     }
 
@@ -146,7 +147,12 @@ impl MembersService {
         let v1::AddMemberRequest { id, peer_address, learner } = request.into_inner();
         let new = NewMember { stays_learner: learner, ..new_member("id", id, &peer_address)? };
         let change = self.cx.node.admit_member(&self.cx.transport, new, deadline::on_raft(at)).await;
-        self.answer_change(id, change)
+        self.acted(
+            "MEMBER_ADDED",
+            format!("node {id} at {peer_address} joins"),
+            self.answer_change(id, change),
+        )
+        .await
     }
 
     async fn promote_member(
@@ -155,7 +161,8 @@ impl MembersService {
     ) -> Result<v1::MemberChange, Failure> {
         let at = deadline::of_call(request.metadata(), self.cx.bounds.deadline)?;
         let id = request.get_ref().id;
-        self.answer_change(id, self.cx.node.grant_vote(id, deadline::on_raft(at)).await)
+        let change = self.answer_change(id, self.cx.node.grant_vote(id, deadline::on_raft(at)).await);
+        self.acted("MEMBER_PROMOTED", format!("node {id} gets a vote"), change).await
     }
 
     async fn remove_member(
@@ -164,7 +171,9 @@ impl MembersService {
     ) -> Result<v1::MemberChange, Failure> {
         let at = deadline::of_call(request.metadata(), self.cx.bounds.deadline)?;
         let v1::RemoveMemberRequest { id, force } = request.into_inner();
-        self.answer_change(id, self.cx.node.remove_member(id, force, deadline::on_raft(at)).await)
+        let change =
+            self.answer_change(id, self.cx.node.remove_member(id, force, deadline::on_raft(at)).await);
+        self.acted("MEMBER_REMOVED", format!("node {id} leaves the cluster"), change).await
     }
 
     async fn replace_member(
@@ -179,7 +188,25 @@ impl MembersService {
             return Err(FieldError::new("new_id", problem).into());
         }
         let change = self.cx.node.replace_member(&self.cx.transport, id, new, deadline::on_raft(at)).await;
-        self.answer_change(new_id, change)
+        let what = format!("node {new_id} at {peer_address} replaces node {id}");
+        self.acted("MEMBER_REPLACED", what, self.answer_change(new_id, change)).await
+    }
+
+    /// Records a call that has changed the members. A repeated call only asks for the progress.
+    async fn acted(
+        &self,
+        kind: &str,
+        what: String,
+        change: Result<v1::MemberChange, Failure>,
+    ) -> Result<v1::MemberChange, Failure> {
+        match &change {
+            Ok(change) if change.changed => self.cx.acted(kind, what).await,
+            Err(failure) if !failure.reason.has_no_side_effects() => {
+                self.cx.log_act(kind, None, &format!("{what}, perhaps: {}", failure.message));
+            }
+            _ => {}
+        }
+        change
     }
 
     fn answer_change(
@@ -215,7 +242,7 @@ impl MembersService {
             self.check_target(to)?;
         }
         // This node already leads: there is nothing to hand over.
-        let asked = if to == Some(self.cx.node_id) { to } else { node.transfer_leader(to).await };
+        let asked = if to == Some(self.cx.node_id) { to } else { self.hand_over(to).await };
         let Some(asked) = asked else {
             return Err(match to {
                 Some(to) => Failure::new(
@@ -237,6 +264,14 @@ impl MembersService {
             tokio::time::sleep(HAND_OVER_POLL).await;
         }
         Ok(v1::TransferLeaderResponse { leader: self.leader(), term: node.status().term })
+    }
+
+    /// Returns the member that was asked to lead. The event comes first, since only the leader can make it.
+    async fn hand_over(&self, to: Option<u64>) -> Option<u64> {
+        let to = self.cx.node.next_leader(to).await?;
+        let what = format!("node {} asks node {to} to lead", self.cx.node_id);
+        self.cx.acted("LEADER_TRANSFER", what).await;
+        self.cx.node.transfer_leader(Some(to)).await
     }
 
     fn check_target(&self, to: u64) -> Result<(), FieldError> {

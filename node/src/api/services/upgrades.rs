@@ -129,6 +129,8 @@ impl UpgradesService {
         let raise = Command::RaiseRules { rules_version: newest, actor: Some(actor) };
         match self.cx.propose_one(raise, at).await? {
             (Answer::Rules { rules_version }, revision) => {
+                let what = format!("rules version {rules_version} is in force");
+                self.cx.log_act("RULES_RAISED", Some(&request.get_ref().actor), &what);
                 Ok(v1::FinishUpgradeResponse { rules_version, raised: true, revision })
             }
             _ => Err(failures::lost_answer()),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::record::{Record, decode_all};
 use super::segment::{Head, Segment};
 use super::spans::{Span, purge_spans, truncate_spans};
-use super::types::committed_within;
+use super::types::{committed_within, entry_text};
 
 /// The state after the frames so far.
 #[derive(Default)]
@@ -103,8 +103,9 @@ impl Replay {
             self.head.last = last;
         } else if self.head.last != last {
             return Err(format!(
-                "the segment's head follows {last:?}, but the log ends at {:?}",
-                self.head.last
+                "the segment's head follows {}, but the log ends at {}",
+                entry_text(last.map(|last| last.index)),
+                entry_text(self.head.last.map(|last| last.index))
             ));
         }
         Ok(())
@@ -125,7 +126,9 @@ impl Replay {
             let from = purged.map_or(0, |purged| purged + 1);
             let first = self.spans.front().map(|span| span.first);
             return Err(format!(
-                "older segments of the log are missing: entries from {from} to {last:?} should be there, the first found is {first:?}"
+                "older segments of the log are missing: entries from {from} up to {} should be there, the first found is {}",
+                entry_text(last),
+                entry_text(first)
             ));
         }
         self.head.committed = committed_within(self.head.committed, self.head.last);

@@ -4,7 +4,9 @@ use std::collections::VecDeque;
 use std::io;
 
 use super::spans::Span;
-use super::types::{Done, LogBounds, LogConfig, LogEntry, LogPosition, LogStats, LogVote, committed_within};
+use super::types::{
+    Done, LogBounds, LogConfig, LogEntry, LogPosition, LogStats, LogVote, committed_within, entry_text,
+};
 
 /// A change to write, in the order of the calls.
 pub(super) enum Op {
@@ -140,9 +142,9 @@ impl LogState {
         for entry in &entries {
             if expected.is_some_and(|expected| expected != entry.index()) {
                 return Err(invalid(format!(
-                    "entry {} does not follow the end of the log at {:?}",
+                    "entry {} does not follow the end of the log at {}",
                     entry.index(),
-                    self.bounds.last
+                    entry_text(self.bounds.last.map(|last| last.index))
                 )));
             }
             if entry.payload.len() > crate::storage::limits::LOG_ENTRY_PAYLOAD_BYTES_MAX {
@@ -177,7 +179,9 @@ impl LogState {
         let kept = keep.map(|keep| keep.index);
         if kept < purged {
             return Err(invalid(format!(
-                "cannot truncate after {kept:?}, because the log is purged up to {purged:?}"
+                "cannot truncate after {}, because the log is purged up to {}",
+                entry_text(kept),
+                entry_text(purged)
             )));
         }
         if kept >= self.bounds.last.map(|last| last.index) {

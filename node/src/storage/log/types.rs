@@ -132,3 +132,8 @@ pub struct LogStats {
     /// Number of syncs so far.
     pub syncs: u64,
 }
+
+/// An index of the log in a message.
+pub(super) fn entry_text(index: Option<u64>) -> String {
+    index.map_or_else(|| "no entry".to_owned(), |index| format!("entry {index}"))
+}

@@ -16,12 +16,12 @@ const LINES_MAX: u32 = 10;
 const WINDOW: Duration = Duration::from_secs(60);
 
 /// The Raft library writes several lines for each attempt to reach a member or to elect a leader. The node logs these events
-/// itself. So a global log level shows only the library's errors, unless the filter names the library.
+/// itself, and the library's fatal errors too. So a global log level shows nothing of the library, unless the filter names it.
 pub fn with_quiet_raft(filter: &str) -> String {
     let mut directives = filter.split(',').map(str::trim).filter(|directive| !directive.is_empty());
     let is_for_all = directives.any(|one| !one.contains('=') && !one.eq_ignore_ascii_case("off"));
     match is_for_all && !filter.contains("openraft") {
-        true => format!("{filter},openraft=error"),
+        true => format!("{filter},openraft=off"),
         false => filter.to_owned(),
     }
 }
@@ -111,8 +111,8 @@ mod tests {
     }
 
     #[test]
-    fn only_errors_of_rafts_library_are_logged_unless_it_is_named() {
-        assert_eq!(with_quiet_raft("info"), "info,openraft=error");
+    fn rafts_library_is_silent_unless_it_is_named() {
+        assert_eq!(with_quiet_raft("info"), "info,openraft=off");
         for same in ["info,openraft=info", "off", "holdfast_node=debug"] {
             assert_eq!(with_quiet_raft(same), same);
         }

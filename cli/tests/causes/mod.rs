@@ -1,0 +1,6 @@
+//! What an operator is told: the causes of errors, who did what, and the form of logs.
+
+mod acts;
+mod logs;
+mod refusals;
+mod site;

@@ -1,0 +1,25 @@
+//! Acts on the cluster itself. Each gets a line in the log, and an event if the ledger can take one.
+
+use holdfast_ledger::Command;
+use holdfast_ledger::event::Act;
+use holdfast_ledger::ids::ActorName;
+use openraft_rt::{AsyncRuntime, Instant};
+
+use crate::raft::handle::NodeHandle;
+use crate::raft::limits::ACT_EVENT_WAIT;
+
+/// Logs an act. The target is outside this crate's, so the line is never left out to keep the log short.
+pub(crate) fn log_act(kind: &str, actor: &ActorName, what: &str) {
+    tracing::info!(target: "holdfast::acts", act = kind, actor = actor.as_str(), "{what}");
+}
+
+impl<R: AsyncRuntime> NodeHandle<R> {
+    /// Logs an act and proposes its event, which only the leader can do. The act does not depend on its event.
+    pub(crate) async fn record_act(&self, kind: &str, actor: ActorName, what: String) {
+        log_act(kind, &actor, &what);
+        let act = Command::RecordAct(Box::new(Act { kind: kind.to_owned(), actor, what }));
+        if let Err(error) = self.propose(&[act], R::Instant::now() + ACT_EVENT_WAIT).await {
+            tracing::info!(act = kind, "this act may have no event: {error}");
+        }
+    }
+}
