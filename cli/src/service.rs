@@ -39,15 +39,12 @@ pub fn configuration_with<C: Configuration>(
     check_only: bool,
     more: fn(&C, &mut serde_json::Value),
 ) -> Outcome<Option<C>> {
-    let name = file.map_or_else(|| "the configuration".to_owned(), |path| path.display().to_string());
+    let name = name_of(file);
     let text = file.map_or_else(|| Ok(String::new()), read)?;
     if !check_only {
         crate::logs::note_format::<C>(&text, &flags);
     }
-    let text_of =
-        |name: OsString, value: OsString| Some((name.into_string().ok()?, value.into_string().ok()?));
-    let env = std::env::vars_os().filter_map(|(name, value)| text_of(name, value));
-    let loaded = holdfast_config::load::<C>(&text, env, flags);
+    let loaded = load::<C>(&text, flags);
     let problems = loaded.as_ref().err().map_or(&[][..], Vec::as_slice);
     if check_only && (settings.output.is_json() || problems.is_empty()) {
         let shown: Vec<_> = problems.iter().map(document).collect();
@@ -71,6 +68,28 @@ pub fn configuration_with<C: Configuration>(
     let kind = if check_only { Kind::Failed } else { Kind::Configuration };
     let config = loaded.map_err(|problems| wrong(kind, &name, &problems))?;
     Ok((!check_only).then_some(config))
+}
+
+/// Loads the configuration of a running program again.
+pub fn configuration_again<C: Configuration>(file: Option<&Path>, flags: Vec<Layer>) -> Outcome<C> {
+    let name = name_of(file);
+    // A pipe, or a file that somebody is just writing, would set all keys back to their defaults.
+    if file.is_some_and(|file| file.metadata().is_ok_and(|found| !found.is_file() || found.len() == 0)) {
+        return Err(Failure::usage(format!("{name} is empty, or is not a regular file")));
+    }
+    let text = file.map_or_else(|| Ok(String::new()), read)?;
+    load(&text, flags).map_err(|problems| wrong(Kind::Configuration, &name, &problems))
+}
+
+fn name_of(file: Option<&Path>) -> String {
+    file.map_or_else(|| "the configuration".to_owned(), |path| path.display().to_string())
+}
+
+fn load<C: Configuration>(text: &str, flags: Vec<Layer>) -> Result<C, Vec<ConfigProblem>> {
+    let text_of =
+        |name: OsString, value: OsString| Some((name.into_string().ok()?, value.into_string().ok()?));
+    let env = std::env::vars_os().filter_map(|(name, value)| text_of(name, value));
+    holdfast_config::load(text, env, flags)
 }
 
 fn read(path: &Path) -> Outcome<String> {

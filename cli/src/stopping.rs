@@ -1,4 +1,4 @@
-//! Handles requests to stop a node, and limits how long the stop may take.
+//! Handles requests to stop a node or a gateway, and limits how long a node's stop may take.
 
 use std::io;
 use std::process::exit;
@@ -39,6 +39,41 @@ pub fn watch(stdin_closed: Option<oneshot::Receiver<()>>) -> Outcome<oneshot::Re
 pub async fn signalled() -> io::Result<&'static str> {
     let (signal, _) = Signals::listen()?.next().await;
     Ok(signal)
+}
+
+/// Listens for requests to stop a gateway.
+pub struct GatewayStop {
+    signals: Signals,
+    stdin_closed: Option<oneshot::Receiver<()>>,
+}
+
+impl GatewayStop {
+    /// Begins to listen. With `stop_with_stdin`, the end of standard input is a request to stop too. Call this in a runtime.
+    pub fn listen(stop_with_stdin: bool) -> Outcome<GatewayStop> {
+        let cannot = |error: io::Error| Failure::failed(format!("cannot listen for signals: {error}"));
+        let stdin_closed = stop_with_stdin.then(crate::stdin::watch).transpose()?;
+        Ok(GatewayStop { signals: Signals::listen().map_err(cannot)?, stdin_closed })
+    }
+
+    /// Waits for a request. True for SIGTERM: service managers send it, so there may be a load balancer that needs time.
+    pub async fn asked(&mut self) -> bool {
+        let closed = async {
+            match &mut self.stdin_closed {
+                Some(wait) => drop(wait.await),
+                None => std::future::pending().await,
+            }
+        };
+        tokio::select! {
+            () = closed => false,
+            (signal, _) = self.signals.next() => signal == "SIGTERM",
+        }
+    }
+
+    /// Waits for another request. Call this right after a SIGTERM.
+    pub async fn asked_again(&mut self) {
+        let first = Instant::now();
+        while self.asked().await && first.elapsed() <= SAME_REQUEST {}
+    }
 }
 
 async fn end_late_process(

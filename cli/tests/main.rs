@@ -20,6 +20,7 @@ mod plans;
 mod prices;
 mod record;
 mod released;
+mod restarts;
 mod serve;
 mod shards;
 mod tls;

@@ -11,7 +11,7 @@
 //!
 //! | floor | |
 //! | --- | --- |
-//! | `serve` | makes the parts, starts and stops them |
+//! | `serve` | makes the parts, starts, reloads and stops them |
 //! | `http` | the HTTP port: connections, access, and the router that joins two doors |
 //! | `proxy`, `api`, `envoy` | the doors, each with its own state: forwarded requests, the gateway's own paths, Envoy's calls |
 //! | `identity`, `upstream` | who calls; the servers that requests go to |
@@ -62,7 +62,7 @@ pub use config::{
 pub use llm::{Dialect, estimator_digest, satisfies_estimator};
 #[doc(hidden)]
 pub use moved::{openai, stand_in};
-pub use serve::{Gateway, ServeError};
+pub use serve::{Gateway, Readiness, Reloader, ServeError};
 
 /// The wall clock, in milliseconds since the Unix epoch.
 fn unix_ms() -> u64 {

@@ -51,6 +51,15 @@ pub const RECONCILE_AT_ONCE_MAX: usize = 64;
 /// Longest pause between two attempts to end an operation whose usage is not known.
 pub const UNKNOWN_RETRY_MAX: Duration = Duration::from_secs(60);
 
+/// Largest file with a key or a secret, bytes.
+pub const SECRET_FILE_BYTES_MAX: u64 = 64 << 10;
+
+/// The interval at which the gateway looks whether the members have changed, or asks those that it remembers.
+pub const MEMBERS_ROUND: Duration = Duration::from_secs(1);
+
+/// Largest file of remembered members, bytes.
+pub const MEMBERS_FILE_BYTES_MAX: u64 = 64 << 10;
+
 /// How long a call that ends an operation may take. After that the reconciler takes over.
 pub const END_DEADLINE: Duration = Duration::from_secs(10);
 

@@ -19,10 +19,8 @@ static FORMAT: OnceLock<LogFormat> = OnceLock::new();
 
 /// Changes what a running process logs.
 #[derive(Clone)]
-#[allow(dead_code)]
 pub struct LogLevel(reload::Handle<EnvFilter, Registry>);
 
-#[allow(dead_code)]
 impl LogLevel {
     /// Puts another filter in force.
     ///

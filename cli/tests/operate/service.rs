@@ -73,7 +73,7 @@ fn machine(folder: &Path, number: usize, network: &str) -> Machine {
         "storage.segment_bytes = {MIB}\nstorage.free_bytes_min = {FREE_MIN}\nsnapshot.log_bytes = {}\n",
         32 * MIB
     );
-    let gateway = "listen = \"10.0.0.1:8080\"\nendpoints = [\"10.0.0.1:7401\"]\nupstream.url = \"http://10.0.0.1:9000\"\n";
+    let gateway = "listen = \"10.0.0.1:8080\"\nendpoints = [\"10.0.0.1:7401\"]\nupstream.url = \"http://10.0.0.1:9000\"\nrequests.not_ready_ms = 0\n";
     for (name, text) in [("holdfast", node + &sizes), ("gateway", gateway.to_owned())] {
         let path = machine.root.join("etc/holdfast").join(name).with_extension("toml");
         std::fs::write(path, machine.here(&text)).unwrap();

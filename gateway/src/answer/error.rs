@@ -18,7 +18,7 @@ use crate::admission::Refusal;
 use crate::admission::outage::Outage;
 use crate::admission::policy::Policy;
 use crate::limits::RETRY_WORTHWHILE;
-use crate::llm::{Api, BodyError, ErrorFacts};
+use crate::llm::{Api, BodyError, ErrorFacts, Form, data_of};
 
 /// The message for frozen requests. It names both possible reasons, since the ledger does not say which one applies.
 const FROZEN: &str = "such requests are frozen for you, by an operator or after a breach of the plan; an operator has to lift \
@@ -317,6 +317,12 @@ impl ErrorAnswer {
         (headers, body.to_string())
     }
 
+    /// This error as the last event of a stream. `before`: the event before it, if there was one.
+    pub(crate) fn event(&self, api: &Api, form: Form, before: &[u8]) -> String {
+        let before = data_of(before).and_then(|data| serde_json::from_slice(&data).ok());
+        (api.error_event)((api.error_body)(self.object(api)), form, &before.unwrap_or_default())
+    }
+
     fn rejection(&self) -> Option<&Rejection> {
         self.refusal.as_ref()?.rejection.as_ref()
     }
@@ -406,7 +412,6 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::llm::Form;
 
     #[test]
     fn case_121_sdks_do_not_retry_what_takes_a_minute() {

@@ -25,7 +25,7 @@ pub(super) async fn ready(State(api): State<Arc<JsonApi>>) -> Response {
     let refusal = api.reach.outage().and_then(Outage::refusal);
     let away = refusal.unwrap_or("the ledger is out of reach");
     let why = match api.admission.policy() {
-        _ if api.tasks.is_closed() => "the gateway is stopping",
+        _ if api.leaving.is_cancelled() => "the gateway is stopping",
         None => refusal.unwrap_or("the gateway has not read the plan yet"),
         Some(_) if api.reach.is_reachable() => return format!("ok\n{}", clock_note(&api)).into_response(),
         Some(policy) if has_open_route(&policy) || api.shards.can_admit() => {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use holdfast_ceiling::Ceiling;
 use holdfast_client::Client;
+use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::reservations::{OnShards, Owners};
@@ -34,6 +35,8 @@ pub(crate) struct JsonApi {
     pub(super) metrics: Arc<Metrics>,
     /// The gateway waits for these tasks when it stops.
     pub(super) tasks: TaskTracker,
+    /// Cancelled when the gateway will stop soon.
+    pub(super) leaving: CancellationToken,
     /// Whose the reservations are that this gateway has handled.
     pub(super) owners: Owners,
     /// Reservations that emergency shards have admitted.
@@ -53,6 +56,7 @@ impl JsonApi {
         admission: Arc<Admission>,
         credentials: Arc<Credentials>,
         certificates: OwnCertificates,
+        leaving: CancellationToken,
     ) -> Self {
         let ceilings = &accounting.metrics.ceilings;
         JsonApi {
@@ -67,6 +71,7 @@ impl JsonApi {
             traffic: Arc::clone(&accounting.traffic),
             metrics: Arc::clone(&accounting.metrics),
             tasks: accounting.tasks.clone(),
+            leaving,
             owners: Owners::new(),
             on_shards: OnShards::new(ceilings),
             quota_reads: ceilings.add("quota_reads", QUOTA_READS_MAX),

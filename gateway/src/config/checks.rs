@@ -227,21 +227,22 @@ impl Upstream {
                 say(&name, "has a pattern; an alias and its model are whole names".to_owned());
             }
         }
-        if let Err(problem) = self.api_key() {
-            say("api_key_env", problem);
+        for (variable, file) in self.doubled_secrets() {
+            say(&file, format!("cannot be set beside {variable}; keep one of them"));
         }
-        for (tenant, variable) in &self.tenant_keys {
-            let name = format!("tenant_keys.{tenant}");
+        if let (Some(source), Err(problem)) = (self.api_key_source(), self.api_key()) {
+            say(source.key("api_key_env", "api_key_file"), problem);
+        }
+        for (tenant, source) in self.tenant_key_sources() {
+            let name = format!("{}.{tenant}", source.key("tenant_keys", "tenant_key_files"));
             if let Err(error) = tenant.parse::<TenantId>() {
                 say(&name, format!("is for a tenant whose name {error}"));
-            } else if let Err(problem) = ApiKey::read(variable) {
+            } else if let Err(problem) = ApiKey::read(source) {
                 say(&name, problem);
             }
         }
-        if !self.ids_secret_env.is_empty()
-            && let Err(problem) = self.ids_secret()
-        {
-            say("ids_secret_env", problem);
+        if let (Some(source), Err(problem)) = (self.ids_secret_source(), self.ids_secret()) {
+            say(source.key("ids_secret_env", "ids_secret_file"), problem);
         }
         for (name, value) in [
             ("slots", u64::from(self.slots)),

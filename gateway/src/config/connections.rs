@@ -101,6 +101,8 @@ pub struct Requests {
     pub unread_ms: u64,
     /// Tokens that are held for a completion if the request names no bound.
     pub completion_tokens: u64,
+    /// How long `holdfast gateway` says "not ready" and still accepts requests after SIGTERM, ms.
+    pub not_ready_ms: u64,
     /// How long running requests may continue when the gateway stops, ms. Then their streams are cut and settled.
     pub drain_ms: u64,
     /// A tenant's share of each ceiling of the gateway, percent. It binds while more than half of the ceiling is used. 100: no shares.
@@ -142,6 +144,7 @@ impl Default for Requests {
             connections_max: 8_192,
             unread_ms: 30_000,
             completion_tokens: 4_096,
+            not_ready_ms: 5_000,
             drain_ms: 30_000,
             tenant_share_percent: SHARE_PERCENT,
             user_header: "x-holdfast-user".into(),

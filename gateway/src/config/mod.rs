@@ -6,6 +6,7 @@ mod checks;
 mod connections;
 mod envoy;
 mod paths;
+mod secrets;
 mod summary;
 mod upstreams;
 
@@ -25,8 +26,9 @@ pub use connections::{Access, AccessMode, Ledger, Requests};
 pub use envoy::{Envoy, EnvoyCount, EnvoyUnit};
 pub use holdfast_config::{ConfigProblem, ConfigProblem as Problem};
 pub use paths::{Method, PathRule};
-pub(crate) use upstreams::{ApiKey, is_azures, is_version, upstream_path};
+pub(crate) use secrets::ApiKey;
 pub use upstreams::{CompletionBound, Upstream};
+pub(crate) use upstreams::{is_azures, is_version, upstream_path};
 
 /// The configuration of a gateway.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -163,6 +165,7 @@ impl Configuration for GatewayConfig {
             models: vec!["gpt-*".into()],
             aliases: BTreeMap::from([("*".into(), "gpt-5.2".into())]),
             tenant_keys: BTreeMap::from([("*".into(), "ACME_OPENAI_KEY".into())]),
+            tenant_key_files: BTreeMap::from([("*".into(), "acme.key".into())]),
             stream_options: Some(true),
             completion_bound: Some(CompletionBound::MaxTokens),
             ..Upstream::default()

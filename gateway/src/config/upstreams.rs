@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use axum::http::HeaderValue;
 use holdfast_https::{Proxy, Trust};
 use holdfast_proto::ledger::plan::{Match, pattern_matches};
 use serde::de::Error;
@@ -11,7 +10,6 @@ use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Map, Value};
 
 use super::GatewayConfig;
-use crate::limits::IDS_SECRET_BYTES_MIN;
 use crate::llm::{Api, Dialect};
 
 /// An upstream: `[upstream]`, or one of several `[[upstreams]]`.
@@ -32,12 +30,19 @@ pub struct Upstream {
     pub aliases: BTreeMap<String, String>,
     /// Environment variable with the upstream's API key; empty: none is sent. Callers' own credentials never go upstream.
     pub api_key_env: String,
+    /// A file with that key, in place of the variable. A reload reads it again.
+    pub api_key_file: PathBuf,
     /// Environment variables with API keys for the requests of single tenants, by tenant. They replace the one of `api_key_env`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub tenant_keys: BTreeMap<String, String>,
+    /// Files with such keys, by tenant.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub tenant_key_files: BTreeMap<String, PathBuf>,
     /// Environment variable with a secret that all gateways of the cluster share. It marks ids of stored responses as their
     /// tenant's. Empty: the upstream's API key serves as the secret.
     pub ids_secret_env: String,
+    /// A file with that secret, in place of the variable.
+    pub ids_secret_file: PathBuf,
     /// A PEM file with further certificate authorities for this upstream; empty: none.
     pub ca_file: PathBuf,
     /// Whether this upstream accepts `stream_options`. `None`: the gateway detects this.
@@ -72,15 +77,6 @@ pub enum CompletionBound {
     MaxCompletionTokens,
 }
 
-/// A provider's API key, as the headers that carry it.
-#[derive(Clone)]
-pub(crate) struct ApiKey {
-    /// For `Authorization`.
-    pub(crate) bearer: HeaderValue,
-    /// For headers that have only the key.
-    pub(crate) plain: HeaderValue,
-}
-
 impl Default for Upstream {
     fn default() -> Self {
         Upstream {
@@ -90,8 +86,11 @@ impl Default for Upstream {
             models: Vec::new(),
             aliases: BTreeMap::new(),
             api_key_env: String::new(),
+            api_key_file: PathBuf::new(),
             tenant_keys: BTreeMap::new(),
+            tenant_key_files: BTreeMap::new(),
             ids_secret_env: String::new(),
+            ids_secret_file: PathBuf::new(),
             ca_file: PathBuf::new(),
             stream_options: None,
             completion_bound: None,
@@ -190,61 +189,6 @@ impl Upstream {
     /// The variable has no usable URL. The message does not contain its value.
     pub(super) fn proxy(&self) -> Result<Option<Proxy>, String> {
         self.url.parse().map_or(Ok(None), |url| Proxy::of(&url))
-    }
-
-    /// The API key from the environment.
-    ///
-    /// # Errors
-    /// The variable is not set, or its value is not a valid key. The message does not contain the key.
-    pub(crate) fn api_key(&self) -> Result<Option<ApiKey>, String> {
-        let variable = self.api_key_env.as_str();
-        (!variable.is_empty()).then(|| ApiKey::read(variable)).transpose()
-    }
-
-    /// The secret that marks ids of stored responses. `None` if there is none that is long enough.
-    ///
-    /// # Errors
-    /// The variable is not set, or its value is too short. The message does not contain the secret.
-    pub(crate) fn ids_secret(&self) -> Result<Option<Vec<u8>>, String> {
-        let variable = &self.ids_secret_env;
-        if variable.is_empty() {
-            let key = self.api_key()?.map(|key| key.bearer.as_bytes().to_vec());
-            return Ok(key.filter(|key| key.len() >= "Bearer ".len() + IDS_SECRET_BYTES_MIN));
-        }
-        let secret =
-            std::env::var(variable).map_err(|_| format!("the environment variable {variable} is not set"))?;
-        if secret.len() < IDS_SECRET_BYTES_MIN {
-            let length = secret.len();
-            return Err(format!(
-                "the environment variable {variable} has {length} bytes; must have at least {IDS_SECRET_BYTES_MIN}"
-            ));
-        }
-        Ok(Some(secret.into_bytes()))
-    }
-}
-
-impl ApiKey {
-    /// Reads a key from an environment variable.
-    ///
-    /// # Errors
-    /// As [`Upstream::api_key`].
-    pub(crate) fn read(variable: &str) -> Result<ApiKey, String> {
-        let key =
-            std::env::var(variable).map_err(|_| format!("the environment variable {variable} is not set"))?;
-        let header = |text: &str| -> Result<HeaderValue, String> {
-            let mut value = HeaderValue::from_str(text).map_err(|_| {
-                format!("the environment variable {variable} has characters that no key can have")
-            })?;
-            value.set_sensitive(true);
-            Ok(value)
-        };
-        let key = key.trim();
-        Ok(ApiKey { bearer: header(&format!("Bearer {key}"))?, plain: header(key)? })
-    }
-
-    /// Whether it is the token of an identity provider (a JWT), such as Microsoft Entra ID.
-    pub(crate) fn is_token(&self) -> bool {
-        self.plain.to_str().is_ok_and(|key| key.starts_with("eyJ") && key.contains('.'))
     }
 }
 

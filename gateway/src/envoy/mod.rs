@@ -36,11 +36,12 @@ mod api {
     pub(super) use self::envoy::*;
 }
 
-/// Answers until `closed` is cancelled, then finishes the open requests.
+/// Answers until `closed` is cancelled, then finishes the open requests. Health checks fail as soon as `leaving` is cancelled.
 pub(crate) async fn serve(
     door: Arc<EnvoyDoor>,
     listener: TcpListener,
     acceptor: Acceptor,
+    leaving: CancellationToken,
     closed: CancellationToken,
 ) {
     let (reporter, health) = tonic_health::server::health_reporter();
@@ -58,6 +59,11 @@ pub(crate) async fn serve(
         if is_known {
             set_health(&reporter, ServingStatus::Serving).await;
         }
+        door.outage.watch().await
+    };
+    let watch = async {
+        leaving.run_until_cancelled(watch).await;
+        set_health(&reporter, ServingStatus::NotServing).await;
         door.outage.watch().await
     };
     let grace_period = async {

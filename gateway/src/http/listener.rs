@@ -15,6 +15,7 @@ use hyper_util::rt::TokioIo;
 use hyper_util::server::graceful::GracefulShutdown;
 use tokio::net::TcpListener;
 use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
 
 use super::Paths;
 use super::connection::{AnswerBody, Phases, Stream};
@@ -28,6 +29,8 @@ pub(crate) struct Listener {
     pub(crate) acceptor: Acceptor,
     pub(crate) paths: Arc<Paths>,
     pub(crate) seats: Seats,
+    /// Cancelled when the gateway will stop soon. Then callers must not keep their connections.
+    pub(crate) leaving: CancellationToken,
 }
 
 impl Listener {
@@ -68,6 +71,8 @@ impl Listener {
         let arrival = Duration::from_millis(self.bounds.arrival_ms);
         let overdue = phases.clone().overdue(arrival, Duration::from_millis(self.bounds.idle_ms));
         let stream = Stream::new(stream, phases.clone());
+        // A token of its own, so that connections do not share a lock.
+        let leaving = Arc::new(self.leaving.child_token());
         let service = service_fn(move |mut request: Request<hyper::body::Incoming>| {
             if let Some(peer) = &peer {
                 request.extensions_mut().insert(peer.clone());
@@ -75,9 +80,10 @@ impl Listener {
             request.extensions_mut().insert(Arc::clone(&seated));
             let (answering, seated) = (phases.answering(), Arc::clone(&seated));
             let answer = paths.answer(request.map(Body::new));
+            let leaving = Arc::clone(&leaving);
             async move {
                 let mut answer = answer.await;
-                if seated.is_refused() {
+                if seated.is_refused() || leaving.is_cancelled() {
                     answer.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
                 }
                 Ok::<_, Infallible>(answer.map(|body| AnswerBody { body, _answering: answering }))

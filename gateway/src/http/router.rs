@@ -19,11 +19,11 @@ use crate::api::{self, JsonApi};
 use crate::config::{GatewayConfig, Method, PathRule};
 use crate::identity::Credentials;
 use crate::identity::site::Site;
-use crate::proxy::{self, Proxy};
+use crate::proxy::{self, CurrentProxy};
 
 /// Finds the handler of each request.
 pub(crate) struct Paths {
-    proxy: Arc<Proxy>,
+    proxy: CurrentProxy,
     /// Rules for `POST` on one exact path. Nearly all requests have one, and skip the router with its allocations. Through the router,
     /// a gateway takes 4 % more CPU time in `holdfast bench --dev --http`.
     direct: Vec<Arc<PathRule>>,
@@ -34,14 +34,14 @@ impl Paths {
     pub(crate) fn new(
         config: &GatewayConfig,
         credentials: Arc<Credentials>,
-        proxy: Arc<Proxy>,
+        proxy: CurrentProxy,
         api: Arc<JsonApi>,
     ) -> Paths {
         // The router adds the headers for other origins.
         let rules = config.forwarded().into_iter().filter(|_| config.cors_origins.is_empty());
         let direct =
             rules.filter(|rule| !rule.path.ends_with("/*") && rule.allowed().contains(&Method::Post));
-        let router = router(config, credentials, Arc::clone(&proxy), api);
+        let router = router(config, credentials, proxy.clone(), api);
         Paths { direct: direct.map(Arc::new).collect(), router, proxy }
     }
 
@@ -49,7 +49,7 @@ impl Paths {
         let rule = self.direct.iter().find(|rule| rule.path == request.uri().path());
         match rule.filter(|_| request.method() == http::Method::POST) {
             Some(rule) => {
-                let (proxy, rule) = (Arc::clone(&self.proxy), Arc::clone(rule));
+                let (proxy, rule) = (self.proxy.get(), Arc::clone(rule));
                 async move { proxy::forward(proxy, &rule, request).await }.boxed()
             }
             None => self.router.clone().call(request).map(|Ok(response)| response).boxed(),
@@ -61,7 +61,7 @@ impl Paths {
 fn router(
     config: &GatewayConfig,
     credentials: Arc<Credentials>,
-    proxy: Arc<Proxy>,
+    proxy: CurrentProxy,
     api: Arc<JsonApi>,
 ) -> Router {
     let rules = config.forwarded();
@@ -85,14 +85,14 @@ fn router(
             let problem = ErrorAnswer::new(StatusCode::METHOD_NOT_ALLOWED, "method_not_allowed", detail);
             problem.respond(Style::Both)
         });
-    let usual: Router = router.clone().with_state(Arc::clone(&proxy));
+    let usual: Router = router.clone().with_state(proxy.clone());
     // Configured paths take precedence, even if they have the prefix of Azure's paths.
-    router = router.fallback(move |State(proxy): State<Arc<Proxy>>, mut request: Request| async move {
+    router = router.fallback(move |State(proxy): State<CurrentProxy>, mut request: Request| async move {
         let asked = request.uri().path().to_owned();
         let is_usual = proxy::make_usual(&mut request, &rules);
         let path = request.uri().path();
         if let Some(rule) = proxy::stored_rule(request.method(), path, &rules) {
-            return proxy::forward(proxy, &rule, request).await;
+            return proxy::forward(proxy.get(), &rule, request).await;
         }
         if is_usual && rules.iter().any(|rule| rule.covers(path)) {
             let mut usual = usual;
@@ -116,11 +116,11 @@ fn pattern(rule: &PathRule) -> String {
     }
 }
 
-fn forwarded(rule: PathRule) -> axum::routing::MethodRouter<Arc<Proxy>> {
+fn forwarded(rule: PathRule) -> axum::routing::MethodRouter<CurrentProxy> {
     let methods = methods(&rule);
     let rule = Arc::new(rule);
-    let forward = move |State(proxy): State<Arc<Proxy>>, request: Request| async move {
-        proxy::forward(proxy, &rule, request).await
+    let forward = move |State(proxy): State<CurrentProxy>, request: Request| async move {
+        proxy::forward(proxy.get(), &rule, request).await
     };
     on(methods, forward)
 }

@@ -51,6 +51,8 @@ pub(crate) struct Api {
     pub(crate) error: fn(&ErrorFacts<'_>) -> Map<String, Value>,
     /// The body around an error object.
     pub(crate) error_body: fn(Map<String, Value>) -> Value,
+    /// The event that ends a stream with such a body. Also gets the form of the request, and the data of the event before, or null.
+    pub(crate) error_event: fn(Value, Form, &Value) -> String,
     /// The path and query that list all models at once. `None`: the caller's own do.
     pub(crate) all_models: Option<&'static str>,
     /// The body that lists these models.

@@ -79,6 +79,7 @@ pub(crate) struct Metrics {
     pub(crate) unknown_age_seconds: Gauge<f64, AtomicU64>,
     /// 1 if the gateway's own pages and Envoy's port need no credential.
     pub(crate) access_open: Gauge,
+    pub(crate) last_reload_successful: Gauge,
     /// Usage that the plan has no price for.
     pub(crate) unpriced: Unpriced,
     /// Tokens and times by model.
@@ -157,6 +158,7 @@ impl Metrics {
             unknown_seconds: Histogram::new(exponential_buckets(1.0, 2.0, 16)),
             unknown_age_seconds: Gauge::default(),
             access_open: Gauge::default(),
+            last_reload_successful: Gauge::default(),
             unpriced: Unpriced::default(),
             gen_ai: GenAi::new(),
         };
@@ -225,6 +227,8 @@ impl Metrics {
         r.register_with_unit("unknown_age", age, Unit::Seconds, self.unknown_age_seconds.clone());
         let open = "1 if the gateway's own pages and Envoy's port need no credential (access.mode)";
         r.register("access_open", open, self.access_open.clone());
+        let reload = "0 if the last reload of the configuration has failed";
+        r.register("config_last_reload_successful", reload, self.last_reload_successful.clone());
         r.register_collector(Box::new(Arc::clone(&self.ceilings)));
     }
 

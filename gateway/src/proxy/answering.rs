@@ -20,7 +20,7 @@ use tokio::sync::mpsc;
 
 use super::Proxy;
 use super::coalesce::Coalesced;
-use super::exchange::{Caller, Counted};
+use super::exchange::{Caller, Counted, stopping};
 use super::replay::Replays;
 use super::request::Key;
 use super::stored::TenantIds;
@@ -29,7 +29,7 @@ use crate::answer::{ErrorAnswer, Standing};
 use crate::config::Upstream;
 use crate::lazy_timeout::lazy_timeout;
 use crate::limits::DONE_TIMEOUT;
-use crate::llm::{Events, Seen, without_account_error};
+use crate::llm::{Api, Events, Form, Seen, without_account_error};
 use crate::upstream::headers::for_caller;
 
 /// A part of a body, or an error if the body ends too early.
@@ -59,6 +59,8 @@ pub(super) enum Last {
     Whole { caller: Caller, status: StatusCode, headers: HeaderMap, body: Bytes },
     /// The end of a stream.
     Stream { parts: mpsc::Sender<Part>, rest: Bytes, is_whole: bool },
+    /// The end of a stream that the gateway has cut because it stops. `rest` ends with an error event.
+    Cut { parts: mpsc::Sender<Part>, rest: Bytes },
 }
 
 /// The result of passing on a stream.
@@ -68,17 +70,30 @@ pub(super) struct Passed {
     pub(super) rest: Bytes,
     /// Whether the upstream ended the stream without a fault.
     pub(super) is_whole: bool,
+    /// Set if the gateway has cut the stream because it stops: the last event, or nothing. `rest` has only whole events then.
+    pub(super) cut_after: Option<Bytes>,
     /// When the model's first token arrived.
     pub(super) first_token: Option<Instant>,
 }
 
 impl Last {
+    /// Ends a stream with `rest` and an error event. `before`: the last event of the upstream.
+    pub(super) fn cut(
+        parts: mpsc::Sender<Part>,
+        rest: &[u8],
+        (api, form): (&Api, Form),
+        before: &[u8],
+    ) -> Last {
+        Last::Cut { parts, rest: [rest, stopping().event(api, form, before).as_bytes()].concat().into() }
+    }
+
     /// The outcome under which the request is counted.
     pub(super) fn outcome(&self) -> &'static str {
         match self {
             Last::Nobody => "hung_up",
             Last::Problem(_, problem) => problem.code(),
             Last::Stream { is_whole: false, .. } => "broken_off",
+            Last::Cut { .. } => stopping().code(),
             Last::Whole { .. } | Last::Stream { .. } => "done",
         }
     }
@@ -87,7 +102,7 @@ impl Last {
     pub(super) fn take_caller(&mut self) -> Option<Caller> {
         match std::mem::replace(self, Last::Nobody) {
             Last::Problem(caller, _) | Last::Whole { caller, .. } => Some(caller),
-            Last::Nobody | Last::Stream { .. } => None,
+            Last::Nobody | Last::Stream { .. } | Last::Cut { .. } => None,
         }
     }
 
@@ -128,6 +143,8 @@ impl Last {
                 }
                 drop(caller.send(Ok(respond(status, headers, Body::from(body)))));
             }
+            // The body ends in order: an aborted connection may lose its last bytes.
+            Last::Cut { parts, rest } => drop(parts.send(Ok(rest)).await),
             Last::Stream { parts, rest, is_whole } => {
                 if !rest.is_empty() {
                     drop(parts.send(Ok(rest)).await);
@@ -156,7 +173,7 @@ impl Answering {
         Answering { standing, reservation, shard, key, ids, cost: None }
     }
 
-    /// Records which upstream answers, by its index in the configuration.
+    /// Records which upstream answers, by its index.
     pub(super) fn answered_by(&mut self, index: usize) {
         if let Some(ids) = &mut self.ids {
             ids.answered_by(index);
@@ -235,14 +252,17 @@ impl Answering {
         let unread = Duration::from_millis(proxy.config.requests.unread_ms);
         let (mut events, mut seen) = (Events::default(), Seen::default());
         let mut rest = BytesMut::new();
-        let mut first_token = None;
+        let (mut first_token, mut last_event, mut is_cut) = (None, Bytes::new(), false);
         let mut body = Coalesced::new(body);
         let is_whole = loop {
             let frame = tokio::select! {
                 biased;
                 frame = lazy_timeout(pause, body.next()) => frame,
                 () = parts.closed(), if !is_background || seen.response.is_some() => break false,
-                () = proxy.cut.cancelled() => break false,
+                () = proxy.cut.cancelled() => {
+                    is_cut = true;
+                    break false;
+                }
             };
             let bytes = match frame {
                 Ok(Some(Ok(bytes))) => bytes,
@@ -272,20 +292,39 @@ impl Answering {
                     rest.extend_from_slice(&event);
                 } else if shown {
                     part.extend_from_slice(&event);
+                    if !event.starts_with(b":") {
+                        last_event = event;
+                    }
                 }
             }
             if first_token.is_none() && seen.has_written {
                 first_token = Some(Instant::now());
             }
             let is_needed = is_background && seen.response.is_none();
-            if !part.is_empty()
-                && !matches!(
-                    lazy_timeout(unread, parts.send(Ok(self.tagged(part.freeze())))).await,
-                    Ok(Ok(()))
-                )
-                && !is_needed
-            {
-                return Passed { seen, rest: Bytes::new(), is_whole: false, first_token };
+            if !part.is_empty() {
+                let room = tokio::select! {
+                    biased;
+                    room = lazy_timeout(unread, parts.reserve()) => room,
+                    // A caller that reads slowly must not delay the settlement.
+                    () = proxy.cut.cancelled() => {
+                        part.unsplit(rest);
+                        (rest, is_cut) = (part, !seen.done);
+                        break seen.done;
+                    }
+                };
+                match room {
+                    Ok(Ok(room)) => room.send(Ok(self.tagged(part.freeze()))),
+                    _ if is_needed => {}
+                    _ => {
+                        return Passed {
+                            seen,
+                            rest: Bytes::new(),
+                            is_whole: false,
+                            cut_after: None,
+                            first_token,
+                        };
+                    }
+                }
             }
             if seen.done {
                 // The body usually ends right after this. Reading its end allows the connection to be used again.
@@ -297,9 +336,12 @@ impl Answering {
         let left = events.rest();
         if !left.is_empty() {
             seen.look(&left);
-            rest.extend_from_slice(&hidden(left));
+            if !is_cut {
+                rest.extend_from_slice(&hidden(left));
+            }
         }
-        Passed { seen, rest: self.tagged(rest.freeze()), is_whole, first_token }
+        let cut_after = is_cut.then_some(last_event);
+        Passed { seen, rest: self.tagged(rest.freeze()), is_whole, cut_after, first_token }
     }
 }
 

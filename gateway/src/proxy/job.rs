@@ -365,7 +365,10 @@ impl Job {
             Some(cost) => [format!(": {COST}: {cost}\n").as_bytes(), &passed.rest].concat().into(),
             None => passed.rest,
         };
-        (ending, Last::Stream { parts, rest, is_whole: passed.is_whole })
+        match passed.cut_after.filter(|_| !is_encoded) {
+            Some(before) => (ending, Last::cut(parts, &rest, (self.api, self.parsed.form), &before)),
+            None => (ending, Last::Stream { parts, rest, is_whole: passed.is_whole }),
+        }
     }
 }
 

@@ -62,7 +62,7 @@ use request::Key;
 pub(crate) use azure::make_usual;
 pub(crate) use background::resume;
 pub(crate) use path::{right_path, stored_rule};
-pub(crate) use state::Proxy;
+pub(crate) use state::{CurrentProxy, Proxy};
 
 /// Answers a request to a forwarded path.
 pub(crate) async fn forward(proxy: Arc<Proxy>, rule: &PathRule, request: Request) -> Response {
@@ -114,7 +114,7 @@ async fn handle(
         Some(_) => Box::pin(media::unpack(&mut head.headers, bytes)).await?,
         None => (bytes, None),
     };
-    let policy = proxy.admission.awaited_policy().await;
+    let policy = proxy.admission.awaited_policy().await.map(|policy| policy.with_aliases(proxy.aliases()));
     let (user, of_credential) = (user.clone(), of_credential.clone());
     let sender = Sender { tenant: tenant.clone(), user, names_users: *names_users, of_credential };
     let arrived = Arrived { head, api, sender, ids, bytes, upload, memory, policy };

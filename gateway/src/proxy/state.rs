@@ -6,6 +6,7 @@ use axum::http::HeaderName;
 use holdfast_ceiling::Ceiling;
 use holdfast_client::Scheduler;
 use holdfast_proto::ledger::ids::RegionName;
+use parking_lot::RwLock;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -15,17 +16,38 @@ use super::models::Notices;
 use super::replay::Replays;
 use super::stored::StoredIds;
 use crate::admission::operations::Operations;
+use crate::admission::policy::Aliases;
 use crate::admission::reports::Reports;
 use crate::admission::runs::Runs;
 use crate::admission::shards::Shards;
 use crate::admission::traffic::Traffic;
 use crate::admission::{Accounting, Admission};
-use crate::config::GatewayConfig;
+use crate::config::{ConfigProblem, GatewayConfig};
 use crate::identity::Credentials;
 use crate::metrics::Metrics;
 use crate::upstream::Upstreams;
 
-/// The state of the proxy.
+/// The proxy that new requests get.
+#[derive(Clone)]
+pub(crate) struct CurrentProxy(Arc<RwLock<Arc<Proxy>>>);
+
+impl CurrentProxy {
+    pub(crate) fn new(proxy: Arc<Proxy>) -> Self {
+        CurrentProxy(Arc::new(RwLock::new(proxy)))
+    }
+
+    pub(crate) fn get(&self) -> Arc<Proxy> {
+        Arc::clone(&self.0.read())
+    }
+
+    pub(crate) fn set(&self, proxy: Proxy) {
+        *self.0.write() = Arc::new(proxy);
+    }
+}
+
+/// The state of the proxy. A reload makes a copy with other upstreams, which shares everything else. A request keeps the one that it
+/// began with.
+#[derive(Clone)]
 pub(crate) struct Proxy {
     /// The region that serves the requests.
     pub(super) region: Option<RegionName>,
@@ -44,14 +66,15 @@ pub(crate) struct Proxy {
     /// The gateway waits for these tasks when it stops.
     pub(super) tasks: TaskTracker,
     /// Identifies the tenant that created each object which the upstreams store.
-    pub(super) stored_ids: StoredIds,
-    pub(super) upstreams: Upstreams,
-    pub(super) background: Background,
-    pub(super) lists: Lists,
+    pub(super) stored_ids: Arc<StoredIds>,
+    pub(super) upstreams: Arc<Upstreams>,
+    aliases: Arc<Aliases>,
+    pub(super) background: Arc<Background>,
+    pub(super) lists: Arc<Lists>,
     /// Memory for request bodies that are not forwarded yet.
     pub(super) body_memory: Ceiling,
-    pub(super) replays: Replays,
-    pub(super) notices: Notices,
+    pub(super) replays: Arc<Replays>,
+    pub(super) notices: Arc<Notices>,
     /// Cancelled when the time to stop is over.
     pub(super) cut: CancellationToken,
     pub(super) config: Arc<GatewayConfig>,
@@ -79,16 +102,40 @@ impl Proxy {
             metrics: Arc::clone(&accounting.metrics),
             readers: Scheduler::new(std::thread::available_parallelism().map_or(1, usize::from), usize::MAX),
             tasks: accounting.tasks.clone(),
-            stored_ids: StoredIds::new(upstreams.keepers.clone()),
-            upstreams,
-            background: Background::new(ceilings),
-            lists: Lists::default(),
+            stored_ids: Arc::new(StoredIds::new(upstreams.keepers.clone())),
+            upstreams: Arc::new(upstreams),
+            aliases: Arc::new(Aliases::of(&config)),
+            background: Arc::new(Background::new(ceilings)),
+            lists: Arc::default(),
             body_memory: ceilings.add("body_bytes", config.requests.bodies_bytes_max),
-            replays: Replays::new(ceilings),
-            notices: Notices::default(),
+            replays: Arc::new(Replays::new(ceilings)),
+            notices: Arc::default(),
             cut: CancellationToken::new(),
             config,
         }
+    }
+
+    /// A copy with the upstreams of another configuration.
+    pub(crate) fn with_upstreams_of(&self, other: &GatewayConfig) -> Result<Proxy, Vec<ConfigProblem>> {
+        let (upstream, upstreams) = (other.upstream.clone(), other.upstreams.clone());
+        let config = GatewayConfig { upstream, upstreams, ..(*self.config).clone() };
+        let problems = config.validate();
+        if !problems.is_empty() {
+            return Err(problems);
+        }
+        let upstreams = self.upstreams.reopen(&config).map_err(|problem| vec![problem])?;
+        Ok(Proxy {
+            stored_ids: Arc::new(StoredIds::new(upstreams.keepers.clone())),
+            upstreams: Arc::new(upstreams),
+            aliases: Arc::new(Aliases::of(&config)),
+            config: Arc::new(config),
+            ..self.clone()
+        })
+    }
+
+    /// The aliases of its upstreams.
+    pub(crate) fn aliases(&self) -> &Arc<Aliases> {
+        &self.aliases
     }
 
     /// Cuts the streams that still run. They are settled.

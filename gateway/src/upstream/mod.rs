@@ -3,11 +3,13 @@
 
 mod failover;
 pub(crate) mod headers;
+mod opening;
 mod selection;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use axum::http::header::{self, HeaderMap, HeaderValue};
@@ -35,7 +37,7 @@ pub(crate) use selection::{Home, Keeper, MODELS_PATH, Target, Upstreams, model_i
 
 /// An upstream that requests can be sent to.
 pub(crate) struct Upstream {
-    /// The index of this upstream in the configuration, from 0.
+    /// The number by which this process knows the upstream. It stays the same when a reload changes or reorders the upstreams.
     pub(crate) index: usize,
     pub(crate) config: config::Upstream,
     /// Decides whose turn it is if all slots are taken.
@@ -56,6 +58,10 @@ pub(crate) struct Upstream {
     /// `None` for the only upstream, which is always asked.
     breaker: Option<Mutex<Breaker>>,
     started: Instant,
+    /// The content of `ca_file`, so that a reload notices a change.
+    authorities: Option<Vec<u8>>,
+    /// What a reload has put in its place, with the same address.
+    successor: OnceLock<Arc<Upstream>>,
 }
 
 /// The fields that an upstream accepts for a model.
@@ -85,16 +91,16 @@ pub(crate) enum NoAnswer {
 }
 
 impl Upstream {
-    /// Reads the API keys from the environment.
+    /// Reads the API keys.
     ///
     /// # Errors
     /// What is wrong with the address or a key. The message does not contain a key.
     pub(crate) fn new(index: usize, config: &config::Upstream) -> Result<Self, String> {
         let mut tenant_keys = BTreeMap::new();
-        for (tenant, variable) in &config.tenant_keys {
+        for (tenant, source) in config.tenant_key_sources() {
             let name =
                 tenant.parse::<TenantId>().map_err(|error| format!("the tenant {tenant:?} {error}"))?;
-            tenant_keys.insert(name, ApiKey::read(variable)?);
+            tenant_keys.insert(name, ApiKey::read(source)?);
         }
         let url: Uri = config.url.parse().map_err(|error| format!("the URL: {error}"))?;
         let trust = config.trust().map_err(|problem| format!("ca_file {problem}"))?;
@@ -112,6 +118,8 @@ impl Upstream {
             ignores_bound: AtomicBool::new(false),
             breaker: None,
             started: Instant::now(),
+            authorities: std::fs::read(&config.ca_file).ok(),
+            successor: OnceLock::new(),
             config: config.clone(),
         })
     }

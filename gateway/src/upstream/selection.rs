@@ -9,7 +9,7 @@ use serde::Deserialize;
 
 use super::Upstream;
 use crate::answer::{ErrorAnswer, shown};
-use crate::config::{ConfigProblem, GatewayConfig};
+use crate::config::GatewayConfig;
 use crate::llm::{Api, Form};
 
 /// The path that lists the models. Each model has its own path below it.
@@ -23,24 +23,27 @@ pub(crate) fn model_in_path(path: &str) -> Option<String> {
 
 /// The upstreams, in the order of the configuration.
 pub(crate) struct Upstreams {
-    all: Vec<Arc<Upstream>>,
+    pub(super) all: Vec<Arc<Upstream>>,
     /// True for `[upstream]`, false for `[[upstreams]]`.
     pub(crate) is_only_one: bool,
     /// What tags the objects that they store.
     pub(crate) keepers: Vec<Keeper>,
+    /// The names of all upstreams since the start, by index.
+    pub(super) names: Vec<String>,
+    /// The secret of upstreams that have none. No other gateway knows it.
+    pub(super) own_secret: [u8; 32],
 }
 
 /// An upstream that stores objects.
 #[derive(Clone)]
 pub(crate) struct Keeper {
-    /// The index of the upstream in the configuration.
+    /// The index of the upstream.
     pub(crate) index: usize,
     pub(crate) name: String,
-    /// `None`: the gateway generates a random secret, which no other gateway knows.
-    pub(crate) secret: Option<Vec<u8>>,
+    pub(crate) secret: Vec<u8>,
 }
 
-/// The upstreams that a request is bound to, by their indexes in the configuration.
+/// The upstreams that a request is bound to, by their indexes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Home {
     /// The upstream that stores the objects which the request names. No other upstream can answer.
@@ -64,28 +67,14 @@ pub(crate) struct Target<'a> {
 }
 
 impl Upstreams {
-    /// Reads keys and secrets from the environment.
-    ///
-    /// # Errors
-    /// What is wrong with an upstream. The message contains no secret.
-    pub(crate) fn open(config: &GatewayConfig) -> Result<Upstreams, ConfigProblem> {
-        let (mut all, mut keepers) = (Vec::new(), Vec::new());
-        let is_only_one = config.upstreams.is_empty();
-        for (index, (key, upstream)) in config.used_upstreams().into_iter().enumerate() {
-            let wrong = |problem: String| ConfigProblem::new(key.clone(), problem);
-            let (name, secret) = (upstream.name.clone(), upstream.ids_secret().map_err(wrong)?);
-            keepers.push(Keeper { index, name, secret });
-            let upstream = Upstream::new(index, upstream).map_err(wrong)?;
-            all.push(Arc::new(if is_only_one { upstream } else { upstream.beside_others() }));
-        }
-        // Tags without the name of an upstream belong to the first one with their secret. Earlier releases made them for responses.
-        keepers.sort_by_key(|keeper| !all[keeper.index].config.stores_responses());
-        Ok(Upstreams { all, is_only_one, keepers })
+    /// An upstream by its index. `None` if a reload has removed it.
+    pub(crate) fn at(&self, index: usize) -> Option<Arc<Upstream>> {
+        self.all.iter().find(|upstream| upstream.index == index).cloned()
     }
 
-    /// An upstream by its index in the configuration.
-    pub(crate) fn at(&self, index: usize) -> Option<Arc<Upstream>> {
-        self.all.get(index).cloned()
+    /// The position of an upstream in the configuration.
+    pub(crate) fn position(&self, upstream: &Upstream) -> Option<usize> {
+        self.all.iter().position(|other| other.index == upstream.index)
     }
 
     /// Finds an upstream by name. An empty name selects the first upstream that stores responses, since that upstream may have been

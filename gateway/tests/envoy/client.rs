@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use bytes::Bytes;
-use holdfast_gateway::{Gateway, GatewayConfig, ServeError};
+use holdfast_gateway::{Gateway, GatewayConfig, Readiness, ServeError};
 use http_body_util::Full;
 use hyper_util::rt::TokioExecutor;
 use serde_json::Value;
@@ -35,6 +35,7 @@ pub type Said<'a> = &'a [(&'a str, &'a str)];
 /// A gateway, and Envoy's connection to it.
 pub struct EnvoyClient {
     pub channel: Channel,
+    pub readiness: Readiness,
     http: SocketAddr,
     service: RateLimitServiceClient<Channel>,
     stop: oneshot::Sender<()>,
@@ -62,11 +63,12 @@ impl EnvoyClient {
         });
         let gateway = Gateway::bind(config).await.unwrap();
         let (address, http) = (gateway.envoy_address().unwrap(), gateway.address().unwrap());
+        let readiness = gateway.readiness();
         let (stop, stopped) = oneshot::channel();
         let task = tokio::spawn(gateway.run(async { drop(stopped.await) }));
         let channel = Endpoint::from_shared(format!("http://{address}")).unwrap().connect_lazy();
         let service = RateLimitServiceClient::new(channel.clone());
-        EnvoyClient { channel, http, service, stop, task }
+        EnvoyClient { channel, readiness, http, service, stop, task }
     }
 
     pub async fn ask(&self, descriptors: &[Said<'_>], hits: u32) -> Result<RateLimitResponse, Status> {

@@ -221,7 +221,7 @@ async fn case_107_what_the_ledger_cannot_count_is_refused_or_allowed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_gateway_without_a_plan_is_not_healthy() {
+async fn a_gateway_is_not_healthy_without_a_plan_or_before_it_stops() {
     let mut world = World::new(&plan("", LIMITS)).await;
     world.cluster.stop(0);
     let envoy = EnvoyClient::start(&world, |_| {}).await;
@@ -237,6 +237,13 @@ async fn a_gateway_without_a_plan_is_not_healthy() {
     for service in services {
         eventually("the gateway is healthy", async || {
             (health(service).await == ServingStatus::Serving).then_some(())
+        })
+        .await;
+    }
+    envoy.readiness.withdraw();
+    for service in services {
+        eventually("the gateway announces its stop", async || {
+            (health(service).await == ServingStatus::NotServing).then_some(())
         })
         .await;
     }

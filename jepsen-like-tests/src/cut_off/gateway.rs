@@ -103,14 +103,14 @@ impl GatewayProcess {
         ask(&self.address, tenant, PLAIN).await
     }
 
-    /// Stops it with SIGTERM and waits for its end.
+    /// Stops it in order and waits for its end. After SIGTERM, it would wait for a load balancer.
     pub(crate) async fn stop(mut self, timeout: Duration) -> Result<(), CutOffError> {
         // The process id is still valid, since nobody has waited for the process yet.
-        Command::new("kill").arg("-TERM").arg(self.process.id().to_string()).status()?;
+        Command::new("kill").arg("-INT").arg(self.process.id().to_string()).status()?;
         let began = Instant::now();
         while self.process.try_wait()?.is_none() {
             if began.elapsed() > timeout {
-                return Err(CutOffError::TooLong("the end of a gateway after SIGTERM"));
+                return Err(CutOffError::TooLong("the end of a gateway after SIGINT"));
             }
             tokio::time::sleep(Duration::from_millis(10)).await;
         }

@@ -48,6 +48,8 @@ pub struct Metrics {
     pub answer_seconds: Histogram,
     /// 1 if callers need no role.
     pub access_open: Gauge,
+    /// 0 if the last reload of the configuration has failed.
+    pub last_reload_successful: Gauge,
     /// Calls that were refused because the caller proved no role, or not the right one.
     pub access_refused: Counter,
     /// Calls that were served without a role, because access is open.
@@ -127,6 +129,7 @@ impl Metrics {
             // 100 µs to 13 s, doubling: covers fast disks and failing ones.
             answer_seconds: Histogram::new(exponential_buckets(0.000_1, 2.0, 18)),
             access_open: Gauge::default(),
+            last_reload_successful: Gauge::default(),
             access_refused: Counter::default(),
             access_unproven: Counter::default(),
             backup_at: Gauge::default(),
@@ -155,6 +158,8 @@ impl Metrics {
         let answer = "Time from receiving a command to its answer";
         r.register_with_unit("answer", answer, Unit::Seconds, self.answer_seconds.clone());
         r.register("access_open", "1 if callers need no role (access.mode)", self.access_open.clone());
+        let reload = "0 if the last reload of the configuration has failed";
+        r.register("config_last_reload_successful", reload, self.last_reload_successful.clone());
         let refused =
             "Calls and HTTP requests refused because the caller proved no role, or not the right one";
         r.register("access_refused", refused, self.access_refused.clone());

@@ -102,6 +102,7 @@ pub struct Running {
     history: History,
     indexing: IndexThread,
     data: DataDirectory,
+    metrics: Arc<Metrics>,
 }
 
 impl Running {
@@ -152,6 +153,7 @@ impl Running {
         let index = Arc::new(UsageIndex::new(&data.path().join("usage-index")));
         let (stop, stopped) = watch::channel(false);
         let metrics = Arc::new(Metrics::new());
+        metrics.last_reload_successful.set(1);
         let access = Access::new(&config.access, tokens, &metrics);
         if !access.is_closed {
             tracing::warn!(
@@ -164,7 +166,7 @@ impl Running {
             node_id: config.node_id,
             cluster_id: config.cluster_id.clone(),
             certified_cluster: config.certified_cluster().to_owned(),
-            metrics,
+            metrics: Arc::clone(&metrics),
             access,
             bounds: (&config.queue).into(),
             page_entries_max: config.page_entries_max.max(1),
@@ -198,7 +200,15 @@ impl Running {
         };
         let Addresses { client, peer, http } = &addresses;
         tracing::info!(node = config.node_id, cluster = config.cluster_id, client, peer, http, "serving");
-        Ok(Running { node, clients, raft, runtime, history, indexing, data })
+        Ok(Running { node, clients, raft, runtime, history, indexing, data, metrics })
+    }
+
+    /// A function that sets the metric which says whether the last reload of the configuration has succeeded.
+    pub fn reload_reporter(&self) -> impl Fn(bool) + Send + use<> {
+        let gauge = self.metrics.last_reload_successful.clone();
+        move |has_succeeded| {
+            gauge.set(has_succeeded.into());
+        }
     }
 
     /// Calls `tell` again and again while Raft and the threads for clients respond.
@@ -243,7 +253,7 @@ impl Running {
     /// # Errors
     /// The node had failed before. Its removal from the cluster is no failure.
     pub fn stop(self) -> Result<(), Fatal> {
-        let Running { node, clients, raft, runtime, history, indexing, data } = self;
+        let Running { node, clients, raft, runtime, history, indexing, data, .. } = self;
         let failure = node.watch_fatal().borrow_watched().clone();
         // A fatal error is already in the log, with its reason.
         tracing::info!("stopping");

@@ -1,16 +1,21 @@
 //! `holdfast gateway`: runs a gateway for HTTP and Envoy.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use holdfast_config::{Layer, env_name};
-use holdfast_gateway::{Gateway, GatewayConfig, ServeError};
+use holdfast_gateway::{Gateway, GatewayConfig, Reloader, ServeError};
 use serde_json::json;
 
-use crate::dev::StopSignal;
+use super::reload::{Reload, Reloads};
 use crate::failure::{Failure, Outcome};
 use crate::sd_notify::ServiceManager;
 use crate::service;
 use crate::settings::Settings;
+use crate::stopping::GatewayStop;
+
+/// How long a gateway may need to end after it has cut its streams.
+const END_MAX: Duration = Duration::from_secs(25);
 
 /// Options of `gateway`.
 #[derive(Debug, clap::Args)]
@@ -52,6 +57,7 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
         return settings.output.show(&json!({"estimator": digest}), || format!("{digest}\n"));
     }
     let flags = flags(settings, &args);
+    let reloads = Reloads::listen(args.config.clone(), flags.clone())?;
     let config = service::configuration_with::<GatewayConfig>(
         settings,
         args.config.as_deref(),
@@ -63,17 +69,51 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
     )?;
     let Some(mut config) = config else { return Ok(()) };
     config.demo_data = args.demo_data;
-    service::log_to_stderr(&config.log_level, config.log_format)?;
-    let mut stop = StopSignal::listen(args.stop_with_stdin)?;
+    let level = service::log_to_stderr(&config.log_level, config.log_format)?;
+    let mut stop = GatewayStop::listen(args.stop_with_stdin)?;
     let failed = |error: ServeError| Failure::failed(format!("the gateway: {error}"));
     let manager = ServiceManager::from_environment();
     let ready = manager.clone();
+    let loaded = config.clone();
+    let not_ready = Duration::from_millis(config.requests.not_ready_ms);
+    let stop_max = not_ready + Duration::from_millis(config.requests.drain_ms) + END_MAX;
     let gateway = Gateway::bind(config).await.map_err(failed)?.when_ready(move || ready.tell("READY=1"));
+    let gateway = gateway.with_reloads(move |reloader| reloads.serve(loaded, level, reloader));
+    let readiness = gateway.readiness();
     let shutdown = async move {
-        stop.asked().await;
+        let has_time = stop.asked().await;
+        readiness.withdraw();
         manager.tell("STOPPING=1");
+        // So the unit's `TimeoutStopSec` need not follow the configuration.
+        manager.tell(&format!("EXTEND_TIMEOUT_USEC={}", stop_max.as_micros()));
+        if has_time && !not_ready.is_zero() {
+            tracing::info!(
+                "the gateway says that it is not ready, and accepts requests for `requests.not_ready_ms`"
+            );
+            tokio::time::timeout(not_ready, stop.asked_again()).await.ok();
+        }
     };
     gateway.run(shutdown).await.map_err(failed)
+}
+
+impl Reload for Reloader {
+    type Config = GatewayConfig;
+
+    fn log_level(config: &GatewayConfig) -> &str {
+        &config.log_level
+    }
+
+    fn takes(key: &str) -> bool {
+        Reloader::takes(key)
+    }
+
+    fn apply(&mut self, config: &GatewayConfig) -> Result<(), String> {
+        self.reload(config).map_err(|error| error.to_string())
+    }
+
+    fn report(&self, has_succeeded: bool) {
+        Reloader::report(self, has_succeeded);
+    }
 }
 
 /// The keys that flags set, and the endpoints of HOLDFAST_ENDPOINTS. If a key appears twice, the last value counts.

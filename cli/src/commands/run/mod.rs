@@ -3,6 +3,7 @@
 pub mod bench;
 pub mod dev;
 pub mod gateway;
+mod reload;
 pub mod serve;
 mod serve_init;
 pub mod stand_in;

@@ -7,6 +7,7 @@ use holdfast_config::Layer;
 use holdfast_node::config::NodeConfig;
 use holdfast_node::serve::{Fatal, Ports, Running, StartMode, StartOptions};
 
+use super::reload::{Reload, Reloads};
 use super::serve_init;
 use crate::failure::{Failure, Kind, Outcome};
 use crate::sd_notify::ServiceManager;
@@ -63,9 +64,11 @@ pub fn run(settings: &Settings, args: Args) -> Outcome {
     if args.init {
         return serve_init::run(settings, args.config, args.set);
     }
+    let reloads = Reloads::listen(args.config.clone(), args.set.clone())?;
     let config =
         service::configuration::<NodeConfig>(settings, args.config.as_deref(), args.set, args.check)?;
     let Some(mut config) = config else { return Ok(()) };
+    let loaded = config.clone();
     if let Some(entries) = args.page_entries {
         config.page_entries_max = entries;
     }
@@ -73,7 +76,7 @@ pub fn run(settings: &Settings, args: Args) -> Outcome {
     if let Some(version) = args.rules_version {
         config.rules_version = version;
     }
-    service::log_to_stderr(&config.log_level, config.log_format)?;
+    let level = service::log_to_stderr(&config.log_level, config.log_format)?;
     let mode = match (args.bootstrap, args.join) {
         (true, _) => StartMode::Bootstrap,
         (_, true) => StartMode::Join,
@@ -93,6 +96,7 @@ pub fn run(settings: &Settings, args: Args) -> Outcome {
     })?;
     let ports = Ports::bind(&config).map_err(failed)?;
     let running = Running::start(&config, ports, options).map_err(failed)?;
+    reloads.serve(loaded, level, NodeReload(running.reload_reporter()));
     let manager = ServiceManager::from_environment();
     manager.tell("READY=1");
     if let Some(interval) = manager.watchdog_interval() {
@@ -104,4 +108,19 @@ pub fn run(settings: &Settings, args: Args) -> Outcome {
         manager.tell("STOPPING=1");
     });
     stopped.map_err(failed)
+}
+
+/// A node takes only the log level. The function sets its metric.
+struct NodeReload<F>(F);
+
+impl<F: Fn(bool) + Send + 'static> Reload for NodeReload<F> {
+    type Config = NodeConfig;
+
+    fn log_level(config: &NodeConfig) -> &str {
+        &config.log_level
+    }
+
+    fn report(&self, has_succeeded: bool) {
+        (self.0)(has_succeeded);
+    }
 }

@@ -114,7 +114,7 @@ pub(crate) trait CredentialCache: Send + Sync {
 pub(crate) async fn follow(
     client: Client,
     supports: u32,
-    aliases: Arc<Aliases>,
+    aliases: watch::Receiver<Arc<Aliases>>,
     credentials: Arc<dyn CredentialCache>,
     metrics: Arc<Metrics>,
     latest: watch::Sender<Option<Arc<Policy>>>,
@@ -125,14 +125,27 @@ pub(crate) async fn follow(
         () = stop.cancelled() => {}
         () = renew(&client, supports, &aliases, &metrics, &latest, &changes) => {}
         () = listen(&client, &*credentials, &changes) => {}
+        never = follow_aliases(aliases.clone(), &latest) => match never {},
     }
+}
+
+/// Puts the aliases of each reload into the policy, also while the ledger does not answer.
+async fn follow_aliases(
+    mut aliases: watch::Receiver<Arc<Aliases>>,
+    latest: &watch::Sender<Option<Arc<Policy>>>,
+) -> Infallible {
+    while aliases.changed().await.is_ok() {
+        let aliases = Arc::clone(&aliases.borrow());
+        latest.send_modify(|policy| *policy = policy.take().map(|policy| policy.with_aliases(&aliases)));
+    }
+    std::future::pending().await
 }
 
 /// Reads what has changed, one round after the other.
 async fn renew(
     client: &Client,
     supports: u32,
-    aliases: &Arc<Aliases>,
+    aliases: &watch::Receiver<Arc<Aliases>>,
     metrics: &Metrics,
     latest: &watch::Sender<Option<Arc<Policy>>>,
     changes: &watch::Sender<Changes>,
@@ -152,7 +165,7 @@ async fn renew(
             let before = latest.borrow().clone();
             match read(client, supports, before.as_deref(), &due).await {
                 Ok((policy, generation)) => {
-                    let policy = Policy { aliases: Arc::clone(aliases), ..policy };
+                    let policy = Arc::new(policy).with_aliases(&aliases.borrow());
                     publish(policy, before.as_deref(), metrics, latest);
                     generations.note_read(&due, generation);
                     due = Changes::default();
@@ -312,7 +325,7 @@ fn parse(document: &str, supports: u32) -> Result<Plan, String> {
 
 /// Hands the policy to the requests, and logs a new plan.
 fn publish(
-    policy: Policy,
+    policy: Arc<Policy>,
     before: Option<&Policy>,
     metrics: &Metrics,
     latest: &watch::Sender<Option<Arc<Policy>>>,
@@ -335,7 +348,7 @@ fn publish(
             }
         }
     }
-    latest.send_replace(Some(Arc::new(policy)));
+    latest.send_replace(Some(policy));
 }
 
 /// Follows the events, and notes those that change the plan, tenants or credentials.

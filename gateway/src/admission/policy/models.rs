@@ -9,9 +9,11 @@ use holdfast_proto::ledger::SentLabels;
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::{LimitId, ModelName};
 use holdfast_proto::ledger::plan::{Limit, ModelList, Plan, Price, PriceBook, pattern_matches, pattern_of};
+use quick_cache::sync::Cache;
 
 use super::Policy;
 use crate::config::GatewayConfig;
+use crate::limits::PRICES_CACHED_MAX;
 
 /// The aliases of all upstreams, in the order of the configuration.
 #[derive(Debug, Default)]
@@ -20,6 +22,8 @@ pub(crate) struct Aliases {
     models: BTreeMap<String, Vec<String>>,
     /// For each model, its aliases.
     of_model: BTreeMap<String, Vec<String>>,
+    /// All aliases, and all patterns in the upstreams' `models`.
+    served: BTreeSet<String>,
 }
 
 impl Aliases {
@@ -32,6 +36,8 @@ impl Aliases {
             let behind = serving.map(|(_, upstream)| upstream.model_for(alias).to_owned());
             all.models.insert(alias.clone(), behind.collect());
         }
+        let served = upstreams.iter().flat_map(|(_, one)| one.models.iter().chain(one.aliases.keys()));
+        all.served = served.cloned().collect();
         all
     }
 
@@ -55,6 +61,23 @@ impl Aliases {
         }
         let hidden = self.hides(model).then(of_aliases).flatten();
         book.price(model).into_iter().chain(hidden).max_by_key(|price| dearness(price))
+    }
+}
+
+impl Policy {
+    /// This policy with these aliases.
+    pub(crate) fn with_aliases(self: Arc<Self>, aliases: &Arc<Aliases>) -> Arc<Policy> {
+        if Arc::ptr_eq(&self.aliases, aliases) {
+            return self;
+        }
+        // Prices depend on aliases.
+        let prices = Arc::new(Cache::new(PRICES_CACHED_MAX));
+        Arc::new(Policy { aliases: Arc::clone(aliases), prices, ..Arc::unwrap_or_clone(self) })
+    }
+
+    /// The aliases and the patterns of models that the upstreams name.
+    pub(crate) fn served(&self) -> &BTreeSet<String> {
+        &self.aliases.served
     }
 }
 

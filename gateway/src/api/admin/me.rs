@@ -117,7 +117,7 @@ fn names(call: &Call, generation: u64, plan: &Plan) -> Value {
 
 /// The models that the plan or the gateway names in full, without those that the caller's lists of models refuse.
 fn models(call: &Call, plan: &Plan) -> BTreeSet<String> {
-    let (visitor, upstreams) = (&call.visitor, call.api.config.used_upstreams());
+    let visitor = &call.visitor;
     let (tenant, policy) = (visitor.tenant().filter(|_| !visitor.reads_all()), call.api.admission.policy());
     let binds = |list: &&ModelList| {
         tenant.is_some_and(|tenant| {
@@ -126,8 +126,7 @@ fn models(call: &Call, plan: &Plan) -> BTreeSet<String> {
         })
     };
     let lists: Vec<_> = plan.allowed_models.values().filter(binds).collect();
-    let served =
-        upstreams.iter().flat_map(|(_, upstream)| upstream.models.iter().chain(upstream.aliases.keys()));
+    let served = policy.iter().flat_map(|policy| policy.served());
     let priced = plan.prices.iter().flat_map(|prices| prices.models.keys());
     let named = served.chain(priced).filter(|model| !model.contains(['*', '\\']));
     named.filter(|model| lists.iter().all(|list| list.allows(model))).cloned().collect()

@@ -49,6 +49,7 @@ pub(super) static API: Api = Api {
     quota_reset: QuotaReset::Instant,
     error,
     error_body: |error| json!({ "type": "error", "error": error }),
+    error_event: |body, _, _| format!("event: error\ndata: {body}\n\n"),
     // Without this limit, the list is split into pages of 20 models.
     all_models: Some("/v1/models?limit=1000"),
     models_body,

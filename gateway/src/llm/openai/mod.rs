@@ -79,6 +79,7 @@ pub(super) static API: Api = Api {
     quota_reset: QuotaReset::Seconds,
     error,
     error_body: |error| json!({ "error": error }),
+    error_event,
     all_models: None,
     models_body: |models| json!({"object": "list", "data": models}),
     unlisted_model: || json!({"object": "model", "created": 0, "owned_by": "system"}),
@@ -168,4 +169,19 @@ fn error(facts: &ErrorFacts<'_>) -> Map<String, Value> {
     error.insert("param".into(), Value::Null);
     error.insert("code".into(), facts.code.into());
     error
+}
+
+/// The events of a response have a type and a number, and its error event has the fields of the error itself. It keeps the member
+/// `error` too, since only that makes OpenAI's SDK for Python raise an exception.
+fn error_event(mut body: Value, form: Form, before: &Value) -> String {
+    let number = before["sequence_number"].as_u64();
+    if form != Form::Responses && number.is_none() {
+        return format!("data: {body}\n\n");
+    }
+    for field in ["code", "message", "param"] {
+        body[field] = body["error"][field].clone();
+    }
+    body["type"] = "error".into();
+    body["sequence_number"] = number.map_or(0, |number| number.saturating_add(1)).into();
+    format!("event: error\ndata: {body}\n\n")
 }

@@ -49,12 +49,12 @@ pub(crate) struct Background {
     stop: CancellationToken,
 }
 
-/// The index of the upstream in the configuration, the provider's id, and a number, since a provider may use an id twice.
+/// The index of the upstream, the provider's id, and a number, since a provider may use an id twice.
 type Key = (usize, String, u64);
 
 /// Where a response runs.
 pub(super) struct RunsAt {
-    /// The index of the upstream in the configuration.
+    /// The index of the upstream.
     upstream: usize,
     /// The provider's id.
     id: String,

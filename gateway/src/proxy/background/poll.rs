@@ -114,7 +114,7 @@ impl Poller {
         let batches = batch.and_then(|(_, hold)| hold.batches());
         let api = batches.map_or(BACKGROUND_FORM.spec().api, |batches| batches.api);
         let address = self.address.to_string();
-        let Some(body) = get(&self.upstream, &self.tenant, api, &address).await? else {
+        let Some(body) = get(self.upstream.newest(), &self.tenant, api, &address).await? else {
             return Ok(Told::Gone);
         };
         let body =
@@ -131,7 +131,7 @@ impl Poller {
             return Ok(Told::Running);
         }
         let results = match state.results(batches) {
-            Some(address) => get(&self.upstream, &self.tenant, api, &address).await?,
+            Some(address) => get(self.upstream.newest(), &self.tenant, api, &address).await?,
             None => None,
         };
         let usage = match results {

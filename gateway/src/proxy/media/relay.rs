@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use axum::http::header::CONTENT_TYPE;
+use axum::http::header::{CONTENT_ENCODING, CONTENT_TYPE};
 use axum::response::Response;
 use bytes::Bytes;
 use holdfast_client::Amounts;
@@ -41,6 +41,7 @@ impl Job {
         };
         let kind = answer.headers().get(CONTENT_TYPE);
         let has_events = kind.is_some_and(|kind| kind.as_bytes().starts_with(b"text/event-stream"));
+        let is_plain = !answer.headers().contains_key(CONTENT_ENCODING);
         let (mut told, mut events) = (MediaAnswer::default(), Events::default());
         // Speech that is billed by its characters has a known cost before it begins. Other speech is kept, to measure its length.
         let before = self.tally.ending_told(&media, &told);
@@ -76,7 +77,14 @@ impl Job {
         {
             *rest = format!(": {COST}: {cost}\n").into();
         }
-        (ending, last)
+        // After a part of an event, the caller could not read an error event.
+        let is_cut = !is_whole && has_events && unfinished.is_empty() && self.proxy.cut.is_cancelled();
+        match last {
+            Last::Stream { parts, rest, .. } if is_cut && is_plain => {
+                (ending, Last::cut(parts, &rest, (self.api, self.parsed.form), &[]))
+            }
+            last => (ending, last),
+        }
     }
 
     /// Passes a body on unchanged, and shows each piece to `look`. The body ends for the caller when the result is delivered.

@@ -40,7 +40,7 @@ impl Job {
         let UpstreamSlot { upstream, slot } = first;
         let mut upstreams = self.candidates.take_all();
         upstreams.push(upstream);
-        upstreams.sort_by_key(|upstream| upstream.index);
+        upstreams.sort_by_key(|upstream| proxy.upstreams.position(upstream));
         let only = model_in_path(self.head.uri.path());
         if let Some(all) = self.api.all_models.or(only.as_ref().map(|_| MODELS_PATH)) {
             self.head.uri = Uri::from_static(all);

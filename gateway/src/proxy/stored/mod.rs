@@ -119,7 +119,7 @@ impl StoredIds {
 }
 
 impl TenantIds {
-    /// Records which upstream answers, by its index in the configuration.
+    /// Records which upstream answers, by its index.
     pub(super) fn answered_by(&mut self, index: usize) {
         self.tags.answering = index;
     }
@@ -257,7 +257,7 @@ mod tests {
         let keeper = |(index, name): (usize, &str)| Keeper {
             index,
             name: name.to_owned(),
-            secret: secret.map(|secret| secret.as_bytes().to_vec()),
+            secret: secret.map_or_else(|| rand::random::<[u8; 32]>().to_vec(), |secret| secret.into()),
         };
         let all = StoredIds::new(["one", "two"].into_iter().enumerate().map(keeper).collect());
         all.of(&tenant.parse().unwrap(), Form::Responses, "/").unwrap()

@@ -31,7 +31,6 @@ impl Tags {
     pub(super) fn new(keepers: Vec<Keeper>) -> Tags {
         let (mut named, mut nameless) = (Vec::new(), Vec::new());
         for Keeper { index, name, secret } in keepers {
-            let secret = secret.unwrap_or_else(|| rand::random::<[u8; 32]>().to_vec());
             let tagger = |purpose: &str| {
                 let Ok(mut mac) = Hmac::<Sha256>::new_from_slice(&secret) else {
                     unreachable!("HMAC takes keys of any length")
@@ -111,7 +110,7 @@ mod tests {
         let keeper = |(index, name): (usize, &&str)| Keeper {
             index,
             name: (*name).to_owned(),
-            secret: Some(b"a secret".to_vec()),
+            secret: b"a secret".to_vec(),
         };
         Tags::new(names.iter().enumerate().map(keeper).collect()).of(&tenant.parse().unwrap())
     }
@@ -131,7 +130,8 @@ mod tests {
         for foreign in [other, format!("x{id}"), "resp_1".into(), String::new(), "é".repeat(40)] {
             assert_eq!(acme.find(&foreign), None, "{foreign}");
         }
-        let random = || Tags::new(vec![Keeper { index: 0, name: String::new(), secret: None }]);
+        let opened = || crate::upstream::Upstreams::open(&Default::default()).unwrap();
+        let random = || Tags::new(opened().keepers);
         assert_eq!(random().find(&random().add_to("resp_1").unwrap()), None);
         assert_eq!(Tags::new(Vec::new()).add_to("resp_1"), None);
     }

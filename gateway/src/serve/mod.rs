@@ -2,9 +2,11 @@
 //!
 //! Order of the start: ports, journal, client, policy and reconciler, then the ports begin to serve.
 //!
-//! Order of the stop: the ports accept nothing new. Running requests get a bounded time, then their streams are cut and
-//! settled. What the ledger has not confirmed by then stays in the journal, as do background responses that still run. The last
+//! Order of the stop: the gateway says that it is not ready, and then the ports accept nothing new. Running requests get a bounded
+//! time, then their streams are cut and settled. What the ledger has not confirmed by then stays in the journal, as do background responses that still run. The last
 //! traffic report goes to the ledger.
+
+mod control;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -25,6 +27,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::admission::journal::JournalError;
+use crate::admission::members::Members;
 use crate::admission::operations::{NoReceipts, OperationReceipts};
 use crate::admission::{Accounting, Admission, policy, traffic};
 use crate::api::{self, JsonApi};
@@ -33,8 +36,10 @@ use crate::envoy::{self, EnvoyDoor};
 use crate::http::{Listener, Paths};
 use crate::identity::{Credentials, OwnCertificates};
 use crate::limits::END_DEADLINE;
-use crate::proxy::{self, Proxy};
+use crate::proxy::{self, CurrentProxy, Proxy};
 use crate::upstream::Upstreams;
+
+pub use control::{Readiness, Reloader};
 
 /// Why a gateway did not start, or why it ended.
 #[derive(Debug, thiserror::Error)]
@@ -63,6 +68,9 @@ pub struct Gateway {
     envoy: Option<TcpListener>,
     receipts: Arc<dyn OperationReceipts>,
     ready: Box<dyn FnOnce() + Send>,
+    reloads: Box<dyn FnOnce(Reloader) + Send>,
+    /// Cancelled when the gateway will stop soon.
+    leaving: CancellationToken,
 }
 
 impl Gateway {
@@ -80,7 +88,15 @@ impl Gateway {
             "" => None,
             address => Some(listen(address).await?),
         };
-        Ok(Gateway { config, listener, envoy, receipts: Arc::new(NoReceipts), ready: Box::new(|| ()) })
+        Ok(Gateway {
+            config,
+            listener,
+            envoy,
+            receipts: Arc::new(NoReceipts),
+            ready: Box::new(|| ()),
+            reloads: Box::new(drop),
+            leaving: CancellationToken::new(),
+        })
     }
 
     /// The address of the HTTP port.
@@ -110,6 +126,18 @@ impl Gateway {
         self
     }
 
+    /// Sets who gets the gateway's [`Reloader`] when it begins to serve.
+    #[must_use]
+    pub fn with_reloads(mut self, reloads: impl FnOnce(Reloader) + Send + 'static) -> Self {
+        self.reloads = Box::new(reloads);
+        self
+    }
+
+    /// A handle to announce the stop before it begins.
+    pub fn readiness(&self) -> Readiness {
+        Readiness(self.leaving.clone())
+    }
+
     /// Serves until `shutdown` completes, then finishes running requests and stops.
     ///
     /// # Errors
@@ -130,10 +158,11 @@ impl Gateway {
     }
 
     async fn run_until(self, shutdown: CancellationToken) -> Result<(), ServeError> {
-        let Gateway { config, listener, envoy, receipts, ready } = self;
+        let Gateway { config, listener, envoy, receipts, ready, reloads, leaving } = self;
         let config = Arc::new(config);
         let wrong = |problem| ServeError::Config(vec![problem]);
         let (client, certificates) = connect(&config).map_err(wrong)?;
+        let members = Members::new(&config, &client);
         let upstreams = Upstreams::open(&config).map_err(wrong)?;
         let (latest, policy) = watch::channel(None);
         let accounting = Accounting::open(&config, client, policy, receipts)?;
@@ -150,6 +179,7 @@ impl Gateway {
             admission.clone(),
             credentials.clone(),
             certificates.clone(),
+            leaving.clone(),
         ));
         let proxy =
             Arc::new(Proxy::new(config.clone(), &accounting, admission, credentials.clone(), upstreams));
@@ -163,16 +193,18 @@ impl Gateway {
         let (background, stop) = (TaskTracker::new(), CancellationToken::new());
         // The tasks are boxed, so that the runtime's code is compiled once for all of them.
         let begin = |task: BoxFuture<'static, ()>| drop(background.spawn(task));
+        let aliases = watch::Sender::new(Arc::clone(proxy.aliases()));
         let following = policy::follow(
             client.clone(),
             config.rules_version,
-            Arc::new(policy::Aliases::of(&config)),
+            aliases.subscribe(),
             credentials.clone(),
             Arc::clone(metrics),
             latest,
             stop.clone(),
         );
         begin(following.boxed());
+        begin(stop.clone().run_until_cancelled_owned(members.keep()).map(drop).boxed());
         begin(Arc::clone(reach).watch(stop.clone()).boxed());
         if let Some(tokens) = tokens {
             begin(stop.clone().run_until_cancelled_owned(tokens.follow_keys()).map(drop).boxed());
@@ -194,21 +226,25 @@ impl Gateway {
         background.close();
         metrics.access_open.set((config.access.mode == AccessMode::Open).into());
         log_start(&config, &listener, certificates.callers.is_some());
+        let current = CurrentProxy::new(Arc::clone(&proxy));
+        metrics.last_reload_successful.set(1);
+        reloads(Reloader { proxy: current.clone(), aliases, metrics: Arc::clone(metrics) });
         ready();
 
         let closed = CancellationToken::new();
         if let Some(listener) = envoy {
             let door = Arc::new(EnvoyDoor::new(config.clone(), &accounting, credentials.clone()));
-            tasks.spawn(envoy::serve(door, listener, grpc, closed.clone()).boxed());
+            tasks.spawn(envoy::serve(door, listener, grpc, leaving.clone(), closed.clone()).boxed());
         }
         let shutdown = async {
             shutdown.cancelled().await;
+            leaving.cancel();
             closed.cancel();
         };
         let bounds = config.requests.clone();
         let seats = Seats::new(metrics.ceilings.add("connections", bounds.connections_max.into()));
-        let paths = Arc::new(Paths::new(&config, credentials, Arc::clone(&proxy), api));
-        let port = Listener { bounds, seats, acceptor: http, paths };
+        let paths = Arc::new(Paths::new(&config, credentials, current, api));
+        let port = Listener { bounds, seats, acceptor: http, paths, leaving: leaving.clone() };
         let failed = tokio::select! {
             connections = port.serve(listener, shutdown) => {
                 drain(&config, tasks, &proxy, connections).await;
@@ -243,8 +279,7 @@ fn connect(config: &GatewayConfig) -> Result<(Client, OwnCertificates), ConfigPr
 /// `tls`: whether the ports have TLS.
 fn log_start(config: &GatewayConfig, listener: &TcpListener, tls: bool) {
     let listen = listener.local_addr().map_or_else(|_| config.listen.clone(), |at| at.to_string());
-    let addresses = config.used_upstreams().into_iter().map(|(_, upstream)| upstream.address(""));
-    let (ledger, upstream) = (config.endpoints.join(","), addresses.collect::<Vec<_>>().join(","));
+    let (ledger, upstream) = (config.endpoints.join(","), addresses_of(config));
     tracing::info!(%listen, ledger, upstream, tls, "the gateway is serving");
     if config.access.mode == AccessMode::Open {
         tracing::warn!(
@@ -253,6 +288,12 @@ fn log_start(config: &GatewayConfig, listener: &TcpListener, tls: bool) {
         );
     }
     tracing::info!(paths = config.summary().join("; "), "the gateway has these paths");
+}
+
+/// The addresses of the upstreams, for the log.
+fn addresses_of(config: &GatewayConfig) -> String {
+    let addresses = config.used_upstreams().into_iter().map(|(_, upstream)| upstream.address(""));
+    addresses.collect::<Vec<_>>().join(",")
 }
 
 /// Waits for running requests, but only for a limited time. Open connections accept no new requests.

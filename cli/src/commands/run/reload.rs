@@ -1,0 +1,123 @@
+//! Reads the configuration of a node or a gateway again at each SIGHUP.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::PathBuf;
+
+use holdfast_config::{Configuration, Layer, Value, values};
+use tokio::runtime::Runtime;
+use tokio::signal::unix::{Signal, SignalKind, signal};
+
+use crate::failure::{Failure, Outcome};
+use crate::logs::LogLevel;
+use crate::service;
+
+/// The part of a node or a gateway that takes a new configuration.
+pub trait Reload: Send + 'static {
+    /// Its configuration.
+    type Config: Configuration + Send + 'static;
+
+    /// The key `log_level`.
+    fn log_level(config: &Self::Config) -> &str;
+
+    /// Whether [`Reload::apply`] takes this key.
+    fn takes(_key: &str) -> bool {
+        false
+    }
+
+    /// Takes all of these keys, or none.
+    fn apply(&mut self, _config: &Self::Config) -> Result<(), String> {
+        Ok(())
+    }
+
+    /// Sets the metric of the last reload.
+    fn report(&self, has_succeeded: bool);
+}
+
+/// Listens for SIGHUP, and knows where the configuration comes from.
+pub struct Reloads {
+    hangup: Signal,
+    file: Option<PathBuf>,
+    flags: Vec<Layer>,
+    runtime: OwnRuntime,
+}
+
+/// A runtime that may be dropped inside another one.
+struct OwnRuntime(Option<Runtime>);
+
+impl Drop for OwnRuntime {
+    fn drop(&mut self) {
+        self.0.take().into_iter().for_each(Runtime::shutdown_background);
+    }
+}
+
+impl Reloads {
+    /// From now on, SIGHUP does not end the process. One that comes before [`Reloads::serve`] waits for it.
+    pub fn listen(file: Option<PathBuf>, flags: Vec<Layer>) -> Outcome<Reloads> {
+        let cannot = |error: io::Error| Failure::failed(format!("cannot listen for signals: {error}"));
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build().map_err(cannot)?;
+        let hangup = {
+            let _in_runtime = runtime.enter();
+            signal(SignalKind::hangup())
+        };
+        let runtime = OwnRuntime(Some(runtime));
+        Ok(Reloads { hangup: hangup.map_err(cannot)?, file, flags, runtime })
+    }
+
+    /// Reloads on a thread of its own, since files may be slow. `started`: the configuration of the start.
+    pub fn serve<R: Reload>(mut self, started: R::Config, level: LogLevel, mut target: R) {
+        let serving = move || {
+            let mut filter = R::log_level(&started).to_owned();
+            while self.next().is_some() {
+                let reloaded = self.reload(&level, &filter, &mut target);
+                target.report(reloaded.is_ok());
+                match reloaded {
+                    Ok(config) => {
+                        R::log_level(&config).clone_into(&mut filter);
+                        log_success::<R>(&started, &config);
+                    }
+                    // A list of problems has a line for each.
+                    Err(why) => tracing::error!(
+                        why = why.replace("\n  ", " | "),
+                        "the configuration was not reloaded, and nothing has changed"
+                    ),
+                }
+            }
+        };
+        if let Err(error) = std::thread::Builder::new().name("holdfast-reload".into()).spawn(serving) {
+            tracing::error!(%error, "the thread for reloads cannot start, so SIGHUP has no effect");
+        }
+    }
+
+    fn next(&mut self) -> Option<()> {
+        self.runtime.0.as_ref()?.block_on(self.hangup.recv())
+    }
+
+    /// `filter`: the log level in force.
+    fn reload<R: Reload>(&self, level: &LogLevel, filter: &str, target: &mut R) -> Result<R::Config, String> {
+        let config = service::configuration_again(self.file.as_deref(), self.flags.clone());
+        let config = config.map_err(|failure| failure.problem)?;
+        level.set(R::log_level(&config))?;
+        if let Err(why) = target.apply(&config) {
+            level.set(filter)?;
+            return Err(why);
+        }
+        Ok(config)
+    }
+}
+
+/// Names the keys that differ from those of the start and were not taken. Their values may be secret.
+fn log_success<R: Reload>(started: &R::Config, now: &R::Config) {
+    let [started, now] = [started, now].map(|config| BTreeMap::<String, Value>::from_iter(values(config)));
+    let gone = started.keys().filter(|key| !now.contains_key(*key));
+    let changed = now.keys().filter(|key| started.get(*key) != now.get(*key)).chain(gone).map(String::as_str);
+    let left: Vec<&str> = changed.filter(|key| *key != "log_level" && !R::takes(key)).collect();
+    if left.is_empty() {
+        tracing::info!("the configuration was reloaded");
+    } else {
+        tracing::warn!(
+            keys = left.join(","),
+            "the configuration was reloaded, but some changed keys need a restart"
+        );
+    }
+}

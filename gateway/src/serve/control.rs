@@ -1,0 +1,56 @@
+//! What the program around a gateway can change while the gateway serves.
+
+use std::sync::Arc;
+
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+
+use super::{ServeError, addresses_of};
+use crate::admission::policy::Aliases;
+use crate::config::GatewayConfig;
+use crate::metrics::Metrics;
+use crate::proxy::CurrentProxy;
+
+/// Announces that a gateway will stop soon.
+#[derive(Clone, Debug)]
+pub struct Readiness(pub(super) CancellationToken);
+
+impl Readiness {
+    /// From now on, `/readyz` and the health check of Envoy's port say "not ready", and each answer closes its connection. The
+    /// gateway still serves all requests, so that load balancers have time to turn away.
+    pub fn withdraw(&self) {
+        self.0.cancel();
+    }
+}
+
+/// Gives a running gateway other upstreams.
+pub struct Reloader {
+    pub(super) proxy: CurrentProxy,
+    pub(super) aliases: watch::Sender<Arc<Aliases>>,
+    pub(super) metrics: Arc<Metrics>,
+}
+
+impl Reloader {
+    /// Whether [`Reloader::reload`] takes this configuration key.
+    pub fn takes(key: &str) -> bool {
+        key == "upstreams" || key.starts_with("upstream.")
+    }
+
+    /// Takes `upstream` and `upstreams` of a configuration, and reads their files again. Requests under way keep what they began
+    /// with. Blocks while it reads.
+    ///
+    /// # Errors
+    /// An upstream is wrong. Nothing has changed then.
+    pub fn reload(&mut self, config: &GatewayConfig) -> Result<(), ServeError> {
+        let next = self.proxy.get().with_upstreams_of(config).map_err(ServeError::Config)?;
+        self.aliases.send_replace(Arc::clone(next.aliases()));
+        self.proxy.set(next);
+        tracing::info!(upstream = addresses_of(config), "the gateway has these upstreams now");
+        Ok(())
+    }
+
+    /// Sets the metric that says whether the last reload has succeeded.
+    pub fn report(&self, has_succeeded: bool) {
+        self.metrics.last_reload_successful.set(has_succeeded.into());
+    }
+}

@@ -1,0 +1,116 @@
+//! Makes the upstreams of a configuration. At a reload, they continue those of the configuration before.
+
+use std::sync::Arc;
+
+use super::{Keeper, Upstream, Upstreams};
+use crate::config::{self, ConfigProblem, GatewayConfig};
+
+impl Upstreams {
+    /// Reads keys and secrets.
+    ///
+    /// # Errors
+    /// What is wrong with an upstream. The message contains no secret.
+    pub(crate) fn open(config: &GatewayConfig) -> Result<Upstreams, ConfigProblem> {
+        let none = Upstreams {
+            all: Vec::new(),
+            is_only_one: true,
+            keepers: Vec::new(),
+            names: Vec::new(),
+            own_secret: rand::random(),
+        };
+        none.reopen(config)
+    }
+
+    /// The upstreams that follow these. One that has not changed stays the same object, with its slots, connections and health.
+    ///
+    /// # Errors
+    /// As [`Upstreams::open`]. Nothing has changed then.
+    pub(crate) fn reopen(&self, config: &GatewayConfig) -> Result<Upstreams, ConfigProblem> {
+        let (mut all, mut keepers, mut names) = (Vec::new(), Vec::new(), self.names.clone());
+        let is_only_one = config.upstreams.is_empty();
+        for (key, wanted) in config.used_upstreams() {
+            let wrong = |problem: String| ConfigProblem::new(key.clone(), problem);
+            let index = self.index_for(wanted, config, &mut names);
+            let secret = wanted.ids_secret().map_err(wrong)?.unwrap_or_else(|| self.own_secret.to_vec());
+            keepers.push((wanted.stores_responses(), Keeper { index, name: wanted.name.clone(), secret }));
+            let new = Upstream::new(index, wanted).map_err(wrong)?;
+            let new = if is_only_one { new } else { new.beside_others() };
+            all.push(match self.at(index) {
+                Some(earlier) => new.after(earlier),
+                None => Arc::new(new),
+            });
+        }
+        // Tags without the name of an upstream belong to the first one with their secret. Earlier releases made them for responses.
+        keepers.sort_by_key(|(stores_responses, _)| !stores_responses);
+        let keepers = keepers.into_iter().map(|(_, keeper)| keeper).collect();
+        let next = Upstreams { all, is_only_one, keepers, names, own_secret: self.own_secret };
+        self.hand_over_to(&next);
+        Ok(next)
+    }
+
+    /// The index that an upstream has had, also under another name, or else a new one. Updates `names`.
+    fn index_for(&self, wanted: &config::Upstream, config: &GatewayConfig, names: &mut Vec<String>) -> usize {
+        let is_used = |name: &str| config.used_upstreams().iter().any(|(_, upstream)| upstream.name == name);
+        let was_renamed =
+            |earlier: &&Arc<Upstream>| earlier.config.url == wanted.url && !is_used(&names[earlier.index]);
+        let known = names.iter().position(|name| *name == wanted.name);
+        match known.or_else(|| self.all.iter().find(was_renamed).map(|earlier| earlier.index)) {
+            Some(index) => {
+                names[index].clone_from(&wanted.name);
+                index
+            }
+            None => {
+                names.push(wanted.name.clone());
+                names.len() - 1
+            }
+        }
+    }
+
+    fn hand_over_to(&self, next: &Upstreams) {
+        for earlier in &self.all {
+            // Another address may be another provider, which does not know what runs at this one.
+            let is_successor =
+                |later: &Arc<Upstream>| !Arc::ptr_eq(later, earlier) && later.url == earlier.url;
+            if let Some(later) = next.at(earlier.index).filter(is_successor) {
+                earlier.successor.get_or_init(|| later);
+            }
+        }
+        for Keeper { index, name, secret } in &next.keepers {
+            if self.keepers.iter().any(|earlier| earlier.index == *index && earlier.secret != *secret) {
+                tracing::warn!(
+                    upstream = name,
+                    "the secret for ids has changed, so callers cannot use the ids of responses, files and batches from before; \
+                     without `ids_secret_file` or `ids_secret_env`, this happens with each new API key"
+                );
+            }
+        }
+    }
+}
+
+impl Upstream {
+    /// What takes the place of `earlier`.
+    fn after(mut self, earlier: Arc<Upstream>) -> Arc<Upstream> {
+        let (now, before) = (&self.config, &earlier.config);
+        let is_unchanged = now == before
+            && (&self.key, &self.tenant_keys) == (&earlier.key, &earlier.tenant_keys)
+            && self.authorities == earlier.authorities
+            && self.breaker.is_some() == earlier.breaker.is_some();
+        if is_unchanged {
+            return earlier;
+        }
+        if (now.slots, now.waiting_max) == (before.slots, before.waiting_max) {
+            self.scheduler = earlier.scheduler.clone();
+        }
+        self.polls = earlier.polls.clone();
+        Arc::new(self)
+    }
+
+    /// This upstream with its newest keys. Work that takes hours must not go on with a key that was revoked meanwhile.
+    pub(crate) fn newest(&self) -> &Upstream {
+        let mut newest = self;
+        while let Some(later) = newest.successor.get() {
+            newest = later;
+        }
+        newest
+    }
+}
