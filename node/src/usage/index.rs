@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use hashbrown::HashMap;
-use holdfast_proto::usage::{RowSummary, Selector, Sums, kind_name};
+use holdfast_proto::usage::{RowSummary, Selector, kind_name};
 use holdfast_proto::v1::UsageKind;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::UsageRecord;
+use super::sums::{OpenSums, StoredSums};
 use crate::limits::{USAGE_DAY_KEYS_MAX, USAGE_HOUR_KEYS_MAX, USAGE_HOUR_ROWS_MAX};
 use crate::storage::usage::{Block, Numbers, Tree, UsageIndex};
 
@@ -86,63 +86,6 @@ impl Needle {
     }
 }
 
-/// The sums of a range of rows, as the index stores them.
-#[derive(bincode::Encode, bincode::BorrowDecode)]
-pub(super) struct StoredSums<'a> {
-    /// The times of its first and its last row, ms.
-    pub(super) times: (u64, u64),
-    /// By the key of `RowSummary::of`.
-    pub(super) sums: Vec<(&'a [u8], Sums)>,
-}
-
-impl<'a> StoredSums<'a> {
-    pub(super) fn decode(value: &'a [u8]) -> Option<StoredSums<'a>> {
-        bincode::borrow_decode_from_slice(value, bincode::config::standard()).ok().map(|(sums, _)| sums)
-    }
-}
-
-pub(super) fn add(sums: &mut Sums, more: &Sums) {
-    sums.iter_mut().zip(more).for_each(|(sum, more)| *sum = sum.saturating_add(*more));
-}
-
-/// Sums while rows are added to them.
-#[derive(Default)]
-struct OpenSums {
-    numbers: Numbers,
-    times: (u64, u64),
-    sums: HashMap<Vec<u8>, Sums>,
-}
-
-impl OpenSums {
-    fn extend(&mut self, numbers: Numbers, times: (u64, u64)) {
-        if self.numbers.is_empty() {
-            (self.numbers.start, self.times.0) = (numbers.start, times.0);
-        }
-        (self.numbers.end, self.times.1) = (numbers.end, times.1);
-    }
-
-    fn add(&mut self, key: &[u8], more: &Sums) {
-        match self.sums.get_mut(key) {
-            Some(sums) => add(sums, more),
-            None => drop(self.sums.insert(key.to_vec(), *more)),
-        }
-    }
-
-    /// Stores the sums, and begins new ones.
-    fn store(&mut self, index: &UsageIndex, tree: Tree) {
-        let OpenSums { numbers, times, sums } = std::mem::take(self);
-        let mut sums: Vec<(&[u8], Sums)> = sums.iter().map(|(key, sums)| (&key[..], *sums)).collect();
-        // Similar keys are compressed better next to each other.
-        sums.sort_unstable_by_key(|(key, _)| *key);
-        if let (Ok(value), false) = (
-            bincode::encode_to_vec(StoredSums { times, sums }, bincode::config::standard()),
-            numbers.is_empty(),
-        ) {
-            index.put(tree, &numbers, &value);
-        }
-    }
-}
-
 /// Follows the segments, and adds to the index what it lacks.
 pub struct Indexer {
     record: Arc<UsageRecord>,
@@ -215,9 +158,9 @@ impl Indexer {
         for (number, bytes) in block.rows(numbers.clone()) {
             // Readers get the error when they read the rows themselves.
             let Ok(row) = RowSummary::of(bytes, &mut key) else { return };
-            let OpenSums { numbers, times: (began_ms, _), sums } = &self.hour;
+            let OpenSums { numbers, times: (began_ms, _), .. } = &self.hour;
             let is_full =
-                sums.len() >= USAGE_HOUR_KEYS_MAX || numbers.end - numbers.start >= USAGE_HOUR_ROWS_MAX;
+                self.hour.keys() >= USAGE_HOUR_KEYS_MAX || numbers.end - numbers.start >= USAGE_HOUR_ROWS_MAX;
             if is_full || numbers.end != number || began_ms / HOUR_MS != row.at_ms / HOUR_MS {
                 let is_new_day = began_ms / DAY_MS != row.at_ms / DAY_MS;
                 self.hour.store(&self.index, Tree::Hours);
@@ -261,7 +204,7 @@ impl Indexer {
                 break;
             };
             let follows = day.numbers.end == numbers.start && day.times.0 / DAY_MS == hour.times.0 / DAY_MS;
-            if !follows || day.sums.len() >= USAGE_DAY_KEYS_MAX {
+            if !follows || day.keys() >= USAGE_DAY_KEYS_MAX {
                 day.store(index, Tree::Days);
             }
             self.next_of_days = numbers.end;

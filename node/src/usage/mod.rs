@@ -13,6 +13,7 @@ mod keeper;
 mod read;
 mod record;
 mod report;
+mod sums;
 mod verify;
 
 pub use index::{Indexer, Needle};

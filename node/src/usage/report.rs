@@ -8,7 +8,7 @@ use holdfast_proto::{FieldError, v1};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 
-use super::index::{StoredSums, add};
+use super::sums::{StoredSums, add};
 use super::{Needle, Reader, RowsError, Scan};
 use crate::limits::{USAGE_GROUPINGS_MAX, USAGE_KEYS_REMEMBERED_MAX};
 use crate::storage::usage::{Numbers, Tree};

@@ -1,0 +1,89 @@
+//! Sums of a range of rows by key: while rows are added, and as the index stores them.
+
+use std::hash::BuildHasher;
+use std::ops::Range;
+
+use hashbrown::{DefaultHashBuilder, HashTable};
+use holdfast_proto::usage::Sums;
+
+use crate::storage::usage::{Numbers, Tree, UsageIndex};
+
+/// The sums of a range of rows, as the index stores them. `S` is `&Sums` for writing.
+#[derive(bincode::Encode, bincode::BorrowDecode)]
+pub(super) struct StoredSums<'a, S> {
+    /// The times of its first and its last row, ms.
+    pub(super) times: (u64, u64),
+    /// By the key of `RowSummary::of`.
+    pub(super) sums: Vec<(&'a [u8], S)>,
+}
+
+impl<'a> StoredSums<'a, Sums> {
+    pub(super) fn decode(value: &'a [u8]) -> Option<Self> {
+        bincode::borrow_decode_from_slice(value, bincode::config::standard()).ok().map(|(sums, _)| sums)
+    }
+}
+
+pub(super) fn add(sums: &mut Sums, more: &Sums) {
+    sums.iter_mut().zip(more).for_each(|(sum, more)| *sum = sum.saturating_add(*more));
+}
+
+/// Sums while rows are added to them.
+///
+/// With many users, most rows bring a new key. So keys and sums lie in two lists, whose memory is used again after each store.
+/// With a map of keys to sums, adding and storing the rows of 100 000 tenants takes 1.5 times the CPU time.
+#[derive(Default)]
+pub(super) struct OpenSums {
+    pub(super) numbers: Numbers,
+    /// The times of the first and the last row, ms.
+    pub(super) times: (u64, u64),
+    /// All keys, one after another.
+    key_bytes: Vec<u8>,
+    sums: Vec<Sums>,
+    /// Where each key is in `key_bytes`, and where its sums are.
+    places: HashTable<(Range<usize>, usize)>,
+    hasher: DefaultHashBuilder,
+}
+
+impl OpenSums {
+    /// The number of different keys.
+    pub(super) fn keys(&self) -> usize {
+        self.sums.len()
+    }
+
+    pub(super) fn extend(&mut self, numbers: Numbers, times: (u64, u64)) {
+        if self.numbers.is_empty() {
+            (self.numbers.start, self.times.0) = (numbers.start, times.0);
+        }
+        (self.numbers.end, self.times.1) = (numbers.end, times.1);
+    }
+
+    pub(super) fn add(&mut self, key: &[u8], more: &Sums) {
+        let OpenSums { key_bytes, sums, places, hasher, .. } = self;
+        let hash = hasher.hash_one(key);
+        if let Some((_, place)) = places.find(hash, |(known, _)| key_bytes[known.clone()] == *key) {
+            return add(&mut sums[*place], more);
+        }
+        let new = (key_bytes.len()..key_bytes.len() + key.len(), sums.len());
+        key_bytes.extend_from_slice(key);
+        sums.push(*more);
+        places.insert_unique(hash, new, |(known, _)| hasher.hash_one(&key_bytes[known.clone()]));
+    }
+
+    /// Stores the sums, and begins new ones.
+    pub(super) fn store(&mut self, index: &UsageIndex, tree: Tree) {
+        let listed =
+            self.places.iter().map(|(key, place)| (&self.key_bytes[key.clone()], &self.sums[*place]));
+        let mut stored = StoredSums { times: self.times, sums: listed.collect() };
+        // Similar keys are compressed better next to each other.
+        stored.sums.sort_unstable_by_key(|(key, _)| *key);
+        if !self.numbers.is_empty()
+            && let Ok(value) = bincode::encode_to_vec(stored, bincode::config::standard())
+        {
+            index.put(tree, &self.numbers, &value);
+        }
+        (self.numbers, self.times) = Default::default();
+        self.key_bytes.clear();
+        self.sums.clear();
+        self.places.clear();
+    }
+}
