@@ -84,14 +84,15 @@ pub const WAKES_PER_ENTRY_MAX: usize = COMMANDS_PER_ENTRY_MAX;
 /// The delay before the book checks again whether it can drop a lineage, if the exact time is unknown.
 pub const DROP_AGAIN_MS: u64 = 24 * 3_600_000;
 
-/// Most admission paths in the cache. At 2 KiB each this is 128 MiB.
-pub const PATHS_MAX: usize = 65_536;
+/// Most admission paths in the cache. Each takes 500 bytes, and shares its hold with the reservations. With half as many, a pair of
+/// one of 100 000 tenants takes the ledger 4 to 9 % more CPU time.
+pub const PATHS_MAX: usize = 131_072;
 
 /// The cache drops a path that nobody has asked for during this time.
 pub const PATHS_AGE_MS_MAX: u64 = ID_WINDOW_MS;
 
 /// Most paths that one entry drops because of their age.
-pub const PATHS_SWEPT_MAX: usize = 1_024;
+pub const PATHS_SWEPT_MAX: usize = PATHS_MAX / 64;
 
 /// Most events that the book keeps, whatever their age. At 300 bytes each this is 5 MiB, and a snapshot copies one pointer for
 /// each.

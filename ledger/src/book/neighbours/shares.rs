@@ -8,6 +8,7 @@ use hashbrown::HashTable;
 use crate::answer::Refusal;
 use crate::book::store::index_hash::hash_names;
 use crate::book::{Book, BookReservation, Counted};
+use crate::cache::prefetch;
 use crate::exact::Exact;
 use crate::ids::TenantId;
 use crate::limits::{
@@ -74,6 +75,12 @@ impl Shares {
     pub(crate) fn of(&self, tenant: Option<&TenantId>, kept: Kept) -> usize {
         let found = self.tenants.find(hash_tenant(tenant), |(known, _)| known.as_ref() == tenant);
         found.map_or(0, |(_, numbers)| numbers[kept as usize] as usize)
+    }
+
+    /// Loads a tenant's numbers into the processor's cache.
+    #[inline]
+    pub(crate) fn prefetch(&self, tenant: &TenantId) {
+        self.tenants.iter_hash(hash_tenant(Some(tenant))).take(1).for_each(prefetch);
     }
 
     pub(crate) fn count(&mut self, tenant: Option<&TenantId>, kept: Kept, counted: Counted) {

@@ -19,6 +19,7 @@ use crate::cache::{prefetch, prefetch_shared};
 use crate::command::{Command, Request};
 use crate::exact::Exact;
 use crate::labels::Labels;
+use crate::limits::SMALL_BOOK_LINEAGES_MAX;
 use crate::plan::{Level, Limit};
 use crate::record::Lane;
 
@@ -40,6 +41,9 @@ pub(crate) struct LineagesAhead {
     /// The place of a command among the next ones, and the slot of a lineage. Ordered by place.
     slots: SmallVec<[(u8, u32); 8 * PREFETCH_COMMANDS]>,
     loaded: usize,
+    /// Those of the lineages whose keys go into the usage record.
+    keys: SmallVec<[(u8, u32); 8 * PREFETCH_COMMANDS]>,
+    keys_loaded: usize,
 }
 
 impl LineagesAhead {
@@ -51,6 +55,13 @@ impl LineagesAhead {
         {
             lineages.prefetch(*slot);
             self.loaded.increase(1);
+        }
+        // A key is found through its lineage, so it is loaded one command later.
+        while let Some((of, slot)) = self.keys.get(self.keys_loaded)
+            && usize::from(*of) < place.plus(COMMANDS_AHEAD)
+        {
+            lineages.find(*slot).into_iter().for_each(|row| prefetch_shared(&row.key));
+            self.keys_loaded.increase(1);
         }
     }
 }
@@ -81,13 +92,14 @@ impl Book {
     /// Loads the small rows of at most [`PREFETCH_COMMANDS`] commands, and lists their lineages in `ahead`.
     pub(crate) fn prefetch(&self, commands: &[Command], ahead: &mut LineagesAhead) {
         ahead.slots.clear();
-        ahead.loaded = 0;
+        ahead.keys.clear();
+        (ahead.loaded, ahead.keys_loaded) = (0, 0);
         if commands.len() < PREFETCH_COMMANDS_MIN {
             return;
         }
         let firsts = self.prefetch_firsts(commands);
         firsts.iter().filter_map(|(_, first)| first.hold()).for_each(prefetch_shared);
-        for (place, first) in firsts {
+        for &(place, first) in &firsts {
             if let Some(hold) = first.hold() {
                 prefetch(hold.subject.as_ref());
                 prefetch(&*hold.legs);
@@ -97,6 +109,30 @@ impl Book {
                 First::Path(path) => path.legs.iter().filter_map(PathLeg::slot).for_each(list),
                 First::ToEnd(row) => row.hold().places.iter().for_each(|leg| list(leg.lineage)),
                 First::ToStart(_) => {}
+            }
+        }
+        if self.lineages.len() > SMALL_BOOK_LINEAGES_MAX {
+            self.prefetch_for_large_book(commands, &firsts, ahead);
+        }
+    }
+
+    /// Loads what a small book has in the processor's cache anyway: the shares of tenants, and the keys of lineages.
+    /// Without it, a pair of one of 100 000 tenants takes the ledger 5 % more CPU time.
+    fn prefetch_for_large_book(
+        &self,
+        commands: &[Command],
+        firsts: &[(u8, First<'_>)],
+        ahead: &mut LineagesAhead,
+    ) {
+        for command in commands {
+            if let Command::Reserve(reserve) = command.plain() {
+                self.derived.shares.prefetch(&reserve.request.tenant);
+            }
+        }
+        for (place, first) in firsts {
+            if let First::ToEnd(row) = first {
+                self.derived.shares.prefetch(&row.hold().subject.tenant);
+                ahead.keys.extend(row.hold().places.iter().map(|leg| (*place, leg.lineage)));
             }
         }
     }
