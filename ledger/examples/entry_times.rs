@@ -24,7 +24,6 @@ use holdfast_ledger::limits::{
     COMMANDS_PER_ENTRY_MAX, ENTRY_COST_MAX, PLANS_KEPT_MAX, TENANT_VERSIONS_KEPT_MAX,
 };
 use holdfast_ledger::plan::{Override, TenantRecord};
-use holdfast_ledger::rules::RULES_VERSION_MAX;
 use holdfast_ledger::{Amounts, BookSnapshot, Unit};
 use support::{Run, count_asked, publish, request};
 
@@ -178,7 +177,7 @@ fn measure(users: u64) -> Result<(u64, Times), Box<dyn Error>> {
     eprintln!("{users} users …");
     let mut times = Times::default();
     let [coming, snapshot, again, operating, new, beside_timers, passing] = &mut times;
-    let mut run = Run::under_rules(RULES_VERSION_MAX)?;
+    let mut run = Run::new()?;
     come(&mut run, 0..users, coming)?;
     let lineages = run.book.counts().lineages;
     let resident = support::resident_bytes()? >> 20;

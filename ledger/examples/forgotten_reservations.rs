@@ -9,13 +9,12 @@ use std::error::Error;
 
 use holdfast_ledger::command::{Command, Release, Request, Settle, Start};
 use holdfast_ledger::ids::OperationId;
-use holdfast_ledger::limits::STATEMENTS_KEPT_MAX;
 use holdfast_ledger::{Amounts, ReservationId, Unit};
 use support::{Run, count_asked, live, request};
 
-/// The first waves are smaller: each leaves 601 statements or more, of 500 users, 100 tenants and the global limit.
-const FIRST_WAVE: u64 = 10_000;
-const FIRST_WAVES: usize = STATEMENTS_KEPT_MAX / 601 + 1;
+/// The first waves are smaller, but large enough that the indexes get their parts, which stay.
+const FIRST_WAVE: u64 = 20_000;
+const FIRST_WAVES: usize = 2;
 const ENTRY: u64 = 512;
 /// Longer than the period of one hour and two id windows.
 const BETWEEN_MS: u64 = 3_600_000 + 2 * 900_000;
@@ -60,7 +59,7 @@ fn wave(run: &mut Run, requests: &[Request], count: u64) -> Result<(), Box<dyn E
 pub fn measure(count: u64, wave_max: u64) -> Result<(usize, usize), Box<dyn Error>> {
     let requests: Vec<Request> = (0..1000).map(|user| request(user / 10, user)).collect::<Result<_, _>>()?;
     let mut run = Run::new()?;
-    // Enough waves that the book has its maximum of statements before the comparison.
+    // So that the baseline is a book that has forgotten rows before.
     for _ in 0..FIRST_WAVES {
         wave(&mut run, &requests, FIRST_WAVE)?;
         run.pass(BETWEEN_MS);

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use holdfast_ledger::answer::Answer;
 use holdfast_ledger::command::{Command, EntryHeader, PublishPlan, Request, Reserve};
-use holdfast_ledger::rules::{RULES_VERSION_FIRST, RULES_VERSION_MAX};
+use holdfast_ledger::rules::RULES_VERSION_MAX;
 use holdfast_ledger::{Amounts, Book, Plan, ReservationId, Unit};
 
 /// Three levels × two units, with limits that never refuse.
@@ -27,30 +27,22 @@ limits:
 
 const BEGIN_MS: u64 = 1_800_000_000_000;
 
-/// A book under [`PLAN`], with its time.
+/// A book under the newest rules version, with its time.
 pub struct Run {
     pub book: Book,
     pub now_ms: u64,
-    rules_version: u32,
     made: u128,
 }
 
 impl Run {
-    /// A book under the first rules version.
+    /// A book with [`PLAN`].
     pub fn new() -> Result<Run, Box<dyn Error>> {
-        Run::under_rules(RULES_VERSION_FIRST)
+        Run::under_plan(PLAN)
     }
 
-    /// A book under a rules version.
-    pub fn under_rules(rules_version: u32) -> Result<Run, Box<dyn Error>> {
-        let mut run = Run { book: Book::new(), now_ms: BEGIN_MS, rules_version, made: 0 };
-        run.apply(&[publish(1_000_000_000_000_000)?]);
-        Ok(run)
-    }
-
-    /// A book with another plan, under the newest rules version.
+    /// A book with another plan.
     pub fn under_plan(document: &str) -> Result<Run, Box<dyn Error>> {
-        let mut run = Run { book: Book::new(), now_ms: BEGIN_MS, rules_version: RULES_VERSION_MAX, made: 0 };
+        let mut run = Run { book: Book::new(), now_ms: BEGIN_MS, made: 0 };
         run.apply(&[publish_document(document)?]);
         Ok(run)
     }
@@ -63,7 +55,7 @@ impl Run {
             stamp_ms: self.now_ms,
             epoch_bounds: Vec::new(),
             // Only the first entry sets it.
-            rules_version: Some(self.rules_version),
+            rules_version: Some(RULES_VERSION_MAX),
         };
         let answers = self.book.apply_entry(&header, commands);
         self.book.drain_effects();

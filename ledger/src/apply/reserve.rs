@@ -180,7 +180,7 @@ impl Book {
     /// The row of a reservation whose legs are held already.
     #[inline]
     pub(super) fn new_reservation(
-        &self,
+        &mut self,
         path: &mut Path,
         reserve: &Reserve,
         admission: Admission,
@@ -217,6 +217,7 @@ impl Book {
         let slot = self.reservations.insert(row);
         self.derived.add_id(row.id, Found::Reservation(slot));
         self.derived.keys.add(row, slot);
+        self.derived.holds.add(&row.hold, slot);
         self.derived.tally.enter(row.state);
         self.schedule_reservation(slot, row);
         self.derived.made.reservations.increase(1);
@@ -371,8 +372,8 @@ impl Book {
         None
     }
 
-    /// The hold of the path's last reservation if the next one can share it, else a new one.
-    fn share_hold(&self, path: &mut Path, places: &[Leg]) -> Arc<Hold> {
+    /// The hold of the path's last reservation if the next one can share it. Else the path gets another one.
+    fn share_hold(&mut self, path: &mut Path, places: &[Leg]) -> Arc<Hold> {
         let in_shadow = path.lane == Lane::Shadow;
         if let Some(same) = path.last.as_ref().filter(|known| can_share(known, in_shadow, places)) {
             return Arc::clone(same);
@@ -381,8 +382,8 @@ impl Book {
             true => Named::new(path.model.as_ref(), path.region.as_ref()),
             false => Named::default(),
         };
-        let hold = self.hold(&path.subject, &path.labels, named, Legs::from_slice(places));
-        Arc::clone(path.last.insert(Arc::new(hold)))
+        let hold = self.find_or_make_hold(&path.subject, &path.labels, named, path.lane, places);
+        Arc::clone(path.last.insert(hold))
     }
 
     /// Holds the amounts on the path's lineages. The caller has checked that they fit.

@@ -28,6 +28,7 @@ impl Book {
         }
         self.derived.remove_id(row.id, Found::Reservation(slot));
         self.derived.keys.remove(&row, slot);
+        self.derived.holds.remove(&row.hold, slot);
         self.reservations.remove(slot, &row);
         self.derived.sums.leave(&row);
         self.derived.tally.leave(row.state);

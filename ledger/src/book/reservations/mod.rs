@@ -1,5 +1,6 @@
 //! Reservations: how they are judged and stored. This file has their table, with open and remembered ones.
 
+pub(super) mod holds;
 pub(crate) mod judge;
 pub(super) mod keys;
 mod operation_text;
@@ -10,6 +11,9 @@ pub(super) mod shadow;
 pub(super) mod sums;
 mod unknowns;
 
+use std::sync::Arc;
+
+use crate::answer::Hold;
 use crate::book::reservations::packed::{Packed, Scratch};
 use crate::book::reservations::row::BookReservation;
 use crate::book::store::bytes::RowBytes;
@@ -93,6 +97,10 @@ impl Reservations {
     #[inline]
     pub(crate) fn id(&self, slot: u32) -> ReservationId {
         self.packed(slot).id()
+    }
+
+    pub(crate) fn hold(&self, slot: u32) -> &Arc<Hold> {
+        self.packed(slot).hold()
     }
 
     pub(crate) fn get(&self, slot: u32) -> BookReservation {

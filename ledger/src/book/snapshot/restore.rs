@@ -2,27 +2,20 @@
 
 use std::sync::Arc;
 
-use hashbrown::HashTable;
-use smallvec::SmallVec;
-
 use crate::adjust::AdjustmentRow;
-use crate::answer::Hold;
 use crate::exact::Exact;
-use crate::labels::{AmountVersion, Labels, TenantLabels};
-use crate::usage::Named;
+use crate::labels::{AmountVersion, TenantLabels};
 
 use crate::book::accounts::statements::hash_statement;
 use crate::book::reservations::shadow::hash_shadow;
 use crate::book::store::hashing::{hash_calendar, hash_freeze, hash_plan, hash_tenant};
-use crate::book::store::index_hash::hash_names;
-use crate::book::{Book, BookReservation, Counted, Found, Kept, Version, can_share};
+use crate::book::{Book, BookReservation, Counted, Found, Kept, Version};
 use crate::credential::CredentialRow;
 use crate::dispute::Dispute;
-use crate::ids::UserId;
 use crate::member::RetiredMember;
 use crate::query::{PublishedPlan, TenantVersion};
-use crate::record::{CalendarRow, ClosedAccount, Freeze, Header, Lineage, Record, RestoreError};
-use crate::record::{ReservationRow, Subject, Tombstone};
+use crate::record::{CalendarRow, ClosedAccount, Freeze, Header, Lane, Lineage, Record, RestoreError};
+use crate::record::{ReservationRow, Tombstone};
 use crate::rules::RULES_VERSION_MAX;
 use crate::shadow::ShadowCounts;
 use crate::shard::{GatewayRow, Shard, ShardKeyRow};
@@ -33,8 +26,6 @@ use crate::webhook::WebhookRow;
 #[derive(Default)]
 struct Restoring {
     book: Book,
-    /// The last hold of each subject. Reservations share subjects and holds, as in the book that was saved.
-    holds: HashTable<Arc<Hold>>,
 }
 
 impl Book {
@@ -53,16 +44,6 @@ impl Book {
         }
         restoring.finish(header, found)
     }
-}
-
-fn hash_subject(Subject { tenant, user, route }: &Subject, labels: &Labels, named: &Named) -> u64 {
-    hash_names(&[
-        Some(tenant.as_str()),
-        user.as_ref().map(UserId::as_str),
-        Some(route.as_str()),
-        Some(labels.as_text()),
-        Some(named.0.as_text()),
-    ])
 }
 
 impl Restoring {
@@ -210,9 +191,10 @@ impl Restoring {
         if !row.legs.iter().all(|leg| self.has_account(leg.lineage, leg.account)) {
             return Err(RestoreError::Dangling(format!("reservation {id}")));
         }
-        let hold = self.share_hold(&row);
-        let row = BookReservation::of(row, hold);
         let book = &mut self.book;
+        let lane = if row.shadow.is_some() { Lane::Shadow } else { Lane::Enforced };
+        let hold = book.find_or_make_hold(&row.subject, &row.labels, row.named.clone(), lane, &row.legs);
+        let row = BookReservation::of(row, hold);
         for leg in row.held_legs().iter().filter(|_| row.ended.is_none()) {
             book.derived.tally.held_by_legs[book.lineages.get(leg.lineage).unit as usize]
                 .increase(u128::from(leg.amount));
@@ -227,6 +209,7 @@ impl Restoring {
         if !book.reservations.insert_at(slot, &row) {
             return Err(RestoreError::Duplicate(format!("reservation slot {slot}")));
         }
+        book.derived.holds.add(&row.hold, slot);
         book.derived.add_id(id, Found::Reservation(slot));
         book.derived.keys.add(&row, slot);
         book.schedule_reservation(slot, &row);
@@ -248,23 +231,6 @@ impl Restoring {
         }
         self.book.put_dispute(row);
         Ok(())
-    }
-
-    fn share_hold(&mut self, row: &ReservationRow) -> Arc<Hold> {
-        let new = |subject: &Arc<Subject>| {
-            Arc::new(self.book.hold(subject, &row.labels, row.named.clone(), SmallVec::from_slice(&row.legs)))
-        };
-        let is_same = |known: &Arc<Hold>| {
-            known.subject == row.subject && known.labels == row.labels && known.named == row.named
-        };
-        let found = self.holds.entry(hash_subject(&row.subject, &row.labels, &row.named), is_same, |known| {
-            hash_subject(&known.subject, &known.labels, &known.named)
-        });
-        let last = found.or_insert_with(|| new(&row.subject)).into_mut();
-        if !can_share(last, row.shadow.is_some(), &row.legs) {
-            *last = new(&last.subject);
-        }
-        Arc::clone(last)
     }
 
     fn add_tombstone(&mut self, slot: u32, row: Tombstone) -> Result<(), RestoreError> {

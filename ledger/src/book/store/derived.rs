@@ -15,6 +15,7 @@ use crate::book::expiry::wakes::Wakes;
 use crate::book::labels::ValueIndex;
 use crate::book::neighbours::{DisputeIndex, Shares};
 use crate::book::reservations::Reservations;
+use crate::book::reservations::holds::Holds;
 use crate::book::reservations::keys::Keys;
 use crate::book::reservations::paths::Paths;
 use crate::book::reservations::sums::Sums;
@@ -107,6 +108,7 @@ const TOMBSTONE: u32 = 1 << 31;
 pub(crate) struct Derived {
     ids: IdIndex,
     pub(crate) keys: Keys,
+    pub(crate) holds: Holds,
     lineages: Index,
     /// (hash of limit and subject, slot) of the lineages that are keyed by route, model, region or group.
     /// With it, a subject's

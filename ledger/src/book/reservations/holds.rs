@@ -1,0 +1,83 @@
+//! Finds the hold that a reservation can share, if no cached path has it. A hold takes five times the memory of a packed
+//! reservation, so each subject should have only one.
+
+use std::sync::Arc;
+
+use crate::answer::Hold;
+use crate::book::Book;
+use crate::book::reservations::row::{Legs, can_share};
+use crate::book::store::index::Index;
+use crate::book::store::index_hash::hash_names;
+use crate::ids::UserId;
+use crate::labels::Labels;
+use crate::record::{Lane, Leg, Subject};
+use crate::usage::Named;
+
+/// For each subject, the slot of the last reservation that has searched here. Derived from the rows.
+///
+/// An entry goes with its reservation. Of two subjects with the same hash, only one is listed. In both cases the next reservation
+/// gets a new hold, which costs memory and changes no answer.
+#[derive(Debug, Default)]
+pub(crate) struct Holds {
+    index: Index,
+    /// Whether the reservation that is stored next has searched.
+    is_next_listed: bool,
+}
+
+fn hash_subject(Subject { tenant, user, route }: &Subject, labels: &Labels, named: &Named) -> u64 {
+    hash_names(&[
+        Some(tenant.as_str()),
+        user.as_ref().map(UserId::as_str),
+        Some(route.as_str()),
+        Some(labels.as_text()).filter(|text| !text.is_empty()),
+        Some(named.0.as_text()).filter(|text| !text.is_empty()),
+    ])
+}
+
+fn hash_hold(hold: &Hold) -> u64 {
+    hash_subject(&hold.subject, &hold.labels, &hold.named)
+}
+
+impl Holds {
+    /// Call it for each reservation that is stored.
+    #[inline]
+    pub(crate) fn add(&mut self, hold: &Hold, slot: u32) {
+        if !std::mem::take(&mut self.is_next_listed) {
+            return;
+        }
+        let hash = hash_hold(hold);
+        if let Some(earlier) = self.index.find(hash, |_| true) {
+            self.index.remove(hash, earlier);
+        }
+        self.index.insert(hash, slot);
+    }
+
+    /// Call it for each reservation that is forgotten.
+    pub(crate) fn remove(&mut self, hold: &Hold, slot: u32) {
+        self.index.remove(hash_hold(hold), slot);
+    }
+}
+
+impl Book {
+    /// The hold for the reservation that is stored next: that of an earlier one with the same names and accounts, or a new one.
+    pub(crate) fn find_or_make_hold(
+        &mut self,
+        subject: &Arc<Subject>,
+        labels: &Labels,
+        named: Named,
+        lane: Lane,
+        legs: &[Leg],
+    ) -> Arc<Hold> {
+        self.derived.holds.is_next_listed = true;
+        let slot = self.derived.holds.index.find(hash_subject(subject, labels, &named), |_| true);
+        // The reservation in that slot keeps its lineages in the book, so equal legs are on the same accounts.
+        let known = slot.map(|slot| self.reservations.hold(slot)).filter(|known| {
+            can_share(known, lane == Lane::Shadow, legs)
+                && (&known.subject, &known.labels, &known.named) == (subject, labels, &named)
+        });
+        match known {
+            Some(known) => Arc::clone(known),
+            None => Arc::new(self.hold(subject, labels, named, Legs::from_slice(legs))),
+        }
+    }
+}
