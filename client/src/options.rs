@@ -6,6 +6,7 @@ use std::time::Duration;
 use holdfast_proto::FieldError;
 use holdfast_proto::ledger::rules::RULES_VERSION_MAX;
 use holdfast_proto::limits::BATCH_COMMANDS_MAX;
+use holdfast_proto::upgrades::GatewayPort;
 use holdfast_tls::{Certificates, Connector, Protocol, Server};
 use tonic::metadata::{Ascii, MetadataValue};
 
@@ -41,6 +42,7 @@ pub struct ClientBuilder {
     tls: Option<Certificates>,
     token: Option<Secret>,
     gateway: Option<(String, u32)>,
+    gateway_port: Option<GatewayPort>,
     batch_max: usize,
     only_batch: bool,
     members_interval: Duration,
@@ -75,6 +77,7 @@ impl ClientBuilder {
             tls: None,
             token: None,
             gateway: None,
+            gateway_port: None,
             batch_max: BATCH_COMMANDS_MAX,
             only_batch: false,
             members_interval: MEMBERS_INTERVAL,
@@ -158,6 +161,14 @@ impl ClientBuilder {
         self
     }
 
+    /// Tells members about the HTTP port of this gateway. They pass it on to `holdfast status` and `holdfast doctor`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn gateway_port(mut self, port: GatewayPort) -> Self {
+        self.gateway_port = Some(port);
+        self
+    }
+
     /// Makes the client without waiting for a member. For programs that may start before the cluster does. Must be called
     /// inside a tokio runtime.
     ///
@@ -192,6 +203,7 @@ impl ClientBuilder {
                 tls,
                 token,
                 gateway,
+                gateway_port: self.gateway_port.and_then(|port| port.to_string().parse().ok()),
                 rules_version,
                 batch_max: self.batch_max,
                 only_batch: self.only_batch,

@@ -31,10 +31,16 @@ impl Client {
     /// # Errors
     /// *Invalid* with UNSUPPORTED if the member runs the first release.
     pub async fn rules_in_force(&self) -> Result<u32, CallError> {
+        Ok(self.own_upgrade_status().await?.rules_version)
+    }
+
+    /// As [`Client::upgrade_status`], with only the asked member and the gateways that follow its events.
+    ///
+    /// # Errors
+    /// *Invalid* with UNSUPPORTED if the member runs the first release.
+    pub async fn own_upgrade_status(&self) -> Result<v1::UpgradeStatusResponse, CallError> {
         let request = v1::UpgradeStatusRequest { only_this: true };
-        let status: v1::UpgradeStatusResponse =
-            self.later_unary(Kind::Read, request, methods::UPGRADES_STATUS).await?;
-        Ok(status.rules_version)
+        self.later_unary(Kind::Read, request, methods::UPGRADES_STATUS).await
     }
 
     async fn ask_upgrade_status(&self) -> Result<v1::UpgradeStatusResponse, CallError> {

@@ -15,7 +15,7 @@ use super::runs::Runs;
 use super::shards::{ShardJournal, Shards};
 use super::traffic::Traffic;
 use crate::config::GatewayConfig;
-use crate::metrics::Metrics;
+use crate::metrics::{Build, Metrics};
 
 /// The ledger as a gateway sees it, and what stands in for it while it does not answer.
 pub(crate) struct Accounting {
@@ -50,6 +50,9 @@ impl Accounting {
         receipts: Arc<dyn OperationReceipts>,
     ) -> Result<Accounting, JournalError> {
         let metrics = Arc::new(Metrics::of(Ceilings::new(config.requests.tenant_share_percent)));
+        let version = env!("CARGO_PKG_VERSION");
+        let build = Build { name: config.name.clone(), version, rules_supported: config.rules_version };
+        metrics.build_info.get_or_create(&build).set(1);
         let tasks = TaskTracker::new();
         let reach = Reach::probing(&config.ledger, &client, Arc::clone(&metrics));
         let (journal, left) = Journal::open(&config.data_dir.join("journal"))?;

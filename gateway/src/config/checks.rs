@@ -41,6 +41,14 @@ impl GatewayConfig {
         }
     }
 
+    /// Whether access is open, and a port listens on another address than loopback.
+    pub(crate) fn is_exposed(&self) -> bool {
+        let mut addresses =
+            [&self.listen, &self.envoy_listen].into_iter().flat_map(|at| at.parse::<SocketAddr>());
+        self.access.mode == super::AccessMode::Open
+            && addresses.any(|at| !at.ip().to_canonical().is_loopback())
+    }
+
     pub(super) fn check_tls(&self, findings: &mut Findings) {
         for (key, problem) in self.tls.problems(false) {
             findings.say(&format!("tls.{key}"), problem);

@@ -80,6 +80,10 @@ pub(crate) struct Metrics {
     /// 1 if the gateway's own pages and Envoy's port need no credential.
     pub(crate) access_open: Gauge,
     pub(crate) last_reload_successful: Gauge,
+    /// Which gateway and which program this is.
+    pub(crate) build_info: Family<Build, Gauge>,
+    /// Bytes of the process that are in memory. Set when the page is read.
+    resident_bytes: Gauge,
     /// Usage that the plan has no price for.
     pub(crate) unpriced: Unpriced,
     /// Tokens and times by model.
@@ -108,6 +112,15 @@ pub(crate) struct ByCertificate {
     pub(crate) shown_to: &'static str,
     /// `own` for the gateway's certificate, or `authority` for the authority's certificate.
     pub(crate) certificate: &'static str,
+}
+
+/// A gateway and its program, as labels.
+#[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
+pub(crate) struct Build {
+    pub(crate) name: String,
+    pub(crate) version: &'static str,
+    /// The newest rules version that it supports.
+    pub(crate) rules_supported: u32,
 }
 
 /// Why a request is invalid, as a label.
@@ -159,6 +172,8 @@ impl Metrics {
             unknown_age_seconds: Gauge::default(),
             access_open: Gauge::default(),
             last_reload_successful: Gauge::default(),
+            build_info: Family::default(),
+            resident_bytes: Gauge::default(),
             unpriced: Unpriced::default(),
             gen_ai: GenAi::new(),
         };
@@ -229,6 +244,11 @@ impl Metrics {
         r.register("access_open", open, self.access_open.clone());
         let reload = "0 if the last reload of the configuration has failed";
         r.register("config_last_reload_successful", reload, self.last_reload_successful.clone());
+        let build =
+            "The gateway's name, the program's version, and the newest rules version that it supports";
+        r.register("build_info", build, self.build_info.clone());
+        let resident = "Bytes of the process that are in memory";
+        r.register_with_unit("memory_resident", resident, Unit::Bytes, self.resident_bytes.clone());
         r.register_collector(Box::new(Arc::clone(&self.ceilings)));
     }
 
@@ -244,6 +264,8 @@ impl Metrics {
 
     /// The page for Prometheus.
     pub(crate) fn page(&self) -> Result<String, std::fmt::Error> {
+        let resident = holdfast_ceiling::resident_bytes().and_then(|bytes| i64::try_from(bytes).ok());
+        self.resident_bytes.set(resident.unwrap_or(0));
         let mut page = String::new();
         prometheus_text::encode(&mut page, &self.registry)?;
         self.gen_ai.write(&mut page)?;

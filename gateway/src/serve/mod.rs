@@ -18,6 +18,7 @@ use holdfast_ceiling::Seats;
 use holdfast_client::{Client, ClientBuilder};
 use holdfast_config::Configuration;
 use holdfast_oidc::Verifier;
+use holdfast_proto::upgrades::GatewayPort;
 use holdfast_tls::{Acceptor, Callers, Protocol, report_permissions};
 use hyper_util::server::graceful::GracefulShutdown;
 use tokio::net::TcpListener;
@@ -161,7 +162,7 @@ impl Gateway {
         let Gateway { config, listener, envoy, receipts, ready, reloads, leaving } = self;
         let config = Arc::new(config);
         let wrong = |problem| ServeError::Config(vec![problem]);
-        let (client, certificates) = connect(&config).map_err(wrong)?;
+        let (client, certificates) = connect(&config, &listener).map_err(wrong)?;
         let members = Members::new(&config, &client);
         let upstreams = Upstreams::open(&config).map_err(wrong)?;
         let (latest, policy) = watch::channel(None);
@@ -263,11 +264,19 @@ impl Gateway {
 }
 
 /// Reads the token and the certificates, and makes the client of the ledger. Does not ask the ledger yet.
-fn connect(config: &GatewayConfig) -> Result<(Client, OwnCertificates), ConfigProblem> {
+fn connect(
+    config: &GatewayConfig,
+    listener: &TcpListener,
+) -> Result<(Client, OwnCertificates), ConfigProblem> {
     let client = Client::builder(config.endpoints.iter().map(String::as_str));
     let client = client.gateway(&config.name, config.rules_version).clock_skew_ms(config.clock_skew_ms);
     let token = config.ledger.token().map_err(|problem| ConfigProblem::new("ledger.token_env", problem))?;
     let certificates = OwnCertificates::open(config)?;
+    let client = client.gateway_port(GatewayPort {
+        number: listener.local_addr().map_or(0, |at| at.port()),
+        has_tls: certificates.callers.is_some(),
+        is_exposed: config.is_exposed(),
+    });
     let client = match &certificates.ledger {
         None => client,
         Some(certificates) => client.tls(certificates.clone()),

@@ -34,6 +34,8 @@ pub(crate) struct ShardIndex {
     ids: BTreeMap<ShardId, u32>,
     /// (when its next timer work is due, slot)
     due: BTreeSet<(u64, u32)>,
+    /// Shards whose usage has not been reported yet.
+    open: u64,
     /// By the plan's route.
     out: BTreeMap<RouteName, Out>,
     /// (when it may be forgotten, gateway)
@@ -56,6 +58,7 @@ impl ShardIndex {
     pub(crate) fn enter(&mut self, slot: u32, row: &Shard) {
         self.ids.insert(row.id, slot);
         self.due.insert((row.due_ms(), slot));
+        self.open.increase(u64::from(row.state.is_open()));
         if !row.is_out() {
             return;
         }
@@ -71,6 +74,7 @@ impl ShardIndex {
     pub(crate) fn leave(&mut self, slot: u32, row: &Shard) {
         self.ids.remove(&row.id);
         self.due.remove(&(row.due_ms(), slot));
+        self.open.decrease(u64::from(row.state.is_open()));
         let Some(out) = self.out.get_mut(&row.route).filter(|_| row.is_out()) else { return };
         let Some(one) = out.by_gateway.get_mut(row.holder.name()) else { return };
         for (unit, amount) in row.amounts.iter() {
@@ -312,6 +316,11 @@ impl Book {
     /// Shards from an id on, in the order of their ids.
     pub fn shards_from(&self, id: ShardId) -> impl Iterator<Item = &Shard> {
         self.derived.shards.ids.range(id..).map(|(_, slot)| self.shards.get(*slot))
+    }
+
+    /// The number of shards whose usage has not been reported yet.
+    pub fn open_shards(&self) -> u64 {
+        self.derived.shards.open
     }
 
     /// The registration of a gateway.

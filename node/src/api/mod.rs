@@ -67,6 +67,8 @@ pub(crate) struct Context {
     pub(crate) certified_cluster: String,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) access: Access,
+    /// Whether only this machine reaches the ports for clients and for HTTP.
+    pub(crate) is_on_loopback: bool,
     pub(crate) bounds: Bounds,
     /// Most entries on one page of a list.
     pub(crate) page_entries_max: usize,

@@ -22,6 +22,16 @@ pub struct Sample {
     pub has_leader: bool,
     /// Whether it leads.
     pub is_leader: bool,
+    /// Members that vote, as this node knows them.
+    pub voters: u64,
+    /// Members without a vote.
+    pub learners: u64,
+    /// The newest rules version that the node supports.
+    pub rules_supported: u32,
+    /// The rules version in force.
+    pub rules_version: u32,
+    /// The bytes of the process that are in memory. 0: not known.
+    pub resident_bytes: u64,
     /// Its term.
     pub term: u64,
     /// Last index in its log.
@@ -44,6 +54,8 @@ pub struct Sample {
     pub open: Vec<(State, u64)>,
     /// Ended reservations and tombstones that the book remembers.
     pub remembered: u64,
+    /// Emergency shards whose usage has not been reported yet.
+    pub shards_open: u64,
     /// Accounts.
     pub accounts: u64,
     /// Lineages in debt.
@@ -147,6 +159,11 @@ impl Page<'_> {
     fn gauges(&mut self, s: &Sample) -> fmt::Result {
         self.gauge("has_leader", "Whether the node knows a leader", s.has_leader.into())?;
         self.gauge("is_leader", "Whether the node leads", s.is_leader.into())?;
+        self.gauge("voters", "Members that vote; 0 if the node is no member yet", s.voters)?;
+        self.gauge("learners", "Members without a vote", s.learners)?;
+        self.build_info(s.rules_supported)?;
+        self.gauge("rules_version", "The rules version in force", s.rules_version.into())?;
+        self.gauge("memory_resident_bytes", "Bytes of the process that are in memory", s.resident_bytes)?;
         self.gauge("term", "Raft term", s.term)?;
         self.gauge("last_index", "Last index in the log", s.last_index)?;
         self.gauge("committed_index", "Last index known to be committed", s.committed_index)?;
@@ -163,6 +180,7 @@ impl Page<'_> {
         self.open(&s.open)?;
         let remembered = "Ended reservations and tombstones that the book remembers";
         self.gauge("reservations_remembered", remembered, s.remembered)?;
+        self.gauge("shards_open", "Emergency shards whose usage has not been reported yet", s.shards_open)?;
         self.gauge("accounts", "Accounts of the book", s.accounts)?;
         self.gauge("lineages_in_debt", "Lineages in debt", s.in_debt)?;
         self.gauge("frozen", "Frozen subjects", s.frozen)?;
@@ -293,6 +311,14 @@ impl Page<'_> {
     fn counter(&mut self, name: &str, help: &str, value: u64) -> fmt::Result {
         let counter = ConstCounter::new(value);
         counter.encode(self.encoder.encode_descriptor(name, help, None, counter.metric_type())?)
+    }
+
+    fn build_info(&mut self, rules_supported: u32) -> fmt::Result {
+        let help = "The program's version, and the newest rules version that it supports";
+        let mut family = self.encoder.encode_descriptor("build_info", help, None, MetricType::Gauge)?;
+        let supported = rules_supported.to_string();
+        let labels = [("version", env!("CARGO_PKG_VERSION")), ("rules_supported", supported.as_str())];
+        ConstGauge::new(1_i64).encode(family.encode_family(&labels)?)
     }
 
     fn open(&mut self, open: &[(State, u64)]) -> fmt::Result {

@@ -79,11 +79,20 @@ impl StatusSource for NodeStatusSource {
             0 => 0,
             since_ms => status.ledger_ms.saturating_sub(since_ms),
         };
+        let (rules_version, shards_open) =
+            self.cx.node.replica().read(|book| (book.rules_version(), book.open_shards()));
+        let voters = status.members.iter().filter(|member| member.is_voter).count();
         let certificates = self.cx.certificates.as_ref();
         let record = self.cx.node.record();
         let sample = Sample {
             has_leader: status.leader.is_some(),
             is_leader: status.leader == Some(self.cx.node_id),
+            voters: voters as u64,
+            learners: (status.members.len() - voters) as u64,
+            rules_supported: self.cx.node.rules_supported(),
+            rules_version,
+            resident_bytes: holdfast_ceiling::resident_bytes().unwrap_or(0),
+            shards_open,
             term: status.term,
             last_index: status.last_index.unwrap_or(0),
             committed_index: status.committed_index.unwrap_or(0),

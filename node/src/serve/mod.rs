@@ -125,6 +125,7 @@ impl Running {
         };
         tracing::info!(version, mode, "starting: {}", config.one_line());
         crate::failpoints::read_environment().map_err(Fatal::Start)?;
+        let is_on_loopback = ports.is_on_loopback();
         let Ports { client, peer, http, .. } = ports;
         let certificates = tls::certificates(config)?;
         let peers = tls::acceptor(certificates.as_ref(), Callers::Nodes, Protocol::Http2)?;
@@ -168,6 +169,7 @@ impl Running {
             certified_cluster: config.certified_cluster().to_owned(),
             metrics: Arc::clone(&metrics),
             access,
+            is_on_loopback,
             bounds: (&config.queue).into(),
             page_entries_max: config.page_entries_max.max(1),
             history: history.reader.clone(),

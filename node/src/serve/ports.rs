@@ -46,6 +46,13 @@ impl Ports {
     pub fn addresses(&self) -> &Addresses {
         &self.addresses
     }
+
+    /// Whether only this machine reaches the ports for clients and for HTTP.
+    pub(super) fn is_on_loopback(&self) -> bool {
+        let is_local =
+            |port: &TcpListener| port.local_addr().is_ok_and(|at| at.ip().to_canonical().is_loopback());
+        is_local(&self.client) && is_local(&self.http)
+    }
 }
 
 fn bind(key: &'static str, listen: &Listen) -> Result<TcpListener, Fatal> {

@@ -8321,6 +8321,10 @@ pub struct MemberStatus {
     /// The member answers only callers that have a role (`access.mode`). False: everybody who reaches its port for clients.
     #[prost(bool, tag = "32")]
     pub access_closed: bool,
+    /// Access is open, and the port for clients or for HTTP listens on another address than loopback. Absent: a member of an earlier
+    /// release.
+    #[prost(bool, optional, tag = "40")]
+    pub exposed: ::core::option::Option<bool>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListMembersRequest {}
@@ -9547,6 +9551,13 @@ pub struct GatewayRules {
     /// Whether it follows events now. It stays in the list for a minute after it stops.
     #[prost(bool, tag = "4")]
     pub connected: bool,
+    /// Its HTTP port at the address that it called from, such as `<https://10.0.0.9:8080`.> Empty: the gateway or the member is of an
+    /// earlier release.
+    #[prost(string, tag = "5")]
+    pub url: ::prost::alloc::string::String,
+    /// Its access is open, and it listens on another address than loopback.
+    #[prost(bool, tag = "6")]
+    pub exposed: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FinishUpgradeRequest {

@@ -6,10 +6,12 @@
 mod count;
 mod figures;
 pub mod limits;
+mod memory;
 mod recent;
 mod seats;
 
 pub use count::{Ceiling, Full, Permit};
 pub use figures::{Ceilings, Figure, encode};
+pub use memory::resident_bytes;
 pub use recent::Recent;
 pub use seats::{Seat, Seats};

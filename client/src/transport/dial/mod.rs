@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use holdfast_proto::fast::BytesCodec;
 use holdfast_proto::limits::MESSAGE_BYTES_MAX;
-use holdfast_proto::upgrades::{GATEWAY_METADATA, RULES_METADATA};
+use holdfast_proto::upgrades::{GATEWAY_METADATA, GATEWAY_PORT_METADATA, RULES_METADATA};
 use holdfast_proto::v1::members_client::MembersClient;
 use holdfast_proto::{ErrorReason, Failure, v1};
 use holdfast_tls::{Connector, NO_TLS, Refused, grpc, needs_tls};
@@ -36,6 +36,8 @@ pub(crate) struct Connecting {
     pub(crate) token: Option<MetadataValue<Ascii>>,
     /// The gateway's name, if the program is one.
     pub(crate) gateway: Option<MetadataValue<Ascii>>,
+    /// What that gateway says about its HTTP port.
+    pub(crate) gateway_port: Option<MetadataValue<Ascii>>,
     /// The newest rules version that the program supports.
     pub(crate) rules_version: u32,
     /// Most commands in one message of the batched stream.
@@ -58,6 +60,9 @@ impl Connecting {
         request.metadata_mut().insert(RULES_METADATA, MetadataValue::from(self.rules_version));
         if let Some(gateway) = &self.gateway {
             request.metadata_mut().insert(GATEWAY_METADATA, gateway.clone());
+        }
+        if let Some(port) = &self.gateway_port {
+            request.metadata_mut().insert(GATEWAY_PORT_METADATA, port.clone());
         }
         request
     }

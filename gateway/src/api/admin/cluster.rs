@@ -3,7 +3,9 @@
 use futures_util::future::join_all;
 use holdfast_client::{Client, v1};
 use holdfast_proto::json::words::role;
-use holdfast_proto::json::{Audited, audit_document, gateway_document, instant, shard_document};
+use holdfast_proto::json::{
+    Audited, audit_document, exposed_gateway, exposed_member, gateway_document, instant, shard_document,
+};
 use serde_json::{Value, json};
 
 use super::call::{Call, listed, ok};
@@ -18,13 +20,8 @@ fn only(call: &Call, member: &v1::Member) -> Client {
 pub(super) async fn get(call: &Call) -> Answer {
     let status = call.client.status(false).await?;
     let members = join_all(status.members.iter().map(|status| member_document(call, status))).await;
-    let rules_version = call
-        .client
-        .with_deadline(ADMIN_MEMBER_DEADLINE)
-        .upgrade_status()
-        .await
-        .ok()
-        .map(|status| status.rules_version);
+    let upgrade = call.client.with_deadline(ADMIN_MEMBER_DEADLINE).upgrade_status().await.ok();
+    let rules_version = upgrade.as_ref().map(|status| status.rules_version);
     let mut notes: Vec<String> = status.members.iter().flat_map(notes).collect();
     notes.extend(
         status
@@ -32,6 +29,8 @@ pub(super) async fn get(call: &Call) -> Answer {
             .is_none()
             .then(|| "No member leads at the moment, so nothing can be changed.".to_owned()),
     );
+    notes.extend(status.members.iter().filter_map(|status| exposed_member(status.member.as_ref()?, status)));
+    notes.extend(upgrade.iter().flat_map(|status| &status.gateways).filter_map(exposed_gateway));
     ok(json!({
         "cluster_id": status.cluster_id,
         "leader": status.leader.map(|leader| leader.node_id),

@@ -5,11 +5,12 @@
 //! of that call.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Instant;
 
 use holdfast_ledger::rules::RULES_VERSION_FIRST;
-use holdfast_proto::upgrades::{GATEWAY_METADATA, RULES_METADATA};
+use holdfast_proto::upgrades::{GATEWAY_METADATA, GATEWAY_PORT_METADATA, GatewayPort, RULES_METADATA};
 use holdfast_proto::v1;
 use parking_lot::{Mutex, MutexGuard};
 use tonic::Request;
@@ -33,6 +34,8 @@ struct GatewayKey {
 struct GatewayStreams {
     streams: usize,
     last: Instant,
+    /// What it said with its latest stream, and where that came from.
+    port: Option<(GatewayPort, IpAddr)>,
 }
 
 /// Counts a gateway's stream of events until it is dropped.
@@ -50,10 +53,10 @@ impl Gateways {
         if known.len() >= GATEWAYS_MAX && !known.contains_key(&gateway) {
             return None;
         }
-        known
-            .entry(gateway.clone())
-            .or_insert(GatewayStreams { streams: 0, last: Instant::now() })
-            .streams += 1;
+        let new = GatewayStreams { streams: 0, last: Instant::now(), port: None };
+        let seen = known.entry(gateway.clone()).or_insert(new);
+        seen.streams += 1;
+        seen.port = port_of(request);
         drop(known);
         Some(Following { all: Arc::clone(self), gateway })
     }
@@ -66,6 +69,8 @@ impl Gateways {
             address: gateway.address.clone(),
             supports: gateway.supports,
             connected: seen.streams > 0,
+            url: seen.port.map(|(port, machine)| port.url(machine)).unwrap_or_default(),
+            exposed: seen.port.is_some_and(|(port, _)| port.is_exposed),
         };
         known.iter().map(gateway).collect()
     }
@@ -84,6 +89,11 @@ impl Drop for Following {
             seen.last = Instant::now();
         }
     }
+}
+
+fn port_of(request: &Request<v1::WatchEventsRequest>) -> Option<(GatewayPort, IpAddr)> {
+    let port = GatewayPort::read(request.metadata().get(GATEWAY_PORT_METADATA)?.to_str().ok()?)?;
+    Some((port, request.extensions().get::<Connection>()?.address()))
 }
 
 fn gateway_of(request: &Request<v1::WatchEventsRequest>) -> Option<GatewayKey> {

@@ -129,6 +129,7 @@ impl MembersService {
             clock_off_ms: status.off_median_ms.or(status.off_ledger_ms),
             clocks_unconfirmed_ms: status.clocks_unconfirmed_ms,
             access_closed: self.cx.access.is_closed,
+            exposed: Some(!self.cx.access.is_closed && !self.cx.is_on_loopback),
             open: self.cx.open(),
             notes: self.notes(),
         }

@@ -91,7 +91,9 @@ impl UpgradesService {
         for gateway in status.gateways.drain(..).chain(told) {
             let key = (gateway.name.clone(), gateway.address.clone(), gateway.supports);
             let known: &mut v1::GatewayRules = gateways.entry(key).or_insert_with(|| gateway.clone());
-            known.connected |= gateway.connected;
+            if gateway.connected {
+                *known = gateway;
+            }
         }
         status.gateways = gateways.into_values().collect();
         status.members.extend(answers.into_iter().flat_map(|answer| answer.members));
