@@ -158,6 +158,8 @@ pub enum Command {
     Statements(commands::usage::statements::Args),
     /// Show the state of every member: role, term, log, lag and clock
     Status(commands::cluster::status::Args),
+    /// Check a running cluster and its gateways, and say what to do about each finding
+    Doctor(commands::cluster::doctor::Args),
     /// Check the accounts on every member, and compare the members' digests
     Audit(commands::cluster::audit::Args),
     /// List the members of the cluster; add, promote, remove and replace them

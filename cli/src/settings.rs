@@ -75,11 +75,15 @@ pub struct Token(String);
 impl Token {
     /// Gives a client the credential, if there is one.
     pub fn give(token: Option<&Token>, builder: ClientBuilder) -> ClientBuilder {
-        // An empty variable counts as unset.
-        match token.map(|token| token.0.trim()).filter(|token| !token.is_empty()) {
+        match Token::secret(token) {
             Some(token) => builder.token(token),
             None => builder,
         }
+    }
+
+    /// The text of the credential, if there is one. An empty variable counts as unset.
+    pub fn secret(token: Option<&Token>) -> Option<&str> {
+        token.map(|token| token.0.trim()).filter(|token| !token.is_empty())
     }
 }
 

@@ -29,6 +29,7 @@ pub fn run(settings: &Settings, command: Command) -> Outcome {
     let calls_the_cluster = !matches!(
         command,
         Command::Status(_)
+            | Command::Doctor(_)
             | Command::Audit(_)
             | Command::Dev(_)
             | Command::Serve(_)
@@ -80,6 +81,7 @@ fn run_one(settings: &Settings, command: Command) -> Outcome {
         Command::Events(args) => wait(usage::events::run(settings, args)),
         Command::Statements(args) => wait(usage::statements::run(settings, args)),
         Command::Status(_) => wait(cluster::status::run(settings)),
+        Command::Doctor(args) => wait(cluster::doctor::run(settings, args)),
         Command::Audit(_) => wait(cluster::audit::run(settings)),
         Command::Member(command) => wait(cluster::member::run(settings, command)),
         Command::Clock(command) => wait(cluster::clock::run(settings, command)),

@@ -28,7 +28,8 @@ pub fn exposed_gateway(gateway: &v1::GatewayRules) -> Option<String> {
     })
 }
 
-fn is_loopback(address: &str) -> bool {
+/// Whether `HOST:PORT` is an address that only the same machine reaches.
+pub fn is_loopback(address: &str) -> bool {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
     host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.to_canonical().is_loopback())
 }

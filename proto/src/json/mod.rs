@@ -24,7 +24,7 @@ use crate::words::Word;
 pub use audit::{Audited, audit_document, audit_problems};
 pub use changes::change_text;
 pub use explanation::{explained_refusal, explanation_document};
-pub use exposed::{exposed_gateway, exposed_member};
+pub use exposed::{exposed_gateway, exposed_member, is_loopback};
 pub use operations::{adjustment_document, dispute_document, gateway_document, shard_document};
 pub use plans::{
     diff_document, findings_document, plan_head_document, plan_status_document, published_document,

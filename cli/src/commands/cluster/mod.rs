@@ -2,7 +2,9 @@
 
 pub mod audit;
 pub mod clock;
+pub mod doctor;
 pub mod member;
+mod programs;
 pub mod snapshot;
 pub mod status;
 mod survivor;

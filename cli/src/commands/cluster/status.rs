@@ -3,6 +3,7 @@
 use holdfast_proto::v1;
 use serde_json::{Map, Value, json};
 
+use super::programs::Programs;
 use crate::failure::{Failure, Outcome};
 use crate::output::{Rows, grouped, put_u64};
 use crate::roll_call::{MemberReply, Present, RollCall};
@@ -24,6 +25,7 @@ pub async fn run(settings: &Settings) -> Outcome {
     let call = RollCall::take(settings).await?;
     let last = call.present().map(|(_, present)| present.status.last_index).max();
     let notes = notes(&call);
+    let warnings = Programs::ask(settings, &call).await?.exposed(&call);
     let document = json!({
         "cluster_id": call.cluster_id,
         "leader": call.leader(),
@@ -31,12 +33,14 @@ pub async fn run(settings: &Settings) -> Outcome {
         "members": call.members.iter().map(|asked| member_document(asked, last)).collect::<Vec<_>>(),
         "notes": notes,
         "open": open(&call),
+        "warnings": warnings,
     });
-    settings.output.show(&document, || text(&call, last, &notes))
+    let warned = || warnings.iter().map(|warning| format!("WARNING: {warning}\n")).collect::<String>();
+    settings.output.show(&document, || text(&call, last, &notes) + &warned())
 }
 
 /// Log entries that a member has not applied yet, compared to the longest log among the answers.
-fn lag(present: &Present, last: Option<u64>) -> u64 {
+pub(super) fn lag(present: &Present, last: Option<u64>) -> u64 {
     last.unwrap_or(present.status.last_index).saturating_sub(present.status.applied_index)
 }
 
@@ -142,12 +146,12 @@ fn notes(call: &RollCall) -> Vec<String> {
 }
 
 /// Notes on what is accessible to anybody who can reach the members' ports.
-fn open(call: &RollCall) -> Vec<String> {
+pub(super) fn open(call: &RollCall) -> Vec<String> {
     said_by_members(call, |status| &status.open)
 }
 
 /// The messages that members report about themselves. Each message appears once, with all members that report it.
-fn said_by_members(call: &RollCall, of: fn(&v1::MemberStatus) -> &Vec<String>) -> Vec<String> {
+pub(super) fn said_by_members(call: &RollCall, of: fn(&v1::MemberStatus) -> &Vec<String>) -> Vec<String> {
     let mut said: Vec<(&String, Vec<String>)> = Vec::new();
     for (member, present) in call.present() {
         for sentence in of(&present.status) {
@@ -164,7 +168,7 @@ fn said_by_members(call: &RollCall, of: fn(&v1::MemberStatus) -> &Vec<String>) -
     said.into_iter().map(line).collect()
 }
 
-fn leader_note(call: &RollCall) -> Option<String> {
+pub(super) fn leader_note(call: &RollCall) -> Option<String> {
     let attendance = call.attendance();
     match (call.leader(), attendance.has_quorum()) {
         (Some(_), true) => None,
@@ -181,7 +185,7 @@ fn leader_note(call: &RollCall) -> Option<String> {
     }
 }
 
-fn clock_notes(call: &RollCall) -> Vec<String> {
+pub(super) fn clock_notes(call: &RollCall) -> Vec<String> {
     let unconfirmed = call.present().find_map(|(_, present)| present.status.clocks_unconfirmed_ms);
     if let Some(ahead_ms) = unconfirmed {
         let ahead = about(ahead_ms);

@@ -75,12 +75,12 @@ fn document(status: &v1::UpgradeStatusResponse) -> Value {
 }
 
 /// Whether the cluster knows a newer version and all members and gateways support it.
-fn can_finish(status: &v1::UpgradeStatusResponse) -> bool {
+pub(super) fn can_finish(status: &v1::UpgradeStatusResponse) -> bool {
     status.newest > status.rules_version && behind(status).is_empty()
 }
 
 /// Members and gateways that do not support the newest version, or have not reported what they support.
-fn behind(status: &v1::UpgradeStatusResponse) -> Vec<String> {
+pub(super) fn behind(status: &v1::UpgradeStatusResponse) -> Vec<String> {
     let members = status.members.iter().filter(|member| member.supports < status.newest);
     let gateways = status.gateways.iter().filter(|gateway| gateway.supports < status.newest);
     let gateway = |gateway: &v1::GatewayRules| match gateway.name.as_str() {

@@ -1,0 +1,389 @@
+//! The checks. docs/operate/alerts.md lists them.
+
+use std::collections::BTreeMap;
+
+use holdfast_gateway::limits::CLOCK_OFF_MAX;
+use holdfast_tls::limits::END_NOTICE;
+
+use super::Seen;
+use super::findings::Level::{Problem, Unchecked, Warning};
+use super::findings::{Check, Findings};
+use super::sources::GATEWAY_BUILD;
+use crate::commands::cluster::{status, upgrade};
+use crate::output::grouped;
+use crate::show::{about, at_ms, one_line};
+
+/// All checks, in the order of the output.
+pub const ALL: [Check; 11] = [
+    ("quorum", quorum),
+    ("gateways", gateways),
+    ("metrics", metrics),
+    ("clocks", clocks),
+    ("disks", disks),
+    ("certificates", certificates),
+    ("versions", versions),
+    ("backups", backups),
+    ("ceilings", ceilings),
+    ("access", access),
+    ("usage", usage),
+];
+
+/// Members answer at slightly different moments, so a small lag means nothing. In log entries.
+const LAG_MAX: u64 = 10_000;
+
+// The next five are the same as in scripts/ops/alerts.yaml.
+const CEILING_FULL: f64 = 0.8;
+const UNKNOWN_AGE_MAX_S: f64 = 3_600.0;
+const UNSETTLED_AGE_MAX_S: f64 = 900.0;
+/// Without a schedule: a backup each day, and an hour to take it.
+const BACKUP_AGE_MAX_S: f64 = 25.0 * 3_600.0;
+/// With a schedule: how long a backup may take, beyond two intervals.
+const BACKUP_GRACE_S: f64 = 600.0;
+
+/// Every sentence of a member about its certificates names this page.
+const TLS_PAGE: &str = "docs/operate/tls.md";
+
+fn seconds(seconds: f64) -> String {
+    about((seconds.abs() * 1_000.0) as u64)
+}
+
+/// Notes the members that gave no status as unchecked.
+fn note_absent(seen: &Seen, found: &mut Findings) {
+    for asked in seen.call.members.iter().filter(|asked| asked.answer.is_err()) {
+        found.add_of(
+            &format!("node {}", asked.member.id),
+            Unchecked,
+            "It gives no status.",
+            "See the check `quorum`.",
+        );
+    }
+}
+
+fn quorum(seen: &Seen, found: &mut Findings) {
+    let call = &seen.call;
+    if let Some(note) = status::leader_note(call) {
+        found.add(Problem, note, "See docs/operate/alerts.md#holdfastnoquorum.");
+    }
+    let last = call.present().map(|(_, present)| present.status.last_index).max();
+    for asked in &call.members {
+        let who = format!("node {}", asked.member.id);
+        match &asked.answer {
+            Err(failure) if asked.refuses() => {
+                let advice = failure.advice.as_deref().unwrap_or("See docs/operate/access.md.");
+                found.add(Unchecked, &failure.problem, advice);
+            }
+            Err(failure) => {
+                let advice = "Start it. If its disk is lost, replace it (docs/operate/runbook.md#replace-a-dead-node).";
+                found.add(Problem, &failure.problem, advice);
+            }
+            Ok(present) if present.leader.is_none() && call.leader().is_some() => {
+                found.add_of(
+                    &who,
+                    Problem,
+                    "It does not reach the leader.",
+                    "See docs/operate/alerts.md#holdfastmembercutoff.",
+                );
+            }
+            Ok(present) if status::lag(present, last) > LAG_MAX => {
+                let text = format!("It is {} log entries behind.", grouped(status::lag(present, last)));
+                found.add_of(&who, Warning, text, "See docs/operate/alerts.md#holdfastmemberbehind.");
+            }
+            Ok(_) => {}
+        }
+    }
+    let voters = call.attendance().voters;
+    if voters < 3 {
+        let text = format!("With {voters} voting, the cluster cannot lose a member.");
+        found.add(Warning, text, "Run three members (docs/operate/runbook.md#grow-and-shrink).");
+    }
+}
+
+fn gateways(seen: &Seen, found: &mut Findings) {
+    const DOWN: &str = "See docs/operate/alerts.md#holdfastgatewaydown.";
+    let known = &seen.programs.all.gateways;
+    // A gateway that has moved is also known under its old address.
+    let is_back = |name: &str| known.iter().any(|other| other.connected && other.name == name);
+    for gone in known.iter().filter(|gateway| !is_back(&gateway.name)) {
+        let who = format!("gateway {} at {}", gone.name, gone.address);
+        found.add_of(&who, Warning, "It has left the members within the last minute.", DOWN);
+    }
+    if known.is_empty() && seen.gateways.is_empty() && seen.programs.failed.is_empty() {
+        found.add(Warning, "No gateway is connected to a member that answers.", DOWN);
+    }
+    if !seen.programs.failed.is_empty() || seen.call.members.iter().any(|asked| asked.answer.is_err()) {
+        found.add(
+            Unchecked,
+            "Not all members have said which gateways follow them.",
+            "See the checks `quorum` and `versions`.",
+        );
+    }
+    for source in &seen.gateways {
+        if let Some(why) = source.read.as_ref().ok().and_then(|read| read.unready.as_ref()) {
+            let advice = "Its log says why (docs/operate/alerts.md#holdfastgatewaywithoutledger).";
+            found.add_of(&source.who, Problem, format!("It is not ready: {why}."), advice);
+        }
+    }
+    for (who, page) in found.pages(&seen.gateways) {
+        if found.positive(who, page, "holdfast_gateway_shards_fenced").is_some() {
+            found.add_of(
+                who,
+                Problem,
+                "Another gateway has the same name.",
+                "Give each gateway its own `name`.",
+            );
+        }
+    }
+}
+
+fn metrics(seen: &Seen, found: &mut Findings) {
+    for source in seen.nodes.iter().chain(&seen.gateways) {
+        if let Err(unread) = &source.read {
+            found.add_of(&source.who, Unchecked, &unread.why, &unread.advice);
+        }
+    }
+}
+
+fn clocks(seen: &Seen, found: &mut Findings) {
+    note_absent(seen, found);
+    for note in status::clock_notes(&seen.call) {
+        found.add(Problem, note, "See docs/operate/runbook.md#wrong-clock.");
+    }
+    for (member, _) in seen.call.present().filter(|(_, present)| present.status.clock_off_ms.is_none()) {
+        let text = "It has no other clock to compare its own with.";
+        found.add_of(
+            &format!("node {}", member.id),
+            Unchecked,
+            text,
+            "Repeat this command when a member leads.",
+        );
+    }
+    for (who, page) in found.pages(&seen.gateways) {
+        let ahead_s = found.value(who, page, "holdfast_gateway_clock_ahead_seconds");
+        if let Some(ahead_s) = ahead_s.filter(|ahead_s| ahead_s.abs() > CLOCK_OFF_MAX.as_secs_f64()) {
+            let side = if ahead_s > 0.0 { "ahead of" } else { "behind" };
+            let text = format!("Its clock is {} {side} the ledger's.", seconds(ahead_s));
+            found.add_of(who, Problem, text, "Check the time service of its machine.");
+        }
+    }
+}
+
+fn disks(seen: &Seen, found: &mut Findings) {
+    for (member, present) in seen.call.present().filter(|(_, present)| !present.status.lacks_why.is_empty()) {
+        let advice = "See docs/operate/runbook.md#a-disk-was-put-back-to-an-older-copy.";
+        found.add(Problem, format!("Node {}: {}.", member.id, present.status.lacks_why), advice);
+    }
+    for note in status::said_by_members(&seen.call, |status| &status.notes) {
+        if !note.contains(TLS_PAGE) {
+            found.add(Problem, note, "See docs/operate/runbook.md#what-status-says.");
+        }
+    }
+    for (who, page) in found.pages(&seen.nodes) {
+        let free_bytes = found.value(who, page, "holdfast_disk_free_bytes").unwrap_or(0.0);
+        if found.positive(who, page, "holdfast_disk_low").is_some() {
+            let text =
+                format!("The disk is nearly full: {} MB are free.", grouped((free_bytes / 1e6) as u64));
+            found.add_of(who, Problem, text, "Make room (docs/operate/runbook.md#full-disk).");
+        }
+        // Earlier releases have no usage record.
+        if page.value("holdfast_usage_removed_early_total").is_some_and(|removed| removed > 0.0) {
+            let text = "It has removed rows of the usage record before their time.";
+            found.add_of(who, Warning, text, "See docs/operate/alerts.md#holdfastusagerecordfull.");
+        }
+    }
+}
+
+fn certificates(seen: &Seen, found: &mut Findings) {
+    const RENEW: &str = "`holdfast cert` makes the new file (docs/operate/tls.md#renew-them).";
+    note_absent(seen, found);
+    for note in status::said_by_members(&seen.call, |status| &status.notes) {
+        if note.contains(TLS_PAGE) {
+            found.add(Problem, note, RENEW);
+        }
+    }
+    if let Some(notice) = &seen.own_certificate {
+        found.add_of("this command", Warning, format!("{notice}."), RENEW);
+    }
+    for (who, page) in found.pages(&seen.gateways) {
+        let all = page.all("holdfast_gateway_certificate_expires_seconds");
+        for left in all.filter(|left| left.value <= END_NOTICE.as_secs_f64()) {
+            let what = if left.label("certificate") == "own" { "certificate" } else { "authority" };
+            let side = if left.label("shown_to") == "ledger" { "the ledger" } else { "callers" };
+            let when = if left.value > 0.0 {
+                format!("ends in {}", seconds(left.value))
+            } else {
+                "has ended".to_owned()
+            };
+            found.add_of(who, Problem, format!("Its {what} for {side} {when}."), RENEW);
+        }
+        if found.positive(who, page, "holdfast_gateway_revocation_list_outdated").is_some() {
+            let text = "Its list of revoked certificates cannot be used, or has ended.";
+            found.add_of(who, Problem, text, "Copy ca.crl again (docs/operate/tls.md#revoke-them).");
+        }
+    }
+}
+
+fn versions(seen: &Seen, found: &mut Findings) {
+    const UPGRADE: &str = "Start them with the newest program (docs/operate/upgrades.md).";
+    note_absent(seen, found);
+    for (id, failure) in &seen.programs.failed {
+        let advice = failure.advice.as_deref().unwrap_or("See `holdfast upgrade status`.");
+        found.add_of(&format!("node {id}"), Unchecked, &failure.problem, advice);
+    }
+    let mut programs: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    for (member, present) in seen.call.present() {
+        programs.entry(present.status.version.clone()).or_default().push(format!("node {}", member.id));
+    }
+    for (who, page) in found.pages(&seen.gateways) {
+        let version = page.label(GATEWAY_BUILD, "version").map_or("an earlier release".to_owned(), one_line);
+        programs.entry(version).or_default().push(who.to_owned());
+        if found.positive(who, page, "holdfast_gateway_plan_unreadable").is_some() {
+            let text = "It cannot read the plan in force, and follows an older one.";
+            found.add_of(who, Problem, text, "Start it with the program that the nodes have.");
+        }
+    }
+    if programs.len() > 1 {
+        let each: Vec<_> =
+            programs.iter().map(|(version, of)| format!("{version} on {}", of.join(", "))).collect();
+        found.add(Warning, format!("The programs differ: {}.", each.join("; ")), UPGRADE);
+    }
+    let all = &seen.programs.all;
+    let behind = upgrade::behind(all);
+    if !behind.is_empty() {
+        found.add(
+            Warning,
+            format!("These do not support rules version {}: {}.", all.newest, behind.join(", ")),
+            UPGRADE,
+        );
+    } else if all.rules_version > 0
+        && all.members.len() == seen.call.members.len()
+        && upgrade::can_finish(all)
+    {
+        let text = format!(
+            "Rules version {} is in force, and all support version {}.",
+            all.rules_version, all.newest
+        );
+        found.add(Warning, text, "Run `holdfast upgrade finish` when you no longer want to go back.");
+    }
+}
+
+fn backups(seen: &Seen, found: &mut Findings) {
+    const FAILS: &str = "Its log says why (docs/operate/alerts.md#holdfastbackupsfail).";
+    let now_s = at_ms() as f64 / 1_000.0;
+    // Of each member that tells: whether it has a schedule or a recent backup.
+    let mut cares = Vec::new();
+    for (who, page) in found.pages(&seen.nodes) {
+        let Some(last_s) = found.value(who, page, "holdfast_backup_last_success_timestamp_seconds") else {
+            continue;
+        };
+        let (age_s, interval_s) =
+            (now_s - last_s, found.positive(who, page, "holdfast_backup_interval_seconds"));
+        cares.push(interval_s.is_some() || age_s <= BACKUP_AGE_MAX_S);
+        let Some(interval_s) = interval_s else { continue };
+        let last = if last_s > 0.0 {
+            format!("The last one is {} old.", seconds(age_s))
+        } else {
+            "It has none.".to_owned()
+        };
+        if age_s > interval_s && found.positive(who, page, "holdfast_backup_failures_total").is_some() {
+            found.add_of(who, Problem, format!("Its backups fail. {last}"), FAILS);
+        } else if last_s <= 0.0 {
+            found.add_of(
+                who,
+                Warning,
+                "It has not written its first backup yet.",
+                "Repeat this command in some minutes.",
+            );
+        } else if age_s > 2.0 * interval_s + BACKUP_GRACE_S {
+            let text = format!("It should write a backup every {}. {last}", seconds(interval_s));
+            found.add_of(who, Problem, text, FAILS);
+        }
+    }
+    if !cares.is_empty() && !cares.contains(&true) {
+        let text = "No member that was checked has a schedule for backups, or a backup of the last day.";
+        found.add(Problem, text, "Set `backup.dir` (docs/operate/alerts.md#holdfastnobackup).");
+    }
+}
+
+fn ceilings(seen: &Seen, found: &mut Findings) {
+    for (sources, prefix) in [(&seen.nodes, "holdfast"), (&seen.gateways, "holdfast_gateway")] {
+        let (of_used, of_max) = (format!("{prefix}_ceiling_used"), format!("{prefix}_ceiling_max"));
+        for (who, page) in found.pages(sources) {
+            found.value(who, page, &of_used);
+            for used in page.all(&of_used) {
+                let name = used.label("ceiling");
+                let share = page.value_with(&of_max, "ceiling", name).map_or(0.0, |max| used.value / max);
+                // The ceilings of caches and of traffic reports refuse no request.
+                if share >= CEILING_FULL && !name.starts_with("replay_") && !name.starts_with("traffic_") {
+                    let text = format!("The ceiling {} is {:.0} % full.", one_line(name), share * 100.0);
+                    found.add_of(
+                        who,
+                        Problem,
+                        text,
+                        "docs/reference/limits.md says who can fill it, and how to raise it.",
+                    );
+                }
+            }
+        }
+    }
+}
+
+fn access(seen: &Seen, found: &mut Findings) {
+    const CLOSE: &str = "See docs/operate/access.md#close-a-running-cluster.";
+    note_absent(seen, found);
+    for warning in seen.programs.exposed(&seen.call) {
+        found.add(Problem, warning, CLOSE);
+    }
+    for note in status::open(&seen.call) {
+        let advice =
+            if note.contains(TLS_PAGE) { "See docs/operate/tls.md#make-certificates." } else { CLOSE };
+        found.add(Warning, note, advice);
+    }
+    found.pages(&seen.gateways);
+    let known = &seen.programs.all.gateways;
+    for source in &seen.gateways {
+        let Ok(read) = &source.read else { continue };
+        let is_said =
+            known.iter().any(|known| known.exposed && known.connected && source.name() == Some(&known.name));
+        if !is_said && found.positive(&source.who, &read.page, "holdfast_gateway_access_open").is_some() {
+            let text = "Access is open: its metrics, its pages and Envoy's port need no credential.";
+            found.add_of(&source.who, if read.is_local { Warning } else { Problem }, text, CLOSE);
+        }
+    }
+}
+
+fn usage(seen: &Seen, found: &mut Findings) {
+    // All members have the same book. The one that has applied the most speaks for them.
+    let pages = seen.nodes.iter().filter_map(|source| Some((source.who.as_str(), source.page()?)));
+    match pages.max_by_key(|(_, page)| page.value("holdfast_applied_index").unwrap_or(0.0) as u64) {
+        None => drop(found.pages(&seen.nodes)),
+        Some((who, page)) => {
+            let age_s = found.value(who, page, "holdfast_usage_unknown_age_seconds").unwrap_or(0.0);
+            let unknown = page.value_with("holdfast_reservations_open", "state", "USAGE_UNKNOWN");
+            if let Some(unknown) = unknown.filter(|unknown| *unknown > 0.0) {
+                let text = format!(
+                    "Reservations with unknown usage hold capacity: {unknown}, the oldest for {}.",
+                    seconds(age_s)
+                );
+                let advice = "`holdfast unknown list` shows them (docs/operate/runbook.md#unknown-usage).";
+                found.add(if age_s > UNKNOWN_AGE_MAX_S { Problem } else { Warning }, text, advice);
+            }
+            // Earlier releases have no disputes.
+            if let Some(disputes) = page.value("holdfast_disputes").filter(|disputes| *disputes > 0.0) {
+                let advice = "`holdfast disputed list` shows them (docs/operate/runbook.md#disputed-usage).";
+                found.add(Problem, format!("Disputes wait for a decision: {disputes}."), advice);
+            }
+        }
+    }
+    for (who, page) in found.pages(&seen.gateways) {
+        let age_s = found.value(who, page, "holdfast_gateway_unknown_age_seconds");
+        if let Some(age_s) = age_s.filter(|age_s| *age_s > UNSETTLED_AGE_MAX_S) {
+            let text =
+                format!("The ledger does not know the end of an operation that is {} old.", seconds(age_s));
+            found.add_of(who, Problem, text, "See docs/operate/alerts.md#holdfastgatewayunsettled.");
+        }
+        if let Some(lost) = page.value("holdfast_gateway_reports_lost_total").filter(|lost| *lost > 0.0) {
+            let text = format!("Reports of usage were not booked since its start: {lost}.");
+            found.add_of(who, Warning, text, "See docs/operate/alerts.md#holdfastgatewayreportslost.");
+        }
+    }
+}

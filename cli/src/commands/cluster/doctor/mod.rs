@@ -1,0 +1,50 @@
+//! `holdfast doctor`: checks a running cluster and its gateways, and says what to do about each finding.
+//!
+//! It judges what `status` shows, and the metrics that the alerts read. None of this needs a quorum.
+
+mod checks;
+mod findings;
+mod page;
+mod sources;
+
+use self::findings::Report;
+use self::sources::{Source, Url};
+use super::programs::Programs;
+use crate::failure::{Failure, Outcome};
+use crate::roll_call::RollCall;
+use crate::settings::Settings;
+
+/// Options of `doctor`.
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Exit code 1: there is a problem, or a check could not be made. Warnings alone give 0."
+)]
+pub struct Args {
+    /// Also check this gateway, and send it your credential, for example https://gw-1.my.internal:8080; can be repeated
+    #[arg(long = "gateway", value_name = "URL", value_delimiter = ',', value_parser = Url::parse)]
+    gateways: Vec<Url>,
+}
+
+/// Everything that the checks look at.
+struct Seen {
+    call: RollCall,
+    programs: Programs,
+    nodes: Vec<Source>,
+    gateways: Vec<Source>,
+    /// A sentence about the end of the caller's own certificate.
+    own_certificate: Option<String>,
+}
+
+/// Makes all checks. Fails if one finds a problem or could not be made.
+pub async fn run(settings: &Settings, args: Args) -> Outcome {
+    let call = RollCall::take(settings).await?;
+    let programs = Programs::ask(settings, &call).await?;
+    let reader = sources::Reader::new(settings)?;
+    let (nodes, gateways) =
+        tokio::join!(reader.nodes(&call), reader.gateways(&args.gateways, &programs.all.gateways));
+    let own_certificate = settings.certificates()?.and_then(|own| own.notice());
+    let seen = Seen { call, programs, nodes, gateways, own_certificate };
+    let report = Report::of(&seen, &checks::ALL);
+    settings.output.show(&report.document(&seen), || report.text(&seen))?;
+    report.summary().map_or(Ok(()), |summary| Err(Failure::failed(format!("doctor: {summary}"))))
+}

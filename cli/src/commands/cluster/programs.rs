@@ -1,0 +1,57 @@
+//! What each member knows of the programs that run: its own rules version, and the gateways that follow its events.
+
+use std::collections::BTreeMap;
+
+use futures_util::future::join_all;
+use holdfast_proto::json::{exposed_gateway, exposed_member};
+use holdfast_proto::v1;
+
+use crate::calls;
+use crate::failure::{Failure, Outcome};
+use crate::roll_call::RollCall;
+use crate::settings::Settings;
+
+/// The answers of the members that are present.
+pub struct Programs {
+    /// All answers together. Each gateway is there once.
+    pub all: v1::UpgradeStatusResponse,
+    /// The members that gave none, and why.
+    pub failed: Vec<(u64, Failure)>,
+}
+
+impl Programs {
+    /// Asks each member itself. One of an earlier release would drop the fields that it does not know from the others' answers.
+    pub async fn ask(settings: &Settings, call: &RollCall) -> Outcome<Programs> {
+        let client = calls::client(settings)?;
+        let asked = call.present().map(|(member, _)| {
+            let pinned = calls::at_member(&client, &member.client_address, settings.deadline);
+            async move { (member.id, pinned.own_upgrade_status().await) }
+        });
+        let (mut all, mut failed) = (v1::UpgradeStatusResponse::default(), Vec::new());
+        let mut gateways = BTreeMap::new();
+        for (id, answer) in join_all(asked).await {
+            match answer {
+                Err(error) => failed.push((id, calls::failure("upgrade status", error))),
+                Ok(own) => {
+                    all.rules_version = all.rules_version.max(own.rules_version);
+                    all.newest = all.newest.max(own.newest);
+                    all.members.extend(own.members);
+                    for gateway in own.gateways {
+                        let key = (gateway.name.clone(), gateway.address.clone());
+                        if gateway.connected || !gateways.contains_key(&key) {
+                            gateways.insert(key, gateway);
+                        }
+                    }
+                }
+            }
+        }
+        all.gateways = gateways.into_values().collect();
+        Ok(Programs { all, failed })
+    }
+
+    /// A warning for each member and gateway that other machines can use without a credential.
+    pub fn exposed(&self, call: &RollCall) -> Vec<String> {
+        let members = call.present().filter_map(|(member, present)| exposed_member(member, &present.status));
+        members.chain(self.all.gateways.iter().filter_map(exposed_gateway)).collect()
+    }
+}
