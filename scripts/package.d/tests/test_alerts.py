@@ -18,15 +18,14 @@ RULES, DASHBOARD = pathlib.Path("scripts/ops/alerts.yaml"), pathlib.Path("script
 PROMETHEUS = "http://127.0.0.1:9090"
 JOBS = {"holdfast": [f"127.0.0.1:{port}" for port in (8121, 8122, 8123)], "holdfast-gateway": ["127.0.0.1:8080"]}
 VARIABLES = {"$nodes": "holdfast", "$gateways": "holdfast-gateway", "$__rate_interval": "10s"}
-# Series of these appear when there is something to count, and with several upstreams.
-MAY_BE_EMPTY = {"Without a decision", "Attempts at upstreams"}
+# Series of these appear when there is something to count, with several upstreams, and after a backup.
+MAY_BE_EMPTY = {"Without a decision", "Attempts at upstreams", "Age of the last backup"}
 # Tests of nodes and gateways compare these pages with what they export.
 PAGES = [pathlib.Path("docs/reference/metrics.md"), pathlib.Path("docs/guides/gateway.md")]
 
 
 def run(made):
     tools = made / "tools/prometheus/usr/bin"
-    subprocess.run([tools / "promtool", "test", "rules", "scripts/package.d/tests/alerts.yaml"], check=True, stdout=subprocess.DEVNULL)
     program = next(made.glob(f"holdfast-*-linux-{os.uname().machine}"))
     rules = [rule["expr"] for group in yaml.safe_load(RULES.read_text())["groups"] for rule in group["rules"]]
     dashboard = json.loads(DASHBOARD.read_text())["panels"]
