@@ -134,6 +134,9 @@ fn a_shard_is_issued_signed_checked_and_closed_once() {
     let found = close(&ids[3], &["--actual", "tokens=1"]);
     assert_eq!(found.document()["back"], json!({"tokens": 9}));
 
+    let metrics = crate::common::http::send(&node.http, "GET", "/metrics", &[], "").body;
+    assert!(metrics.contains("\nholdfast_shards_open 2\n"), "two of four are closed: {metrics}");
+
     // The budget of another limiter.
     let budget = ["shard", "issue", "--limiter", "old", "--tenant", "acme", "--route", "chat"];
     let too_much = node.ask(&[&budget[..], &["--amount", "tokens=1000"]].concat());

@@ -4,6 +4,7 @@ mod backup;
 mod backup_usage;
 mod clocks;
 mod disks;
+mod doctor;
 mod machine;
 mod members;
 mod page;
