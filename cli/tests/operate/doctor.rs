@@ -228,6 +228,10 @@ fn status_and_doctor_warn_of_what_is_open_to_the_network() {
     let get = |address: String, path| http::send(&address, "GET", path, &[("authorization", &bearer)], "");
     assert_eq!(get(gateways[1].port.address(), "/api/admin/cluster").document()["notes"], warnings);
 
+    let warns = |at: usize| get(gateways[at].port.address(), "/readyz").body.contains("open to the network");
+    eventually("the gateway is ready", || warns(0).then_some(()).ok_or_else(String::new));
+    assert!(!warns(1) && !warns(2));
+
     let page = get(port.address(), "/metrics").body + &get(gateways[0].port.address(), "/metrics").body;
     let value = |name: &str| -> u64 {
         let line =

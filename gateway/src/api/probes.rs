@@ -27,10 +27,10 @@ pub(super) async fn ready(State(api): State<Arc<JsonApi>>) -> Response {
     let why = match api.admission.policy() {
         _ if api.leaving.is_cancelled() => "the gateway is stopping",
         None => refusal.unwrap_or("the gateway has not read the plan yet"),
-        Some(_) if api.reach.is_reachable() => return format!("ok\n{}", clock_note(&api)).into_response(),
+        Some(_) if api.reach.is_reachable() => return format!("ok\n{}", warnings(&api)).into_response(),
         Some(policy) if has_open_route(&policy) || api.shards.can_admit() => {
             let only = "only open routes and emergency shards admit requests";
-            return format!("ok\n{away}; {only}\n{}", clock_note(&api)).into_response();
+            return format!("ok\n{away}; {only}\n{}", warnings(&api)).into_response();
         }
         Some(_) => away,
     };
@@ -39,6 +39,12 @@ pub(super) async fn ready(State(api): State<Arc<JsonApi>>) -> Response {
 
 fn has_open_route(policy: &Policy) -> bool {
     policy.plan().routes.iter().any(|route| route.on_unavailable == OnUnavailable::Open)
+}
+
+/// The further lines of a gateway that is ready.
+fn warnings(api: &JsonApi) -> String {
+    let open = "this gateway is open to the network: its metrics, its pages and Envoy's port need no credential (access.mode)\n";
+    clock_note(api) + if api.config.is_exposed() { open } else { "" }
 }
 
 /// A line about a wrong clock. Empty if the clock is right, or if the ledger has not told its time yet.

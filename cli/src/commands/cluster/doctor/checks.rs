@@ -120,7 +120,7 @@ fn gateways(seen: &Seen, found: &mut Findings) {
     for source in &seen.gateways {
         if let Some(why) = source.read.as_ref().ok().and_then(|read| read.unready.as_ref()) {
             let advice = "Its log says why (docs/operate/alerts.md#holdfastgatewaywithoutledger).";
-            found.add_of(&source.who, Problem, format!("It is not ready: {why}."), advice);
+            found.add_of(&source.who, Problem, format!("Its /readyz says: {why}."), advice);
         }
     }
     for (who, page) in found.pages(&seen.gateways) {

@@ -72,7 +72,7 @@ pub struct Source {
 /// What an HTTP port has answered.
 pub struct Read {
     pub page: Page,
-    /// Why it does not serve, according to `/readyz`.
+    /// Why it does not serve all routes, according to `/readyz`.
     pub unready: Option<String>,
     /// Whether it has answered on a loopback address.
     pub is_local: bool,
@@ -218,7 +218,9 @@ impl<'a> Reader<'a> {
         if page.value(sign).is_none() {
             return Err(failed(format!("/metrics answers {status}, without {sign}")));
         }
-        let unready = (!ready.is_success()).then(|| one_line(said.trim()));
+        // A gateway without the ledger is still ready if a route can do without it.
+        let trouble = said.lines().find(|line| !ready.is_success() || line.contains("only open routes"));
+        let unready = trouble.map(one_line);
         Ok(Read { page, unready, is_local: is_loopback(&url.address) })
     }
 }
