@@ -40,8 +40,8 @@ const BACKUP_AGE_MAX_S: f64 = 25.0 * 3_600.0;
 /// With a schedule: how long a backup may take, beyond two intervals.
 const BACKUP_GRACE_S: f64 = 600.0;
 
-/// Every sentence of a member about its certificates names this page.
-const TLS_PAGE: &str = "docs/operate/tls.md";
+/// Every sentence of a member about its certificates names this page. Earlier releases have it in another folder.
+const TLS_PAGE: &str = "/tls.md";
 
 fn seconds(seconds: f64) -> String {
     about((seconds.abs() * 1_000.0) as u64)
@@ -234,8 +234,10 @@ fn versions(seen: &Seen, found: &mut Findings) {
         programs.entry(present.status.version.clone()).or_default().push(format!("node {}", member.id));
     }
     for (who, page) in found.pages(&seen.gateways) {
-        let version = page.label(GATEWAY_BUILD, "version").map_or("an earlier release".to_owned(), one_line);
-        programs.entry(version).or_default().push(who.to_owned());
+        if let Some(version) = found.value(who, page, GATEWAY_BUILD).and(page.label(GATEWAY_BUILD, "version"))
+        {
+            programs.entry(one_line(version)).or_default().push(who.to_owned());
+        }
         if found.positive(who, page, "holdfast_gateway_plan_unreadable").is_some() {
             let text = "It cannot read the plan in force, and follows an older one.";
             found.add_of(who, Problem, text, "Start it with the program that the nodes have.");
