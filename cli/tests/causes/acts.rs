@@ -82,8 +82,8 @@ fn case_250_acts_have_names_and_removed_members_end_cleanly() {
     site.done(at, &kim, "snapshot save first.backup");
 
     let json = ["--join", "--set", "log_format=json"];
-    let (two, three) = (site.node(&second, &[&first], &json), site.node(&third, &[&first], &["--join"]));
-    let four = site.node(&fourth, &[&first], &json);
+    let (two, three) = (site.node(&second, &[], &json), site.node(&third, &[], &["--join"]));
+    let four = site.node(&fourth, &[], &json);
     site.done(at, &kim, &format!("member add 2 --peer {} --learner", second.peer));
     site.done(at, &lee, "member promote 2");
     site.done(at, &kim, &format!("member add 3 --peer {}", third.peer));
@@ -96,7 +96,7 @@ fn case_250_acts_have_names_and_removed_members_end_cleanly() {
     // This member is down while it is removed.
     check_text(&three.kill());
     site.done(at, &kim, &format!("member replace 3 --with 4 --peer {}", fourth.peer));
-    let (code, log) = site.node(&third, &[&first], &[]).ended();
+    let (code, log) = site.node(&third, &[], &[]).ended();
     assert!(log.lines().last().unwrap().contains("stopped for good: node 3 was removed"), "{log}");
     assert!(code == Some(0) && !log.contains("ERROR"), "{code:?}: {log}");
     check_text(&log);
@@ -105,7 +105,7 @@ fn case_250_acts_have_names_and_removed_members_end_cleanly() {
 
     check_json(&four.kill());
     let moved = Place::new(4);
-    let four = site.node(&moved, &[&first], &json[1..]);
+    let four = site.node(&moved, &[], &json[1..]);
     until_says(&["MEMBER_MOVED", &moved.peer, "by node-4"], || site.done(at, &kim, "events"));
     site.done(at, &lee, "member move-leader 2");
     site.done(at, &lee, "member remove 4");

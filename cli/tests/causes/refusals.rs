@@ -101,7 +101,7 @@ fn case_249_a_refusal_is_no_lost_quorum() {
     let site = Site::new("test");
     let sign = |role, name| site.sign(role, name, Validity::days(1));
     let (cert, lost) = (sign(Role::Admin, "kim"), sign(Role::Admin, "eve"));
-    site.authority.revoke(std::slice::from_ref(&lost)).unwrap();
+    site.revoke(&lost);
     let kim = ["--cacert", "ca.pem", "--cert", &cert];
     let places = [1, 2, 3].map(Place::new);
     let [one, two, three] =
@@ -172,14 +172,14 @@ fn case_249_a_refusal_is_no_lost_quorum() {
         until_says(&["200"], || gateway.ask("GET", "/api/admin/tenants", &admin, "").status.to_string());
     }
     site.done(at, &kim, "key remove edge");
-    site.authority.revoke(&[site.path().join("gateway-certified.pem").display().to_string()]).unwrap();
+    site.revoke("gateway-certified.pem");
     keyed.check_refused(&admin, &tenant, "the credential is not valid");
     certified.check_refused(&admin, &tenant, "it is revoked");
     check_text(&keyed.process.kill());
     check_text(&certified.process.kill());
 
     // The members refuse one of them.
-    site.authority.revoke(&[site.path().join("node-3.pem").display().to_string()]).unwrap();
+    site.revoke("node-3.pem");
     let cause = "refused this program's certificate: it is revoked";
     three.logs(&["TLS with the member at", cause]);
     until_says(&["Node 3: TLS with the member at", cause], || site.done(at, &kim, "status"));

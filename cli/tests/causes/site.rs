@@ -65,6 +65,15 @@ impl Site {
         issued.cert.display().to_string()
     }
 
+    /// Revokes the certificate in a file. Its holder keeps the key, which the authority would delete.
+    pub fn revoke(&self, cert: impl AsRef<Path>) {
+        let cert = self.path().join(cert);
+        let files =
+            [cert.with_extension("key"), cert.clone()].map(|file| (std::fs::read(&file).unwrap(), file));
+        self.authority.revoke(&[cert.display().to_string()]).unwrap();
+        files.iter().for_each(|(bytes, file)| std::fs::write(file, bytes).unwrap());
+    }
+
     /// The keys of a configuration with a new certificate.
     pub fn tls(&self, role: Role, name: &str) -> String {
         let cert = PathBuf::from(self.sign(role, name, Validity::days(90)));
