@@ -23,7 +23,7 @@ const COMMANDS: [&str; 9] = [
     "audit",
     "events",
     "plan apply plan.yaml",
-    "reserve acme --route chat.generate --tokens 1",
+    "reserve acme --route chat.generate --amount tokens=1",
     "snapshot save never.backup",
     "upgrade status",
     "usage verify",
