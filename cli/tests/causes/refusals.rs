@@ -75,15 +75,16 @@ impl Gateway {
     }
 
     /// Checks that every door names the cause, and that none blames the caller's key.
-    fn check_refused(&self, admin: &str, tenant: &str, logged: &str) {
+    fn check_refused(&self, admin: Option<&str>, tenant: &str, logged: &str) {
         let cause = "refuses the certificate or the key of this gateway";
         self.until_ready_says(cause);
         self.process.logs(&[cause, logged]);
-        for reply in [
+        let replies = [
             self.ask("POST", "/v1/chat/completions", tenant, CHAT),
             self.ask("GET", "/api/quota/acme", tenant, ""),
-            self.ask("GET", "/api/admin/tenants", admin, ""),
-        ] {
+        ];
+        let of_admin = admin.map(|admin| self.ask("GET", "/api/admin/tenants", admin, ""));
+        for reply in replies.into_iter().chain(of_admin) {
             assert!(reply.status == 503 && reply.body.contains(cause), "{}: {}", reply.status, reply.body);
         }
     }
@@ -173,8 +174,9 @@ fn case_249_a_refusal_is_no_lost_quorum() {
     }
     site.done(at, &kim, "key remove edge");
     site.revoke("gateway-certified.pem");
-    keyed.check_refused(&admin, &tenant, "the credential is not valid");
-    certified.check_refused(&admin, &tenant, "it is revoked");
+    // The admin API calls with its caller's key, so it may go on without the gateway's.
+    keyed.check_refused(None, &tenant, "the credential is not valid");
+    certified.check_refused(Some(&admin), &tenant, "it is revoked");
     check_text(&keyed.process.kill());
     check_text(&certified.process.kill());
 
