@@ -147,7 +147,7 @@ impl<R: AsyncRuntime> Founding<R> {
         if taken {
             self.shared.fail(format!(
                 "node {} is already a member of the cluster, with another disk than this one ({}). This disk is empty, \
-                 so it must not take part under that id. Give this node a new id, start it with --join, and run \
+                 so it must not take part under that id. Give this node a new id and an empty data directory, start it with --join, and run \
                  `holdfast member replace {0} --with NEW-ID --peer HOST:PORT`",
                 self.shared.me(),
                 self.me.disk_id

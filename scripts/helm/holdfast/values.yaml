@@ -13,7 +13,8 @@ cluster: holdfast
 nodes:
   replicas: 3
   # Pod 0 runs node 1, pod 1 node 2, and so on. If a pod has lost its volume, its node needs a new id, such as {"1": 4} for pod 1. Add
-  # the certificate of node 4 to the secret, upgrade the release, and run `holdfast member replace 2 --with 4 --peer …`.
+  # the certificate of node 4 to the secret, and upgrade the release. If the pod has started with its old id meanwhile, delete it and
+  # its claim. Then run `holdfast member replace 2 --with 4 --peer …`.
   ids: {}
   storage: { size: 20Gi, class: "" }
   resources:

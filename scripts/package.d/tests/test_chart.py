@@ -124,7 +124,7 @@ def play(made, place):
     follow(release, "The last survivor")
     follow(release, "Restore")
     assert used(release) == before > 0
-    assert post(pods[GATEWAY], key, {"input": "Hello"})["status"] == "completed"
+    assert post(pods[GATEWAY], key, {"input": "Hello"})["usage"]["output_tokens"] == 20
     said = "".join(log.read_text() for log in place.glob("*.log"))
     assert "handing leadership over" in said, "the last update has restarted the leader, which hands over first"
 
@@ -155,7 +155,7 @@ def post(gateway, key, body):
 
 
 def used(release):
-    (line,) = json.loads(release.pods["holdfast-0"].ask("quota", "acme", "--json"))["lines"]
+    (line,) = json.loads(release.pods["holdfast-0"].ask("quota", "acme", "--json"))["limits"]
     return line["used"]
 
 
@@ -200,6 +200,7 @@ def lose_a_volume(release):
     release.pods["holdfast-1"].stop()
     shutil.rmtree(release.claim("data-holdfast-1"))
     assert release.start("holdfast-1").process.wait(60) != 0
+    shutil.rmtree(release.claim("data-holdfast-1"))
     release.objects = render(merged(release.values, {"nodes": {"ids": {"1": 4}}}))
     again = release.start("holdfast-1")
     again.wait_for_probe("startupProbe")

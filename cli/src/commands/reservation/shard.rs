@@ -33,7 +33,7 @@ pub enum Command {
         #[arg(long)]
         all: bool,
     },
-    /// Give another limiter a fixed budget during a migration; only its slots are returned
+    /// Give another limiter or cluster a fixed budget; only its slots are returned
     Issue(Issue),
     /// Book the usage of a shard whose gateway does not come back, or correct a usage that was unknown
     Close(Close),
