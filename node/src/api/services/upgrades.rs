@@ -168,6 +168,10 @@ fn gateways_behind(status: &v1::UpgradeStatusResponse) -> impl Iterator<Item = S
                 "a program of the first release at {address} follows events and may be a gateway: stop it, start it \
                  with the newer program, or use --force"
             ),
+            name if !gateway.connected => format!(
+                "the gateway {name} at {address} supports version {supports} and has left less than a minute ago: wait \
+                 if it has the newer program now, or use --force"
+            ),
             name => format!(
                 "the gateway {name} at {address} supports version {supports}: start it with the newer program, or use \
                  --force"
