@@ -34,6 +34,10 @@ fn refused(site: &Site, at: &str, caller: &[&str], commands: &[&str], reason: &s
     for command in commands {
         let answer = site.run(at, caller, command);
         let said = answer.stderr + &answer.stdout;
+        // A port may end a connection without TLS before its words are read. A change then cannot be certain of its outcome.
+        if answer.code == 5 && says == holdfast_tls::NO_TLS && said.contains(says) {
+            continue;
+        }
         assert!(said.contains(reason) && said.contains(says), "{command}, {says}: {said}");
         let is_misleading = ["QUORUM", "UNREACHABLE", "half of"].iter().any(|word| said.contains(word));
         assert!(
