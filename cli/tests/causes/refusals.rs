@@ -171,7 +171,7 @@ fn case_249_a_refusal_is_no_lost_quorum() {
         at,
         &site.tls(Role::Gateway, "good"),
         "",
-        &["--set", "log_format=json"],
+        &["--set=log_format=json", "--set=ledger.deadline_ms=1000"],
     );
     for gateway in [&keyed, &certified, &good] {
         until_says(&["200"], || gateway.ask("GET", "/api/admin/tenants", &admin, "").status.to_string());
@@ -193,6 +193,7 @@ fn case_249_a_refusal_is_no_lost_quorum() {
     // A quorum that is really lost is named too.
     check_text(&three.kill());
     check_text(&two.kill());
+    good.until_ready_says("out of reach");
     until_says(&["has no quorum"], || good.ask("GET", "/api/admin/tenants", &admin, "").body);
     refused(&site, &everywhere, &with(&lost), &["--deadline 1s events", "status"], no, "it is revoked");
     check_text(&one.kill());

@@ -50,6 +50,12 @@ pub(super) struct Call {
     _permit: Permit,
 }
 
+/// How long a call of the ledger may take. In an outage, its cause helps more than a long wait. Some calls need no quorum, so the
+/// ledger is still asked.
+fn patience(api: &JsonApi) -> Duration {
+    if api.reach.is_reachable() { ADMIN_DEADLINE } else { api.reach.deadline.min(ADMIN_DEADLINE) }
+}
+
 impl Call {
     pub(super) async fn read(
         api: Arc<JsonApi>,
@@ -58,7 +64,7 @@ impl Call {
     ) -> Result<Call, Problem> {
         let (mut head, body) = request.into_parts();
         let visitor = head.extensions.get::<Arc<Visitor>>().cloned().ok_or_else(ErrorAnswer::not_found)?;
-        let client = visitor.client(&api.client)?.with_patience(ADMIN_DEADLINE).with_fast_failure();
+        let client = visitor.client(&api.client)?.with_patience(patience(&api)).with_fast_failure();
         let _permit = api.admin_calls.take(visitor.share().as_ref(), 1).map_err(ErrorAnswer::gateway_busy)?;
         let bytes_max = if visitor.reads_all() { ADMIN_DOCUMENT_BYTES_MAX } else { ADMIN_BODY_BYTES_MAX };
         let arrival = Duration::from_millis(api.config.requests.arrival_ms);
@@ -164,7 +170,7 @@ impl Call {
     /// The plan in force. Members and leads may not read it, so show them only names and units. The gateway's copy may be a
     /// moment behind, and an amount must not be read in the unit of an earlier plan.
     pub(super) async fn plan(&self) -> Result<Option<(u64, Arc<Plan>)>, Problem> {
-        let client = self.api.client.with_deadline(ADMIN_DEADLINE).with_fast_failure();
+        let client = self.api.client.with_deadline(patience(&self.api)).with_fast_failure();
         let Some(head) = client.plans().await.map_err(of_call)?.plans.into_iter().next() else {
             return Ok(None);
         };
