@@ -68,6 +68,11 @@ pub fn note_format<C: Configuration>(file: &str, flags: &[Layer]) {
     FORMAT.get_or_init(|| if asked.as_deref() == Some("json") { LogFormat::Json } else { LogFormat::Text });
 }
 
+/// For a command that reads a node's configuration and writes no log: `log_format` does not apply to its errors.
+pub fn keep_text() {
+    FORMAT.get_or_init(|| LogFormat::Text);
+}
+
 /// Whether this process writes a log in JSON.
 pub fn is_json() -> bool {
     FORMAT.get() == Some(&LogFormat::Json)

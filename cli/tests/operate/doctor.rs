@@ -142,9 +142,19 @@ fn doctor_passes_a_closed_cluster_with_tls_and_then_finds_what_goes_wrong() {
     let well = until(
         || observer(doctor),
         &[("quorum warning", "cannot lose")],
-        |report| checks(report, "ok").len() == 10,
+        |report| checks(report, "ok").len() == 11,
     );
     assert_eq!((&well["ok"], &well["of"]), (&json!(true), &json!(["node 1", "gateway gw-1"])));
+
+    // The benchmark reaches this gateway too, and is asked for a key.
+    let bench = format!(
+        "--cacert ca.pem bench --http https://{} --clients 1 --seconds 1 --warm-up-ms 0",
+        secure.port.address()
+    );
+    eventually("the gateway answers the benchmark", || {
+        let said = run(folder, &bench).stderr;
+        said.contains("errors: 401").then_some(()).ok_or(said)
+    });
 
     // Anybody who follows events can pass for a gateway. So one without TLS gets the key only if the operator names it.
     let plain = Gateway::start(folder, "gw-2", "127.0.0.1", node.address(), &to_ledger);
@@ -170,7 +180,11 @@ fn doctor_passes_a_closed_cluster_with_tls_and_then_finds_what_goes_wrong() {
     let reserved: Vec<_> =
         (0..13).map(|_| admin("reserve acme --route chat --amount tokens=1 --hold-ttl 5m")).collect();
     admin(&format!("start {} --operation lost", reserved[12]["id"].as_str().unwrap()));
+    std::fs::write(folder.join("gw-1.toml"), "slotz = 3").unwrap();
+    let hang_up = format!("kill -HUP {}", secure.child.id());
+    assert!(std::process::Command::new("sh").args(["-c", &hang_up]).status().unwrap().success());
     let wanted = [
+        ("reloads problem gateway gw-1", "has failed"),
         ("gateways warning gateway gw-2", "has left"),
         ("certificates problem", "Node 1: The certificate"),
         ("certificates problem gateway gw-1", "certificate for the ledger ends in"),

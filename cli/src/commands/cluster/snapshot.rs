@@ -16,7 +16,7 @@ use tempfile::NamedTempFile;
 
 use super::survivor;
 use crate::calls;
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Failure, Kind, Outcome};
 use crate::output::{Rows, grouped, put_u64};
 use crate::service;
 use crate::settings::Settings;
@@ -183,7 +183,13 @@ async fn receive(
     partial: &mut NamedTempFile,
     bar: &ProgressBar,
 ) -> Outcome<v1::BackupProgress> {
-    let failed = |error| calls::failure("snapshot save", error);
+    let failed = |error| {
+        let mut failure = calls::failure("snapshot save", error);
+        if let (Kind::Unavailable, Some(advice)) = (failure.kind, &mut failure.advice) {
+            advice.push_str(" If the quorum is lost for good, stop a member and use --data-dir.");
+        }
+        failure
+    };
     let backup = if with_usage { client.backup_with_usage().await } else { client.backup().await };
     let mut backup = backup.map_err(failed)?;
     while let Some(bytes) = backup.next().await.map_err(failed)? {
@@ -212,6 +218,7 @@ fn status(settings: &Settings, path: &Path) -> Outcome {
 
 fn restore(settings: &Settings, args: RestoreArgs) -> Outcome {
     let RestoreArgs { file, config, set, if_needed } = args;
+    crate::logs::keep_text();
     let Some(config) = service::configuration::<NodeConfig>(settings, config.as_deref(), set, false)? else {
         return Ok(());
     };

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_ledger::ids::{RouteName, UserId};
+use holdfast_tls::{Connector, Protocol, Server};
 use hyper::header::HeaderValue;
 
 use crate::bench::{self, Asks, Chat, Mix, Plan, Process, Target};
@@ -41,8 +42,8 @@ pub struct Args {
     /// With --dev: number of nodes
     #[arg(long, requires = "dev", default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=9))]
     nodes: u16,
-    /// Send chat completions to the gateway at HOST:PORT. With --dev give no address: it starts a gateway and a stand-in for
-    /// the model
+    /// Send chat completions to the gateway at HOST:PORT, or https://HOST:PORT. With --dev give no address: it starts a gateway
+    /// and a stand-in for the model
     #[arg(long, value_name = "HOST:PORT", group = "door")]
     #[arg(conflicts_with_all = ["mix", "storm", "gateways", "batch", "route"])]
     http: Option<Option<String>>,
@@ -130,13 +131,11 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
                 format!("{flag} needs the address HOST:PORT of a gateway; with --dev it takes none");
             return Err(Failure::usage(problem));
         }
-        Some(address) => Some(Target {
-            address: address.unwrap_or_default(),
-            tls: None,
-            keys: args.keys.as_deref().map_or(Ok(Arc::default()), keys)?,
-            asks,
-            chat: chat.body(args.stream).into(),
-        }),
+        Some(address) => {
+            let (address, tls) = gateway_at(settings, &address.unwrap_or_default())?;
+            let keys = args.keys.as_deref().map_or(Ok(Arc::default()), keys)?;
+            Some(Target { address, tls, keys, asks, chat: chat.body(args.stream).into() })
+        }
     };
     let (clients_default, gateways) =
         if target.is_some() { (HTTP_CLIENTS_DEFAULT, 1) } else { (CLIENTS_DEFAULT, args.gateways) };
@@ -201,16 +200,32 @@ async fn measure(
     }
 }
 
+/// The HOST:PORT of a gateway, and its connector if the address begins with `https://`.
+fn gateway_at(settings: &Settings, given: &str) -> Outcome<(String, Option<Connector>)> {
+    let given = given.trim_end_matches('/');
+    let Some(address) = given.strip_prefix("https://") else {
+        return Ok((given.trim_start_matches("http://").to_owned(), None));
+    };
+    let Some(certificates) = settings.certificates()? else {
+        return Err(
+            Failure::usage(format!("{given} has TLS")).advise("Pass its authority with --cacert FILE.")
+        );
+    };
+    let connector = Connector::new(&certificates, Server::Gateway, Protocol::Http1);
+    Ok((address.to_owned(), Some(connector.map_err(|error| Failure::failed(error.to_string()))?)))
+}
+
 async fn report(settings: &Settings, plan: &Plan) -> Outcome {
     let report = bench::measure(plan).await?;
     settings.output.show(&report.document(), || report.text())?;
     if report.tally.operations == 0 {
         let kinds: Vec<&str> = report.tally.errors.keys().copied().collect();
-        let advice = match kinds.contains(&"413") {
-            true => "Use a smaller --prompt-bytes, or raise requests.body_bytes_max of the gateway.",
-            false => {
-                "Check that the plan in force has the route. `holdfast plan apply scripts/plans/bench.yaml` applies one with it."
-            }
+        let advice = if kinds.contains(&"413") {
+            "Use a smaller --prompt-bytes, or raise requests.body_bytes_max of the gateway."
+        } else if plan.target.is_some() {
+            "Check that the plan in force has the route. If the gateway has TLS, give https://HOST:PORT and --cacert."
+        } else {
+            "Check that the plan in force has the route. For a cluster that only serves tests, scripts/plans/bench.yaml has it."
         };
         return Err(
             Failure::failed(format!("no command succeeded; errors: {}", kinds.join(", "))).advise(advice)

@@ -14,7 +14,7 @@ use crate::output::grouped;
 use crate::show::{about, at_ms, one_line};
 
 /// All checks, in the order of the output.
-pub const ALL: [Check; 11] = [
+pub const ALL: [Check; 12] = [
     ("quorum", quorum),
     ("gateways", gateways),
     ("metrics", metrics),
@@ -22,6 +22,7 @@ pub const ALL: [Check; 11] = [
     ("disks", disks),
     ("certificates", certificates),
     ("versions", versions),
+    ("reloads", reloads),
     ("backups", backups),
     ("ceilings", ceilings),
     ("access", access),
@@ -73,7 +74,14 @@ fn quorum(seen: &Seen, found: &mut Findings) {
                 found.add(Unchecked, &failure.problem, advice);
             }
             Err(failure) => {
-                let advice = "Start it. If its disk is lost, replace it (docs/operate/runbook.md#replace-a-dead-node).";
+                let advice = match call.leader() {
+                    Some(_) => {
+                        "Start it. If its disk is lost, replace it (docs/operate/runbook.md#replace-a-dead-node)."
+                    }
+                    None => {
+                        "Start it. If most disks are lost, see docs/operate/backups.md#the-last-survivor."
+                    }
+                };
                 found.add(Problem, &failure.problem, advice);
             }
             Ok(present) if present.leader.is_none() && call.leader().is_some() => {
@@ -265,6 +273,23 @@ fn versions(seen: &Seen, found: &mut Findings) {
             all.rules_version, all.newest
         );
         found.add(Warning, text, "Run `holdfast upgrade finish` when you no longer want to go back.");
+    }
+}
+
+fn reloads(seen: &Seen, found: &mut Findings) {
+    for (sources, prefix) in [(&seen.nodes, "holdfast"), (&seen.gateways, "holdfast_gateway")] {
+        for (who, page) in found.pages(sources) {
+            // Earlier releases do not reload.
+            if page.value(&format!("{prefix}_config_last_reload_successful")).is_some_and(|is| is < 1.0) {
+                let text = "Its last reload has failed, and its next start may fail too.";
+                found.add_of(
+                    who,
+                    Problem,
+                    text,
+                    "Its log says why (docs/operate/alerts.md#holdfastreloadfailed).",
+                );
+            }
+        }
     }
 }
 
