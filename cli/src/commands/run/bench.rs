@@ -42,7 +42,7 @@ pub struct Args {
     /// With --dev: number of nodes
     #[arg(long, requires = "dev", default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=9))]
     nodes: u16,
-    /// Send chat completions to the gateway at HOST:PORT, or https://HOST:PORT. With --dev give no address: it starts a gateway
+    /// Send chat completions to the gateway at HOST:PORT, or `https://HOST:PORT`. With --dev give no address: it starts a gateway
     /// and a stand-in for the model
     #[arg(long, value_name = "HOST:PORT", group = "door")]
     #[arg(conflicts_with_all = ["mix", "storm", "gateways", "batch", "route"])]

@@ -20,7 +20,7 @@ use crate::settings::Settings;
     after_help = "Exit code 1: there is a problem, or a check could not be made. Warnings alone give 0."
 )]
 pub struct Args {
-    /// Also check this gateway, and send it your credential, for example https://gw-1.my.internal:8080; can be repeated
+    /// Also check this gateway, and send it your credential, for example `https://gw-1.my.internal:8080`; can be repeated
     #[arg(long = "gateway", value_name = "URL", value_delimiter = ',', value_parser = Url::parse)]
     gateways: Vec<Url>,
 }
