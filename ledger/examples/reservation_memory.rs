@@ -20,6 +20,7 @@ use support::{Run, count_asked, live, request, resident_bytes};
 
 const ENTRY: usize = 1024;
 
+/// The cache has the paths of all these users.
 pub const FEW_USERS: u64 = 1_000;
 /// The users come in turn, so the cache has lost nearly every path when it is needed again.
 const MANY_USERS: u64 = 2 * PATHS_MAX as u64;
