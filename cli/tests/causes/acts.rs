@@ -107,6 +107,8 @@ fn case_250_acts_have_names_and_removed_members_end_cleanly() {
     let moved = Place::new(4);
     let four = site.node(&moved, &[], &json[1..]);
     until_says(&["MEMBER_MOVED", &moved.peer, "by node-4"], || site.done(at, &kim, "events"));
+    // Node 2 may have won an election. A call that moves nothing is no act.
+    site.done(at, &kim, "member move-leader 1");
     site.done(at, &lee, "member move-leader 2");
     site.done(at, &lee, "member remove 4");
     let (code, log) = four.ended();

@@ -36,8 +36,9 @@ impl Lost {
         node.stop();
         let node = site.start(&[]);
         (0..2).for_each(|_| settle(&node));
-        let saved = node.ask(&[&["snapshot", "save", backup.to_str().unwrap()], flags].concat()).document();
+        // The backup's own event is the first row that it does not have.
         let rows = page(&node, None).unwrap().rows;
+        let saved = node.ask(&[&["snapshot", "save", backup.to_str().unwrap()], flags].concat()).document();
         let count = (!flags.is_empty()).then_some(rows.len() as u64);
         assert_eq!(saved["usage_rows"].as_u64(), count, "{saved}");
         assert_eq!(saved["bytes"], backup.metadata().unwrap().len(), "{saved}");

@@ -275,7 +275,7 @@ fn without_a_quorum_doctor_calls_nothing_fine_that_it_could_not_check() {
         |report| {
             checks(report, "problem") == ["backups"]
                 && checks(report, "warning") == ["access"]
-                && checks(report, "ok").len() == 9
+                && checks(report, "ok").len() == 10
         },
     );
     assert_eq!(dev.ask(&["status"]).document()["warnings"], json!([]));

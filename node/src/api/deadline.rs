@@ -96,7 +96,7 @@ mod tests {
         let now = Instant::now();
         let at = of_call(&metadata("20m"), Duration::from_secs(5)).unwrap();
         assert!(
-            at < now + Duration::from_millis(20) && at > now + Duration::from_millis(10),
+            at < Instant::now() + Duration::from_millis(20) && at > now + Duration::from_millis(10),
             "{:?}",
             at - now
         );
