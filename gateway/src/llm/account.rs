@@ -3,6 +3,8 @@
 //! Providers send them with any status, also with 200, and some tell them from a caller's mistakes only by their message. A message
 //! may repeat what the caller wrote, so it is compared with the request.
 
+use std::sync::LazyLock;
+
 use bytes::Bytes;
 use memchr::memmem;
 use serde_json::{Value, json};
@@ -131,7 +133,8 @@ fn may_have_error(answer: &[u8]) -> bool {
 /// Whether JSON has the text `"error"`, other than as a member that is null. Quick enough for every event.
 fn names_error(json: &[u8]) -> bool {
     const NAME: &[u8] = b"\"error\"";
-    memmem::find_iter(json, NAME).any(|at| {
+    static FINDER: LazyLock<memmem::Finder<'_>> = LazyLock::new(|| memmem::Finder::new(NAME));
+    FINDER.find_iter(json).any(|at| {
         let value = json[at + NAME.len()..].trim_ascii_start().strip_prefix(b":");
         !value.is_some_and(|value| value.trim_ascii_start().starts_with(b"null"))
     })

@@ -1,5 +1,7 @@
 //! Reads the events of a stream while they pass through, unchanged.
 
+use std::borrow::Cow;
+
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
@@ -125,8 +127,10 @@ impl Seen {
             self.done = true;
             return true;
         }
+        // One check of the whole event is quicker than one for each of its strings.
+        let text = str::from_utf8(&data).map_or_else(|_| String::from_utf8_lossy(&data), Cow::from);
         // An event that the gateway cannot read is left to the client.
-        let Ok(chunk) = serde_json::from_slice::<Event<'_>>(&data) else {
+        let Ok(chunk) = serde_json::from_str::<Event<'_>>(&text) else {
             // Some providers keep the connection alive with other data.
             self.has_unread |= data.trim_ascii_start().starts_with(b"{");
             return true;
@@ -303,6 +307,13 @@ mod tests {
         assert!(seen.look(end) && seen.done && seen.is_over);
         assert_eq!(seen.response.as_deref(), Some("resp_1"));
         assert_eq!(seen.usage.map(|usage| usage.total), Some(7));
+    }
+
+    #[test]
+    fn a_character_that_is_cut_in_two_does_not_hide_the_usage() {
+        let mut seen = Seen::default();
+        seen.look(b"data: {\"choices\":[{\"text\":\"\xc3\"}],\"usage\":{\"total_tokens\":7}}\n\n");
+        assert_eq!((seen.usage.map(|usage| usage.total), seen.has_unread), (Some(7), false));
     }
 
     #[test]

@@ -188,6 +188,10 @@ impl Charges {
     pub(in crate::llm) fn note_answer(&mut self, told: &Told<'_>) {
         let tier = told.service_tier.and_then(|tier| serde_json::from_str::<&str>(tier.get()).ok());
         self.choose("service_tier", tier);
+        // Most events of a stream have neither.
+        if told.output.is_none() && told.tool_usage.is_none() {
+            return;
+        }
         let mut whole = Charges::default();
         for item in read_as::<Vec<&RawValue>>(told.output) {
             whole.note_item(&read_as(Some(item)));
