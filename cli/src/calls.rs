@@ -134,7 +134,10 @@ fn advice(kind: Kind, answered: &Answered) -> Option<String> {
         }
         // A member answered, so the address is right. Its message says what to do.
         (Kind::Unavailable, ErrorReason::Overloaded) => "Nothing was changed.",
-        (Kind::Unavailable, ErrorReason::NotLeader | ErrorReason::NoLeader | ErrorReason::NoQuorum) => {
+        (Kind::Unavailable, ErrorReason::NotLeader) => {
+            "Nothing was changed. The leader has just changed, or this machine cannot reach it: try again, or see `holdfast status`."
+        }
+        (Kind::Unavailable, ErrorReason::NoLeader | ErrorReason::NoQuorum) => {
             "Nothing was changed. No member leads at the moment: more than half of them must run (`holdfast status`)."
         }
         (Kind::Unavailable, _) => {

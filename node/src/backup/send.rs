@@ -223,7 +223,9 @@ impl Sending {
             return Err(Unsent::Ended("the node stops"));
         }
         match self.parts.try_send(Ok(part(Part::Progress(*progress)))) {
-            Err(mpsc::error::TrySendError::Closed(_)) => Err(Unsent::Ended("the caller has gone")),
+            Err(mpsc::error::TrySendError::Closed(_)) => {
+                Err(Unsent::Ended("its receiver has stopped reading"))
+            }
             Ok(()) | Err(mpsc::error::TrySendError::Full(_)) => Ok(()),
         }
     }
@@ -238,7 +240,7 @@ impl Sending {
                 _ = stop.wait_for(|stop| *stop) => Err(Unsent::Ended("the node stops")),
                 sent = tokio::time::timeout(BACKUP_IDLE, parts.send(next)) => match sent {
                     Ok(Ok(())) => Ok(()),
-                    Ok(Err(_)) => Err(Unsent::Ended("the caller has gone")),
+                    Ok(Err(_)) => Err(Unsent::Ended("its receiver has stopped reading")),
                     Err(_) => Err(Unsent::Ended("the caller reads nothing")),
                 },
             }

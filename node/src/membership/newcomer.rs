@@ -67,7 +67,8 @@ impl<R: AsyncRuntime> NodeHandle<R> {
         let at = new.peer_address;
         let unreachable = |why: &dyn std::fmt::Display| {
             let why = format!(
-                "no node listens for peers at {at} ({why}). Start it there with `holdfast serve --join`"
+                "no node listens for peers at {at} ({why}). Start it there with `holdfast serve --join`, and name its \
+                 port for peers, not that for clients"
             );
             MembershipError::Unreachable(why)
         };

@@ -65,8 +65,8 @@ impl Nemesis<'_> {
             FaultKind::RollingRestart => self.restart_all().await,
             FaultKind::Transfer => {
                 let leader = self.leader().await?;
-                let at = self.client.at(self.cluster.endpoint(leader)).with_deadline(TIMEOUT);
-                // It may be refused, for example because no other node can be reached.
+                let at = self.client.at(self.cluster.endpoint(leader)).with_deadline(CATCH_UP_WAIT);
+                // It may be refused, for example because no other node can be reached. Lasting faults go on while it is tried.
                 drop(at.transfer_leader(0).await);
                 Ok(name(&[leader]))
             }
