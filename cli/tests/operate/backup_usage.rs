@@ -36,9 +36,12 @@ impl Lost {
         node.stop();
         let node = site.start(&[]);
         (0..2).for_each(|_| settle(&node));
-        // The backup's own event is the first row that it does not have.
-        let rows = page(&node, None).unwrap().rows;
         let saved = node.ask(&[&["snapshot", "save", backup.to_str().unwrap()], flags].concat()).document();
+        let rows = eventually("the backup's own event is the first row that it does not have", || {
+            let mut rows = page(&node, None).unwrap().rows;
+            let own = rows.pop_if(|row| Some(row.revision) > saved["revision"].as_u64());
+            if own.is_some() { Ok(rows) } else { Err(format!("{rows:?}")) }
+        });
         let count = (!flags.is_empty()).then_some(rows.len() as u64);
         assert_eq!(saved["usage_rows"].as_u64(), count, "{saved}");
         assert_eq!(saved["bytes"], backup.metadata().unwrap().len(), "{saved}");
