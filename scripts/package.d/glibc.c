@@ -25,6 +25,7 @@ EARLIER("2.2.5", int, pthread_create,
         (pthread_t *thread, const pthread_attr_t *with, void *(*run)(void *), void *argument), (thread, with, run, argument))
 EARLIER("2.2.5", int, pthread_join, (pthread_t thread, void **result), (thread, result))
 EARLIER("2.2.5", int, pthread_detach, (pthread_t thread), (thread))
+EARLIER("2.2.5", int, pthread_mutex_trylock, (pthread_mutex_t *mutex), (mutex))
 EARLIER("2.2.5", int, pthread_key_create, (pthread_key_t *key, void (*end)(void *)), (key, end))
 EARLIER("2.2.5", int, pthread_key_delete, (pthread_key_t key), (key))
 EARLIER("2.2.5", int, pthread_setspecific, (pthread_key_t key, const void *value), (key, value))

@@ -13,6 +13,7 @@ import sys
 import tarfile
 import tempfile
 
+from program import GLIBC_MAX, HERE, glibc_needed
 from test_image import unpack
 
 DOCUMENTS = "usr/share/doc/holdfast"
@@ -29,12 +30,22 @@ def run(program, then):
         if packed.returncode != 0:
             sys.exit(f"scripts/package has failed:\n{packed.stdout}{packed.stderr}")
         made = pathlib.Path(folder, "package")
+        check_glibc(program)
         check_sums(made)
         files = check_package(made, pathlib.Path(folder, "installed"))
         check_parts(made, files)
         check_image(made, pathlib.Path(folder, "image"), files)
         print(f"{len(files)} files in the package; its units, manual, completions and lists of parts are right, and so is the image")
         then(made)
+
+
+def check_glibc(program):
+    """A release gets its later functions from glibc.c. Any build shows which these are, long before a release is linked."""
+    if os.uname().machine != "x86_64":
+        return
+    own = set(re.findall(r"\w+", (HERE / "glibc.c").read_text()))
+    later = {name for version, names in glibc_needed(program) if version > GLIBC_MAX for name in names}
+    assert later <= own, f"add to scripts/package.d/glibc.c: {', '.join(sorted(later - own))}"
 
 
 def check_sums(made):
