@@ -37,11 +37,8 @@ impl Lost {
         let node = site.start(&[]);
         (0..2).for_each(|_| settle(&node));
         let saved = node.ask(&[&["snapshot", "save", backup.to_str().unwrap()], flags].concat()).document();
-        let rows = eventually("the backup's own event is the first row that it does not have", || {
-            let mut rows = page(&node, None).unwrap().rows;
-            let own = rows.pop_if(|row| Some(row.revision) > saved["revision"].as_u64());
-            if own.is_some() { Ok(rows) } else { Err(format!("{rows:?}")) }
-        });
+        let rows = rows_at(&node, &saved);
+        assert_eq!(rows.iter().filter(|row| row.kind() == v1::UsageKind::Settlement).count(), 5);
         let count = (!flags.is_empty()).then_some(rows.len() as u64);
         assert_eq!(saved["usage_rows"].as_u64(), count, "{saved}");
         assert_eq!(saved["bytes"], backup.metadata().unwrap().len(), "{saved}");
@@ -90,6 +87,16 @@ fn settle(node: &Node) {
 fn page(node: &Node, after: Option<v1::UsageCursor>) -> Result<v1::UsagePage, CallError> {
     let request = v1::ListUsageRequest { after, whole: true, ..Default::default() };
     node.with_client(async |client| client.usage_page(request).await)
+}
+
+/// The rows at the time of a backup. Its own event follows them, and so may that of a node's new address.
+fn rows_at(node: &Node, saved: &serde_json::Value) -> Vec<v1::UsageRow> {
+    let revision = saved["revision"].as_u64().unwrap();
+    eventually("a row follows the backup", || {
+        let rows = page(node, None).unwrap().rows;
+        let (within, after): (Vec<_>, Vec<_>) = rows.into_iter().partition(|row| row.revision <= revision);
+        if after.is_empty() { Err(format!("{within:?}")) } else { Ok(within) }
+    })
 }
 
 fn assert_is_clean(node: &Node, members: usize) {
@@ -145,7 +152,7 @@ fn without_them_the_earlier_rows_are_gone() {
     // A backup of this cluster has the rows that it has.
     let again = lost.folder.path().join("again.backup");
     let saved = node.ask(&["snapshot", "save", "--with-usage", again.to_str().unwrap()]).document();
-    assert_eq!(saved["usage_rows"], page(&node, None).unwrap().rows.len(), "{saved}");
+    assert_eq!(saved["usage_rows"], rows_at(&node, &saved).len(), "{saved}");
 }
 
 #[test]
