@@ -51,7 +51,7 @@ impl Place {
              client = {{ listen = {client:?}, advertise = \"\" }}\n\
              peer = {{ listen = {peer:?}, advertise = \"\" }}\n\
              http = {{ listen = {http:?}, advertise = \"\" }}\n\
-             raft = {{ heartbeat_ms = 50, election_ms_min = 200, election_ms_max = 400, clock_bound_ms = 500 }}\n",
+             raft = {{ heartbeat_ms = 100, election_ms_min = 500, election_ms_max = 1000, clock_bound_ms = 500 }}\n",
             members.join(", ")
         );
         let config = folder.join(format!("node-{id}.toml"));
@@ -72,9 +72,12 @@ fn run(member: &Place, command: &str) -> Answer {
     Answer::of(running.output().unwrap())
 }
 
-/// Runs a command of the page that must say this.
+/// Runs a command of the page that must say this. It is repeated while it changes nothing: on a busy machine, members answer late.
 fn check(member: &Place, command: &str, says: &str) {
-    let answer = run(member, command);
+    let answer = eventually(command, || {
+        let answer = run(member, command);
+        if [3, 4].contains(&answer.code) { Err(answer.stderr) } else { Ok(answer) }
+    });
     assert_eq!(answer.code, 0, "{command}: {}", answer.stderr);
     assert!(answer.stdout.contains(says), "{command}: {}", answer.stdout);
 }
