@@ -3,16 +3,48 @@
 use std::collections::BTreeMap;
 
 use holdfast_ledger::rules::RULES_VERSION_FIRST;
-use serde_json::{Map, Value, json};
 
 use super::words::{bytes_hex, unit};
-use super::{put_u64, put_wide};
-use crate::v1;
+use super::{Bare, Counts};
+use crate::{documents, v1};
 
-/// The verdict, the answer of each member, and the problems.
-pub fn audit_document(audited: &[Audited]) -> Value {
-    let problems = audit_problems(audited);
-    json!({"ok": problems.is_empty(), "nodes": audited.iter().map(node_document).collect::<Value>(), "problems": problems})
+documents! {
+    /// The verdict, the answer of each member, and the problems
+    pub struct Audit::of(audited: &[Audited])
+        let problems = audit_problems(audited);
+    {
+        ok: bool = problems.is_empty(),
+        nodes: Vec<NodeAudit> = audited.iter().map(NodeAudit::of).collect(),
+        problems: Vec<String> = problems,
+    }
+
+    pub struct NodeAudit::of(one: &Audited) {
+        ..book: Option<AuditedBook> = one.answer.as_ref().ok().map(AuditedBook::of),
+        node: Bare = Bare(one.node_id),
+        client: String = one.client.clone(),
+        ok: bool = one.answer.as_ref().is_ok_and(|answer| answer.ok),
+        /// Why the member has not answered
+        problem?: Option<String> = one.answer.as_ref().err().cloned(),
+    }
+
+    pub struct AuditedBook::of(answer: &v1::AuditResponse) {
+        digest: String = bytes_hex(&answer.digest),
+        rules_version: u32 = answer.rules_version.max(RULES_VERSION_FIRST),
+        revision: u64 = answer.revision,
+        clock_ms: u64 = answer.clock_ms,
+        generation: u64 = answer.generation,
+        accounts: u64 = answer.accounts,
+        reservations_open: u64 = answer.reservations_open,
+        /// By unit, then by column
+        sums: BTreeMap<String, Counts> =
+            Counts::grouped(answer.sums.iter().map(|sum| (unit(sum.unit), &*sum.column, sum.sum.as_str().into()))),
+        violations: Vec<Violation> = answer.violations.iter().map(Violation::of).collect(),
+    }
+
+    pub struct Violation::of(violation: &v1::Violation) {
+        invariant: String = violation.invariant.clone(),
+        text: String = violation.text.clone(),
+    }
 }
 
 /// The audit of one member.
@@ -60,47 +92,6 @@ pub fn audit_problems(audited: &[Audited]) -> Vec<String> {
         }
     }
     problems
-}
-
-fn node_document(one: &Audited) -> Value {
-    let mut object = Map::new();
-    object.insert("node".into(), one.node_id.into());
-    object.insert("client".into(), one.client.clone().into());
-    match &one.answer {
-        Err(problem) => {
-            object.insert("ok".into(), false.into());
-            object.insert("problem".into(), problem.clone().into());
-        }
-        Ok(answer) => {
-            object.insert("ok".into(), answer.ok.into());
-            object.insert("digest".into(), bytes_hex(&answer.digest).into());
-            object.insert("rules_version".into(), answer.rules_version.max(RULES_VERSION_FIRST).into());
-            for (name, value) in [
-                ("revision", answer.revision),
-                ("clock_ms", answer.clock_ms),
-                ("generation", answer.generation),
-                ("accounts", answer.accounts),
-                ("reservations_open", answer.reservations_open),
-            ] {
-                put_u64(&mut object, name, value);
-            }
-            object.insert("sums".into(), sums_document(&answer.sums));
-            let violations =
-                answer.violations.iter().map(|v| json!({"invariant": v.invariant, "text": v.text}));
-            object.insert("violations".into(), violations.collect());
-        }
-    }
-    object.into()
-}
-
-/// Sums by unit, then column. A sum that does not fit in 64 bits is text only, under its name with `_str`.
-fn sums_document(sums: &[v1::ColumnSum]) -> Value {
-    let mut units: BTreeMap<String, Map<String, Value>> = BTreeMap::new();
-    for sum in sums {
-        let columns = units.entry(unit(sum.unit)).or_default();
-        put_wide(columns, &sum.column, &sum.sum);
-    }
-    json!(units)
 }
 
 #[cfg(test)]

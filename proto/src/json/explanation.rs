@@ -1,37 +1,55 @@
 //! The limits that apply to a request, and the decision that it would get.
 
-use serde_json::{Map, Value, json};
-
-use super::words::{reason, tier};
-use super::{
-    instant, labels_document, lane, put_u64, quota_line_document, refusal_members, subject_document,
-};
+use super::words::reason;
+use super::{Instant, Labels, LaneName, Limit, RefusedBy, SubjectNames, TierName};
 use crate::v1::explain_response::Decision;
-use crate::{ErrorReason, Failure, v1};
+use crate::{ErrorReason, Failure, documents, v1};
 
-/// The limits and the decision.
-pub fn explanation_document(answer: &v1::ExplainResponse) -> Map<String, Value> {
-    let mut object = Map::new();
-    put_u64(&mut object, "revision", answer.revision);
-    put_u64(&mut object, "generation", answer.generation);
-    let skipped = answer.skipped.iter().map(|skipped| json!({"limit": skipped.limit, "why": skipped.why}));
-    let admitted = match answer.decision {
-        Some(Decision::Admitted(found)) => Some(tier(found)),
-        _ => None,
-    };
-    let members: [(&str, Value); 9] = [
-        ("at", instant(answer.at_ms).into()),
-        ("route", answer.route.clone().into()),
-        ("lane", lane(answer.shadow).into()),
-        ("labels", labels_document(&answer.labels)),
-        ("limits", answer.limits.iter().map(limit_document).collect()),
-        ("skipped", skipped.collect()),
-        ("admitted", admitted.is_some().into()),
-        ("tier", admitted.into()),
-        ("refusal", explained_refusal(answer).map(|failure| refusal_document(&failure)).into()),
-    ];
-    object.extend(members.map(|(key, value)| (key.to_owned(), value)));
-    object
+documents! {
+    /// The limits of a request, and the decision
+    pub struct Explained::of(answer: &v1::ExplainResponse)
+        let tier = if let Some(Decision::Admitted(tier)) = answer.decision { Some(TierName(tier)) } else { None };
+    {
+        admitted: bool = tier.is_some(),
+        tier: Option<TierName> = tier,
+        refusal: Option<ExplainedRefusal> = explained_refusal(answer).as_ref().map(ExplainedRefusal::of),
+        revision: u64 = answer.revision,
+        generation: u64 = answer.generation,
+        at: Instant = Instant(answer.at_ms),
+        route: String = answer.route.clone(),
+        lane: LaneName = LaneName(answer.shadow),
+        labels: Labels = Labels::of(&answer.labels),
+        limits: Vec<ExplainedLimit> = answer.limits.iter().map(ExplainedLimit::of).collect(),
+        skipped: Vec<SkippedLimit> = answer.skipped.iter().map(SkippedLimit::of).collect(),
+    }
+
+    pub struct ExplainedRefusal::of(failure: &Failure) {
+        ..by: RefusedBy = RefusedBy::of(failure, failure.facts.retry_after_ms),
+        reason: &'static str = failure.reason.as_str(),
+        message: String = failure.message.clone(),
+    }
+
+    pub struct ExplainedLimit::of(limit: &v1::ExplainedLimit) {
+        ..subject: SubjectNames = SubjectNames::of(&limit.subject.clone().unwrap_or_default()),
+        quota: Option<Limit> = limit.quota.as_ref().map(Limit::of),
+        asked: Option<u64> = limit.asked,
+        source: String = limit.source().as_str_name().trim_start_matches("AMOUNT_SOURCE_").to_lowercase(),
+        source_tier?: Option<String> = limit.tier.clone(),
+        source_set?: Option<AmountSource> = limit.set.as_ref().map(AmountSource::of),
+        refuses: Option<String> = (limit.refuses != 0).then(|| reason(limit.refuses)),
+    }
+
+    /// The command that has set an amount
+    pub struct AmountSource::of(set: &v1::AmountEntry) {
+        ..subject: SubjectNames = SubjectNames::of(&set.subject.clone().unwrap_or_default()),
+        set_at: Instant = Instant(set.set_at_ms),
+        actor: String = set.actor.clone(),
+    }
+
+    pub struct SkippedLimit::of(skipped: &v1::SkippedLimit) {
+        limit: String = skipped.limit.clone(),
+        why: String = skipped.why.clone(),
+    }
 }
 
 /// The failure that a reserve would get.
@@ -40,30 +58,4 @@ pub fn explained_refusal(answer: &v1::ExplainResponse) -> Option<Failure> {
     // A newer member may give a reason that this program does not know.
     let unknown = |_| Failure::new(ErrorReason::Unsupported, wire.message.clone());
     Some(Failure::try_from(wire.clone()).unwrap_or_else(unknown))
-}
-
-fn refusal_document(failure: &Failure) -> Map<String, Value> {
-    let mut object = refusal_members(failure, failure.facts.retry_after_ms, None);
-    object.remove("remaining");
-    object.insert("reason".into(), failure.reason.as_str().into());
-    object.insert("message".into(), failure.message.clone().into());
-    object
-}
-
-fn limit_document(limit: &v1::ExplainedLimit) -> Value {
-    let mut object = subject_document(&limit.subject.clone().unwrap_or_default());
-    object.insert("quota".into(), limit.quota.as_ref().map(quota_line_document).into());
-    object.insert("asked".into(), Value::Null);
-    limit.asked.into_iter().for_each(|asked| put_u64(&mut object, "asked", asked));
-    let source = limit.source().as_str_name().trim_start_matches("AMOUNT_SOURCE_").to_lowercase();
-    object.insert("source".into(), source.into());
-    object.extend(limit.tier.clone().map(|tier| ("source_tier".to_owned(), tier.into())));
-    if let Some(set) = &limit.set {
-        let mut entry = subject_document(&set.subject.clone().unwrap_or_default());
-        entry.insert("set_at".into(), instant(set.set_at_ms).into());
-        entry.insert("actor".into(), set.actor.clone().into());
-        object.insert("source_set".into(), entry.into());
-    }
-    object.insert("refuses".into(), (limit.refuses != 0).then(|| reason(limit.refuses)).into());
-    object.into()
 }

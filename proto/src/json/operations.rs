@@ -1,144 +1,105 @@
 //! Adjustments, disputes, emergency shards and gateways.
 
-use serde_json::{Map, Value, json};
-
-use super::words::{epoch, shard_state, unit};
-use super::{amounts_document, instant, put_labels, put_u64, put_wide};
-use crate::v1;
+use super::words::{epoch, shard_state};
+use super::{Instant, Labels, SubjectNames, UnitAmounts, UnitName, Wide};
 use crate::v1::adjustment_kind::Kind;
+use crate::{documents, v1};
 
-/// The receipt of an adjustment.
-pub fn adjustment_document(revision: u64, adjustment: &v1::Adjustment) -> Value {
-    let request = adjustment.request.clone().unwrap_or_default();
-    let subject = request.subject.unwrap_or_default();
-    let mut object = Map::new();
-    for (name, value) in [
-        ("id", json!(request.id)),
-        ("limit", json!(subject.limit)),
-        ("tenant", json!(subject.tenant)),
-        ("user", json!(subject.user)),
-        ("route", json!(subject.route)),
-        ("model", json!(subject.model)),
-        ("region", json!(subject.region)),
-        ("unit", unit(adjustment.unit).into()),
-        ("epoch", epoch(adjustment.epoch_start_ms).into()),
-        ("what", what_document(request.what.as_ref())),
-        ("actor", json!(request.actor)),
-        ("reason", json!(request.reason)),
-        ("before", standing_document(adjustment.before.as_ref())),
-        ("after", standing_document(adjustment.after.as_ref())),
-    ] {
-        object.insert(name.to_owned(), value);
+documents! {
+    /// The receipt of an adjustment
+    pub struct Adjustment::of(revision: u64, adjustment: &v1::Adjustment)
+        let request = adjustment.request.clone().unwrap_or_default();
+    {
+        ..subject: SubjectNames = SubjectNames::of(&request.subject.unwrap_or_default()),
+        id: String = request.id,
+        unit: UnitName = UnitName(adjustment.unit),
+        epoch: String = epoch(adjustment.epoch_start_ms),
+        what: AdjustmentKind = AdjustmentKind::of(request.what.and_then(|what| what.kind).as_ref()),
+        actor: String = request.actor,
+        reason: String = request.reason,
+        #[schemars(with = "Standing")]
+        before: Option<Standing> = adjustment.before.as_ref().map(Standing::of),
+        #[schemars(with = "Standing")]
+        after: Option<Standing> = adjustment.after.as_ref().map(Standing::of),
+        revision: u64 = revision,
+        booked_revision: u64 = adjustment.revision,
+        generation: u64 = adjustment.generation,
+        at_ms: u64 = adjustment.at_ms,
     }
-    put_labels(&mut object, &subject.labels);
-    put_u64(&mut object, "revision", revision);
-    put_u64(&mut object, "booked_revision", adjustment.revision);
-    put_u64(&mut object, "generation", adjustment.generation);
-    put_u64(&mut object, "at_ms", adjustment.at_ms);
-    object.into()
-}
 
-fn what_document(what: Option<&v1::AdjustmentKind>) -> Value {
-    let mut object = Map::new();
-    match what.and_then(|what| what.kind.as_ref()) {
-        Some(Kind::Grant(amount)) => put_u64(&mut object, "grant", *amount),
-        Some(Kind::Take(amount)) => put_u64(&mut object, "take", *amount),
-        Some(Kind::Charge(amount)) => put_u64(&mut object, "charge", *amount),
-        Some(Kind::Correct(amount)) => put_u64(&mut object, "correct", *amount),
-        Some(Kind::SetUsed(used)) => put_u64(&mut object, "set_used", *used),
-        Some(Kind::Boost(boost)) => {
-            put_u64(&mut object, "boost", boost.amount);
-            object.insert("until".into(), instant(boost.until_ms).into());
-        }
-        Some(Kind::EndBoost(boost)) => drop(object.insert("end_boost".into(), json!(boost))),
-        None => {}
+    /// Has one of its members. `until` goes with `boost`
+    pub struct AdjustmentKind::of(kind: Option<&Kind>) {
+        grant?: Option<u64> = if let Some(Kind::Grant(amount)) = kind { Some(*amount) } else { None },
+        take?: Option<u64> = if let Some(Kind::Take(amount)) = kind { Some(*amount) } else { None },
+        charge?: Option<u64> = if let Some(Kind::Charge(amount)) = kind { Some(*amount) } else { None },
+        correct?: Option<u64> = if let Some(Kind::Correct(amount)) = kind { Some(*amount) } else { None },
+        set_used?: Option<u64> = if let Some(Kind::SetUsed(used)) = kind { Some(*used) } else { None },
+        boost?: Option<u64> = if let Some(Kind::Boost(boost)) = kind { Some(boost.amount) } else { None },
+        until?: Option<Instant> = if let Some(Kind::Boost(boost)) = kind { Some(Instant(boost.until_ms)) } else { None },
+        end_boost?: Option<String> = if let Some(Kind::EndBoost(id)) = kind { Some(id.clone()) } else { None },
     }
-    object.into()
-}
 
-fn standing_document(standing: Option<&v1::Standing>) -> Value {
-    let Some(standing) = standing else { return Value::Null };
-    let mut object = Map::new();
-    for (name, value) in [
-        ("used", Some(standing.used)),
-        ("held", Some(standing.held)),
-        ("limit", standing.limit),
-        ("remaining", standing.remaining),
-        ("debt", Some(standing.debt)),
-    ] {
-        match value {
-            Some(value) => put_u64(&mut object, name, value),
-            None => drop(object.insert(name.to_owned(), Value::Null)),
-        }
+    pub struct Standing::of(standing: &v1::Standing) {
+        used: u64 = standing.used,
+        held: u64 = standing.held,
+        limit: Option<u64> = standing.limit,
+        remaining: Option<u64> = standing.remaining,
+        debt: u64 = standing.debt,
     }
-    object.into()
-}
 
-/// Disputed usage that waits for an operator.
-pub fn dispute_document(dispute: &v1::Dispute) -> Value {
-    let mut object = Map::new();
-    object.insert("id".into(), dispute.id.clone().into());
-    object.insert("tenant".into(), dispute.tenant.clone().into());
-    object.insert("user".into(), dispute.user.clone().into());
-    object.insert("route".into(), dispute.route.clone().into());
-    object.insert("at".into(), instant(dispute.at_ms).into());
-    put_u64(&mut object, "bookings", dispute.bookings);
-    object.insert("amounts".into(), dispute.amounts.iter().map(amount_document).collect());
-    object.into()
-}
-
-fn amount_document(disputed: &v1::DisputedAmount) -> Value {
-    let v1::LimitSubject { limit, tenant, route, model, region, labels, .. } =
-        disputed.subject.clone().unwrap_or_default();
-    let mut object = Map::new();
-    object.insert("limit".into(), limit.into());
-    for (key, value) in [("tenant", tenant), ("route", route), ("model", model), ("region", region)] {
-        object.insert(key.into(), value.into());
+    /// Disputed usage that waits for an operator
+    pub struct Dispute::of(dispute: &v1::Dispute) {
+        id: String = dispute.id.clone(),
+        tenant: String = dispute.tenant.clone(),
+        user: Option<String> = dispute.user.clone(),
+        route: Option<String> = dispute.route.clone(),
+        at: Instant = Instant(dispute.at_ms),
+        bookings: u64 = dispute.bookings,
+        amounts: Vec<DisputedAmount> = dispute.amounts.iter().map(DisputedAmount::of).collect(),
     }
-    put_labels(&mut object, &labels);
-    object.insert("unit".into(), unit(disputed.unit).into());
-    object.insert("epoch".into(), epoch(disputed.epoch_start_ms).into());
-    put_wide(&mut object, "amount", &disputed.amount);
-    object.into()
-}
 
-/// The name of the schema of shards in JSON.
-const SHARD_SCHEMA: &str = "emergencyShard.v1";
-
-/// An emergency shard.
-pub fn shard_document(shard: &v1::ShardEntry) -> Value {
-    let subject = shard.subject.clone().unwrap_or_default();
-    let mut object = Map::new();
-    object.insert("schema".into(), SHARD_SCHEMA.into());
-    object.insert("id".into(), shard.id.clone().into());
-    object.insert("holder".into(), shard.holder.clone().into());
-    object.insert("limiter".into(), shard.limiter.into());
-    put_u64(&mut object, "boot_epoch", shard.boot_epoch);
-    object.insert("tenant".into(), subject.tenant.into());
-    object.insert("route".into(), subject.route.into());
-    object.insert("model".into(), subject.model.into());
-    object.insert("region".into(), subject.region.into());
-    object.insert("state".into(), shard_state(shard.state).into());
-    for (name, amounts) in [
-        ("amounts", &shard.amounts),
-        ("spent", &shard.spent),
-        ("unknown", &shard.unknown),
-        ("back", &shard.back),
-    ] {
-        object.insert(name.into(), amounts_document(amounts.as_ref()));
+    pub struct DisputedAmount::of(disputed: &v1::DisputedAmount)
+        let subject = disputed.subject.clone().unwrap_or_default();
+    {
+        limit: String = subject.limit,
+        tenant: Option<String> = subject.tenant,
+        route: Option<String> = subject.route,
+        model: Option<String> = subject.model,
+        region: Option<String> = subject.region,
+        labels?: Labels = Labels::of(&subject.labels),
+        unit: UnitName = UnitName(disputed.unit),
+        epoch: String = epoch(disputed.epoch_start_ms),
+        amount?: Wide = disputed.amount.as_str().into(),
     }
-    object.insert("issued_at".into(), instant(shard.issued_at_ms).into());
-    object.insert("expires_at".into(), instant(shard.expires_at_ms).into());
-    object.insert("lost_at".into(), instant(shard.lost_at_ms).into());
-    object.insert("ended_at".into(), shard.ended_at_ms.map(instant).into());
-    object.into()
-}
 
-/// The registration of a gateway.
-pub fn gateway_document(gateway: &v1::GatewayEntry) -> Value {
-    let mut object = Map::new();
-    object.insert("name".into(), gateway.name.clone().into());
-    put_u64(&mut object, "boot_epoch", gateway.boot_epoch);
-    object.insert("registered_at".into(), instant(gateway.registered_at_ms).into());
-    object.into()
+    /// An emergency shard
+    pub struct Shard::of(shard: &v1::ShardEntry)
+        let subject = shard.subject.clone().unwrap_or_default();
+    {
+        schema: &'static str = "emergencyShard.v1",
+        id: String = shard.id.clone(),
+        holder: String = shard.holder.clone(),
+        limiter: bool = shard.limiter,
+        boot_epoch: u64 = shard.boot_epoch,
+        tenant: String = subject.tenant,
+        route: String = subject.route,
+        model: Option<String> = subject.model,
+        region: Option<String> = subject.region,
+        state: &'static str = shard_state(shard.state),
+        amounts: UnitAmounts = UnitAmounts::of(shard.amounts.as_ref()),
+        spent: UnitAmounts = UnitAmounts::of(shard.spent.as_ref()),
+        unknown: UnitAmounts = UnitAmounts::of(shard.unknown.as_ref()),
+        back: UnitAmounts = UnitAmounts::of(shard.back.as_ref()),
+        issued_at: Instant = Instant(shard.issued_at_ms),
+        expires_at: Instant = Instant(shard.expires_at_ms),
+        lost_at: Instant = Instant(shard.lost_at_ms),
+        ended_at: Option<Instant> = shard.ended_at_ms.map(Instant),
+    }
+
+    /// The registration of a gateway
+    pub struct Gateway::of(gateway: &v1::GatewayEntry) {
+        name: String = gateway.name.clone(),
+        boot_epoch: u64 = gateway.boot_epoch,
+        registered_at: Instant = Instant(gateway.registered_at_ms),
+    }
 }

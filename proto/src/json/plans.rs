@@ -3,86 +3,157 @@
 use std::collections::BTreeMap;
 
 use holdfast_ledger::plan::PlanError;
-use serde_json::{Map, Value, json};
+use schemars::JsonSchema;
+use serde::Serialize;
 
 use super::words::{argument, unit};
-use super::{instant, override_document, override_in, put_u64, put_wide, subject_document};
+use super::{Counts, Instant, LimitAmount, SubjectNames, UnitName, Wide, override_in};
 use crate::convert::labels::subject_flags;
-use crate::v1;
+use crate::{documents, v1};
 
-/// Problems or warnings of a plan, each with its line.
-pub fn findings_document(findings: &[PlanError]) -> Value {
-    findings
-        .iter()
-        .map(|found| json!({"line": found.line, "path": found.path, "problem": found.problem}))
-        .collect()
+/// Problems or warnings of a plan, each with its line
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct Findings(pub Vec<Finding>);
+
+impl Findings {
+    /// Makes the document.
+    pub fn of(findings: &[PlanError]) -> Self {
+        Findings(findings.iter().map(Finding::of).collect())
+    }
 }
 
-/// The result of a publish.
-pub fn published_document(answer: &v1::PublishResponse) -> Map<String, Value> {
-    let mut document = Map::new();
-    put_u64(&mut document, "generation", answer.generation);
-    put_u64(&mut document, "revision", answer.revision);
-    document.insert("changed".into(), answer.changed.into());
-    document
+documents! {
+    pub struct Finding::of(found: &PlanError) {
+        line: u64 = found.line as u64,
+        path: String = found.path.clone(),
+        problem: String = found.problem.clone(),
+    }
+
+    /// The result of a change
+    pub struct Changed::of(changed: bool, revision: u64) {
+        changed: bool = changed,
+        revision: u64 = revision,
+        generation?: Option<u64> = None,
+        etag?: Option<String> = None,
+        secret?: Option<String> = None,
+    }
+
+    /// A published plan without its document
+    pub struct PlanHead::of(head: &v1::PlanHead) {
+        generation: u64 = head.generation,
+        published_at_ms: u64 = head.published_at_ms,
+        published_at: Instant = Instant(head.published_at_ms),
+        actor: String = head.actor.clone(),
+        restored: Option<u64> = head.restored,
+    }
+
+    /// The differences between two plans, and what would be lost
+    pub struct Differences::of(diff: &v1::DiffPlansResponse) {
+        same: bool = diff.same_content,
+        changes: Vec<PlanChange> = diff.changes.iter().map(PlanChange::of).collect(),
+        destructive: Vec<LimitLoss> = diff.losses.iter().map(LimitLoss::of).collect(),
+    }
+
+    pub struct PlanChange::of(change: &v1::PlanChange) {
+        path: String = change.path.clone(),
+        before: Option<String> = change.before.clone(),
+        after: Option<String> = change.after.clone(),
+    }
+
+    pub struct LimitLoss::of(loss: &v1::LimitLoss) {
+        limit: String = loss.limit.clone(),
+        unit: UnitName = UnitName(loss.unit),
+        reservations: u64 = loss.reservations,
+        text: String = loss.text.clone(),
+        held?: Wide = loss.held.as_str().into(),
+        debt?: Wide = loss.debt.as_str().into(),
+    }
+
+    /// The changes of a plan that have no effect, since a command has set another value
+    pub struct Hidden::of(diff: &v1::DiffPlansResponse)
+        let amounts = diff.hidden_amounts.iter().map(HiddenAmount::of).map(Box::new).map(HiddenChange::Amount);
+    {
+        hidden: Vec<HiddenChange> = amounts.chain(diff.hidden_labels.iter().map(HiddenLabel::of).map(HiddenChange::Label)).collect(),
+        hidden_more: u64 = diff.hidden_more,
+    }
+
+    pub struct HiddenAmount::of(hidden: &v1::HiddenAmount) {
+        ..subject: SubjectNames = SubjectNames::of(&hidden.subject.clone().unwrap_or_default()),
+        by: &'static str = if hidden.by_record { "record" } else { "amount" },
+        before: Option<LimitAmount> = hidden.before.as_ref().map(override_in).map(LimitAmount::of),
+        after: Option<LimitAmount> = hidden.after.as_ref().map(override_in).map(LimitAmount::of),
+        in_force: Option<LimitAmount> = hidden.in_force.as_ref().map(override_in).map(LimitAmount::of),
+        remove: String = removal_of_amount(hidden),
+    }
+
+    pub struct HiddenLabel::of(hidden: &v1::HiddenLabel) {
+        by: &'static str = "label",
+        tenant: String = hidden.tenant.clone(),
+        label: String = hidden.label.clone(),
+        after: Option<String> = hidden.after.clone(),
+        in_force: String = hidden.in_force.clone(),
+        remove: String = removal_of_label(hidden),
+    }
+
+    /// The state of roll-outs and rollbacks
+    pub struct PlanStatus::of(status: &v1::PlanStatusResponse) {
+        revision: u64 = status.revision,
+        generation: u64 = status.generation,
+        rollouts: Vec<RouteRollout> = status.routes.iter().map(RouteRollout::of).collect(),
+        rollbacks: Vec<RollbackStatus> = status.rollbacks.iter().map(RollbackStatus::of).collect(),
+    }
+
+    pub struct RouteRollout::of(route: &v1::RouteRollout) {
+        route: String = route.route.clone(),
+        rollout: String = route.rollout.clone(),
+        since: Option<Instant> = route.since_ms.map(Instant),
+        normal: u64 = route.normal,
+        degraded_light: u64 = route.degraded_light,
+        degraded_heavy: u64 = route.degraded_heavy,
+        undecided: u64 = route.undecided,
+        rejected: Counts = route.rejected.iter().map(|one| (&one.limit, one.count)).collect(),
+        rejected_by_tenant: BTreeMap<String, Counts> =
+            Counts::grouped(route.rejected_by_tenant.iter().map(|one| (one.tenant.clone(), &*one.limit, one.count.into()))),
+    }
+
+    pub struct RollbackStatus::of(rollback: &v1::RollbackStatus) {
+        generation: u64 = rollback.generation,
+        restored: u64 = rollback.restored,
+        first: u64 = rollback.first,
+        last: u64 = rollback.last,
+        at_ms: u64 = rollback.at_ms,
+        reserved: u64 = rollback.reserved,
+        started: u64 = rollback.started,
+        usage_unknown: u64 = rollback.usage_unknown,
+        actor: String = rollback.actor.clone(),
+        drained: bool = rollback.drained,
+        held: Counts = rollback.held.iter().map(|held| (unit(held.unit), &*held.amount)).collect(),
+        debts: Counts = rollback.debts.iter().map(|debt| (&debt.limit, &*debt.debt)).collect(),
+    }
 }
 
-fn loss_document(loss: &v1::LimitLoss) -> Value {
-    let mut object = Map::new();
-    object.insert("limit".into(), loss.limit.clone().into());
-    object.insert("unit".into(), unit(loss.unit).into());
-    object.insert("reservations".into(), loss.reservations.into());
-    object.insert("text".into(), loss.text.clone().into());
-    put_wide(&mut object, "held", &loss.held);
-    put_wide(&mut object, "debt", &loss.debt);
-    object.into()
+/// What a command hides
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+#[serde(untagged)]
+#[non_exhaustive]
+pub enum HiddenChange {
+    /// The amount of a limit
+    Amount(Box<HiddenAmount>),
+    /// A label of a tenant
+    Label(HiddenLabel),
 }
 
-/// A published plan without its document.
-pub fn plan_head_document(head: &v1::PlanHead) -> Map<String, Value> {
-    let mut object = Map::new();
-    put_u64(&mut object, "generation", head.generation);
-    put_u64(&mut object, "published_at_ms", head.published_at_ms);
-    object.insert("published_at".into(), instant(head.published_at_ms).into());
-    object.insert("actor".into(), head.actor.clone().into());
-    object.insert("restored".into(), head.restored.into());
-    object
+impl Hidden {
+    /// `None`: nothing is hidden.
+    pub fn if_any(diff: &v1::DiffPlansResponse) -> Option<Self> {
+        Some(Hidden::of(diff)).filter(|all| !all.hidden.is_empty())
+    }
 }
 
-/// The differences between two plans, what would be lost, and what commands hide.
-pub fn diff_document(diff: &v1::DiffPlansResponse) -> Value {
-    let change = |change: &v1::PlanChange| json!({"path": change.path, "before": change.before, "after": change.after});
-    let mut document = json!({
-        "same": diff.same_content,
-        "changes": diff.changes.iter().map(change).collect::<Value>(),
-        "destructive": diff.losses.iter().map(loss_document).collect::<Value>(),
-    });
-    put_hidden(&mut document, diff);
-    document
-}
-
-/// Adds `hidden` and `hidden_more` to a result, if anything is hidden.
-pub fn put_hidden(result: &mut Value, diff: &v1::DiffPlansResponse) {
-    let amounts = diff.hidden_amounts.iter().map(|hidden| {
-        let mut object = subject_document(&hidden.subject.clone().unwrap_or_default());
-        object.insert("by".into(), if hidden.by_record { "record" } else { "amount" }.into());
-        for (key, amount) in
-            [("before", &hidden.before), ("after", &hidden.after), ("in_force", &hidden.in_force)]
-        {
-            object.insert(key.into(), amount.as_ref().map(override_in).map(override_document).into());
-        }
-        object.insert("remove".into(), removal_of_amount(hidden).into());
-        Value::from(object)
-    });
-    let labels = diff.hidden_labels.iter().map(|hidden| {
-        let v1::HiddenLabel { tenant, label, after, in_force } = hidden;
-        let remove = removal_of_label(hidden);
-        json!({"by": "label", "tenant": tenant, "label": label, "after": after, "in_force": in_force, "remove": remove})
-    });
-    let all: Vec<Value> = amounts.chain(labels).collect();
-    if !all.is_empty() {
-        result["hidden"] = all.into();
-        result["hidden_more"] = diff.hidden_more.into();
+impl Changed {
+    /// The result of a change that makes a generation.
+    pub fn published(answer: &v1::PublishResponse) -> Self {
+        Changed { generation: Some(answer.generation), ..Changed::of(answer.changed, answer.revision) }
     }
 }
 
@@ -106,71 +177,4 @@ pub fn tenant_command(command: &str, tenant: &str, flags: &str) -> String {
         true => format!("holdfast tenant {command} {flags} -- {}", argument(tenant)),
         false => format!("holdfast tenant {command} {} {flags}", argument(tenant)).trim_end().to_owned(),
     }
-}
-
-/// The state of roll-outs and rollbacks.
-pub fn plan_status_document(status: &v1::PlanStatusResponse) -> Value {
-    let mut object = Map::new();
-    put_u64(&mut object, "revision", status.revision);
-    put_u64(&mut object, "generation", status.generation);
-    object.insert("rollouts".into(), status.routes.iter().map(rollout_document).collect());
-    object.insert("rollbacks".into(), status.rollbacks.iter().map(rollback_document).collect());
-    object.into()
-}
-
-fn rollout_document(route: &v1::RouteRollout) -> Value {
-    let mut object = Map::new();
-    object.insert("route".into(), route.route.clone().into());
-    object.insert("rollout".into(), route.rollout.clone().into());
-    object.insert("since".into(), route.since_ms.map(instant).into());
-    for (name, count) in [
-        ("normal", route.normal),
-        ("degraded_light", route.degraded_light),
-        ("degraded_heavy", route.degraded_heavy),
-        ("undecided", route.undecided),
-    ] {
-        put_u64(&mut object, name, count);
-    }
-    let mut rejected = Map::new();
-    for one in &route.rejected {
-        put_u64(&mut rejected, &one.limit, one.count);
-    }
-    object.insert("rejected".into(), rejected.into());
-    let mut tenants: BTreeMap<&str, Map<String, Value>> = BTreeMap::new();
-    for one in &route.rejected_by_tenant {
-        put_u64(tenants.entry(&one.tenant).or_default(), &one.limit, one.count);
-    }
-    let tenants: Map<String, Value> =
-        tenants.into_iter().map(|(tenant, limits)| (tenant.to_owned(), limits.into())).collect();
-    object.insert("rejected_by_tenant".into(), tenants.into());
-    object.into()
-}
-
-fn rollback_document(rollback: &v1::RollbackStatus) -> Value {
-    let mut object = Map::new();
-    for (name, value) in [
-        ("generation", rollback.generation),
-        ("restored", rollback.restored),
-        ("first", rollback.first),
-        ("last", rollback.last),
-        ("at_ms", rollback.at_ms),
-        ("reserved", rollback.reserved),
-        ("started", rollback.started),
-        ("usage_unknown", rollback.usage_unknown),
-    ] {
-        put_u64(&mut object, name, value);
-    }
-    object.insert("actor".into(), rollback.actor.clone().into());
-    object.insert("drained".into(), rollback.drained.into());
-    let mut held = Map::new();
-    for amount in &rollback.held {
-        put_wide(&mut held, &unit(amount.unit), &amount.amount);
-    }
-    object.insert("held".into(), held.into());
-    let mut debts = Map::new();
-    for debt in &rollback.debts {
-        put_wide(&mut debts, &debt.limit, &debt.debt);
-    }
-    object.insert("debts".into(), debts.into());
-    object.into()
 }

@@ -1,43 +1,39 @@
 //! A request that a limit has refused.
 
 use holdfast_ledger::answer::Reason;
-use serde_json::{Map, Value};
 
-use super::{instant, put_u64};
+use super::{Instant, Labels, LevelName, UnitName};
+use crate::documents;
 use crate::failure::Failure;
+use crate::words::Word;
 
-/// What programs need of a refusal: which limit refused, and when to come back. `remaining`: what the caller has left of that
-/// limit, if it may know. After a freeze no limit is named, since none has refused.
-/// A limit that is keyed by labels adds them, and the command that raises it.
-pub fn refusal_members(
-    failure: &Failure,
-    retry_after_ms: Option<u64>,
-    remaining: Option<u64>,
-) -> Map<String, Value> {
-    let by = failure.facts.rejection.as_ref().filter(|no| no.reason != Reason::Frozen);
-    let mut members = Map::new();
-    members.insert("reason".into(), "REJECTED".into());
-    members.insert("cause".into(), failure.reason.as_str().into());
-    members.insert("limit".into(), by.map(|no| no.limit.as_str()).into());
-    members.insert("level".into(), by.map(|no| no.level.as_str()).into());
-    members.insert("unit".into(), by.map(|no| no.unit.as_str()).into());
-    members.insert("reset_at".into(), by.and_then(|no| no.reset_at_ms).map(instant).into());
-    let metadata = &failure.facts.metadata;
-    let labels = metadata
-        .iter()
-        .filter_map(|(fact, value)| Some((fact.strip_prefix("label.")?.to_owned(), value.as_str().into())));
-    let labels: Map<String, Value> = labels.collect();
-    if !labels.is_empty() {
-        members.insert("labels".into(), labels.into());
+documents! {
+    /// What programs need of a refusal
+    pub struct Refusal::of(failure: &Failure, retry_after_ms: Option<u64>, remaining: Option<u64>) {
+        ..by: RefusedBy = RefusedBy::of(failure, retry_after_ms),
+        reason: &'static str = "REJECTED",
+        /// `null`: the limit is shared with other tenants, or has no amount
+        remaining: Option<u64> = remaining,
     }
-    members.extend(metadata.get("raise").map(|command| ("raise".into(), command.as_str().into())));
-    for (name, value) in [("retry_after_ms", retry_after_ms), ("remaining", remaining)] {
-        match value {
-            Some(value) => put_u64(&mut members, name, value),
-            None => drop(members.insert(name.into(), Value::Null)),
-        }
+
+    /// Which limit has refused, and when to come back. After a freeze no limit is named, since none has refused
+    pub struct RefusedBy::of(failure: &Failure, retry_after_ms: Option<u64>)
+        let by = failure.facts.rejection.as_ref().filter(|no| no.reason != Reason::Frozen);
+        let facts = &failure.facts.metadata;
+    {
+        cause: &'static str = failure.reason.as_str(),
+        limit: Option<String> = by.map(|no| no.limit.to_string()),
+        level: Option<LevelName> = by.map(|no| LevelName(no.level.number())),
+        unit: Option<UnitName> = by.map(|no| UnitName(no.unit.number())),
+        reset_at: Option<Instant> = by.and_then(|no| no.reset_at_ms).map(Instant),
+        /// `null`: waiting does not help, or the time is not known
+        retry_after_ms: Option<u64> = retry_after_ms,
+        /// The labels by which the limit that refused is keyed
+        labels?: Labels =
+            Labels(facts.iter().filter_map(|(fact, value)| Some((fact.strip_prefix("label.")?.into(), value.clone()))).collect()),
+        /// The command with which an operator raises that limit for these labels
+        raise?: Option<String> = facts.get("raise").cloned(),
     }
-    members
 }
 
 #[cfg(test)]
@@ -45,7 +41,7 @@ mod tests {
     use holdfast_ledger::answer::Rejection;
     use holdfast_ledger::plan::Level;
     use holdfast_ledger::unit::Unit;
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     use super::*;
     use crate::reasons::ErrorReason;
@@ -63,7 +59,7 @@ mod tests {
                 retry_after_ms: Some(1_500),
             };
             let failure = Failure::from(&rejection);
-            Value::Object(refusal_members(&failure, failure.facts.retry_after_ms, Some(7)))
+            crate::json::value(Refusal::of(&failure, failure.facts.retry_after_ms, Some(7)))
         };
         let spent = json!({
             "reason": "REJECTED", "cause": ErrorReason::RejectedSpent.as_str(), "limit": "month", "level": "tenant",

@@ -1,28 +1,26 @@
 //! Webhooks.
 
-use serde_json::{Map, Value};
-
-use super::{instant, put_u64};
-use crate::v1;
+use super::Instant;
+use crate::{documents, v1};
 
 /// The name of the form of a webhook's messages.
 pub fn webhook_format(entry: &v1::WebhookEntry) -> &'static str {
     if entry.slack { "slack" } else { "standard" }
 }
 
-/// A webhook, without its secret.
-pub fn webhook_document(entry: &v1::WebhookEntry) -> Value {
-    let mut object = Map::new();
-    object.insert("tenant".into(), entry.tenant.clone().into());
-    object.insert("url".into(), entry.url.clone().into());
-    object.insert("format".into(), webhook_format(entry).into());
-    object.insert("secret_fingerprint".into(), entry.secret_fingerprint.clone().into());
-    object.insert("set_at".into(), instant(entry.set_at_ms).into());
-    object.insert("actor".into(), entry.actor.clone().into());
-    put_u64(&mut object, "cursor", entry.cursor);
-    put_u64(&mut object, "waiting", entry.waiting);
-    object.insert("waiting_since".into(), entry.waiting_since_ms.map(instant).into());
-    object.insert("failures".into(), entry.failures.into());
-    object.insert("problem".into(), entry.problem.clone().into());
-    object.into()
+documents! {
+    /// A webhook, without its secret
+    pub struct Webhook::of(entry: &v1::WebhookEntry) {
+        tenant: String = entry.tenant.clone(),
+        url: String = entry.url.clone(),
+        format: &'static str = webhook_format(entry),
+        secret_fingerprint: String = entry.secret_fingerprint.clone(),
+        set_at: Instant = Instant(entry.set_at_ms),
+        actor: String = entry.actor.clone(),
+        cursor: u64 = entry.cursor,
+        waiting: u64 = entry.waiting,
+        waiting_since: Option<Instant> = entry.waiting_since_ms.map(Instant),
+        failures: u64 = entry.failures.into(),
+        problem: Option<String> = entry.problem.clone(),
+    }
 }

@@ -1,10 +1,9 @@
 //! One request with the arithmetic of its price.
 
-use serde_json::{Value, json};
-
-use super::{cost_of, row_json};
+use super::{UsageRow, cost_of};
 use crate::json::words::fraction;
-use crate::v1;
+use crate::json::{Bare, Decimal};
+use crate::{documents, v1};
 
 /// A quantity times the price of a million, which is in millionths, has so many digits after the point.
 pub const PRODUCT_DIGITS: u32 = 12;
@@ -35,35 +34,42 @@ impl<'a> Arithmetic<'a> {
         let sum = cost.and(lines.iter().filter_map(|(_, amount)| *amount).try_fold(0, u128::checked_add));
         (!lines.is_empty()).then_some(Arithmetic { details, lines, sum, cost })
     }
-
-    fn document(&self) -> Value {
-        let plain = |parts: u128, digits| fraction(parts, digits).replace(' ', "");
-        let line = |(item, amount): &(&v1::UsageItem, Option<u128>)| {
-            json!({
-                "name": item.name,
-                "quantity": item.quantity,
-                "per_million": item.price.map(|price| plain(price.into(), 6)),
-                "amount": amount.map(|amount| plain(amount, PRODUCT_DIGITS)),
-            })
-        };
-        let factor = |factor: &v1::UsageFactor| json!({"name": factor.name, "percent": factor.percent});
-        json!({
-            "lines": self.lines.iter().map(line).collect::<Vec<_>>(),
-            "sum": self.sum.map(|sum| plain(sum, PRODUCT_DIGITS)),
-            "factors": self.details.factors.iter().map(factor).collect::<Vec<_>>(),
-            "cost": self.cost.map(|cost| plain(cost.into(), 6)),
-        })
-    }
 }
 
-/// `rows` are those of one request, oldest first.
-pub fn request_document(rows: &[v1::UsageRow]) -> Value {
-    let document = |row| {
-        let mut document = row_json(row);
-        if let Some(arithmetic) = Arithmetic::of(row) {
-            document["arithmetic"] = arithmetic.document();
-        }
-        document
-    };
-    json!({"id": rows.first().map(|row| &row.id), "rows": rows.iter().map(document).collect::<Vec<_>>()})
+fn decimal(parts: u128, digits: u32) -> Decimal {
+    Decimal(fraction(parts, digits).replace(' ', ""))
+}
+
+documents! {
+    /// The rows of one request, oldest first
+    pub struct RequestRows::of(rows: &[v1::UsageRow]) {
+        #[schemars(with = "String")]
+        id: Option<String> = rows.first().map(|row| row.id.clone()),
+        rows: Vec<RequestRow> = rows.iter().map(RequestRow::of).collect(),
+    }
+
+    pub struct RequestRow::of(row: &v1::UsageRow) {
+        ..columns: UsageRow = UsageRow::of(row),
+        arithmetic?: Option<Calculation> = Arithmetic::of(row).as_ref().map(Calculation::of),
+    }
+
+    /// How the sender of a row came to its cost
+    pub struct Calculation::of(arithmetic: &Arithmetic) {
+        lines: Vec<PricedItem> = arithmetic.lines.iter().map(|(item, amount)| PricedItem::of(item, *amount)).collect(),
+        sum: Option<Decimal> = arithmetic.sum.map(|sum| decimal(sum, PRODUCT_DIGITS)),
+        factors: Vec<Factor> = arithmetic.details.factors.iter().map(Factor::of).collect(),
+        cost: Option<Decimal> = arithmetic.cost.map(|cost| decimal(cost.into(), 6)),
+    }
+
+    pub struct PricedItem::of(item: &v1::UsageItem, amount: Option<u128>) {
+        name: String = item.name.clone(),
+        quantity: Bare = Bare(item.quantity),
+        per_million: Option<Decimal> = item.price.map(|price| decimal(price.into(), 6)),
+        amount: Option<Decimal> = amount.map(|amount| decimal(amount, PRODUCT_DIGITS)),
+    }
+
+    pub struct Factor::of(factor: &v1::UsageFactor) {
+        name: String = factor.name.clone(),
+        percent: u64 = factor.percent.into(),
+    }
 }

@@ -1,15 +1,43 @@
 //! A row as a JSON object.
 
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde::ser::SerializeMap;
 use serde_json::{Map, Value as Json};
 
 use super::{COLUMNS, ColumnType, Value};
 use crate::json::words::unit;
-use crate::json::{instant, put_labels, put_u64};
+use crate::json::{Members, instant, put_labels, put_u64};
 use crate::v1;
 
 /// A number beyond 64 bits becomes text.
 fn number(number: i128) -> Json {
     serde_json::Number::from_i128(number).map_or_else(|| number.to_string().into(), Json::Number)
+}
+
+/// The columns of the usage record that have a value
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+#[schemars(extend(
+    "properties" = {"number": {"type": "integer", "format": "uint64", "minimum": 0}, "kind": {"type": "string"}},
+    "required" = ["number", "kind"]
+))]
+pub struct UsageRow(#[schemars(with = "Map<String, Json>")] Json);
+
+impl UsageRow {
+    /// Makes the document.
+    pub fn of(row: &v1::UsageRow) -> Self {
+        UsageRow(row_json(row))
+    }
+}
+
+impl Members for UsageRow {
+    fn put_members<M: SerializeMap>(&self, object: &mut M) -> Result<(), M::Error> {
+        self.0
+            .as_object()
+            .into_iter()
+            .flatten()
+            .try_for_each(|(name, value)| object.serialize_entry(name, value))
+    }
 }
 
 /// All columns that have a value in the row, and `prices`, `legs`, `disputed` and `statement` if it has them.

@@ -1,11 +1,16 @@
 //! The lines of a report as JSON and as CSV. `by` has the names that the report is by.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 
-use serde_json::{Map, Number, Value as Json, json};
+use schemars::JsonSchema;
+use serde::ser::SerializeMap;
+use serde_json::{Value as Json, json};
 
-use super::{ColumnType, SUMS, Value};
+use super::{ColumnType, SUMS, Sums, Value};
 use crate::csv::put_text;
+use crate::documents;
+use crate::json::{Decimal, EXACT_IN_JAVASCRIPT, Members};
 use crate::v1::UsageLine;
 
 /// The sum with this name in [`SUMS`].
@@ -17,20 +22,39 @@ fn cost(line: &UsageLine) -> Cow<'static, str> {
     ColumnType::Money.show(Value::Number(line_sum(line, "micros")))
 }
 
-/// A sum that JavaScript would round also comes as text, under its name with `_str`. Beyond 64 bits, only the text is exact.
-pub fn line_json(by: &[String], line: &UsageLine) -> Json {
-    let text = |text: &String| json!((!text.is_empty()).then_some(text));
-    let values: Map<_, _> = by.iter().cloned().zip(line.values.iter().map(text)).collect();
-    let mut document = json!({"by": values, "currency": text(&line.currency), "cost": cost(line)});
-    for name in SUMS {
-        let sum = line_sum(line, name);
-        let nearest = || if sum < 0 { i64::MIN.into() } else { u64::MAX.into() };
-        document[name] = Json::Number(Number::from_i128(sum).unwrap_or_else(nearest));
-        if sum.unsigned_abs() > 1 << 53 {
-            document[format!("{name}_str")] = sum.to_string().into();
-        }
+documents! {
+    /// A sum may be negative. Over 2^53 it is also there as text, under `NAME_str`
+    pub struct SumLine::of(by: &[String], line: &UsageLine)
+        let text = |text: &String| (!text.is_empty()).then(|| text.clone());
+    {
+        ..sums: LineSums = LineSums(SUMS.map(|name| line_sum(line, name))),
+        by: BTreeMap<String, Option<String>> = by.iter().cloned().zip(line.values.iter().map(text)).collect(),
+        currency: Option<String> = text(&line.currency),
+        /// `micros` as a decimal number
+        cost: Decimal = Decimal(cost(line).into()),
+        /// The line has all values together that `most` has left out
+        rest?: bool = false,
     }
-    document
+}
+
+/// A member for each of [`SUMS`]. Beyond 64 bits, only the text is exact.
+#[derive(Clone, Debug, JsonSchema)]
+#[schemars(extend(
+    "properties" = SUMS.into_iter().map(|name| (name, json!({"type": "integer"}))).collect::<Json>(),
+    "required" = SUMS
+))]
+pub struct LineSums(#[schemars(with = "BTreeMap<String, Json>")] pub Sums);
+
+impl Members for LineSums {
+    fn put_members<M: SerializeMap>(&self, object: &mut M) -> Result<(), M::Error> {
+        for (name, sum) in SUMS.into_iter().zip(self.0) {
+            object.serialize_entry(name, &sum.clamp(i64::MIN.into(), u64::MAX.into()))?;
+            if sum.unsigned_abs() > EXACT_IN_JAVASCRIPT.into() {
+                object.serialize_entry(&format!("{name}_str"), &sum.to_string())?;
+            }
+        }
+        Ok(())
+    }
 }
 
 /// The titles and the lines: the values of `by`, the currency, the cost and all sums.
@@ -65,7 +89,7 @@ mod tests {
         let sums = sums.into_iter().map(|(name, sum)| (name.to_owned(), sum.to_owned())).collect();
         let by = ["tenant".to_owned(), "currency".to_owned()];
         let line = UsageLine { values: vec!["-1".into(), "EUR".into()], currency: "EUR".into(), sums };
-        let document = line_json(&by, &line);
+        let document = crate::json::value(SumLine::of(&by, &line));
         assert_eq!(
             (&document["cost"], &document["tokens_str"]),
             (&json!("-0.001500"), &json!("36893488147419103232"))

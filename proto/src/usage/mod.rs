@@ -12,14 +12,16 @@ mod row;
 mod runs;
 mod sums;
 
-pub use arithmetic::{Arithmetic, PRODUCT_DIGITS, request_document};
+#[doc(hidden)]
+pub use crate::json::{line_json, request_document};
+pub use arithmetic::*;
 pub use columns::{BOOKINGS, COLUMNS, Column, ColumnType, Field, Value, kind_name};
 pub use details::{CLASSES, billed, check_details, cost_of, details, priced, read_details};
 pub(crate) use details::{decode_details, optional_details};
 pub use filter::{Selector, is, parse_filter};
 pub use holdfast_ledger::Details;
-pub use json::{put_row_json, row_json};
-pub use lines::{line_json, line_sum, lines_csv};
+pub use json::{UsageRow, put_row_json, row_json};
+pub use lines::{LineSums, SumLine, line_sum, lines_csv};
 pub use row::{RowContext, history_event, put_row, read_row, read_statement};
 pub use runs::NO_PRICE;
 pub use sums::{RowSummary, SUMS, Sums};

@@ -1,0 +1,86 @@
+//! Balances and freezes.
+
+use holdfast_ledger::answer::Tier;
+use holdfast_ledger::plan::Level;
+use holdfast_ledger::unit::Unit;
+
+use super::{ID_PATTERN, Instant, Labels, LaneName, LevelName, NAME_PATTERN, TierName, UnitName, instant};
+use crate::words::Word;
+use crate::{documents, v1};
+
+documents! {
+    /// Usage and remaining quota of a subject
+    pub struct SubjectQuota::of(tenant: &str, user: Option<&str>, quota: &v1::GetQuotaResponse) {
+        #[schemars(length(min = 1, max = 256), pattern(NAME_PATTERN))]
+        tenant: String = tenant.into(),
+        #[schemars(length(min = 1, max = 256), pattern(NAME_PATTERN))]
+        user: Option<String> = user.map(Into::into),
+        revision: u64 = quota.revision,
+        generation: u64 = quota.generation,
+        at: Instant = Instant(quota.at_ms),
+        limits: Vec<Limit> = quota.lines.iter().map(Limit::of).collect(),
+        /// The freezes of the tenant and the user. Absent if there are none
+        freezes?: Vec<Freeze> = quota.freezes.iter().map(Freeze::of).collect(),
+    }
+
+    /// A subject's balance of one limit
+    pub struct Limit::of(line: &v1::QuotaLine) {
+        #[schemars(length(min = 1, max = 128), pattern(ID_PATTERN))]
+        id: String = line.limit_id.clone(),
+        /// A group's limit is of the global level, and a key's or a run's of the user level
+        #[schemars(with = "LevelName")]
+        level: Option<&'static str> = Level::of_number(line.level).map(Level::as_str),
+        #[schemars(with = "UnitName")]
+        unit: Option<&'static str> = Unit::of_number(line.unit).map(Unit::as_str),
+        #[schemars(with = "TierName")]
+        tier: Option<&'static str> = Tier::of_number(line.tier).map(Tier::as_str),
+        used: u64 = line.used,
+        held: u64 = line.held,
+        limit: Option<u64> = line.limit,
+        remaining: Option<u64> = line.remaining,
+        debt: u64 = line.debt,
+        /// Usage of a breach that waits for an operator. It takes nothing from the limit
+        disputed: u64 = line.disputed,
+        ratio: f64 = line.ratio_ppm as f64 / 1e6,
+        suspended: bool = line.suspended,
+        frozen: bool = line.frozen,
+        lane: LaneName = LaneName(line.shadow),
+        reset_at: Option<Instant> = line.reset_at_ms.map(Instant),
+        epoch: String = line.epoch_start_ms.map_or_else(|| "continuous".to_owned(), instant),
+        generation: u64 = line.generation,
+        route?: Option<String> = line.route.clone(),
+        model?: Option<String> = line.model.clone(),
+        region?: Option<String> = line.region.clone(),
+        /// The labels by which the limit is keyed. Absent if there are none
+        labels?: Labels = Labels::of(&line.labels),
+        boosts?: Vec<Boost> = line.boosts.iter().map(Boost::of).collect(),
+    }
+
+    /// A boost that runs
+    pub struct Boost::of(boost: &v1::RunningBoost) {
+        id: String = boost.id.clone(),
+        amount: u64 = boost.amount,
+        until: Instant = Instant(boost.until_ms),
+    }
+
+    /// A freeze in force
+    pub struct Freeze::of(freeze: &v1::FreezeInForce)
+        let scope = freeze.scope.clone().unwrap_or_default();
+    {
+        at: Instant = Instant(freeze.at_ms),
+        tenant: String = scope.tenant,
+        user?: Option<String> = scope.user,
+        route: String = scope.route,
+        model?: Option<String> = scope.model,
+        region?: Option<String> = scope.region,
+        /// Only requests with this label are frozen
+        labels?: Labels = Labels::of(&scope.labels),
+        /// Absent: the ledger has frozen the subject after a breach
+        actor?: Option<String> = freeze.actor.clone(),
+        reason?: String = freeze.reason.clone(),
+        limit?: Option<String> = freeze.limit.clone(),
+        reservation?: Option<String> = freeze.reservation.clone(),
+        unit?: Option<UnitName> = (freeze.used > 0).then_some(UnitName(freeze.unit)),
+        used?: Option<u64> = (freeze.used > 0).then_some(freeze.used),
+    }
+}
