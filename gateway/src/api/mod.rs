@@ -4,6 +4,7 @@
 mod admin;
 mod console;
 mod csv;
+mod description;
 mod labels;
 mod page;
 mod probes;
@@ -28,8 +29,7 @@ use crate::config::PathRule;
 pub(crate) use reservations::{hand_over, of_identity};
 pub(crate) use state::JsonApi;
 
-/// The OpenAPI description of these paths. The admin API adds its own.
-static DESCRIBED: LazyLock<String> = LazyLock::new(|| admin::described(include_str!("openapi.json")));
+static DESCRIBED: LazyLock<String> = LazyLock::new(|| description::document().to_string());
 
 /// The ids of reservations in its examples.
 const EXAMPLE_IDS: [&str; 2] = ["01ARZ3NDEKTSV4RRFFQ69G5FAV", "01ARZ3NDEKTSV4RRFFQ69G5FAW"];

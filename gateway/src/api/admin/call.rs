@@ -69,7 +69,7 @@ impl Call {
         let bytes_max = if visitor.reads_all() { ADMIN_DOCUMENT_BYTES_MAX } else { ADMIN_BODY_BYTES_MAX };
         let arrival = Duration::from_millis(api.config.requests.arrival_ms);
         let body = arrive(arrival, bytes_max, &head.headers, body).await?;
-        if operation.body.is_empty() && !matches!(body.trim_ascii(), b"" | b"{}") {
+        if operation.body.is_none() && !matches!(body.trim_ascii(), b"" | b"{}") {
             return Err("this operation takes no body".into());
         }
         let has_condition = head.headers.contains_key(IF_MATCH) || head.headers.contains_key(IF_NONE_MATCH);

@@ -14,7 +14,6 @@ mod changes;
 mod cluster;
 mod condition;
 mod decisions;
-mod description;
 mod effect;
 mod explain;
 mod fields;
@@ -23,6 +22,8 @@ mod me;
 mod operations;
 mod plans;
 mod problem;
+mod reply;
+mod samples;
 mod tenants;
 mod usage;
 mod webhooks;
@@ -36,9 +37,10 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodFilter, on};
 
 use self::call::Call;
-pub(super) use self::description::described;
+pub(super) use self::operations::describe;
 use self::operations::{OPERATIONS, Operation};
 use self::problem::Answer;
+pub(super) use self::samples::samples;
 use super::JsonApi;
 use crate::answer::ErrorAnswer;
 

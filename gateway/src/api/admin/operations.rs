@@ -1,112 +1,153 @@
 //! The table of operations. `proto/src/access.rs` says who may use each.
+//!
+//! A row has the operation's id, its route, `? "PARAMETERS"`, `(TYPE OF THE BODY)`, `if "match"` if it takes a condition, its handler
+//! and its summary. The handler's result, `Answer<T>` with a [`Reply`], says what it answers.
+//!
+//! Until all handlers have types, `("Name")` and `-> "Name"` name samples of `schemas.json`.
 
 use futures_util::future::BoxFuture;
 use holdfast_proto::access::{Rule, rule_of_gateway_route};
 
 use super::call::Call;
 use super::problem::{Answer, Problem};
-use super::{balances, changes, cluster, decisions, explain, keys, me, plans, tenants, usage, webhooks};
+use super::reply::Reply;
+use super::{
+    balances, changes, cluster, decisions, explain, keys, me, plans, samples, tenants, usage, webhooks,
+};
 use crate::answer::shown;
+use crate::api::description::{Description, Entry, PROBLEM, Shape};
 
 pub(super) struct Operation {
     pub(super) id: &'static str,
     /// The method and the path.
     route: &'static str,
-    pub(super) summary: &'static str,
-    /// The names of its parameters, with spaces between them. `NAME:KIND` is described under `KIND` in `schemas.json`.
+    summary: &'static str,
+    /// The names of its parameters, as `description/parameters.rs` has them.
     query: &'static str,
-    /// The names of schemas. An empty body: it takes none.
-    pub(super) body: &'static str,
-    pub(super) answer: &'static str,
+    pub(super) body: Option<Shape>,
+    describe_answer: fn(&mut Entry<'_>),
     pub(super) is_conditional: bool,
     pub(super) handler: for<'a> fn(&'a Call) -> BoxFuture<'a, Answer>,
 }
 
 /// Stands for the parameters that choose rows of the usage record. Their own code checks them.
-pub(super) const SELECTION: &str = "selection";
+const SELECTION: &str = "selection";
+
+#[allow(dead_code)]
+fn describe_answer<T: Reply>(entry: &mut Entry<'_>, _handler: impl AsyncFn(&Call) -> Answer<T>) {
+    T::describe(entry);
+}
 
 macro_rules! operations {
-    ($($id:ident $route:literal $(? $query:literal)? $(($body:ident))? $(if $condition:literal)? -> $answer:ident = $handler:path, $summary:literal;)*) => {
+    ($($id:ident $route:literal $(? $query:literal)? $(($($body:tt)+))? $(if $condition:literal)? $(-> $sample:literal)? = $handler:path, $summary:literal;)*) => {
         pub(super) static OPERATIONS: &[Operation] = &[$(Operation {
             id: stringify!($id),
             route: $route,
             summary: $summary,
             query: concat!($($query)?),
-            body: stringify!($($body)?),
-            answer: stringify!($answer),
+            body: operations!(@body $($($body)+)?),
+            describe_answer: operations!(@answer $id $handler $(, $sample)?),
             is_conditional: !concat!($($condition)?).is_empty(),
-            handler: |call| Box::pin($handler(call)),
+            handler: operations!(@handler $handler $(, $sample)?),
         }),*];
     };
+    (@body) => { None };
+    (@body $sample:literal) => { Some(|_| samples::reference($sample)) };
+    (@body $body:ty) => { Some(crate::api::description::of::<$body>) };
+    (@answer $id:ident $handler:path) => { |entry| describe_answer(entry, $handler) };
+    (@answer $id:ident $handler:path, $sample:literal) => { |entry| samples::answer(entry, stringify!($id), $sample, |_| samples::reference($sample)) };
+    (@handler $handler:path) => { |call| Box::pin(async move { $handler(call).await.map(Reply::respond) }) };
+    (@handler $handler:path, $sample:literal) => { |call| Box::pin($handler(call)) };
 }
 
 operations! {
-    me "GET /api/me" -> Me = me::get, "Who the caller is, what it may do, and what it has left";
+    me "GET /api/me" -> "Me" = me::get, "Who the caller is, what it may do, and what it has left";
 
-    getLimits "GET /api/admin/quota" ? "tenant user label lane after most" -> SubjectLimits = balances::of_subject,
+    getLimits "GET /api/admin/quota" ? "tenant user label lane after most" -> "SubjectLimits" = balances::of_subject,
         "All limits of a tenant, a user, a key or a run. Without a tenant: global limits and groups";
-    listBalances "GET /api/admin/balances" ? "limit tenant user route model region label order:rank most" -> Balances = balances::list,
+    listBalances "GET /api/admin/balances" ? "limit tenant user route model region label order:rank most" -> "Balances" = balances::list,
         "The totals that are nearest to their limit, or the largest of one limit";
-    explain "POST /api/admin/explain" (Question) -> Explanation = explain::post, "Whether a request would pass, and why. Changes nothing";
-    listAmounts "GET /api/admin/amounts" ? "limit tenant user route model region label after most" -> SetAmounts = changes::amounts,
+    explain "POST /api/admin/explain" ("Question") -> "Explanation" = explain::post, "Whether a request would pass, and why. Changes nothing";
+    listAmounts "GET /api/admin/amounts" ? "limit tenant user route model region label after most" -> "SetAmounts" = changes::amounts,
         "The amounts that were set for single subjects";
-    setAmount "PUT /api/admin/amounts" (NewAmount) -> Changed = changes::set_amount, "Sets the amount of a limit for one subject";
-    removeAmount "DELETE /api/admin/amounts" ? "limit:neededLimit tenant user route model region label" -> Changed = changes::remove_amount,
+    setAmount "PUT /api/admin/amounts" ("NewAmount") -> "Changed" = changes::set_amount, "Sets the amount of a limit for one subject";
+    removeAmount "DELETE /api/admin/amounts" ? "limit:neededLimit tenant user route model region label" -> "Changed" = changes::remove_amount,
         "Removes the amount of a subject, so that the plan's counts again";
-    adjust "POST /api/admin/adjustments" (NewAdjustment) -> Adjustment = changes::adjust, "Books an adjustment or a boost, once for each id";
-    listFreezes "GET /api/admin/freezes" ? "tenant after most" -> Freezes = balances::freezes,
+    adjust "POST /api/admin/adjustments" ("NewAdjustment") -> "Adjustment" = changes::adjust, "Books an adjustment or a boost, once for each id";
+    listFreezes "GET /api/admin/freezes" ? "tenant after most" -> "Freezes" = balances::freezes,
         "The freezes in force. A page ends with the last freeze of a tenant";
-    freeze "POST /api/admin/freezes" (NewFreeze) -> Changed = changes::freeze, "Refuses new requests of a subject on a route";
-    unfreeze "POST /api/admin/freezes/lift" (NewFreeze) -> Changed = changes::unfreeze, "Lifts the freeze with exactly these names";
+    freeze "POST /api/admin/freezes" ("NewFreeze") -> "Changed" = changes::freeze, "Refuses new requests of a subject on a route";
+    unfreeze "POST /api/admin/freezes/lift" ("NewFreeze") -> "Changed" = changes::unfreeze, "Lifts the freeze with exactly these names";
 
-    listTenants "GET /api/admin/tenants" ? "search label after most" -> Tenants = tenants::list,
+    listTenants "GET /api/admin/tenants" ? "search label after most" -> "Tenants" = tenants::list,
         "The tenants that have a record, labels, a key or an account";
-    getTenant "GET /api/admin/tenants/{tenant}" -> Tenant = tenants::get, "The record and the labels of a tenant";
-    setTenant "PUT /api/admin/tenants/{tenant}" (NewRecord) if "match" -> Changed = tenants::set, "Replaces the record of a tenant";
-    removeTenant "DELETE /api/admin/tenants/{tenant}" if "match" -> Changed = tenants::remove,
+    getTenant "GET /api/admin/tenants/{tenant}" -> "Tenant" = tenants::get, "The record and the labels of a tenant";
+    setTenant "PUT /api/admin/tenants/{tenant}" ("NewRecord") if "match" -> "Changed" = tenants::set, "Replaces the record of a tenant";
+    removeTenant "DELETE /api/admin/tenants/{tenant}" if "match" -> "Changed" = tenants::remove,
         "Removes the record that was set, so that the plan's counts again";
-    setTenantLabels "PATCH /api/admin/tenants/{tenant}/labels" (NewLabels) -> Changed = tenants::set_labels,
+    setTenantLabels "PATCH /api/admin/tenants/{tenant}/labels" ("NewLabels") -> "Changed" = tenants::set_labels,
         "Sets labels of a tenant. Null gives a label the plan's value again";
-    listWebhooks "GET /api/admin/webhooks" ? "tenant after most" -> Webhooks = webhooks::list, "The webhooks of tenants. With the tenant `{platform}`: that of the platform, or none";
-    setWebhook "PUT /api/admin/tenants/{tenant}/webhook" (NewWebhook) -> Changed = webhooks::set, "Sets the webhook of a tenant";
-    removeWebhook "DELETE /api/admin/tenants/{tenant}/webhook" -> Changed = webhooks::remove, "Removes the webhook of a tenant";
-    getPlatformWebhook "GET /api/admin/webhook" -> Webhook = webhooks::of_platform, "The webhook of the whole platform";
-    setPlatformWebhook "PUT /api/admin/webhook" (NewWebhook) -> Changed = webhooks::set, "Sets the webhook of the whole platform";
-    removePlatformWebhook "DELETE /api/admin/webhook" -> Changed = webhooks::remove, "Removes the webhook of the whole platform";
+    listWebhooks "GET /api/admin/webhooks" ? "tenant after most" -> "Webhooks" = webhooks::list, "The webhooks of tenants. With the tenant `{platform}`: that of the platform, or none";
+    setWebhook "PUT /api/admin/tenants/{tenant}/webhook" ("NewWebhook") -> "Changed" = webhooks::set, "Sets the webhook of a tenant";
+    removeWebhook "DELETE /api/admin/tenants/{tenant}/webhook" -> "Changed" = webhooks::remove, "Removes the webhook of a tenant";
+    getPlatformWebhook "GET /api/admin/webhook" -> "Webhook" = webhooks::of_platform, "The webhook of the whole platform";
+    setPlatformWebhook "PUT /api/admin/webhook" ("NewWebhook") -> "Changed" = webhooks::set, "Sets the webhook of the whole platform";
+    removePlatformWebhook "DELETE /api/admin/webhook" -> "Changed" = webhooks::remove, "Removes the webhook of the whole platform";
 
-    listKeys "GET /api/admin/keys" ? "tenant user search after most" -> Keys = keys::list, "Keys, without their secrets";
-    createKey "POST /api/admin/keys" (NewKey) -> Key = keys::create, "Makes a key. Only this answer has its secret";
-    getKey "GET /api/admin/keys/{id}" -> Key = keys::get, "One key, without its secret";
-    rotateKey "POST /api/admin/keys/{id}/rotate" (Rotation) -> Key = keys::rotate, "Gives a key a new secret. The old one stops working";
-    removeKey "DELETE /api/admin/keys/{id}" -> Changed = keys::remove, "Removes a key";
+    listKeys "GET /api/admin/keys" ? "tenant user search after most" -> "Keys" = keys::list, "Keys, without their secrets";
+    createKey "POST /api/admin/keys" ("NewKey") -> "Key" = keys::create, "Makes a key. Only this answer has its secret";
+    getKey "GET /api/admin/keys/{id}" -> "Key" = keys::get, "One key, without its secret";
+    rotateKey "POST /api/admin/keys/{id}/rotate" ("Rotation") -> "Key" = keys::rotate, "Gives a key a new secret. The old one stops working";
+    removeKey "DELETE /api/admin/keys/{id}" -> "Changed" = keys::remove, "Removes a key";
 
-    sumUsage "GET /api/admin/usage/report" ? "by most:largest format:sums selection" -> UsageSums = usage::sum, "Sums of the usage record";
-    listUsage "GET /api/admin/usage/rows" ? "search:id order legs after most selection" -> UsageRows = usage::list, "Rows of the usage record";
-    getRequest "GET /api/admin/usage/requests/{id}" -> RequestRows = usage::request, "The rows of one request, with the arithmetic of its price";
-    exportUsage "GET /api/admin/usage/export" ? "format selection" -> File = usage::export, "All chosen rows as a file";
-    listEvents "GET /api/admin/events" ? "tenant after most" -> Events = usage::events, "The events that the ledger keeps, newest first";
+    sumUsage "GET /api/admin/usage/report" ? "by most:largest format:sums selection" -> "UsageSums" = usage::sum, "Sums of the usage record";
+    listUsage "GET /api/admin/usage/rows" ? "search:request order legs after most selection" -> "UsageRows" = usage::list, "Rows of the usage record";
+    getRequest "GET /api/admin/usage/requests/{id}" -> "RequestRows" = usage::request, "The rows of one request, with the arithmetic of its price";
+    exportUsage "GET /api/admin/usage/export" ? "format selection" -> "File" = usage::export, "All chosen rows as a file";
+    listEvents "GET /api/admin/events" ? "tenant after most" -> "Events" = usage::events, "The events that the ledger keeps, newest first";
 
-    listDisputes "GET /api/admin/disputes" ? "after most" -> Disputes = decisions::disputes, "Disputed usage that waits for an operator";
-    confirmDispute "POST /api/admin/disputes/{id}/confirm" (Confirmation) -> Changed = decisions::confirm,
+    listDisputes "GET /api/admin/disputes" ? "after most" -> "Disputes" = decisions::disputes, "Disputed usage that waits for an operator";
+    confirmDispute "POST /api/admin/disputes/{id}/confirm" ("Confirmation") -> "Changed" = decisions::confirm,
         "Books disputed usage, unless it has grown since it was read";
-    voidDispute "POST /api/admin/disputes/{id}/void" (Reason) -> Changed = decisions::void, "Drops disputed usage";
-    listUnknown "GET /api/admin/unknown" ? "tenant after most" -> Unknowns = decisions::unknown, "Reservations with unknown usage, oldest first";
-    resolveUnknown "POST /api/admin/unknown/{id}/resolve" (Resolution) -> Changed = decisions::resolve, "Says what such a reservation has used";
+    voidDispute "POST /api/admin/disputes/{id}/void" ("Reason") -> "Changed" = decisions::void, "Drops disputed usage";
+    listUnknown "GET /api/admin/unknown" ? "tenant after most" -> "Unknowns" = decisions::unknown, "Reservations with unknown usage, oldest first";
+    resolveUnknown "POST /api/admin/unknown/{id}/resolve" ("Resolution") -> "Changed" = decisions::resolve, "Says what such a reservation has used";
 
-    getPlan "GET /api/admin/plan" -> Plan = plans::get, "The plan in force";
-    applyPlan "PUT /api/admin/plan" (NewPlan) if "match" -> Changed = plans::apply, "Puts a plan in force. Needs a condition";
-    checkPlan "POST /api/admin/plan/check" (PlanDocument) -> PlanCheck = plans::check, "The problems and warnings of a document, by line";
-    diffPlan "POST /api/admin/plan/diff" (Comparison) -> PlanDiff = plans::diff, "What a document or a generation would change, and for whom";
-    rollBackPlan "POST /api/admin/plan/rollback" (Rollback) if "match" -> Changed = plans::roll_back,
+    getPlan "GET /api/admin/plan" -> "Plan" = plans::get, "The plan in force";
+    applyPlan "PUT /api/admin/plan" ("NewPlan") if "match" -> "Changed" = plans::apply, "Puts a plan in force. Needs a condition";
+    checkPlan "POST /api/admin/plan/check" ("PlanDocument") -> "PlanCheck" = plans::check, "The problems and warnings of a document, by line";
+    diffPlan "POST /api/admin/plan/diff" ("Comparison") -> "PlanDiff" = plans::diff, "What a document or a generation would change, and for whom";
+    rollBackPlan "POST /api/admin/plan/rollback" ("Rollback") if "match" -> "Changed" = plans::roll_back,
         "Puts an earlier plan in force again. Needs a condition";
-    getPlanStatus "GET /api/admin/plan/status" -> PlanStatus = plans::status, "The decisions of the shadow lane, and what rollbacks have left open";
-    listPlans "GET /api/admin/plans" -> Plans = plans::list, "The stored plans, newest first";
-    getPlanVersion "GET /api/admin/plans/{generation}" -> Plan = plans::get, "The plan of a generation";
+    getPlanStatus "GET /api/admin/plan/status" -> "PlanStatus" = plans::status, "The decisions of the shadow lane, and what rollbacks have left open";
+    listPlans "GET /api/admin/plans" -> "Plans" = plans::list, "The stored plans, newest first";
+    getPlanVersion "GET /api/admin/plans/{generation}" -> "Plan" = plans::get, "The plan of a generation";
 
-    getCluster "GET /api/admin/cluster" -> Cluster = cluster::get, "The members, the leader, and each member's last audit";
-    listGateways "GET /api/admin/gateways" ? "after most" -> Gateways = cluster::gateways, "The gateways that have registered for emergency shards";
-    listShards "GET /api/admin/shards" ? "tenant gateway after most" -> Shards = cluster::shards, "The emergency shards that are out";
-    audit "POST /api/admin/audit" -> Audit = cluster::audit, "Lets every member check its book. Changes nothing";
+    getCluster "GET /api/admin/cluster" -> "Cluster" = cluster::get, "The members, the leader, and each member's last audit";
+    listGateways "GET /api/admin/gateways" ? "after most" -> "Gateways" = cluster::gateways, "The gateways that have registered for emergency shards";
+    listShards "GET /api/admin/shards" ? "tenant gateway after most" -> "Shards" = cluster::shards, "The emergency shards that are out";
+    audit "POST /api/admin/audit" -> "Audit" = cluster::audit, "Lets every member check its book. Changes nothing";
+}
+
+/// Adds the admin API to the description.
+pub(in crate::api) fn describe(all: &mut Description) {
+    for operation in OPERATIONS {
+        let mut entry = all.add(operation.id, operation.route, operation.summary);
+        let rule = operation.rule();
+        entry.set("tags", ["admin"]).set("description", rule.map(|rule| format!("For the roles: {rule}.")));
+        entry
+            .parameters("path", operation.variable().unwrap_or_default())
+            .parameters("query", operation.query);
+        entry.parameters("header", if operation.is_conditional { "If-Match If-None-Match" } else { "" });
+        if let Some(body) = operation.body {
+            entry.body(body);
+        }
+        (operation.describe_answer)(&mut entry);
+        for status in ["4XX", "5XX"] {
+            let meaning = "A problem. Unless its `code` is `outcome_unknown`, nothing was changed";
+            entry.answer(status, meaning, PROBLEM, |_| samples::reference("Problem"));
+        }
+    }
 }
 
 impl Operation {
@@ -127,14 +168,10 @@ impl Operation {
         rule_of_gateway_route(self.method(), self.path())
     }
 
-    /// The name and the kind of each parameter.
-    pub(super) fn parameters(&self) -> impl Iterator<Item = (&'static str, &'static str)> {
-        self.query.split_whitespace().map(|word| word.split_once(':').unwrap_or((word, word)))
-    }
-
     /// Refuses unknown and repeated parameters.
     pub(super) fn check_query(&self, query: &[(String, String)]) -> Result<(), Problem> {
-        let known: Vec<&str> = self.parameters().map(|(name, _)| name).collect();
+        let known: Vec<&str> =
+            self.query.split_whitespace().filter_map(|word| word.split(':').next()).collect();
         for (at, (name, _)) in query.iter().enumerate().filter(|_| !known.contains(&SELECTION)) {
             if !known.contains(&name.as_str()) {
                 let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };

@@ -8,7 +8,7 @@ use serde_json::{Map, Value};
 use crate::answer::ErrorAnswer;
 use crate::api::quota::of_call;
 
-pub(super) type Answer = Result<Response, Problem>;
+pub(super) type Answer<T = Response> = Result<T, Problem>;
 
 /// An error answer that `?` makes from the errors of the ledger, and from a text that says what is wrong with a request.
 #[derive(Debug)]

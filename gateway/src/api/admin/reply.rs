@@ -1,0 +1,53 @@
+//! What a handler answers. Its type also gives the description of the answer.
+
+use axum::Json;
+use axum::http::StatusCode;
+use axum::http::header::ETAG;
+use axum::response::{IntoResponse, Response};
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use crate::api::description::{Entry, JSON, of};
+
+pub(in crate::api) trait Reply {
+    fn describe(entry: &mut Entry<'_>);
+    fn respond(self) -> Response;
+}
+
+impl<T: Serialize + JsonSchema> Reply for T {
+    fn describe(entry: &mut Entry<'_>) {
+        entry.answer("200", "Done", JSON, of::<T>);
+    }
+
+    fn respond(self) -> Response {
+        Json(self).into_response()
+    }
+}
+
+/// A document with the status 201.
+#[allow(dead_code)]
+pub(super) struct Created<T>(pub(super) T);
+
+impl<T: Serialize + JsonSchema> Reply for Created<T> {
+    fn describe(entry: &mut Entry<'_>) {
+        entry.answer("201", "Done", JSON, of::<T>);
+    }
+
+    fn respond(self) -> Response {
+        (StatusCode::CREATED, Json(self.0)).into_response()
+    }
+}
+
+/// An entity tag and its document.
+#[allow(dead_code)]
+pub(super) struct Tagged<T>(pub(super) String, pub(super) T);
+
+impl<T: Reply> Reply for Tagged<T> {
+    fn describe(entry: &mut Entry<'_>) {
+        T::describe(entry);
+    }
+
+    fn respond(self) -> Response {
+        ([(ETAG, self.0)], self.1.respond()).into_response()
+    }
+}

@@ -1,0 +1,68 @@
+//! What the parameters of all operations mean.
+//!
+//! An operation names its parameters with spaces between them. `NAME:KIND` is a parameter whose meaning is under `KIND`.
+//! `selection` stands for all that choose rows of the usage record.
+
+use serde_json::{Value, json};
+
+use crate::limits::USAGE_LINES_MAX;
+
+pub(super) fn describe(place: &str, words: &str) -> Vec<Value> {
+    let words = words.replace("selection", "from until month zone where tenant:column");
+    let parameter = |word: &str| {
+        let (name, kind) = word.split_once(':').unwrap_or((word, word));
+        let (schema, meaning) = meaning(kind);
+        let is_required = place == "path" || kind == "neededLimit";
+        let mut parameter = json!({"name": name, "in": place, "required": is_required, "schema": schema});
+        if !meaning.is_empty() {
+            parameter["description"] = meaning.into();
+        }
+        parameter
+    };
+    words.split_whitespace().map(parameter).collect()
+}
+
+fn meaning(kind: &str) -> (Value, &'static str) {
+    let (text, name) =
+        (json!({"type": "string"}), json!({"type": "string", "minLength": 1, "maxLength": 256}));
+    let texts = json!({"type": "array", "items": text});
+    let one_of = |words: &[&str]| json!({"type": "string", "enum": words});
+    let first_of = |words: &[&str]| json!({"type": "string", "enum": words, "default": words[0]});
+    let count =
+        |usual: u64, max: u64| json!({"type": "integer", "minimum": 1, "maximum": max, "default": usual});
+    match kind {
+        "tenant" | "user" | "route" | "model" | "region" | "gateway" | "id" => (name, ""),
+        "generation" => (json!({"type": "integer", "minimum": 0, "maximum": u64::MAX}), ""),
+        "limit" => (text, "The id of a limit in the plan"),
+        "neededLimit" => (name, "The id of a limit in the plan"),
+        "label" => (texts, "`NAME=VALUE`, such as `key=ci` or `department=research`"),
+        "lane" => (first_of(&["enforced", "shadow"]), ""),
+        "rank" => (first_of(&["fullest", "largest"]), "`largest` needs `limit`"),
+        "search" => (text, "A part of a name, in any case"),
+        "after" => (text, "`next` of the page before"),
+        "most" => (count(100, USAGE_LINES_MAX), "The maximum number of entries"),
+        "If-Match" => (text, "The `etag` that was read. If another one is in force, the answer is 412"),
+        "If-None-Match" => (text, "`*` for the first plan"),
+
+        "from" => (text, "Only rows that were booked from this day or instant (RFC 3339) on"),
+        "until" => (text, "Only rows that were booked before this day or instant"),
+        "month" => (text, "In place of `from` and `until`, such as `2026-11`"),
+        "zone" => (json!({"type": "string", "default": "UTC"}), "The IANA time zone of days and months"),
+        "where" => (texts, "A condition on a column or a label: `tenant=acme`, `model!=a,b`, `cost>=0.5`"),
+        "column" => (texts, "Only rows with one of these values. Every column is such a parameter"),
+        "request" => (text, "The id of a request, of its trace, or the provider's id"),
+        "order" => (first_of(&["newest", "oldest"]), "Which rows come first"),
+        "legs" => (one_of(&["true", "false"]), "Adds what each row has booked on each total"),
+        "by" => (text, "Columns and labels, with commas between them. Also `hour`, `day` and `month`"),
+        "largest" => (
+            json!({"type": "integer", "minimum": 1, "maximum": 100}),
+            "Keeps so many values of the first `by` that is no time. Lines with `rest` have all others",
+        ),
+        "sums" => (one_of(&["json", "csv"]), "By default as the header `Accept` says"),
+        "format" => (first_of(&["csv", "jsonl", "focus"]), ""),
+        _ => {
+            debug_assert!(false, "the parameter {kind} has no meaning");
+            (text, "")
+        }
+    }
+}
