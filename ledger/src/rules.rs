@@ -23,6 +23,7 @@
 //! |   | labels; amounts for one subject; options of keys, and a million of them; the usage record;
 //! |   | the plan key `notify`; amounts in the events of a ladder; the platform's webhook; webhooks in Slack's form;
 //! |   | events of acts on the cluster |
+//! | 11 | the plan key `input_max` |
 
 use std::borrow::Cow;
 use std::fmt;
@@ -38,7 +39,7 @@ use crate::shard::ShardSubject;
 pub const RULES_VERSION_FIRST: u32 = 1;
 
 /// The newest version that this ledger knows.
-pub const RULES_VERSION_MAX: u32 = NEIGHBOURS;
+pub const RULES_VERSION_MAX: u32 = ONE_BILL;
 
 /// The version that brought the plan key `statements_kept`.
 pub const STATEMENTS_KEPT: u32 = 2;
@@ -79,6 +80,9 @@ pub const PACED_ENTRIES: u32 = 9;
 /// The version that keeps tenants apart: reports, disputed usage, a share of each ceiling, and an end for unknown usage.
 /// It also brought labels and the usage record.
 pub const NEIGHBOURS: u32 = 10;
+
+/// The version since which the cost of requests is one figure that can be passed on.
+pub const ONE_BILL: u32 = 11;
 
 /// The version that the commands of emergency shards need.
 static SHARDS_NEED: Need =

@@ -118,6 +118,8 @@ fn wrong_prices_are_named() {
         ("when: { a=b: 2 }", "must be a percentage with its sign"),
         ("when: { \"a=b,c=d\": 1%, \"c=d,a=b\": {} }", "is the condition of an earlier entry"),
         ("when: { a=b: { when: {} } }", "when: is not a known key here"),
+        ("input: 1, output: 1, input_max: 0", "input_max: must be"),
+        ("input: 1, output: 1, above: { 9: { input_max: 9 } }", "input_max: is not a known key here"),
     ] {
         let error = with_price(price).unwrap_err();
         assert!(error.contains(problem), "{price}: {error}");
@@ -134,6 +136,17 @@ fn each_new_key_needs_rules_version_10_and_shows_in_a_difference() {
     }
     let listed = parse("allowed_models: { all: { models: [] } }").unwrap();
     assert_eq!((parse("").unwrap().diff(&listed).len(), listed.needs.0.unwrap().rules_version), (1, 10));
+}
+
+#[test]
+fn input_max_needs_rules_version_11_and_costs_nothing() {
+    let keys = ["input: 1, output: 1", "input: 1, output: 1, input_max: 200_000"];
+    let [before, after] = keys.map(|keys| with_price(keys).unwrap());
+    assert!(before.diff(&after)[0].to_string().ends_with(", input_max 200000"));
+    assert_eq!(after.needs.0.unwrap().rules_version, 11);
+    let [without, with] = keys.map(price);
+    assert_eq!((without.input_max(), with.input_max()), (None, Some(200_000)));
+    assert_eq!(with.bill(&Metered::default()), without.bill(&Metered::default()));
 }
 
 #[test]

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use super::bill::write_conditions;
+use super::price::INPUT_MAX;
 use crate::exact::Exact;
 use crate::ids::{Quoted, is_within_id};
 use crate::plan::{
@@ -277,6 +278,7 @@ fn write_price(price: &Price) -> String {
     }
     for (name, Rate { per_million, is_fixed }) in &price.quantities {
         text.push_str(&match is_fixed {
+            _ if name == INPUT_MAX => format!(", input_max {per_million}"),
             true => format!(", each of {name} {}", per_million.divided_by(TOKENS_PER_PRICE)),
             false => format!(", {name} {per_million}"),
         });

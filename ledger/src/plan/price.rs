@@ -23,6 +23,10 @@ pub const CLASSES: [&str; 8] = [
     "audio_output",
 ];
 
+/// The entry of [`Price::quantities`] that has [`Price::input_max`]. Released programs name every field of a price, so it cannot
+/// get a new one. No quantity has a space in its name.
+pub(super) const INPUT_MAX: &str = "input max";
+
 /// The values that options of a request must have, by option.
 pub type Conditions = BTreeMap<String, String>;
 
@@ -162,6 +166,11 @@ impl Price {
         let used = Metered::of(tokens);
         self.bill(&service_tier.into_iter().fold(used, |used, tier| used.with_option("service_tier", tier)))
             .cost()
+    }
+
+    /// The model's maximum of input tokens; `None`: the plan does not say.
+    pub fn input_max(&self) -> Option<u64> {
+        self.quantities.get(INPUT_MAX).map(|entry| entry.per_million)
     }
 
     /// The prices of tokens in the order of [`CLASSES`].

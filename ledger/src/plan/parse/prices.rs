@@ -5,19 +5,19 @@ use std::sync::Arc;
 
 use super::matching::check_pattern;
 use super::reader::{Fields, Place, Problems, shorten};
-use super::scalars::{parse_digits, read_amount, read_percent_up_to, read_word};
+use super::scalars::{parse_digits, read_amount, read_percent_up_to, read_whole, read_word};
 use crate::exact::Exact;
 use crate::limits::{
     FACTOR_PERCENT_MAX, PRICE_CONDITIONS_MAX, PRICE_QUANTITIES_MAX, PRICES_PER_PLAN_MAX,
     SERVICE_TIER_BYTES_MAX, SURCHARGE_PERCENT_MAX,
 };
-use crate::plan::price::in_proportion;
+use crate::plan::price::{INPUT_MAX, in_proportion};
 use crate::plan::{self, Conditions, Price, PriceBook, Rate, TOKENS_PER_PRICE, UnknownPrice};
-use crate::rules::{NEIGHBOURS, PRICE_CLASSES};
+use crate::rules::{NEIGHBOURS, ONE_BILL, PRICE_CLASSES};
 use crate::unit::Unit;
 
 /// The keys of a price: the classes of tokens, then the others.
-const KEYS: [&str; 14] = [
+const KEYS: [&str; 15] = [
     "input",
     "output",
     "cached",
@@ -32,6 +32,7 @@ const KEYS: [&str; 14] = [
     "discount",
     "surcharge",
     "when",
+    "input_max",
 ];
 
 /// The number of classes in [`KEYS`], and of those that the first rules version has.
@@ -94,6 +95,10 @@ fn read_price(place: &Place<'_>, problems: &mut Problems, currency: Option<&str>
     price.service_tiers = read_service_tiers(&fields, problems);
     if let Some(place) = fields.get_since(problems, "when", NEIGHBOURS) {
         read_when(place, problems, currency, &mut price);
+    }
+    let input_max = fields.get_since(problems, "input_max", ONE_BILL);
+    if let Some(tokens) = input_max.and_then(|place| read_whole(place, problems, 1, u32::MAX.into())) {
+        price.quantities.insert(INPUT_MAX.to_owned(), Rate { per_million: tokens, is_fixed: false });
     }
     price
 }
