@@ -71,6 +71,11 @@ pub enum Answer {
     TrafficReported,
     /// An act has its event.
     ActRecorded,
+    /// The answer to any act that has nothing more to say. It is done (or was so already).
+    Done {
+        /// Whether anything changed.
+        changed: bool,
+    },
     /// Runs have rows in the usage record.
     RunsAdded {
         /// How many of them had none before.

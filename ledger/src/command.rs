@@ -5,24 +5,18 @@ use std::sync::Arc;
 use ring::digest::{SHA256, digest};
 use smallvec::SmallVec;
 
-use crate::adjust::Adjust;
+// `Command`, and the commands that are declared beside what they do.
+pub use crate::apply::*;
 use crate::credential::{Credential, KeyOptions};
-use crate::dispute::ResolveDispute;
-use crate::event::Act;
-use crate::exact::Exact;
 use crate::ids::{
     ActorName, CredentialId, IdempotencyKey, LimitId, ModelName, OperationId, RegionName, ReservationId,
     RouteName, TenantId, UserId,
 };
-use crate::labels::{SentLabels, SetAmount, SetTenantLabels};
-use crate::limits::LABEL_BYTES_PER_COST;
-use crate::member::RetireMember;
+use crate::labels::SentLabels;
 use crate::plan::{Calendar, Override, Plan, TenantRecord};
 use crate::record::FreezeScope;
-use crate::shard::{CloseShard, IssueShard, RegisterGateway, SetShardKey};
-use crate::traffic::ReportTraffic;
 use crate::unit::{Amounts, Unit};
-use crate::usage::{AddRuns, Details};
+use crate::usage::Details;
 use crate::webhook::Webhook;
 
 /// The header of a log entry: its place in the log and its time stamp. `apply` depends on this, the book and the command, and
@@ -50,96 +44,6 @@ pub struct EpochBounds {
     /// At least two instants, strictly increasing. The first instant is the start of an epoch whose end the book already knows,
     /// or the start of the calendar's first epoch.
     pub bounds_ms: Vec<u64>,
-}
-
-/// One command. The book's revision grows by one for each, whatever the answer.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Command {
-    /// Hold amounts on every limit that applies, or on none.
-    Reserve(Reserve),
-    /// RESERVED → STARTED, binding an operation id.
-    Start(Start),
-    /// End a started reservation with its actual amounts.
-    Settle(Settle),
-    /// End a reservation that was not started, or leave a tombstone for an id that the book does not know.
-    Release(Release),
-    /// Replace the usage of an estimated settlement by that of the operation's receipt, once.
-    Correct(Correct),
-    /// Extend the hold TTL or the usage deadline.
-    Renew(Renew),
-    /// The gateway no longer knows the state of the operation: STARTED → USAGE_UNKNOWN.
-    ReportUnknown(ReportUnknown),
-    /// An operator says what an operation with unknown usage used: USAGE_UNKNOWN ends.
-    ResolveUnknown(ResolveUnknown),
-    /// Book usage that happened without a hold, whatever is left.
-    Report(Box<Report>),
-    /// An operator confirms or voids disputed usage.
-    ResolveDispute(ResolveDispute),
-    /// A command with who sends it, and with its labels: see [`Command::sent_by`] and [`Command::with_labels`]. Before
-    /// [`crate::rules::NEIGHBOURS`], the sender and the labels of its credential have no effect.
-    Sent {
-        /// Who sends it.
-        by: Option<Sender>,
-        /// Its labels.
-        labels: SentLabels,
-        /// What the sender knows of the request, for the row of the usage record.
-        details: Details,
-        /// The command.
-        command: Box<Command>,
-    },
-    /// Publish a plan.
-    PublishPlan(PublishPlan),
-    /// A publish in the log whose document is not a valid plan under the rules in force. Never proposed.
-    UnreadablePlan(UnreadablePlan),
-    /// Publish the plan of an earlier generation again.
-    RollBack(RollBack),
-    /// Set or remove a tenant's record.
-    SetTenant(SetTenant),
-    /// Set or remove labels of a tenant.
-    SetTenantLabels(Box<SetTenantLabels>),
-    /// Set or remove the amount of a limit for one subject.
-    SetAmount(SetAmount),
-    /// An operator stops admissions for a subject and route.
-    Freeze(Freeze),
-    /// Lift a freeze.
-    Unfreeze(Unfreeze),
-    /// Book an operator's adjustment.
-    Adjust(Box<Adjust>),
-    /// Set or remove the webhook of a tenant.
-    SetWebhook(SetWebhook),
-    /// Store up to which event a webhook was served. The leader proposes it.
-    AdvanceWebhook(AdvanceWebhook),
-    /// Set a credential, or give it another secret.
-    SetCredential(SetCredential),
-    /// As [`Command::SetCredential`], for a tenant's key with its options and its own amounts.
-    SetKey(Box<SetKey>),
-    /// Remove a credential. Its secret no longer works.
-    RemoveCredential(RemoveCredential),
-    /// A gateway has started and may take shards.
-    RegisterGateway(RegisterGateway),
-    /// Issue an emergency shard, or extend it and fill it up.
-    IssueShard(Box<IssueShard>),
-    /// Say what was used of a shard.
-    CloseShard(Box<CloseShard>),
-    /// Add or remove a key that shards are signed with.
-    SetShardKey(SetShardKey),
-    /// Add what a gateway has counted to the sums of the hour.
-    ReportTraffic(ReportTraffic),
-    /// Add rows to the usage record for requests that ran without the ledger.
-    AddRuns(AddRuns),
-    /// Remember the id and the disk of a member that is being removed, so that neither is used again.
-    RetireMember(RetireMember),
-    /// Make an event of an act on the cluster itself. The leader proposes it.
-    RecordAct(Box<Act>),
-    /// Do timer work that is due: expiry, usage deadlines, forgetting. The leader proposes it.
-    Tick,
-    /// Raise the rules version.
-    RaiseRules {
-        /// The version to raise to; lower ones change nothing.
-        rules_version: u32,
-        /// The operator who raised it, for the event. `None`: there is no event.
-        actor: Option<ActorName>,
-    },
 }
 
 impl Command {
@@ -212,59 +116,6 @@ impl Command {
         match self {
             Command::Sent { command, .. } => command,
             command => command,
-        }
-    }
-
-    /// The work of applying the command, roughly. A reserve may have to open lineages, and a start uses none.
-    pub fn cost(&self) -> usize {
-        let plain: usize = match self.plain() {
-            Command::Start(_) => 0,
-            Command::Reserve(_) => 2,
-            Command::Report(_) => 3,
-            Command::AddRuns(add) => add.runs.len(),
-            _ => 1,
-        };
-        plain.plus(self.labels().bytes().plus(self.details().len()) / LABEL_BYTES_PER_COST)
-    }
-
-    /// The reservation that the command refers to; `None` if it does not refer to a single reservation.
-    pub fn reservation(&self) -> Option<ReservationId> {
-        match self {
-            Command::Reserve(reserve) => Some(reserve.id),
-            Command::Start(start) => Some(start.id),
-            Command::Settle(settle) => Some(settle.id),
-            Command::Release(release) => Some(release.id),
-            Command::Correct(correct) => Some(correct.id),
-            Command::Renew(renew) => Some(renew.id),
-            Command::ReportUnknown(report) => Some(report.id),
-            Command::ResolveUnknown(resolve) => Some(resolve.id),
-            Command::Report(report) => Some(report.id),
-            Command::Sent { command, .. } => command.reservation(),
-            Command::ResolveDispute(_)
-            | Command::SetKey(_)
-            | Command::SetAmount(_)
-            | Command::SetTenantLabels(_)
-            | Command::PublishPlan(_)
-            | Command::UnreadablePlan(_)
-            | Command::RollBack(_)
-            | Command::SetTenant(_)
-            | Command::Freeze(_)
-            | Command::Unfreeze(_)
-            | Command::Adjust(_)
-            | Command::SetWebhook(_)
-            | Command::AdvanceWebhook(_)
-            | Command::SetCredential(_)
-            | Command::RemoveCredential(_)
-            | Command::RegisterGateway(_)
-            | Command::IssueShard(_)
-            | Command::CloseShard(_)
-            | Command::SetShardKey(_)
-            | Command::ReportTraffic(_)
-            | Command::AddRuns(_)
-            | Command::RetireMember(_)
-            | Command::RecordAct(_)
-            | Command::Tick
-            | Command::RaiseRules { .. } => None,
         }
     }
 }

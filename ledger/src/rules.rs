@@ -34,6 +34,7 @@ use crate::ids::{ModelName, RegionName, RouteName, TenantId, UserId, is_id};
 use crate::labels::SentLabels;
 use crate::record::{FreezeScope, LineageKey};
 use crate::shard::ShardSubject;
+use crate::webhook::Webhook;
 
 /// The version of an empty book.
 pub const RULES_VERSION_FIRST: u32 = 1;
@@ -84,38 +85,36 @@ pub const NEIGHBOURS: u32 = 10;
 /// The version since which the cost of requests is one figure that can be passed on.
 pub const ONE_BILL: u32 = 11;
 
-/// The version that the commands of emergency shards need.
-static SHARDS_NEED: Need =
-    Need { rules_version: EMERGENCY_SHARDS, what: Cow::Borrowed("an emergency shard") };
-
-static REPORTS_NEED: Need = Need { rules_version: TRAFFIC_REPORTS, what: Cow::Borrowed("a traffic report") };
-
-static RETIREMENTS_NEED: Need =
-    Need { rules_version: MEMBER_CHANGES, what: Cow::Borrowed("the removal of a member") };
-
-static ROLES_NEED: Need = Need {
-    rules_version: ACCESS_ROLES,
-    what: Cow::Borrowed("the credential of a gateway, an observer or an admin"),
-};
-
-static USAGE_REPORTS_NEED: Need =
-    Need { rules_version: NEIGHBOURS, what: Cow::Borrowed("a report of usage") };
-
-static DISPUTES_NEED: Need = Need { rules_version: NEIGHBOURS, what: Cow::Borrowed("disputed usage") };
-
 /// What every use of the usage record needs.
 pub static RECORD_NEED: Need = Need { rules_version: NEIGHBOURS, what: Cow::Borrowed("the usage record") };
 
-static KEY_NEED: Need =
-    Need { rules_version: NEIGHBOURS, what: Cow::Borrowed("a key with options or amounts") };
-static PLATFORM_NEED: Need =
-    Need { rules_version: NEIGHBOURS, what: Cow::Borrowed("the webhook of the platform") };
-static SLACK_NEED: Need =
-    Need { rules_version: NEIGHBOURS, what: Cow::Borrowed("a webhook in Slack's form") };
-static ACTS_NEED: Need = Need { rules_version: NEIGHBOURS, what: Cow::Borrowed("the event of an act") };
-static LABELS_NEED: Need = Need { rules_version: NEIGHBOURS, what: Cow::Borrowed("a label") };
-static AMOUNTS_NEED: Need =
-    Need { rules_version: NEIGHBOURS, what: Cow::Borrowed("an amount for one subject") };
+pub(crate) static LABELS_NEED: Need = Need { rules_version: NEIGHBOURS, what: Cow::Borrowed("a label") };
+
+/// The need of a feature that `rules_version` brought. `what`: its name in messages.
+pub(crate) fn since(rules_version: u32, what: &'static str) -> Option<Need> {
+    Some(Need { rules_version, what: Cow::Borrowed(what) })
+}
+
+pub(crate) fn need_of_shards() -> Option<Need> {
+    since(EMERGENCY_SHARDS, "an emergency shard")
+}
+
+pub(crate) fn need_of_holder(holder: &Holder) -> Option<Need> {
+    match holder {
+        Holder::Tenant { .. } | Holder::Operator => None,
+        Holder::Gateway | Holder::Observer | Holder::Admin => {
+            since(ACCESS_ROLES, "the credential of a gateway, an observer or an admin")
+        }
+    }
+}
+
+pub(crate) fn need_of_webhook(owner: &TenantId, webhook: Option<&Webhook>) -> Option<Need> {
+    match webhook {
+        _ if owner.is_platform() => since(NEIGHBOURS, "the webhook of the platform"),
+        Some(webhook) if webhook.url.is_marked() => since(NEIGHBOURS, "a webhook in Slack's form"),
+        _ => None,
+    }
+}
 
 /// As [`Command::need_beyond`], for the labels of a request.
 pub fn need_of_labels(labels: &SentLabels, in_force: u32) -> Option<Need> {
@@ -205,8 +204,6 @@ impl Request {
 
 impl Command {
     /// The first name in the command that needs [`TEXT_NAMES`]. A plan knows its own needs.
-    ///
-    /// Add names of new kinds of commands here.
     fn need_for_names(&self) -> Option<Need> {
         match self {
             Command::Reserve(reserve) => reserve.request.need(),
@@ -236,82 +233,8 @@ impl Command {
                 let ShardSubject { tenant, route, model, region } = &issue.subject;
                 need_of_names(Some(tenant), None, Some(route), model.as_ref(), region.as_ref())
             }
-            Command::Start(_)
-            | Command::Settle(_)
-            | Command::Release(_)
-            | Command::Correct(_)
-            | Command::Renew(_)
-            | Command::ReportUnknown(_)
-            | Command::ResolveUnknown(_)
-            | Command::PublishPlan(_)
-            | Command::UnreadablePlan(_)
-            | Command::RollBack(_)
-            | Command::RemoveCredential(_)
-            | Command::RegisterGateway(_)
-            | Command::CloseShard(_)
-            | Command::SetShardKey(_)
-            // These kinds of command need a later version than any of their names does.
-            | Command::Report(_)
-            | Command::ResolveDispute(_)
-            | Command::SetKey(_) | Command::SetAmount(_) | Command::SetTenantLabels(_)
-            | Command::ReportTraffic(_) | Command::AddRuns(_)
-            | Command::RetireMember(_)
-            | Command::RecordAct(_)
-            | Command::Tick
-            | Command::RaiseRules { .. } => None,
-        }
-    }
-
-    /// The version requirement of this kind of command, or of the plan in it.
-    ///
-    /// Add new kinds of commands here, with their version.
-    fn need_for_kind(&self) -> Option<&Need> {
-        match self {
-            Command::PublishPlan(publish) => publish.plan.needs.0.as_ref(),
-            Command::RegisterGateway(_)
-            | Command::IssueShard(_)
-            | Command::CloseShard(_)
-            | Command::SetShardKey(_) => Some(&SHARDS_NEED),
-            Command::ReportTraffic(report) if !report.named.is_empty() => Some(&RECORD_NEED),
-            Command::ReportTraffic(_) => Some(&REPORTS_NEED),
-            Command::AddRuns(_) => Some(&RECORD_NEED),
-            Command::Sent { labels, .. } if !labels.named.is_empty() => Some(&LABELS_NEED),
-            Command::Sent { command, .. } => command.need_for_kind(),
-            Command::Report(_) => Some(&USAGE_REPORTS_NEED),
-            Command::ResolveDispute(_) => Some(&DISPUTES_NEED),
-            Command::SetKey(_) => Some(&KEY_NEED),
-            Command::SetWebhook(set) if set.tenant.is_platform() => Some(&PLATFORM_NEED),
-            Command::AdvanceWebhook(advance) if advance.tenant.is_platform() => Some(&PLATFORM_NEED),
-            Command::SetWebhook(set) if set.webhook.as_ref().is_some_and(|hook| hook.url.is_marked()) => {
-                Some(&SLACK_NEED)
-            }
-            Command::SetAmount(_) => Some(&AMOUNTS_NEED),
-            Command::SetTenantLabels(_) => Some(&LABELS_NEED),
-            Command::RetireMember(_) => Some(&RETIREMENTS_NEED),
-            Command::RecordAct(_) => Some(&ACTS_NEED),
-            Command::SetCredential(set) => match set.credential.holder {
-                Holder::Tenant { .. } | Holder::Operator => None,
-                Holder::Gateway | Holder::Observer | Holder::Admin => Some(&ROLES_NEED),
-            },
-            Command::Reserve(_)
-            | Command::Start(_)
-            | Command::Settle(_)
-            | Command::Release(_)
-            | Command::Correct(_)
-            | Command::Renew(_)
-            | Command::ReportUnknown(_)
-            | Command::ResolveUnknown(_)
-            | Command::UnreadablePlan(_)
-            | Command::RollBack(_)
-            | Command::SetTenant(_)
-            | Command::Freeze(_)
-            | Command::Unfreeze(_)
-            | Command::Adjust(_)
-            | Command::SetWebhook(_)
-            | Command::AdvanceWebhook(_)
-            | Command::RemoveCredential(_)
-            | Command::Tick
-            | Command::RaiseRules { .. } => None,
+            // Other commands have no such names, or need a later version than any name does.
+            _ => None,
         }
     }
 
@@ -319,6 +242,6 @@ impl Command {
     /// command, so it looks at names only if they can matter.
     pub fn need_beyond(&self, in_force: u32) -> Option<Need> {
         let of_names = if in_force < TEXT_NAMES { self.need_for_names() } else { None };
-        of_names.or_else(|| self.need_for_kind().filter(|need| need.rules_version > in_force).cloned())
+        of_names.or_else(|| self.need_for_kind().filter(|need| need.rules_version > in_force))
     }
 }

@@ -61,6 +61,11 @@ pub(crate) fn required<T>(field: &str, message: Option<T>) -> Result<T, FieldErr
     message.ok_or_else(|| FieldError::missing(field))
 }
 
+/// A required number. Protobuf cannot tell 0 from an absent one.
+pub(crate) fn nonzero(field: &str, number: &u64) -> Result<u64, FieldError> {
+    required(field, Some(*number).filter(|number| *number != 0))
+}
+
 /// Bytes of a fixed length.
 pub(crate) fn fixed<const N: usize>(field: &str, bytes: &[u8]) -> Result<[u8; N], FieldError> {
     bytes.try_into().map_err(|_| FieldError::new(field, format!("has {} bytes instead of {N}", bytes.len())))

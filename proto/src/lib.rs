@@ -24,6 +24,7 @@ mod raw_fields;
 pub mod reasons;
 pub mod records;
 pub mod request;
+mod table;
 pub mod unary;
 pub mod upgrades;
 pub mod usage;

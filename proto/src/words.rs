@@ -9,6 +9,7 @@ use holdfast_ledger::shard::{ShardState, ShardStep};
 use holdfast_ledger::unit::Unit;
 
 use crate::field::FieldError;
+use crate::table::field_types;
 use crate::v1;
 
 /// A ledger enum that has numbers on the wire.
@@ -29,6 +30,8 @@ pub fn word<T: Word>(field: &str, number: i32) -> Result<T, FieldError> {
 
 macro_rules! words {
     ($ledger:ident, $wire:ty, { $($name:ident,)* }) => {
+        field_types! { $ledger as i32: |it| it.number(), |field, wire| word(field, *wire); }
+
         impl Word for $ledger {
             fn number(self) -> i32 {
                 match self { $($ledger::$name => <$wire>::$name as i32,)* }

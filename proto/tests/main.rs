@@ -6,6 +6,7 @@ mod fast;
 mod golden_bytes;
 mod golden_records;
 mod hot_commands;
+mod released;
 mod round_trip;
 mod support;
 mod usage;

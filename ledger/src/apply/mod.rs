@@ -1,12 +1,29 @@
-//! The commands, one file each.
+//! The table of all commands, and what each does, one file each.
+//!
+//! A command's type may be declared in its file. A `pub use` here makes it public in [`crate::command`].
 
+use crate::adjust::Adjust;
 use crate::answer::{Answer, Refusal, State};
 use crate::book::{Book, BookReservation, Found, Uncovered};
-use crate::command::Command;
-use crate::ids::{OperationId, ReservationId};
-use crate::labels::{Labels, SentLabels};
-use crate::limits::ID_AHEAD_MS;
-use crate::usage::Details;
+use crate::command::{
+    AdvanceWebhook, Correct, Freeze, PublishPlan, Release, RemoveCredential, Renew, Report, ReportUnknown,
+    Reserve, ResolveUnknown, RollBack, Sender, SetCredential, SetKey, SetTenant, SetWebhook, Settle, Start,
+    Unfreeze, UnreadablePlan,
+};
+use crate::dispute::ResolveDispute;
+use crate::event::Act;
+use crate::exact::Exact;
+use crate::ids::{ActorName, OperationId, ReservationId};
+use crate::labels::{Labels, SentLabels, SetAmount, SetTenantLabels};
+use crate::limits::{ID_AHEAD_MS, LABEL_BYTES_PER_COST};
+use crate::member::RetireMember;
+use crate::rules::{
+    LABELS_NEED, MEMBER_CHANGES, NEIGHBOURS, Need, RECORD_NEED, TRAFFIC_REPORTS, need_of_holder,
+    need_of_shards, need_of_webhook, since,
+};
+use crate::shard::{CloseShard, IssueShard, RegisterGateway, SetShardKey, ShardCloser, ShardHolder};
+use crate::traffic::ReportTraffic;
+use crate::usage::{AddRuns, Details};
 
 mod add_runs;
 mod adjust;
@@ -39,9 +56,161 @@ mod set_webhook;
 mod settle;
 mod shadow;
 mod start;
+mod table;
 mod tick;
 mod trim;
 mod unfreeze;
+
+// `table.rs` explains the entries. Who may send a command is in `proto/src/access.rs`.
+table::commands! {
+    |book, it|
+    /// Hold amounts on every limit that applies, or on none.
+    Reserve(Reserve) {
+        apply: book.apply_reserve(it, SentLabels::none(), false),
+        needs: None,
+        actor: None,
+        reservation: it.id,
+        cost: 2,
+    }
+    /// RESERVED → STARTED, binding an operation id.
+    Start(Start) { apply: book.apply_start(it), needs: None, actor: None, reservation: it.id, cost: 0 }
+    /// End a started reservation with its actual amounts.
+    Settle(Settle) { apply: book.apply_settle(it), needs: None, actor: None, reservation: it.id }
+    /// End a reservation that was not started, or leave a tombstone for an id that the book does not know.
+    Release(Release) { apply: book.apply_release(it, None), needs: None, actor: None, reservation: it.id }
+    /// Replace the usage of an estimated settlement by that of the operation's receipt, once.
+    Correct(Correct) { apply: book.apply_correct(it), needs: None, actor: None, reservation: it.id }
+    /// Extend the hold TTL or the usage deadline.
+    Renew(Renew) { apply: book.apply_renew(it), needs: None, actor: None, reservation: it.id }
+    /// The gateway no longer knows the state of the operation: STARTED → USAGE_UNKNOWN.
+    ReportUnknown(ReportUnknown) {
+        apply: book.apply_report_unknown(it), needs: None, actor: None, reservation: it.id,
+    }
+    /// An operator says what an operation with unknown usage used: USAGE_UNKNOWN ends.
+    ResolveUnknown(ResolveUnknown) {
+        apply: book.apply_resolve_unknown(it), needs: None, actor: Some(&mut it.actor), reservation: it.id,
+    }
+    /// Book usage that happened without a hold, whatever is left.
+    Report(Box<Report>) {
+        apply: book.apply_report(it, SentLabels::none(), false),
+        needs: since(NEIGHBOURS, "a report of usage"),
+        actor: None,
+        reservation: it.id,
+        cost: 3,
+    }
+    /// An operator confirms or voids disputed usage.
+    ResolveDispute(ResolveDispute) {
+        apply: book.apply_resolve_dispute(it),
+        needs: since(NEIGHBOURS, "disputed usage"),
+        actor: Some(&mut it.actor),
+    }
+    /// Publish a plan.
+    PublishPlan(PublishPlan) {
+        apply: book.apply_publish_plan(it), needs: it.plan.needs.0.clone(), actor: Some(&mut it.actor),
+    }
+    /// A publish in the log whose document is not a valid plan under the rules in force. Never proposed.
+    UnreadablePlan(UnreadablePlan) {
+        apply: Err::<Answer, _>(invalid("document", &it.problem)), needs: None, actor: Some(&mut it.actor),
+    }
+    /// Publish the plan of an earlier generation again.
+    RollBack(RollBack) { apply: book.apply_roll_back(it), needs: None, actor: Some(&mut it.actor) }
+    /// Set or remove a tenant's record.
+    SetTenant(SetTenant) { apply: book.apply_set_tenant(it), needs: None, actor: Some(&mut it.actor) }
+    /// Set or remove labels of a tenant.
+    SetTenantLabels(Box<SetTenantLabels>) {
+        apply: book.apply_set_tenant_labels(it), needs: Some(LABELS_NEED.clone()), actor: Some(&mut it.actor),
+    }
+    /// Set or remove the amount of a limit for one subject.
+    SetAmount(SetAmount) {
+        apply: book.apply_set_amount(it),
+        needs: since(NEIGHBOURS, "an amount for one subject"),
+        actor: Some(&mut it.actor),
+    }
+    /// An operator stops admissions for a subject and route.
+    Freeze(Freeze) { apply: book.apply_freeze(it, Labels::NONE), needs: None, actor: Some(&mut it.actor) }
+    /// Lift a freeze.
+    Unfreeze(Unfreeze) {
+        apply: Ok(book.apply_unfreeze(it, Labels::NONE)), needs: None, actor: Some(&mut it.actor),
+    }
+    /// Book an operator's adjustment.
+    Adjust(Box<Adjust>) {
+        apply: book.apply_adjust(it, Labels::none()), needs: None, actor: Some(&mut it.actor),
+    }
+    /// Set or remove the webhook of a tenant.
+    SetWebhook(SetWebhook) {
+        apply: book.apply_set_webhook(it),
+        needs: need_of_webhook(&it.tenant, it.webhook.as_ref()),
+        actor: Some(&mut it.actor),
+    }
+    /// Store up to which event a webhook was served. The leader proposes it.
+    AdvanceWebhook(AdvanceWebhook) {
+        apply: Ok(book.apply_advance_webhook(it)), needs: need_of_webhook(&it.tenant, None), actor: None,
+    }
+    /// Set a credential, or give it another secret.
+    SetCredential(SetCredential) {
+        apply: book.apply_set_credential(it),
+        needs: need_of_holder(&it.credential.holder),
+        actor: Some(&mut it.actor),
+    }
+    /// As [`Command::SetCredential`], for a tenant's key with its options and its own amounts.
+    SetKey(Box<SetKey>) {
+        apply: book.apply_set_key(it),
+        needs: since(NEIGHBOURS, "a key with options or amounts"),
+        actor: Some(&mut it.set.actor),
+    }
+    /// Remove a credential. Its secret no longer works.
+    RemoveCredential(RemoveCredential) {
+        apply: Ok(book.apply_remove_credential(it)), needs: None, actor: Some(&mut it.actor),
+    }
+    /// A gateway has started and may take shards.
+    RegisterGateway(RegisterGateway) {
+        apply: book.apply_register_gateway(it), needs: need_of_shards(), actor: None,
+    }
+    /// Issue an emergency shard, or extend it and fill it up.
+    IssueShard(Box<IssueShard>) {
+        apply: book.apply_issue_shard(it),
+        needs: need_of_shards(),
+        actor: if let ShardHolder::Limiter { actor, .. } = &mut it.holder { Some(actor) } else { None },
+    }
+    /// Say what was used of a shard.
+    CloseShard(Box<CloseShard>) {
+        apply: book.apply_close_shard(it),
+        needs: need_of_shards(),
+        actor: if let ShardCloser::Operator { actor, .. } = &mut it.by { Some(actor) } else { None },
+    }
+    /// Add or remove a key that shards are signed with.
+    SetShardKey(SetShardKey) {
+        apply: book.apply_set_shard_key(it), needs: need_of_shards(), actor: Some(&mut it.actor),
+    }
+    /// Add what a gateway has counted to the sums of the hour.
+    ReportTraffic(ReportTraffic) {
+        apply: Ok(book.apply_report_traffic(it)),
+        needs: match it.named.is_empty() {
+            true => since(TRAFFIC_REPORTS, "a traffic report"),
+            false => Some(RECORD_NEED.clone()),
+        },
+        actor: None,
+    }
+    /// Add rows to the usage record for requests that ran without the ledger.
+    AddRuns(AddRuns) {
+        apply: Ok(book.apply_add_runs(it)),
+        needs: Some(RECORD_NEED.clone()),
+        actor: None,
+        cost: it.runs.len(),
+    }
+    /// Remember the id and the disk of a member that is being removed, so that neither is used again.
+    RetireMember(RetireMember) {
+        apply: book.apply_retire_member(it),
+        needs: since(MEMBER_CHANGES, "the removal of a member"),
+        actor: None,
+    }
+    /// Make an event of an act on the cluster itself. The leader proposes it.
+    RecordAct(Box<Act>) {
+        apply: book.apply_record_act(it),
+        needs: since(NEIGHBOURS, "the event of an act"),
+        actor: Some(&mut it.actor),
+    }
+}
 
 /// What a command did. Its receipt is built only if somebody reads the answer.
 pub(crate) enum Applied {
@@ -65,54 +234,6 @@ impl Book {
             return Answer::Refused(refusal).into();
         }
         self.dispatch(command).unwrap_or_else(|refusal| Answer::Refused(refusal).into())
-    }
-
-    fn dispatch(&mut self, command: &Command) -> Result<Applied, Refusal> {
-        let answer = match command {
-            Command::Reserve(reserve) => return self.apply_reserve(reserve, SentLabels::none(), false),
-            Command::Report(report) => return self.apply_report(report, SentLabels::none(), false),
-            Command::Sent { by, labels, details, command } => {
-                self.derived.details = details.clone();
-                let applied = self.apply_sent(by.as_ref(), labels, command);
-                self.derived.details = Details::NONE;
-                return applied;
-            }
-            Command::Start(start) => return self.apply_start(start),
-            Command::Settle(settle) => return self.apply_settle(settle),
-            Command::Correct(correct) => return self.apply_correct(correct),
-            Command::Release(release) => return self.apply_release(release, None),
-            Command::Renew(renew) => return self.apply_renew(renew),
-            Command::ReportUnknown(report) => return self.apply_report_unknown(report),
-            Command::ResolveUnknown(resolve) => return self.apply_resolve_unknown(resolve),
-            Command::PublishPlan(publish) => self.apply_publish_plan(publish),
-            Command::UnreadablePlan(unreadable) => Err(invalid("document", unreadable.problem.clone())),
-            Command::RollBack(roll_back) => self.apply_roll_back(roll_back),
-            Command::SetTenant(set) => self.apply_set_tenant(set),
-            Command::Freeze(freeze) => self.apply_freeze(freeze, Labels::NONE),
-            Command::Unfreeze(unfreeze) => Ok(self.apply_unfreeze(unfreeze, Labels::NONE)),
-            Command::Adjust(adjust) => self.apply_adjust(adjust, Labels::none()),
-            Command::SetWebhook(set) => self.apply_set_webhook(set),
-            Command::AdvanceWebhook(advance) => Ok(self.apply_advance_webhook(advance)),
-            Command::SetCredential(set) => self.apply_set_credential(set),
-            Command::SetKey(set) => self.apply_set_key(set),
-            Command::SetAmount(set) => self.apply_set_amount(set),
-            Command::SetTenantLabels(set) => self.apply_set_tenant_labels(set),
-            Command::ResolveDispute(resolve) => self.apply_resolve_dispute(resolve),
-            Command::RemoveCredential(remove) => Ok(self.apply_remove_credential(remove)),
-            Command::RegisterGateway(register) => self.apply_register_gateway(register),
-            Command::IssueShard(issue) => self.apply_issue_shard(issue),
-            Command::CloseShard(close) => self.apply_close_shard(close),
-            Command::SetShardKey(set) => self.apply_set_shard_key(set),
-            Command::ReportTraffic(report) => Ok(self.apply_report_traffic(report)),
-            Command::AddRuns(add) => Ok(self.apply_add_runs(add)),
-            Command::RetireMember(retire) => self.apply_retire_member(retire),
-            Command::RecordAct(act) => self.apply_record_act(act),
-            Command::Tick => Ok(self.apply_tick()),
-            Command::RaiseRules { rules_version, actor } => {
-                Ok(self.apply_raise_rules(*rules_version, actor.as_ref()))
-            }
-        };
-        answer.map(Applied::from)
     }
 
     /// The result of a command that has `row` at hand. Saves unpacking the row again for its receipt.

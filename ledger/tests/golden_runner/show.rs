@@ -47,6 +47,7 @@ pub fn answer(answer: &Answer) -> String {
         }
         Answer::Rules { rules_version } => format!("rules version {rules_version}"),
         Answer::DisputeResolved => "decided".to_owned(),
+        Answer::Done { changed } => if *changed { "done" } else { "unchanged" }.to_owned(),
         Answer::ActRecorded => "recorded".to_owned(),
         Answer::TrafficReported => "reported".to_owned(),
         Answer::Refused(found) => refusal(found),
@@ -345,6 +346,9 @@ pub fn event(kind: &EventKind) -> String {
             let did = if *removed { "removed" } else { "set" };
             let whose = tenant.as_ref().map_or("an operator", |tenant| tenant.as_str());
             format!("credential {did} {id} of {whose} by {actor}")
+        }
+        EventKind::SubjectActed(acted) => {
+            format!("{} by {}: {}", acted.act.kind, acted.act.actor, acted.act.what)
         }
         EventKind::Acted(act) => format!("{} by {}: {}", act.kind, act.actor, act.what),
         EventKind::RulesRaised { rules_version, actor } => format!("rules {rules_version} by {actor}"),

@@ -4,6 +4,7 @@
 mod crates;
 mod links;
 mod names;
+mod services;
 
 use std::path::{Path, PathBuf};
 

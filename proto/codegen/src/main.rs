@@ -4,6 +4,7 @@
 //! checks that they match the definitions.
 
 mod methods;
+mod promises;
 
 use std::error::Error;
 use std::fs;
@@ -17,41 +18,6 @@ type Generate = fn(&Path) -> Result<(), Box<dyn Error>>;
 /// Output directory of each package, relative to the top of the repository.
 const PACKAGES: [(&str, Generate); 2] =
     [("proto/src/generated", holdfast), ("gateway/src/envoy/generated", envoy)];
-
-/// Messages that were released with `Eq` and `Hash`. The generator no longer derives them, since the messages have a list.
-const COMPARABLE: [&str; 31] = [
-    "AdjustRequest",
-    "AdjustResponse",
-    "Adjustment",
-    "CredentialEntry",
-    "DisputedAmount",
-    "EventBoostEnded",
-    "EventBreached",
-    "EventCrossed",
-    "EventForgiven",
-    "EventFrozen",
-    "EventIndebted",
-    "EventRepaid",
-    "EventUnfrozen",
-    "FindCredentialResponse",
-    "FreezeInForce",
-    "FreezeRequest",
-    "FreezeScope",
-    "GetQuotaRequest",
-    "LimitSubject",
-    "ListStatementsPageRequest",
-    "ListTopRequest",
-    "LogAdjust",
-    "LogFreeze",
-    "LogUnfreeze",
-    "QuotaLine",
-    "StoredAdjustment",
-    "StoredCredential",
-    "StoredFreeze",
-    "StoredLineageKey",
-    "StoredStatement",
-    "UnfreezeRequest",
-];
 
 /// All files of package `holdfast.v1`. A file that is missing here is not compiled.
 const HOLDFAST: [&str; 18] = [
@@ -98,21 +64,18 @@ fn holdfast(out: &Path) -> Result<(), Box<dyn Error>> {
         file.source_code_info = None;
     }
     fs::write(out.join("descriptors.bin"), bare.encode_to_vec())?;
-    let comparable = |builder: tonic_prost_build::Builder, name: &&str| {
-        builder.type_attribute(format!("holdfast.v1.{name}"), "#[derive(Eq, Hash)]")
-    };
     // `Bytes` fields share the buffer of the received message instead of copying it.
     // A webhook contains a secret, so it gets no derived `Debug`: see proto/src/convert/webhooks.rs.
-    COMPARABLE
-        .iter()
-        .fold(tonic_prost_build::configure(), comparable)
+    promises::derive_eq_and_hash(tonic_prost_build::configure(), &bare)
+        .generate_default_stubs(true)
         .bytes(".")
         .skip_debug(["holdfast.v1.Webhook"])
         .type_attribute("holdfast.v1.Label", "#[derive(PartialOrd, Ord)]")
         .out_dir(out)
         .compile_fds(descriptors)?;
     let code = out.join("holdfast.v1.rs");
-    fs::write(&code, fs::read_to_string(&code)? + &methods::code(&bare))?;
+    let generated = promises::with_stream_types(fs::read_to_string(&code)?)?;
+    fs::write(&code, promises::without_repeated_derives(&generated) + &methods::code(&bare))?;
     Ok(())
 }
 

@@ -39,7 +39,7 @@ fn last_part(name: &str) -> &str {
 }
 
 /// `list_top` for `ListTop`.
-fn snake(name: &str) -> String {
+pub(crate) fn snake(name: &str) -> String {
     let mut snake = String::new();
     for (at, letter) in name.char_indices() {
         if letter.is_uppercase() && at > 0 {

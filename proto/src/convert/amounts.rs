@@ -2,7 +2,8 @@
 
 use holdfast_ledger::unit::{Amounts, Unit};
 
-use crate::field::FieldError;
+use crate::field::{FieldError, InField};
+use crate::table::field_types;
 use crate::v1;
 use crate::words::{Word, word};
 
@@ -28,6 +29,14 @@ impl TryFrom<&v1::Amounts> for Amounts {
         }
         Ok(amounts)
     }
+}
+
+field_types! {
+    Amounts as Option<v1::Amounts>:
+        |it| none_if_empty(*it),
+        |field, wire| amounts_or_none(wire.as_ref()).in_field(field);
+    // For `Option<Amounts>`, where an empty list differs from an absent one.
+    Amounts as v1::Amounts: |it| (*it).into(), |field, wire| Amounts::try_from(wire).in_field(field);
 }
 
 /// Optional amounts. Absent: no units.

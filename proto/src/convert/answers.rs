@@ -52,22 +52,7 @@ pub fn encode_answer(
         Answer::Reservation(receipt) => WireOutcome::Receipt(receipt.as_ref().into()),
         Answer::Tombstone { id } => WireOutcome::Tombstone(v1::Tombstone { id: id.to_string() }),
         Answer::Refused(refusal) => return Err(Failure::from(refusal).at_revision(revision)),
-        Answer::Published { .. }
-        | Answer::Frozen { .. }
-        | Answer::Unfrozen { .. }
-        | Answer::Adjusted(_)
-        | Answer::DisputeResolved
-        | Answer::Webhook { .. }
-        | Answer::Credential { .. }
-        | Answer::Gateway(_)
-        | Answer::Shard(_)
-        | Answer::ShardKey { .. }
-        | Answer::TrafficReported
-        | Answer::ActRecorded
-        | Answer::RunsAdded { .. }
-        | Answer::MemberRetired { .. }
-        | Answer::Ticked { .. }
-        | Answer::Rules { .. } => return Err(foreign_answer(answer, revision)),
+        _ => return Err(foreign_answer(answer, revision)),
     };
     let digest = digest.map(v1::BookDigest::from);
     Ok(v1::CommandAnswer { revision, digest, outcome: Some(outcome) })
@@ -79,8 +64,15 @@ pub fn encode_published(answer: &Answer, revision: u64) -> Result<v1::PublishRes
         Answer::Published { generation, changed } => {
             Ok(v1::PublishResponse { revision, generation: *generation, changed: *changed })
         }
-        Answer::Refused(refusal) => Err(Failure::from(refusal).at_revision(revision)),
-        _ => Err(foreign_answer(answer, revision)),
+        _ => Err(refusal(answer, revision)),
+    }
+}
+
+/// Whether an act has changed anything, if its answer is [`Answer::Done`].
+pub fn changed_by(answer: &Answer, revision: u64) -> Result<bool, Failure> {
+    match answer {
+        Answer::Done { changed } => Ok(*changed),
+        _ => Err(refusal(answer, revision)),
     }
 }
 
@@ -88,8 +80,7 @@ pub fn encode_published(answer: &Answer, revision: u64) -> Result<v1::PublishRes
 pub fn encode_frozen(answer: &Answer, revision: u64) -> Result<v1::FreezeResponse, Failure> {
     match answer {
         Answer::Frozen { changed } => Ok(v1::FreezeResponse { revision, changed: *changed }),
-        Answer::Refused(refusal) => Err(Failure::from(refusal).at_revision(revision)),
-        _ => Err(foreign_answer(answer, revision)),
+        _ => Err(refusal(answer, revision)),
     }
 }
 
@@ -97,8 +88,7 @@ pub fn encode_frozen(answer: &Answer, revision: u64) -> Result<v1::FreezeRespons
 pub fn encode_webhook_set(answer: &Answer, revision: u64) -> Result<v1::SetWebhookResponse, Failure> {
     match answer {
         Answer::Webhook { changed } => Ok(v1::SetWebhookResponse { revision, changed: *changed }),
-        Answer::Refused(refusal) => Err(Failure::from(refusal).at_revision(revision)),
-        _ => Err(foreign_answer(answer, revision)),
+        _ => Err(refusal(answer, revision)),
     }
 }
 
@@ -106,8 +96,7 @@ pub fn encode_webhook_set(answer: &Answer, revision: u64) -> Result<v1::SetWebho
 pub fn encode_credential_set(answer: &Answer, revision: u64) -> Result<v1::SetCredentialResponse, Failure> {
     match answer {
         Answer::Credential { changed } => Ok(v1::SetCredentialResponse { revision, changed: *changed }),
-        Answer::Refused(refusal) => Err(Failure::from(refusal).at_revision(revision)),
-        _ => Err(foreign_answer(answer, revision)),
+        _ => Err(refusal(answer, revision)),
     }
 }
 
@@ -115,14 +104,13 @@ pub fn encode_credential_set(answer: &Answer, revision: u64) -> Result<v1::SetCr
 pub fn encode_unfrozen(answer: &Answer, revision: u64) -> Result<v1::UnfreezeResponse, Failure> {
     match answer {
         Answer::Unfrozen { changed } => Ok(v1::UnfreezeResponse { revision, changed: *changed }),
-        Answer::Refused(refusal) => Err(Failure::from(refusal).at_revision(revision)),
-        _ => Err(foreign_answer(answer, revision)),
+        _ => Err(refusal(answer, revision)),
     }
 }
 
 /// The answer belongs to another kind of command, which is a bug. The command was applied, so the failure must not say that it
 /// had no effect.
-pub(crate) fn foreign_answer(answer: &Answer, revision: u64) -> Failure {
+fn foreign_answer(answer: &Answer, revision: u64) -> Failure {
     let message = format!("the ledger's answer belongs to another kind of command: {answer:?}");
     Failure::new(ErrorReason::NodeFailed, message).at_revision(revision)
 }

@@ -5,12 +5,44 @@ use holdfast_ledger::command::{
     Correct, Release, Renew, Report, ReportUnknown, Request, Reserve, Sender, Settle, Start,
 };
 
-use crate::convert::amounts::{amounts_or_none, check_nonzero, none_if_empty};
+use crate::convert::amounts::check_nonzero;
 use crate::convert::labels::decode_sent;
-use crate::field::{FieldError, InField, name, optional_name, required};
+use crate::field::{FieldError, InField, name, nonzero, optional_name, required};
+use crate::table::{Decode, convert, encode};
 use crate::usage::optional_details;
 use crate::v1;
 use crate::v1::batch_command::Command as Wire;
+
+// The `decode_` functions below read the labels and the details. The client crate adds them and the sender.
+convert! {
+    Start <=> StartRequest { id, operation }
+    Settle <=> SettleRequest { id, operation, actual, estimated; encode { details: None } }
+    Correct <=> CorrectRequest { id, operation, actual; encode { details: None } }
+    Release <=> ReleaseRequest { id }
+    Renew <=> RenewRequest { id, extend_ms by nonzero }
+    ReportUnknown <=> ReportUnknownRequest { id, operation }
+    Report <=> ReportRequest {
+        id, request by reported, key as idempotency_key;
+        encode { by_gateway: false, labels: Vec::new(), credential_labels: Vec::new(), details: None }
+    }
+}
+
+encode! {
+    Reserve => ReserveRequest {
+        id, attempt, request, key as idempotency_key;
+        // The member that receives the call computes the digest.
+        ledger_only { request_digest }
+        encode { labels: Vec::new(), credential_labels: Vec::new() }
+    }
+}
+
+fn reported(field: &str, wire: &Option<v1::Request>) -> Result<Request, FieldError> {
+    let request = Request::from_wire(field, wire)?;
+    if !request.minimum.is_empty() || request.hold_ttl_ms.is_some() {
+        return Err(FieldError::new(field, "has a minimum or a hold TTL, but a report holds nothing"));
+    }
+    Ok(request)
+}
 
 /// Refuses an attempt without a number.
 pub(crate) fn check_attempt(attempt: u32) -> Result<(), FieldError> {
@@ -36,24 +68,10 @@ impl TryFrom<&v1::ReserveRequest> for Reserve {
     fn try_from(wire: &v1::ReserveRequest) -> Result<Self, FieldError> {
         let id = name("id", &wire.id)?;
         check_attempt(wire.attempt)?;
-        let request: Request = required("request", wire.request.as_ref())?.try_into().in_field("request")?;
+        let request: Request = Decode::from_wire("request", &wire.request)?;
         let request_digest = check_request(&request)?;
         let key = optional_name("idempotency_key", wire.idempotency_key.as_deref())?;
         Ok(Reserve { id, attempt: wire.attempt, request, request_digest, key })
-    }
-}
-
-impl From<&Reserve> for v1::ReserveRequest {
-    fn from(command: &Reserve) -> Self {
-        // The digest is not sent: the member that receives the call computes it.
-        let Reserve { id, attempt, request, request_digest: _, key } = command;
-        v1::ReserveRequest {
-            id: id.to_string(),
-            attempt: *attempt,
-            request: Some(request.into()),
-            idempotency_key: key.as_ref().map(|key| key.as_str().to_owned()),
-            ..Default::default()
-        }
     }
 }
 
@@ -74,142 +92,6 @@ pub fn encode_sender(sender: Option<&Sender>) -> (bool, Option<&str>) {
         Some(Sender::Gateway) => (true, None),
         Some(Sender::Caller(tenant)) => (false, Some(tenant.as_str())),
         None => (false, None),
-    }
-}
-
-impl TryFrom<&v1::ReportRequest> for Report {
-    type Error = FieldError;
-
-    fn try_from(wire: &v1::ReportRequest) -> Result<Self, FieldError> {
-        let id = name("id", &wire.id)?;
-        let request: Request = required("request", wire.request.as_ref())?.try_into().in_field("request")?;
-        if !request.minimum.is_empty() || request.hold_ttl_ms.is_some() {
-            return Err(FieldError::new(
-                "request",
-                "has a minimum or a hold TTL, but a report holds nothing",
-            ));
-        }
-        Ok(Report { id, request, key: optional_name("idempotency_key", wire.idempotency_key.as_deref())? })
-    }
-}
-
-impl From<&Report> for v1::ReportRequest {
-    fn from(Report { id, request, key }: &Report) -> Self {
-        let idempotency_key = key.as_ref().map(|key| key.as_str().to_owned());
-        v1::ReportRequest {
-            id: id.to_string(),
-            request: Some(request.into()),
-            idempotency_key,
-            ..Default::default()
-        }
-    }
-}
-
-impl TryFrom<&v1::StartRequest> for Start {
-    type Error = FieldError;
-
-    fn try_from(wire: &v1::StartRequest) -> Result<Self, FieldError> {
-        Ok(Start { id: name("id", &wire.id)?, operation: name("operation", &wire.operation)? })
-    }
-}
-
-impl From<&Start> for v1::StartRequest {
-    fn from(Start { id, operation }: &Start) -> Self {
-        v1::StartRequest { id: id.to_string(), operation: operation.as_str().to_owned() }
-    }
-}
-
-impl TryFrom<&v1::SettleRequest> for Settle {
-    type Error = FieldError;
-
-    fn try_from(wire: &v1::SettleRequest) -> Result<Self, FieldError> {
-        Ok(Settle {
-            id: name("id", &wire.id)?,
-            operation: name("operation", &wire.operation)?,
-            actual: amounts_or_none(wire.actual.as_ref()).in_field("actual")?,
-            estimated: wire.estimated,
-        })
-    }
-}
-
-impl From<&Settle> for v1::SettleRequest {
-    fn from(Settle { id, operation, actual, estimated }: &Settle) -> Self {
-        v1::SettleRequest {
-            id: id.to_string(),
-            operation: operation.as_str().to_owned(),
-            actual: none_if_empty(*actual),
-            estimated: *estimated,
-            details: None,
-        }
-    }
-}
-
-impl TryFrom<&v1::CorrectRequest> for Correct {
-    type Error = FieldError;
-
-    fn try_from(wire: &v1::CorrectRequest) -> Result<Self, FieldError> {
-        Ok(Correct {
-            id: name("id", &wire.id)?,
-            operation: name("operation", &wire.operation)?,
-            actual: amounts_or_none(wire.actual.as_ref()).in_field("actual")?,
-        })
-    }
-}
-
-impl From<&Correct> for v1::CorrectRequest {
-    fn from(Correct { id, operation, actual }: &Correct) -> Self {
-        v1::CorrectRequest {
-            id: id.to_string(),
-            operation: operation.as_str().to_owned(),
-            actual: none_if_empty(*actual),
-            details: None,
-        }
-    }
-}
-
-impl TryFrom<&v1::ReleaseRequest> for Release {
-    type Error = FieldError;
-
-    fn try_from(wire: &v1::ReleaseRequest) -> Result<Self, FieldError> {
-        Ok(Release { id: name("id", &wire.id)? })
-    }
-}
-
-impl From<&Release> for v1::ReleaseRequest {
-    fn from(Release { id }: &Release) -> Self {
-        v1::ReleaseRequest { id: id.to_string() }
-    }
-}
-
-impl TryFrom<&v1::RenewRequest> for Renew {
-    type Error = FieldError;
-
-    fn try_from(wire: &v1::RenewRequest) -> Result<Self, FieldError> {
-        let id = name("id", &wire.id)?;
-        match wire.extend_ms {
-            0 => Err(FieldError::missing("extend_ms")),
-            extend_ms => Ok(Renew { id, extend_ms }),
-        }
-    }
-}
-
-impl From<&Renew> for v1::RenewRequest {
-    fn from(Renew { id, extend_ms }: &Renew) -> Self {
-        v1::RenewRequest { id: id.to_string(), extend_ms: *extend_ms }
-    }
-}
-
-impl TryFrom<&v1::ReportUnknownRequest> for ReportUnknown {
-    type Error = FieldError;
-
-    fn try_from(wire: &v1::ReportUnknownRequest) -> Result<Self, FieldError> {
-        Ok(ReportUnknown { id: name("id", &wire.id)?, operation: name("operation", &wire.operation)? })
-    }
-}
-
-impl From<&ReportUnknown> for v1::ReportUnknownRequest {
-    fn from(ReportUnknown { id, operation }: &ReportUnknown) -> Self {
-        v1::ReportUnknownRequest { id: id.to_string(), operation: operation.as_str().to_owned() }
     }
 }
 

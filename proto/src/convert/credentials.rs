@@ -2,12 +2,65 @@
 
 use holdfast_ledger::command::{RemoveCredential, SetCredential, SetKey};
 use holdfast_ledger::credential::{Credential, CredentialRow, Holder, KeyOptions, SecretHash};
+use holdfast_ledger::ids::LimitId;
 use holdfast_ledger::limits::CREDENTIAL_LABEL_BYTES_MAX;
+use holdfast_ledger::plan::Override;
 
 use crate::convert::labels::{decode_labels, encode_labels};
 use crate::convert::tenants::{decode_overrides, encode_override};
-use crate::field::{FieldError, InField, fixed, name, optional_name, required};
+use crate::field::{FieldError, InField, fixed, optional_name, required};
+use crate::table::{Decode, Encode, convert, field_types, nested};
 use crate::v1;
+
+convert! {
+    SetCredential <=> SetCredentialRequest { id, credential by with_short_label, actor }
+    SetCredential <=> LogSetCredential { id, credential, actor }
+    SetKey <=> SetKeyRequest { set, options by options_or_none, amounts by key_amounts }
+    SetKey <=> LogSetKey { set by stored_set, options by options_or_none, amounts by key_amounts }
+    KeyOptions <=> KeyOptions { forward_only, names_users, labels }
+    RemoveCredential <=> RemoveCredentialRequest { id, actor }
+    RemoveCredential <=> LogRemoveCredential { id, actor }
+    CredentialRow <=> StoredCredential {
+        id, credential, created_at_ms, set_at_ms, actor;
+        encode {
+            forward_only: options.forward_only,
+            names_users: options.names_users,
+            labels: options.labels.to_wire(),
+        }
+        decode {
+            options: KeyOptions {
+                forward_only: *forward_only,
+                names_users: *names_users,
+                labels: decode_labels("labels", labels)?,
+            },
+        }
+    }
+}
+
+nested! { Credential as Credential: |it| it.into(), |wire| wire.try_into(); }
+field_types! { (LimitId, Override) as v1::LimitOverride: |(limit, amount)| encode_override((limit, amount)); }
+
+fn with_short_label(field: &str, wire: &Option<v1::Credential>) -> Result<Credential, FieldError> {
+    let credential = Credential::from_wire(field, wire)?;
+    let length = credential.label.len();
+    if length > CREDENTIAL_LABEL_BYTES_MAX {
+        let problem = format!("has {length} bytes; at most {CREDENTIAL_LABEL_BYTES_MAX} are allowed");
+        return Err(FieldError::new("label", problem).inside(field));
+    }
+    Ok(credential)
+}
+
+fn stored_set(field: &str, wire: &Option<v1::LogSetCredential>) -> Result<SetCredential, FieldError> {
+    required(field, wire.as_ref())?.try_into()
+}
+
+fn options_or_none(field: &str, wire: &Option<v1::KeyOptions>) -> Result<KeyOptions, FieldError> {
+    Ok(Option::from_wire(field, wire)?.unwrap_or_default())
+}
+
+fn key_amounts(field: &str, wire: &[v1::LimitOverride]) -> Result<Vec<(LimitId, Override)>, FieldError> {
+    Ok(decode_overrides(wire).in_field(field)?.into_iter().collect())
+}
 
 impl From<&Credential> for v1::Credential {
     fn from(Credential { secret_hash, holder, label, expires_at_ms }: &Credential) -> Self {
@@ -95,67 +148,6 @@ impl TryFrom<&v1::Credential> for Credential {
     }
 }
 
-impl From<&SetCredential> for v1::SetCredentialRequest {
-    fn from(SetCredential { id, credential, actor }: &SetCredential) -> Self {
-        v1::SetCredentialRequest {
-            id: id.to_string(),
-            credential: Some(credential.into()),
-            actor: actor.to_string(),
-        }
-    }
-}
-
-impl TryFrom<&v1::SetCredentialRequest> for SetCredential {
-    type Error = FieldError;
-
-    fn try_from(wire: &v1::SetCredentialRequest) -> Result<Self, FieldError> {
-        let id = name("id", &wire.id)?;
-        let credential: Credential =
-            required("credential", wire.credential.as_ref())?.try_into().in_field("credential")?;
-        let length = credential.label.len();
-        if length > CREDENTIAL_LABEL_BYTES_MAX {
-            let problem = format!("has {length} bytes; at most {CREDENTIAL_LABEL_BYTES_MAX} are allowed");
-            return Err(FieldError::new("credential.label", problem));
-        }
-        Ok(SetCredential { id, credential, actor: name("actor", &wire.actor)? })
-    }
-}
-
-impl From<&SetKey> for v1::SetKeyRequest {
-    fn from(SetKey { set, options, amounts }: &SetKey) -> Self {
-        let KeyOptions { forward_only, names_users, labels } = options;
-        let options = v1::KeyOptions {
-            forward_only: *forward_only,
-            names_users: *names_users,
-            labels: encode_labels(labels),
-        };
-        let amounts = amounts.iter().map(|(limit, amount)| encode_override((limit, amount))).collect();
-        v1::SetKeyRequest { set: Some(set.into()), options: Some(options), amounts }
-    }
-}
-
-impl TryFrom<&v1::SetKeyRequest> for SetKey {
-    type Error = FieldError;
-
-    fn try_from(wire: &v1::SetKeyRequest) -> Result<Self, FieldError> {
-        decode_key(
-            required("set", wire.set.as_ref())?.try_into().in_field("set")?,
-            wire.options.as_ref(),
-            &wire.amounts,
-        )
-    }
-}
-
-pub(crate) fn decode_key(
-    set: SetCredential,
-    options: Option<&v1::KeyOptions>,
-    amounts: &[v1::LimitOverride],
-) -> Result<SetKey, FieldError> {
-    let v1::KeyOptions { forward_only, names_users, labels } = options.cloned().unwrap_or_default();
-    let options = KeyOptions { forward_only, names_users, labels: decode_labels("options.labels", &labels)? };
-    Ok(SetKey { set, options, amounts: decode_overrides(amounts).in_field("amounts")?.into_iter().collect() })
-}
-
 /// The options of a listed credential.
 impl TryFrom<&v1::CredentialEntry> for KeyOptions {
     type Error = FieldError;
@@ -165,57 +157,6 @@ impl TryFrom<&v1::CredentialEntry> for KeyOptions {
             forward_only: wire.forward_only,
             names_users: wire.names_users,
             labels: decode_labels("labels", &wire.labels)?,
-        })
-    }
-}
-
-impl From<&RemoveCredential> for v1::RemoveCredentialRequest {
-    fn from(RemoveCredential { id, actor }: &RemoveCredential) -> Self {
-        v1::RemoveCredentialRequest { id: id.to_string(), actor: actor.to_string() }
-    }
-}
-
-impl TryFrom<&v1::RemoveCredentialRequest> for RemoveCredential {
-    type Error = FieldError;
-
-    fn try_from(wire: &v1::RemoveCredentialRequest) -> Result<Self, FieldError> {
-        Ok(RemoveCredential { id: name("id", &wire.id)?, actor: name("actor", &wire.actor)? })
-    }
-}
-
-impl From<&CredentialRow> for v1::StoredCredential {
-    fn from(
-        CredentialRow { id, credential, options, created_at_ms, set_at_ms, actor }: &CredentialRow,
-    ) -> Self {
-        v1::StoredCredential {
-            id: id.to_string(),
-            forward_only: options.forward_only,
-            names_users: options.names_users,
-            labels: encode_labels(&options.labels),
-            credential: Some(credential.into()),
-            created_at_ms: *created_at_ms,
-            set_at_ms: *set_at_ms,
-            actor: actor.to_string(),
-        }
-    }
-}
-
-impl TryFrom<v1::StoredCredential> for CredentialRow {
-    type Error = FieldError;
-
-    fn try_from(wire: v1::StoredCredential) -> Result<Self, FieldError> {
-        let credential = required("credential", wire.credential.as_ref())?;
-        Ok(CredentialRow {
-            id: name("id", &wire.id)?,
-            credential: credential.try_into().in_field("credential")?,
-            options: KeyOptions {
-                forward_only: wire.forward_only,
-                names_users: wire.names_users,
-                labels: decode_labels("labels", &wire.labels)?,
-            },
-            created_at_ms: wire.created_at_ms,
-            set_at_ms: wire.set_at_ms,
-            actor: name("actor", &wire.actor)?,
         })
     }
 }

@@ -6,6 +6,7 @@ use holdfast_ledger::record::Lane;
 use crate::convert::labels::encode_labels;
 use crate::convert::tenants::encode_override;
 use crate::failure::Failure;
+use crate::table::encode;
 use crate::v1;
 use crate::v1::explain_response::Decision;
 use crate::words::Word;
@@ -70,9 +71,4 @@ impl From<&HiddenAmount> for v1::HiddenAmount {
     }
 }
 
-impl From<&HiddenLabel> for v1::HiddenLabel {
-    fn from(HiddenLabel { tenant, label, after, in_force }: &HiddenLabel) -> Self {
-        let (label, after, in_force) = (label.clone(), after.clone(), in_force.clone());
-        v1::HiddenLabel { tenant: tenant.to_string(), label, after, in_force }
-    }
-}
+encode! { HiddenLabel => HiddenLabel { tenant, label, after, in_force } }

@@ -1,7 +1,5 @@
 //! Labels, the subjects that have them, and the commands that came with them.
 
-use std::sync::Arc;
-
 use holdfast_ledger::labels::{
     AmountVersion, Labels, LineageId, SentLabels, SetAmount, SetTenantLabels, TenantLabels, check_name,
 };
@@ -9,10 +7,35 @@ use holdfast_ledger::limits::LABELS_PER_PLAN_MAX;
 use holdfast_ledger::plan::Override;
 use holdfast_ledger::record::LineageKey;
 
-use crate::field::{FieldError, InField, name, required};
+use crate::field::{FieldError, required};
 use crate::raw_fields::{put_bytes, put_message};
+use crate::table::{convert, field_types, nested};
 use crate::v1;
 use crate::v1::limit_amount::Rule;
+
+convert! {
+    SetAmount <=> SetAmountRequest { subject, amount, actor }
+    SetAmount <=> LogSetAmount { subject, amount, actor }
+    AmountVersion <=> AmountEntry { subject, generation, amount, set_at_ms, actor }
+    SetTenantLabels <=> SetTenantLabelsRequest {
+        set, tenant, actor;
+        encode { unset: unset.clone() }
+        decode { unset: checked_unset(unset, set)? }
+    }
+    SetTenantLabels <=> LogSetTenantLabels {
+        set, tenant, actor;
+        encode { unset: unset.clone() }
+        decode { unset: checked_unset(unset, set)? }
+    }
+    TenantLabels <=> StoredTenantLabels { tenant, labels, set_at_ms, actor }
+}
+
+nested! {
+    LineageId as LimitSubject: |it| it.into(), |wire| wire.try_into();
+    Override as LimitAmount: |it| (*it).into(), |wire| (*wire).try_into();
+}
+
+field_types! { Labels as Vec<v1::Label>: |it| encode_labels(it), |field, wire| decode_labels(field, wire); }
 
 /// The labels of a message, by name.
 pub fn encode_labels(labels: &Labels) -> Vec<v1::Label> {
@@ -64,10 +87,6 @@ impl TryFrom<&v1::LimitSubject> for LineageId {
     }
 }
 
-fn decode_subject(wire: Option<&v1::LimitSubject>) -> Result<Arc<LineageId>, FieldError> {
-    LineageId::try_from(required("subject", wire)?).map(Arc::new).in_field("subject")
-}
-
 /// The flags that name a subject on the command line, each after a space. They are safe to paste into a shell.
 pub fn subject_flags(subject: &v1::LimitSubject) -> String {
     let v1::LimitSubject { limit: _, tenant, user, route, model, region, labels } = subject;
@@ -107,96 +126,19 @@ impl TryFrom<v1::LimitAmount> for Override {
     }
 }
 
-fn decode_amount(wire: Option<v1::LimitAmount>) -> Result<Option<Override>, FieldError> {
-    wire.map(Override::try_from).transpose().in_field("amount")
-}
-
-impl From<&SetAmount> for v1::SetAmountRequest {
-    fn from(SetAmount { subject, amount, actor }: &SetAmount) -> Self {
-        let (subject, amount) = (Some(subject.as_ref().into()), amount.map(Into::into));
-        v1::SetAmountRequest { subject, amount, actor: actor.to_string() }
+/// The names in `unset`, which must be names of labels that `set` does not have.
+fn checked_unset(unset: &[String], set: &[v1::Label]) -> Result<Vec<String>, FieldError> {
+    let set = decode_labels("set", set)?;
+    if unset.len() > LABELS_PER_PLAN_MAX {
+        return Err(FieldError::new("unset", format!("has more than {LABELS_PER_PLAN_MAX} labels")));
     }
-}
-
-impl TryFrom<&v1::SetAmountRequest> for SetAmount {
-    type Error = FieldError;
-
-    fn try_from(wire: &v1::SetAmountRequest) -> Result<Self, FieldError> {
-        let subject = decode_subject(wire.subject.as_ref())?;
-        Ok(SetAmount { subject, amount: decode_amount(wire.amount)?, actor: name("actor", &wire.actor)? })
-    }
-}
-
-impl From<&AmountVersion> for v1::AmountEntry {
-    fn from(AmountVersion { subject, generation, amount, set_at_ms, actor }: &AmountVersion) -> Self {
-        v1::AmountEntry {
-            subject: Some(subject.as_ref().into()),
-            amount: amount.map(Into::into),
-            generation: *generation,
-            set_at_ms: *set_at_ms,
-            actor: actor.to_string(),
+    for label in unset {
+        check_name(label).map_err(|error| FieldError::new("unset", error.to_string()))?;
+        if set.get(label).is_some() {
+            return Err(FieldError::new("unset", format!("has the label {label}, which `set` has too")));
         }
     }
-}
-
-impl TryFrom<&v1::AmountEntry> for AmountVersion {
-    type Error = FieldError;
-
-    fn try_from(wire: &v1::AmountEntry) -> Result<Self, FieldError> {
-        Ok(AmountVersion {
-            subject: decode_subject(wire.subject.as_ref())?,
-            generation: wire.generation,
-            amount: decode_amount(wire.amount)?,
-            set_at_ms: wire.set_at_ms,
-            actor: name("actor", &wire.actor)?,
-        })
-    }
-}
-
-impl From<&SetTenantLabels> for v1::SetTenantLabelsRequest {
-    fn from(SetTenantLabels { tenant, set, unset, actor }: &SetTenantLabels) -> Self {
-        let (tenant, actor) = (tenant.to_string(), actor.to_string());
-        v1::SetTenantLabelsRequest { tenant, set: encode_labels(set), unset: unset.clone(), actor }
-    }
-}
-
-impl TryFrom<&v1::SetTenantLabelsRequest> for SetTenantLabels {
-    type Error = FieldError;
-
-    fn try_from(wire: &v1::SetTenantLabelsRequest) -> Result<Self, FieldError> {
-        let set = decode_labels("set", &wire.set)?;
-        if wire.unset.len() > LABELS_PER_PLAN_MAX {
-            return Err(FieldError::new("unset", format!("has more than {LABELS_PER_PLAN_MAX} labels")));
-        }
-        for label in &wire.unset {
-            check_name(label).map_err(|error| FieldError::new("unset", error.to_string()))?;
-            if set.get(label).is_some() {
-                return Err(FieldError::new("unset", format!("has the label {label}, which `set` has too")));
-            }
-        }
-        let (tenant, actor) = (name("tenant", &wire.tenant)?, name("actor", &wire.actor)?);
-        Ok(SetTenantLabels { tenant, set, unset: wire.unset.clone(), actor })
-    }
-}
-
-impl From<&TenantLabels> for v1::StoredTenantLabels {
-    fn from(TenantLabels { tenant, labels, set_at_ms, actor }: &TenantLabels) -> Self {
-        let (tenant, actor) = (tenant.to_string(), actor.to_string());
-        v1::StoredTenantLabels { tenant, labels: encode_labels(labels), set_at_ms: *set_at_ms, actor }
-    }
-}
-
-impl TryFrom<v1::StoredTenantLabels> for TenantLabels {
-    type Error = FieldError;
-
-    fn try_from(wire: v1::StoredTenantLabels) -> Result<Self, FieldError> {
-        Ok(TenantLabels {
-            tenant: name("tenant", &wire.tenant)?,
-            labels: decode_labels("labels", &wire.labels)?,
-            set_at_ms: wire.set_at_ms,
-            actor: name("actor", &wire.actor)?,
-        })
-    }
+    Ok(unset.to_vec())
 }
 
 #[cfg(test)]

@@ -6,11 +6,21 @@ use holdfast_ledger::command::{Freeze, ResolveUnknown, Unfreeze};
 use holdfast_ledger::query::UnknownUsage;
 use holdfast_ledger::record::FreezeScope;
 
-use crate::convert::amounts::{amounts_or_none, none_if_empty};
 use crate::convert::labels::{decode_labels, encode_labels};
 use crate::field::{FieldError, InField, name, optional_name, required};
 use crate::limits::REASON_BYTES_MAX;
+use crate::table::{Decode, convert, encode};
 use crate::v1;
+
+convert! {
+    FreezeScope <=> FreezeScope { tenant, user, route, model, region; encode { labels: Vec::new() } }
+    Freeze <=> LogFreeze { scope, actor, reason }
+    Unfreeze <=> LogUnfreeze { scope, actor, reason }
+    ResolveUnknown <=> ResolveUnknownRequest { id, actual, actor, reason by given_reason }
+    ResolveUnknown <=> LogResolveUnknown { id, actual, actor, reason }
+}
+
+encode! { UnknownUsage => UnknownUsage { since_ms, receipt } }
 
 /// Checks an operator's reason, which is required.
 ///
@@ -27,17 +37,14 @@ pub fn checked_reason(text: &str) -> Result<String, FieldError> {
     }
 }
 
-impl From<&FreezeScope> for v1::FreezeScope {
-    fn from(FreezeScope { tenant, user, route, model, region }: &FreezeScope) -> Self {
-        v1::FreezeScope {
-            tenant: tenant.as_str().to_owned(),
-            user: user.as_ref().map(|user| user.as_str().to_owned()),
-            route: route.as_str().to_owned(),
-            model: model.as_ref().map(|model| model.as_str().to_owned()),
-            region: region.as_ref().map(|region| region.as_str().to_owned()),
-            labels: Vec::new(),
-        }
-    }
+/// [`checked_reason`] for a table.
+pub(crate) fn given_reason(_field: &str, text: &str) -> Result<String, FieldError> {
+    checked_reason(text)
+}
+
+/// The scope of a stored message, where it is required.
+pub(crate) fn decode_scope(wire: &Option<v1::FreezeScope>) -> Result<FreezeScope, FieldError> {
+    FreezeScope::from_wire("scope", wire)
 }
 
 /// The scope of a freeze with its label.
@@ -46,20 +53,8 @@ pub(crate) fn encode_scope(scope: &FreezeScope, labels: &Labels) -> v1::FreezeSc
 }
 
 /// The label in the scope of a stored message.
-pub(crate) fn decode_scope_labels(wire: Option<&v1::FreezeScope>) -> Result<Labels, FieldError> {
-    decode_labels("scope.labels", &required("scope", wire)?.labels)
-}
-
-/// The scope of a stored message, where it is required.
-pub(crate) fn decode_scope(wire: Option<&v1::FreezeScope>) -> Result<FreezeScope, FieldError> {
-    let v1::FreezeScope { tenant, user, route, model, region, labels: _ } = required("scope", wire)?;
-    Ok(FreezeScope {
-        tenant: name("scope.tenant", tenant)?,
-        user: optional_name("scope.user", user.as_deref())?,
-        route: name("scope.route", route)?,
-        model: optional_name("scope.model", model.as_deref())?,
-        region: optional_name("scope.region", region.as_deref())?,
-    })
+pub(crate) fn decode_scope_labels(wire: &Option<v1::FreezeScope>) -> Result<Labels, FieldError> {
+    decode_labels("scope.labels", &required("scope", wire.as_ref())?.labels)
 }
 
 macro_rules! freezing {
@@ -101,36 +96,6 @@ macro_rules! freezing {
 }
 freezing!(Freeze, FreezeRequest);
 freezing!(Unfreeze, UnfreezeRequest);
-
-impl TryFrom<&v1::ResolveUnknownRequest> for ResolveUnknown {
-    type Error = FieldError;
-
-    fn try_from(wire: &v1::ResolveUnknownRequest) -> Result<Self, FieldError> {
-        Ok(ResolveUnknown {
-            id: name("id", &wire.id)?,
-            actual: amounts_or_none(wire.actual.as_ref()).in_field("actual")?,
-            actor: name("actor", &wire.actor)?,
-            reason: checked_reason(&wire.reason)?,
-        })
-    }
-}
-
-impl From<&ResolveUnknown> for v1::ResolveUnknownRequest {
-    fn from(ResolveUnknown { id, actual, actor, reason }: &ResolveUnknown) -> Self {
-        v1::ResolveUnknownRequest {
-            id: id.to_string(),
-            actual: none_if_empty(*actual),
-            actor: actor.as_str().to_owned(),
-            reason: reason.clone(),
-        }
-    }
-}
-
-impl From<&UnknownUsage> for v1::UnknownUsage {
-    fn from(UnknownUsage { since_ms, receipt }: &UnknownUsage) -> Self {
-        v1::UnknownUsage { since_ms: *since_ms, receipt: Some(receipt.into()) }
-    }
-}
 
 /// The entry after which a page of the list begins.
 pub fn decode_place(wire: &v1::UnknownPlace) -> Result<(u64, ReservationId), FieldError> {

@@ -7,10 +7,21 @@ use holdfast_ledger::limits::PLAN_BYTES_MAX;
 use holdfast_ledger::loss::{LimitLoss, LossyChange};
 use holdfast_ledger::plan::{Plan, PlanError};
 
-use crate::convert::tenants::optional_record;
-use crate::field::{FieldError, name};
+use crate::field::{FieldError, name, nonzero};
+use crate::table::{convert, encode};
 use crate::v1;
 use crate::words::Word;
+
+convert! {
+    RollBack <=> RollbackRequest { to as generation by nonzero, expected_generation, actor }
+    RollBack <=> LogRollBack { to, expected_generation, actor }
+    SetTenant <=> SetTenantRequest { tenant, record, expected_generation, actor }
+    SetTenant <=> LogSetTenant { tenant, record, expected_generation, actor }
+}
+
+encode! {
+    PublishPlan => PublishRequest { expected_generation, force, document, actor; ledger_only { plan } }
+}
 
 impl TryFrom<v1::PublishRequest> for PublishPlan {
     type Error = Vec<FieldError>;
@@ -26,18 +37,6 @@ impl TryFrom<v1::PublishRequest> for PublishPlan {
             plan: Arc::new(plan),
             actor,
         })
-    }
-}
-
-impl From<&PublishPlan> for v1::PublishRequest {
-    fn from(command: &PublishPlan) -> Self {
-        let PublishPlan { expected_generation, force, document, plan: _, actor } = command;
-        v1::PublishRequest {
-            expected_generation: *expected_generation,
-            document: document.as_ref().to_owned(),
-            actor: actor.as_str().to_owned(),
-            force: *force,
-        }
     }
 }
 
@@ -74,53 +73,4 @@ pub fn decode_document(field: &str, document: &str) -> Result<Plan, Vec<FieldErr
     let problem =
         |error: PlanError| FieldError::new(format!("{field}:{}:{}", error.line, error.path), error.problem);
     Plan::parse(document).map_err(|errors| errors.into_iter().map(problem).collect())
-}
-
-impl TryFrom<&v1::RollbackRequest> for RollBack {
-    type Error = FieldError;
-
-    fn try_from(wire: &v1::RollbackRequest) -> Result<Self, FieldError> {
-        if wire.generation == 0 {
-            return Err(FieldError::missing("generation"));
-        }
-        Ok(RollBack {
-            to: wire.generation,
-            expected_generation: wire.expected_generation,
-            actor: name("actor", &wire.actor)?,
-        })
-    }
-}
-
-impl From<&RollBack> for v1::RollbackRequest {
-    fn from(RollBack { to, expected_generation, actor }: &RollBack) -> Self {
-        v1::RollbackRequest {
-            generation: *to,
-            expected_generation: *expected_generation,
-            actor: actor.as_str().to_owned(),
-        }
-    }
-}
-
-impl TryFrom<&v1::SetTenantRequest> for SetTenant {
-    type Error = FieldError;
-
-    fn try_from(wire: &v1::SetTenantRequest) -> Result<Self, FieldError> {
-        Ok(SetTenant {
-            tenant: name("tenant", &wire.tenant)?,
-            record: optional_record(wire.record.as_ref())?,
-            expected_generation: wire.expected_generation,
-            actor: name("actor", &wire.actor)?,
-        })
-    }
-}
-
-impl From<&SetTenant> for v1::SetTenantRequest {
-    fn from(SetTenant { tenant, record, expected_generation, actor }: &SetTenant) -> Self {
-        v1::SetTenantRequest {
-            tenant: tenant.as_str().to_owned(),
-            record: record.as_deref().map(v1::TenantRecord::from),
-            expected_generation: *expected_generation,
-            actor: actor.as_str().to_owned(),
-        }
-    }
 }

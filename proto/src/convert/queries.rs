@@ -8,87 +8,37 @@ use holdfast_ledger::ids::LimitId;
 use holdfast_ledger::query::{
     AuditReport, Drain, DrainDebt, EpochStatement, QuotaLine, RolledBack, Violation,
 };
-use holdfast_ledger::record::{Columns, Freeze, FreezeCause, Header, Lane};
+use holdfast_ledger::record::{Columns, Freeze, FreezeCause, Header};
 use holdfast_ledger::unit::Unit;
 
 use crate::convert::answers::encode_digest;
-use crate::convert::labels::{decode_labels, encode_labels};
 use crate::convert::operators::encode_scope;
-use crate::field::{FieldError, InField, name, optional_name};
 use crate::records::named_columns;
+use crate::table::{Encode, convert, encode, field_types};
 use crate::v1;
-use crate::words::{Word, word};
+use crate::words::Word;
 
-impl From<&QuotaLine> for v1::QuotaLine {
-    fn from(line: &QuotaLine) -> Self {
-        let QuotaLine {
-            limit,
-            level,
-            unit,
-            user,
-            route,
-            model,
-            region,
-            labels,
-            lane,
-            used,
-            held,
-            in_shards,
-            disputed,
-            limit_amount,
-            remaining,
-            ratio_ppm,
-            tier,
-            debt,
-            suspended,
-            frozen,
-            reset_at_ms,
-            generation,
-            epoch_start_ms,
-            boosts,
-        } = line;
-        v1::QuotaLine {
-            limit_id: limit.as_str().to_owned(),
-            level: level.number(),
-            unit: unit.number(),
-            used: *used,
-            held: *held,
-            limit: *limit_amount,
-            remaining: *remaining,
-            ratio_ppm: *ratio_ppm,
-            tier: tier.number(),
-            debt: *debt,
-            suspended: *suspended,
-            frozen: *frozen,
-            reset_at_ms: *reset_at_ms,
-            generation: *generation,
-            epoch_start_ms: *epoch_start_ms,
-            user: user.as_ref().map(|name| name.as_str().to_owned()),
-            route: route.as_ref().map(|name| name.as_str().to_owned()),
-            model: model.as_ref().map(|name| name.as_str().to_owned()),
-            region: region.as_ref().map(|name| name.as_str().to_owned()),
-            labels: encode_labels(labels),
-            shadow: *lane == Lane::Shadow,
-            in_shards: *in_shards,
-            disputed: *disputed,
-            boosts: boosts.iter().map(v1::RunningBoost::from).collect(),
-        }
+convert! {
+    QuotaLine <=> QuotaLine {
+        limit as limit_id, level, unit, user, route, model, region, labels, lane as shadow, used, held,
+        in_shards, disputed, limit_amount as limit, remaining, ratio_ppm, tier, debt, suspended, frozen,
+        reset_at_ms, generation, epoch_start_ms, boosts,
+    }
+    Boost <=> RunningBoost { id, amount, until_ms }
+}
+
+encode! {
+    EpochStatement => EpochStatement {
+        lineage as subject, unit, epoch_start_ms, generation, used, held, columns,
+    }
+    Statement => HistoryStatement {
+        lineage as subject, unit, generation, epoch_start_ms, columns;
+        ledger_only { at_ms }
+        encode { shadow: lineage.lane.to_wire() }
     }
 }
 
-impl From<&Boost> for v1::RunningBoost {
-    fn from(Boost { id, amount, until_ms }: &Boost) -> Self {
-        v1::RunningBoost { id: id.to_string(), amount: *amount, until_ms: *until_ms }
-    }
-}
-
-impl TryFrom<&v1::RunningBoost> for Boost {
-    type Error = FieldError;
-
-    fn try_from(wire: &v1::RunningBoost) -> Result<Self, FieldError> {
-        Ok(Boost { id: name("id", &wire.id)?, amount: wire.amount, until_ms: wire.until_ms })
-    }
-}
+field_types! { Columns as HashMap<String, String>: |it| some_columns(it); }
 
 impl From<&Freeze> for v1::FreezeInForce {
     fn from(Freeze { scope, labels, at_ms, cause }: &Freeze) -> Self {
@@ -112,72 +62,10 @@ impl From<&Freeze> for v1::FreezeInForce {
     }
 }
 
-impl From<&EpochStatement> for v1::EpochStatement {
-    fn from(statement: &EpochStatement) -> Self {
-        let EpochStatement { lineage, unit, epoch_start_ms, generation, used, held, columns } = statement;
-        v1::EpochStatement {
-            subject: Some(lineage.as_ref().into()),
-            unit: unit.number(),
-            epoch_start_ms: *epoch_start_ms,
-            generation: *generation,
-            used: *used,
-            held: *held,
-            columns: some_columns(columns),
-        }
-    }
-}
-
-impl From<&Statement> for v1::HistoryStatement {
-    fn from(statement: &Statement) -> Self {
-        let Statement { lineage, unit, generation, epoch_start_ms, columns, at_ms: _ } = statement;
-        v1::HistoryStatement {
-            subject: Some(lineage.as_ref().into()),
-            shadow: lineage.lane == Lane::Shadow,
-            unit: unit.number(),
-            generation: *generation,
-            epoch_start_ms: *epoch_start_ms,
-            columns: some_columns(columns),
-        }
-    }
-}
-
 /// The columns that are not 0, by name.
 fn some_columns(columns: &Columns) -> HashMap<String, String> {
     let named = named_columns(columns).into_iter().filter(|(_, sum)| *sum != 0);
     named.map(|(name, sum)| (name.to_owned(), sum.to_string())).collect()
-}
-
-impl TryFrom<&v1::QuotaLine> for QuotaLine {
-    type Error = FieldError;
-
-    fn try_from(wire: &v1::QuotaLine) -> Result<Self, FieldError> {
-        Ok(QuotaLine {
-            limit: name("limit_id", &wire.limit_id)?,
-            level: word("level", wire.level)?,
-            unit: word("unit", wire.unit)?,
-            user: optional_name("user", wire.user.as_deref())?,
-            route: optional_name("route", wire.route.as_deref())?,
-            model: optional_name("model", wire.model.as_deref())?,
-            region: optional_name("region", wire.region.as_deref())?,
-            labels: decode_labels("labels", &wire.labels)?,
-            lane: if wire.shadow { Lane::Shadow } else { Lane::Enforced },
-            used: wire.used,
-            held: wire.held,
-            in_shards: wire.in_shards,
-            disputed: wire.disputed,
-            limit_amount: wire.limit,
-            remaining: wire.remaining,
-            ratio_ppm: wire.ratio_ppm,
-            tier: word("tier", wire.tier)?,
-            debt: wire.debt,
-            suspended: wire.suspended,
-            frozen: wire.frozen,
-            reset_at_ms: wire.reset_at_ms,
-            generation: wire.generation,
-            epoch_start_ms: wire.epoch_start_ms,
-            boosts: wire.boosts.iter().map(Boost::try_from).collect::<Result<_, _>>().in_field("boosts")?,
-        })
-    }
 }
 
 impl From<&Drain> for v1::RollbackStatus {

@@ -6,10 +6,17 @@ use holdfast_ledger::ids::{LimitId, TenantId};
 use holdfast_ledger::plan::{Rollout, RolloutBy, Route};
 use holdfast_ledger::shadow::{ShadowCounts, ShadowDecision};
 
+use crate::convert::receipt::rejecting;
 use crate::field::{FieldError, InField, name, required};
+use crate::table::nested;
 use crate::v1;
 use crate::v1::shadow_decision::Decision as Wire;
 use crate::words::{Word, word};
+
+nested! {
+    ShadowDecision as ShadowDecision: |it| it.into(), |wire| wire.try_into();
+    ShadowCounts as StoredShadow: |it| it.into(), |wire| wire.clone().try_into();
+}
 
 impl From<&ShadowDecision> for v1::ShadowDecision {
     fn from(decision: &ShadowDecision) -> Self {
@@ -62,13 +69,10 @@ impl TryFrom<v1::StoredShadow> for ShadowCounts {
         let admitted = wire.admitted.try_into().map_err(|counts: Vec<u64>| {
             FieldError::new("admitted", format!("has {} tiers, not 3", counts.len()))
         })?;
-        let limit = |field: &'static str, text: &str| {
-            LimitId::of_rejection(text).map_err(|error| FieldError::new(field, error.to_string()))
-        };
-        let count = |one: v1::LimitCount| Ok((limit("rejected", &one.limit)?, one.count));
+        let count = |one: v1::LimitCount| Ok((rejecting("rejected", &one.limit)?, one.count));
         let row = |one: v1::TenantLimitCount| {
             let tenant: TenantId = name("tenant", &one.tenant)?;
-            Ok(((tenant, limit("tenants", &one.limit)?), one.count))
+            Ok(((tenant, rejecting("tenants", &one.limit)?), one.count))
         };
         Ok(ShadowCounts {
             route: name("route", &wire.route)?,

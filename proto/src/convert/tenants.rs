@@ -5,9 +5,12 @@ use std::collections::BTreeMap;
 use holdfast_ledger::ids::LimitId;
 use holdfast_ledger::plan::{Override, Overrides, TenantRecord};
 
-use crate::field::{FieldError, InField, name, optional_name, required};
+use crate::field::{FieldError, name, optional_name, required};
+use crate::table::nested;
 use crate::v1;
 use crate::v1::limit_override::Rule;
+
+nested! { TenantRecord as TenantRecord: |it| it.into(), |wire| wire.try_into(); }
 
 impl From<&TenantRecord> for v1::TenantRecord {
     fn from(record: &TenantRecord) -> Self {
@@ -73,11 +76,4 @@ pub(crate) fn decode_overrides(wire: &[v1::LimitOverride]) -> Result<Overrides, 
         }
     }
     Ok(overrides)
-}
-
-/// The optional record of a message. Absent: the record is removed.
-pub(crate) fn optional_record(
-    wire: Option<&v1::TenantRecord>,
-) -> Result<Option<std::sync::Arc<TenantRecord>>, FieldError> {
-    wire.map(|wire| TenantRecord::try_from(wire).map(std::sync::Arc::new)).transpose().in_field("record")
 }

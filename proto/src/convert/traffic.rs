@@ -3,14 +3,23 @@
 use std::str::FromStr;
 
 use holdfast_ledger::answer::Reason;
-use holdfast_ledger::ids::{IdError, LimitId};
+use holdfast_ledger::ids::IdError;
 use holdfast_ledger::limits::TRAFFIC_ROWS_PER_REPORT_MAX;
 use holdfast_ledger::traffic::{
     AnsweredKey, AnsweredSums, RefusedKey, ReportTraffic, TrafficHour, TrafficReporter,
 };
 
+use crate::convert::receipt::rejecting;
 use crate::field::{FieldError, name};
+use crate::table::{convert, nested};
 use crate::v1;
+
+convert! { TrafficReporter <=> StoredTrafficReporter { gateway, sequence, at_ms } }
+
+nested! {
+    ReportTraffic as LogReportTraffic: |it| it.into(), |wire| wire.try_into();
+    TrafficHour as TrafficHour: |it| it.into(), |wire| wire.clone().try_into();
+}
 
 /// In these messages, an empty text stands for a name that is absent.
 pub(crate) fn text_of<T: ToString>(name: Option<&T>) -> String {
@@ -48,14 +57,7 @@ fn encode_refused((key, requests): (&RefusedKey, &u64)) -> v1::RefusedTraffic {
 
 fn decode_refused(wire: &v1::RefusedTraffic) -> Result<(RefusedKey, u64), FieldError> {
     let v1::RefusedTraffic { tenant, limit, reason, requests } = wire;
-    let limit = match limit.as_str() {
-        "" => None,
-        // As in a rejection, which names the route if no limit refuses.
-        text => {
-            let limit = LimitId::of_rejection(text);
-            Some(limit.map_err(|error| FieldError::new("limit", error.to_string()))?)
-        }
-    };
+    let limit = (!limit.is_empty()).then(|| rejecting("limit", limit)).transpose()?;
     let key = RefusedKey { tenant: name_if_any("tenant", tenant)?, limit, reason: decode_reason(reason)? };
     Ok((key, *requests))
 }
@@ -154,20 +156,5 @@ impl TryFrom<v1::TrafficHour> for TrafficHour {
             answered: rows("answered", &wire.answered, decode_answered)?.into_iter().collect(),
             refused: rows("refused", &wire.refused, decode_refused)?.into_iter().collect(),
         })
-    }
-}
-
-impl From<&TrafficReporter> for v1::StoredTrafficReporter {
-    fn from(TrafficReporter { gateway, sequence, at_ms }: &TrafficReporter) -> Self {
-        v1::StoredTrafficReporter { gateway: gateway.to_string(), sequence: *sequence, at_ms: *at_ms }
-    }
-}
-
-impl TryFrom<v1::StoredTrafficReporter> for TrafficReporter {
-    type Error = FieldError;
-
-    fn try_from(wire: v1::StoredTrafficReporter) -> Result<Self, FieldError> {
-        let v1::StoredTrafficReporter { gateway, sequence, at_ms } = wire;
-        Ok(TrafficReporter { gateway: name("gateway", &gateway)?, sequence, at_ms })
     }
 }

@@ -2,15 +2,25 @@
 
 use std::fmt;
 
-use holdfast_ledger::command::SetWebhook;
+use holdfast_ledger::command::{AdvanceWebhook, SetWebhook};
 use holdfast_ledger::ids::TenantId;
 use holdfast_ledger::limits::{WEBHOOK_SECRET_BYTES_MAX, WEBHOOK_SECRET_BYTES_MIN};
 use holdfast_ledger::webhook::{Webhook, WebhookRow, WebhookSecret, WebhookUrl};
 use sha2::{Digest, Sha256};
 use tonic::codegen::http::Uri;
 
-use crate::field::{FieldError, InField, name, required};
+use crate::field::{FieldError, InField, name};
+use crate::table::{Decode, convert, nested};
 use crate::v1;
+
+convert! {
+    SetWebhook <=> SetWebhookRequest { webhook by new_webhook, tenant by owner, actor }
+    SetWebhook <=> LogSetWebhook { tenant by owner, webhook, actor }
+    AdvanceWebhook <=> LogAdvanceWebhook { tenant by owner, cursor }
+    WebhookRow <=> StoredWebhook { tenant by owner, webhook, cursor, set_at_ms, actor }
+}
+
+nested! { Webhook as Webhook: |it| it.into(), |wire| wire.try_into(); }
 
 /// Whose webhook a message is about: a tenant's or the platform's.
 pub fn owner(field: &str, text: &str) -> Result<TenantId, FieldError> {
@@ -69,53 +79,10 @@ fn check_address(url: &WebhookUrl) -> Result<(), FieldError> {
     Ok(())
 }
 
-impl From<&SetWebhook> for v1::SetWebhookRequest {
-    fn from(SetWebhook { tenant, webhook, actor }: &SetWebhook) -> Self {
-        v1::SetWebhookRequest {
-            tenant: tenant.as_str().to_owned(),
-            webhook: webhook.as_ref().map(v1::Webhook::from),
-            actor: actor.as_str().to_owned(),
-        }
-    }
-}
-
-impl TryFrom<&v1::SetWebhookRequest> for SetWebhook {
-    type Error = FieldError;
-
-    fn try_from(wire: &v1::SetWebhookRequest) -> Result<Self, FieldError> {
-        let webhook = wire.webhook.as_ref().map(Webhook::try_from).transpose().in_field("webhook")?;
-        if let Some(webhook) = &webhook {
-            check_address(&webhook.url).in_field("webhook")?;
-        }
-        Ok(SetWebhook { tenant: owner("tenant", &wire.tenant)?, webhook, actor: name("actor", &wire.actor)? })
-    }
-}
-
-impl From<&WebhookRow> for v1::StoredWebhook {
-    fn from(WebhookRow { tenant, webhook, cursor, set_at_ms, actor }: &WebhookRow) -> Self {
-        v1::StoredWebhook {
-            tenant: tenant.as_str().to_owned(),
-            webhook: Some(webhook.into()),
-            cursor: *cursor,
-            set_at_ms: *set_at_ms,
-            actor: actor.as_str().to_owned(),
-        }
-    }
-}
-
-impl TryFrom<v1::StoredWebhook> for WebhookRow {
-    type Error = FieldError;
-
-    fn try_from(wire: v1::StoredWebhook) -> Result<Self, FieldError> {
-        let webhook = required("webhook", wire.webhook.as_ref())?;
-        Ok(WebhookRow {
-            tenant: owner("tenant", &wire.tenant)?,
-            webhook: webhook.try_into().in_field("webhook")?,
-            cursor: wire.cursor,
-            set_at_ms: wire.set_at_ms,
-            actor: name("actor", &wire.actor)?,
-        })
-    }
+fn new_webhook(field: &str, wire: &Option<v1::Webhook>) -> Result<Option<Webhook>, FieldError> {
+    let webhook = Option::<Webhook>::from_wire(field, wire)?;
+    webhook.iter().try_for_each(|webhook| check_address(&webhook.url)).in_field(field)?;
+    Ok(webhook)
 }
 
 /// A webhook without its secret. The caller fills in the waiting events.

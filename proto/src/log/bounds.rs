@@ -1,13 +1,15 @@
 //! Calendars and the bounds of their epochs.
 
-use std::sync::Arc;
-
 use holdfast_ledger::command::EpochBounds;
 use holdfast_ledger::plan::{Calendar, Period};
 
-use crate::field::{FieldError, InField, required};
+use crate::field::FieldError;
+use crate::table::{convert, nested};
 use crate::v1;
 use crate::v1::calendar::Period as Wire;
+
+convert! { EpochBounds <=> EpochBounds { calendar, bounds_ms } }
+nested! { Calendar as Calendar: |it| it.into(), |wire| wire.try_into(); }
 
 impl From<&Calendar> for v1::Calendar {
     fn from(Calendar { period, zone }: &Calendar) -> Self {
@@ -54,20 +56,5 @@ impl TryFrom<&v1::Calendar> for Calendar {
                 Wire::Lifetime => Period::Lifetime,
             };
         Ok(Calendar { period, zone: wire.zone.clone() })
-    }
-}
-
-impl From<&EpochBounds> for v1::EpochBounds {
-    fn from(EpochBounds { calendar, bounds_ms }: &EpochBounds) -> Self {
-        v1::EpochBounds { calendar: Some(calendar.as_ref().into()), bounds_ms: bounds_ms.clone() }
-    }
-}
-
-impl TryFrom<v1::EpochBounds> for EpochBounds {
-    type Error = FieldError;
-
-    fn try_from(wire: v1::EpochBounds) -> Result<Self, FieldError> {
-        let calendar = Calendar::try_from(&required("calendar", wire.calendar)?).in_field("calendar")?;
-        Ok(EpochBounds { calendar: Arc::new(calendar), bounds_ms: wire.bounds_ms })
     }
 }

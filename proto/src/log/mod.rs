@@ -8,7 +8,7 @@ mod bounds;
 mod command;
 mod hot;
 
-pub(crate) use command::{decode_id, encode_id, unreadable_plan};
+pub(crate) use command::unreadable_plan;
 
 use bytes::Bytes;
 use holdfast_ledger::command::EpochBounds;

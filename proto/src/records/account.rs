@@ -1,9 +1,10 @@
-//! Accounts and their columns.
+//! Accounts, their columns, and the statements of archived accounts.
 
+use holdfast_ledger::event::Statement;
 use holdfast_ledger::record::{Account, ClosedAccount, Columns};
 
 use super::wide::{number, wide};
-use crate::field::{FieldError, InField, required};
+use crate::table::{convert, nested};
 use crate::v1;
 
 macro_rules! columns {
@@ -38,35 +39,10 @@ columns! {
     disputed confirmed voided
 }
 
-impl From<&Account> for v1::StoredAccount {
-    fn from(Account { number, generation, epoch_start_ms, columns, legs, shards_past }: &Account) -> Self {
-        v1::StoredAccount {
-            number: *number,
-            generation: *generation,
-            epoch_start_ms: *epoch_start_ms,
-            columns: Some(columns.into()),
-            legs: *legs,
-            shards_past: wide(*shards_past),
-        }
-    }
+convert! {
+    Account <=> StoredAccount { number, generation, epoch_start_ms, columns, legs, shards_past }
+    ClosedAccount <=> StoredClosedAccount { lineage, account, epoch_end_ms; encode { slot: 0 } }
+    Statement <=> StoredStatement { lineage, unit, generation, epoch_start_ms, columns, at_ms }
 }
 
-impl TryFrom<v1::StoredAccount> for Account {
-    type Error = FieldError;
-
-    fn try_from(wire: v1::StoredAccount) -> Result<Self, FieldError> {
-        Ok(Account {
-            number: wire.number,
-            generation: wire.generation,
-            epoch_start_ms: wire.epoch_start_ms,
-            columns: required("columns", wire.columns)?.into(),
-            legs: wire.legs,
-            shards_past: number(wire.shards_past),
-        })
-    }
-}
-
-pub(super) fn decode_closed(wire: v1::StoredClosedAccount) -> Result<ClosedAccount, FieldError> {
-    let account = required("account", wire.account)?.try_into().in_field("account")?;
-    Ok(ClosedAccount { lineage: wire.lineage, account, epoch_end_ms: wire.epoch_end_ms })
-}
+nested! { Columns as StoredColumns: |it| it.into(), |wire| Ok((*wire).into()); }

@@ -2,76 +2,45 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use holdfast_ledger::Amounts;
-use holdfast_ledger::record::{Leg, ReservationEnd, ReservationRow, Subject};
+use holdfast_ledger::record::{Leg, ReservationEnd, ReservationRow};
 use holdfast_ledger::usage::Named;
 use prost::encoding::message;
 
-use super::text;
-use crate::convert::amounts::{amounts_or_none, none_if_empty};
-use crate::convert::labels::{decode_labels, encode_labels, put_labels};
-use crate::convert::receipt::optional_extras;
-use crate::convert::shadow::shadow_or_none;
-use crate::field::{FieldError, InField, fixed, name, optional_name};
-use crate::log::{decode_id, encode_id};
+use crate::convert::labels::put_labels;
+use crate::convert::receipt::decode_subject;
+use crate::field::optional_name;
 use crate::raw_fields::{put_amounts, put_bytes, put_message, put_number};
+use crate::table::{Encode, convert};
 use crate::v1;
-use crate::words::{Word, word};
+use crate::words::Word;
 
-pub(super) fn encode(slot: u32, row: &ReservationRow) -> v1::StoredReservation {
-    let ReservationRow {
-        id,
-        request_digest,
-        subject,
-        labels,
-        named,
-        generation,
-        tier,
-        state,
-        reserved,
-        legs,
-        reserved_at_ms,
-        reserved_revision,
-        expires_at_ms,
-        grace_ms,
-        operation,
-        started_at_ms,
-        unknown_at_ms,
-        shadow,
-        ended,
-        extras,
-    } = row;
-    let Subject { tenant, user, route } = subject.as_ref();
-    v1::StoredReservation {
-        slot,
-        id: encode_id(*id),
-        request_digest: Bytes::copy_from_slice(request_digest),
-        tenant: text(tenant.as_str()),
-        user: user.as_ref().map(|user| text(user.as_str())),
-        route: text(route.as_str()),
-        generation: *generation,
-        tier: tier.number(),
-        state: state.number(),
-        reserved: none_if_empty(*reserved),
-        legs: legs.iter().copied().map(v1::StoredLeg::from).collect(),
-        reserved_at_ms: *reserved_at_ms,
-        reserved_revision: *reserved_revision,
-        expires_at_ms: *expires_at_ms,
-        grace_ms: *grace_ms,
-        operation: operation.as_ref().map(|operation| text(operation.as_str())),
-        started_at_ms: *started_at_ms,
-        unknown_at_ms: *unknown_at_ms,
-        end: ended.as_deref().map(v1::StoredEnd::from),
-        extras: extras.as_deref().map(v1::ReceiptExtras::from),
-        labels: encode_labels(labels),
-        model: named.model().map(text),
-        region: named.region().map(text),
-        shadow: shadow.as_deref().map(v1::ShadowDecision::from),
+convert! {
+    ReservationRow <=> StoredReservation {
+        id, request_digest, labels, generation, tier, state, reserved, reserved_at_ms, reserved_revision,
+        expires_at_ms, grace_ms, operation, started_at_ms, unknown_at_ms, shadow, ended as end, extras;
+        encode {
+            slot: 0,
+            tenant: subject.tenant.to_wire(),
+            user: subject.user.to_wire(),
+            route: subject.route.to_wire(),
+            model: named.model().map(str::to_owned),
+            region: named.region().map(str::to_owned),
+            legs: legs.iter().copied().map(Into::into).collect(),
+        }
+        decode {
+            subject: Arc::new(decode_subject(tenant, user, route)?),
+            named: Named::new(
+                optional_name("model", model.as_deref())?.as_ref(),
+                optional_name("region", region.as_deref())?.as_ref(),
+            ),
+            legs: legs.iter().copied().map(Into::into).collect(),
+        }
     }
+    ReservationEnd <=> StoredEnd { at_ms, revision, forget_at_ms, actual, debt }
 }
 
-/// Writes the same bytes as the message of [`encode`], without its allocations. Nearly all rows of a busy book are reservations.
+/// Writes the same bytes as `StoredReservation`, without its allocations. Nearly all rows of a busy book are reservations.
 /// With the generated code, a pair of `holdfast bench --dev --mix started --seconds 40` takes 4 % more CPU time.
 pub(super) fn put(out: &mut Vec<u8>, slot: u32, row: &ReservationRow) {
     let put_any = |out: &mut Vec<u8>, field, amounts: &Amounts| {
@@ -128,38 +97,6 @@ pub(super) fn put(out: &mut Vec<u8>, slot: u32, row: &ReservationRow) {
     }
 }
 
-pub(super) fn decode(wire: v1::StoredReservation) -> Result<ReservationRow, FieldError> {
-    Ok(ReservationRow {
-        id: decode_id("id", &wire.id)?,
-        request_digest: fixed("request_digest", &wire.request_digest)?,
-        subject: Arc::new(Subject {
-            tenant: name("tenant", &wire.tenant)?,
-            user: optional_name("user", wire.user.as_deref())?,
-            route: name("route", &wire.route)?,
-        }),
-        labels: decode_labels("labels", &wire.labels)?,
-        named: Named::new(
-            optional_name("model", wire.model.as_deref())?.as_ref(),
-            optional_name("region", wire.region.as_deref())?.as_ref(),
-        ),
-        generation: wire.generation,
-        tier: word("tier", wire.tier)?,
-        state: word("state", wire.state)?,
-        reserved: amounts_or_none(wire.reserved.as_ref()).in_field("reserved")?,
-        legs: wire.legs.into_iter().map(Leg::from).collect(),
-        reserved_at_ms: wire.reserved_at_ms,
-        reserved_revision: wire.reserved_revision,
-        expires_at_ms: wire.expires_at_ms,
-        grace_ms: wire.grace_ms,
-        operation: optional_name("operation", wire.operation.as_deref())?,
-        started_at_ms: wire.started_at_ms,
-        unknown_at_ms: wire.unknown_at_ms,
-        shadow: shadow_or_none(wire.shadow.as_ref())?,
-        ended: wire.end.map(|end| ReservationEnd::try_from(end).map(Box::new)).transpose().in_field("end")?,
-        extras: optional_extras(wire.extras.as_ref())?,
-    })
-}
-
 impl From<Leg> for v1::StoredLeg {
     fn from(Leg { lineage, account, amount }: Leg) -> Self {
         v1::StoredLeg { lineage, account, amount }
@@ -169,31 +106,5 @@ impl From<Leg> for v1::StoredLeg {
 impl From<v1::StoredLeg> for Leg {
     fn from(v1::StoredLeg { lineage, account, amount }: v1::StoredLeg) -> Self {
         Leg { lineage, account, amount }
-    }
-}
-
-impl From<&ReservationEnd> for v1::StoredEnd {
-    fn from(ReservationEnd { at_ms, revision, forget_at_ms, actual, debt }: &ReservationEnd) -> Self {
-        v1::StoredEnd {
-            at_ms: *at_ms,
-            revision: *revision,
-            forget_at_ms: *forget_at_ms,
-            actual: none_if_empty(*actual),
-            debt: none_if_empty(*debt),
-        }
-    }
-}
-
-impl TryFrom<v1::StoredEnd> for ReservationEnd {
-    type Error = FieldError;
-
-    fn try_from(wire: v1::StoredEnd) -> Result<Self, FieldError> {
-        Ok(ReservationEnd {
-            at_ms: wire.at_ms,
-            revision: wire.revision,
-            forget_at_ms: wire.forget_at_ms,
-            actual: amounts_or_none(wire.actual.as_ref()).in_field("actual")?,
-            debt: amounts_or_none(wire.debt.as_ref()).in_field("debt")?,
-        })
     }
 }

@@ -1,6 +1,12 @@
 //! 128-bit numbers. 0 is left out.
 
+use crate::table::field_types;
 use crate::v1;
+
+field_types! {
+    u128 as Option<v1::Wide>: |it| wide(*it), |_, wire| Ok(number(*wire));
+    i128 as Option<v1::SignedWide>: |it| signed_wide(*it), |_, wire| Ok(signed_number(*wire));
+}
 
 pub(crate) fn wide(number: u128) -> Option<v1::Wide> {
     (number != 0).then_some(v1::Wide { low: number as u64, high: (number >> 64) as u64 })

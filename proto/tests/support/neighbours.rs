@@ -4,7 +4,7 @@ use holdfast_ledger::command::{Report, Request, Sender};
 use holdfast_ledger::dispute::{
     Dispute, DisputeEvent, DisputeStep, DisputedLeg, Excess, ResolveDispute, Verdict,
 };
-use holdfast_ledger::event::{Act, EventKind};
+use holdfast_ledger::event::{Act, EventKind, SubjectAct};
 use holdfast_ledger::{Amounts, Command, Unit};
 use rand::RngExt;
 
@@ -65,7 +65,7 @@ impl Random {
         }
     }
 
-    /// An event of rules version 10.
+    /// An event of rules version 10 or later.
     pub fn neighbours_event(&mut self) -> EventKind {
         if self.flip() {
             return self.labels_event();
@@ -74,6 +74,17 @@ impl Random {
             return EventKind::Acted(self.act());
         }
         let Dispute { id, tenant, user, route, .. } = self.dispute();
+        if self.flip() {
+            return EventKind::SubjectActed(Box::new(SubjectAct {
+                act: *self.act(),
+                reason: self.text(),
+                tenant: self.flip().then_some(tenant),
+                user,
+                labels: self.labels(),
+                reservation: self.flip().then_some(id),
+                amounts: self.amounts(),
+            }));
+        }
         let step = self.one_of(&[DisputeStep::Opened, DisputeStep::Confirmed, DisputeStep::Voided]);
         let (amounts, actor, reason) = (self.amounts(), self.maybe(Random::name), self.text());
         EventKind::Dispute(Box::new(DisputeEvent { step, id, tenant, user, route, amounts, actor, reason }))

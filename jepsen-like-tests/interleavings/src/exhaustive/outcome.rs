@@ -17,6 +17,7 @@ pub(super) fn word(answer: &Answer, revision: u64) -> &'static str {
         Answer::Frozen { changed: false } => "was frozen",
         Answer::Adjusted(_) => "adjusted",
         Answer::DisputeResolved => "dispute resolved",
+        Answer::Done { .. } => "done",
         Answer::Webhook { .. } => "webhook",
         Answer::Credential { .. } => "credential",
         Answer::Gateway(_) => "registered",

@@ -218,6 +218,7 @@ impl Tally {
             | EventKind::WebhookSet { .. }
             | EventKind::CredentialSet { .. }
             | EventKind::Acted(_)
+            | EventKind::SubjectActed(_)
             | EventKind::RulesRaised { .. } => return None,
         })
     }

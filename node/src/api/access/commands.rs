@@ -8,7 +8,7 @@
 use holdfast_ledger::answer::{Answer, Refusal, State};
 use holdfast_ledger::credential::Holder;
 use holdfast_ledger::ids::{ActorName, CredentialId};
-use holdfast_ledger::shard::{ShardCloser, ShardHolder};
+use holdfast_ledger::shard::ShardCloser;
 use holdfast_ledger::{Adjustment, Book, Command, ReservationId, SentLabels};
 use holdfast_oidc::ACTOR_PREFIX;
 use holdfast_proto::access::Role;
@@ -58,7 +58,7 @@ impl Caller {
         }
         check_name(command, cx)?;
         let is_report = |actor: &ActorName| self.role == Role::Gateway && REPORTS.contains(&actor.as_str());
-        if let Some(actor) = actor_of(command)
+        if let Some(actor) = command.actor_mut()
             && *actor != self.name
             && !is_report(actor)
         {
@@ -196,52 +196,5 @@ fn check_name(command: &Command, cx: &Context) -> Result<(), FieldError> {
             format!("begins with {ACTOR_PREFIX}, as the names of people do; choose another name"),
         )),
         false => Ok(()),
-    }
-}
-
-/// Who gives an operator's command.
-fn actor_of(command: &mut Command) -> Option<&mut ActorName> {
-    match command {
-        Command::ResolveUnknown(resolve) => Some(&mut resolve.actor),
-        Command::PublishPlan(publish) => Some(&mut publish.actor),
-        Command::UnreadablePlan(publish) => Some(&mut publish.actor),
-        Command::RollBack(roll_back) => Some(&mut roll_back.actor),
-        Command::SetTenant(set) => Some(&mut set.actor),
-        Command::Freeze(freeze) => Some(&mut freeze.actor),
-        Command::Unfreeze(unfreeze) => Some(&mut unfreeze.actor),
-        Command::Adjust(adjust) => Some(&mut adjust.actor),
-        Command::SetWebhook(set) => Some(&mut set.actor),
-        Command::SetCredential(set) => Some(&mut set.actor),
-        Command::SetKey(key) => Some(&mut key.set.actor),
-        Command::SetAmount(set) => Some(&mut set.actor),
-        Command::SetTenantLabels(set) => Some(&mut set.actor),
-        Command::ResolveDispute(resolve) => Some(&mut resolve.actor),
-        Command::Sent { command, .. } => actor_of(command),
-        Command::RemoveCredential(remove) => Some(&mut remove.actor),
-        Command::SetShardKey(set) => Some(&mut set.actor),
-        Command::RaiseRules { actor, .. } => actor.as_mut(),
-        Command::RecordAct(act) => Some(&mut act.actor),
-        Command::IssueShard(issue) => match &mut issue.holder {
-            ShardHolder::Limiter { actor, .. } => Some(actor),
-            ShardHolder::Gateway { .. } => None,
-        },
-        Command::CloseShard(close) => match &mut close.by {
-            ShardCloser::Operator { actor, .. } => Some(actor),
-            ShardCloser::Gateway { .. } => None,
-        },
-        Command::Reserve(_)
-        | Command::Start(_)
-        | Command::Settle(_)
-        | Command::Release(_)
-        | Command::Correct(_)
-        | Command::Renew(_)
-        | Command::ReportUnknown(_)
-        | Command::Report(_)
-        | Command::AdvanceWebhook(_)
-        | Command::RegisterGateway(_)
-        | Command::ReportTraffic(_)
-        | Command::AddRuns(_)
-        | Command::RetireMember(_)
-        | Command::Tick => None,
     }
 }
