@@ -87,21 +87,21 @@ pub enum Command {
     StandIn(commands::run::stand_in::Args),
     /// Check, apply, show and compare plans
     #[command(subcommand)]
-    Plan(commands::plan::Command),
+    Plan(commands::limits::plan::Command),
     /// Import the prices of models from public price lists
     #[command(subcommand)]
-    Prices(commands::plan::prices::Command),
+    Prices(commands::limits::prices::Command),
     /// Import the limits of another gateway: models, prices, teams, keys and budgets become a plan
     #[command(subcommand)]
-    Import(commands::plan::import::Command),
+    Import(commands::limits::import::Command),
     /// Set, remove and list the amounts of limits for one subject: a group, a tenant, a user, a key, a run
     #[command(subcommand)]
-    Limit(commands::limit::Command),
+    Limit(commands::limits::limit::Command),
     /// Show every limit that applies to a request, what is left, and the decision; changes nothing
-    Explain(commands::limit::explain::Args),
+    Explain(commands::limits::explain::Args),
     /// Set, show and list the records and labels of tenants
     #[command(subcommand)]
-    Tenant(commands::plan::tenant::Command),
+    Tenant(commands::limits::tenant::Command),
     /// Create, list, rotate and remove keys: credentials of callers, gateways and operators
     #[command(subcommand)]
     Key(commands::access::key::Command),
@@ -109,7 +109,7 @@ pub enum Command {
     #[command(subcommand)]
     Cert(commands::access::cert::Command),
     /// Show the ended reservations, past events and statements of a tenant, or one ended reservation
-    History(commands::usage::history::Args),
+    History(commands::reports::history::Args),
     /// Reserve capacity
     Reserve(commands::reservation::reserve::Args),
     /// Mark a reservation as started and bind an operation to it
@@ -123,39 +123,39 @@ pub enum Command {
     /// End a reservation that was not started
     Release(commands::reservation::release::Args),
     /// Book usage that happened without a reservation, whatever is left
-    Report(commands::usage::report::Args),
+    Report(commands::reservation::report::Args),
     /// Show a reservation
     Get(commands::reservation::get::Args),
     /// List the reservations that are open
-    Reservations(commands::reservation::list::Args),
+    Reservations(commands::reservation::reservations::Args),
     /// List and resolve reservations with unknown usage
     #[command(subcommand)]
-    Unknown(commands::usage::unknown::Command),
+    Unknown(commands::corrections::unknown::Command),
     /// List, confirm and void disputed usage: the part of a breach that shared limits have not booked
     #[command(subcommand)]
-    Disputed(commands::usage::disputed::Command),
+    Disputed(commands::corrections::disputed::Command),
     /// Freeze and unfreeze a route for a tenant, a user, a key or a run
     #[command(subcommand)]
-    Route(commands::plan::route::Command),
+    Route(commands::limits::route::Command),
     /// List, issue and close shards: capacity that gateways may spend while they cannot reach the cluster
     #[command(subcommand)]
     Shard(commands::reservation::shard::Command),
     /// Show the usage and the remaining quota of a tenant, a user, a key, a run, the groups or everybody together
-    Quota(commands::usage::quota::Args),
+    Quota(commands::reports::quota::Args),
     /// List, add up, export and verify the usage record, which has one row for each booking
     #[command(subcommand)]
-    Usage(commands::record::Command),
+    Usage(commands::reports::usage::Command),
     /// Show who uses the most, what each model is used for, and who was refused and why
-    Top(commands::usage::top::Args),
+    Top(commands::reports::top::Args),
     /// Adjust an account by hand: grant, take, charge, correct, set usage, boost
-    Adjust(commands::plan::adjust::Args),
+    Adjust(commands::corrections::adjust::Args),
     /// Show events, and follow new ones
-    Events(commands::usage::events::Args),
+    Events(commands::reports::events::Args),
     /// Send the events and alerts of the whole platform to a URL or to Slack
     #[command(subcommand)]
-    Webhook(commands::plan::webhook::PlatformCommand),
+    Webhook(commands::reports::webhook::PlatformCommand),
     /// Show the usage of accounting epochs that have ended
-    Statements(commands::usage::statements::Args),
+    Statements(commands::reports::statements::Args),
     /// Show the state of every member: role, term, log, lag and clock
     Status(commands::cluster::status::Args),
     /// Check a running cluster and its gateways, and say what to do about each finding
@@ -177,5 +177,5 @@ pub enum Command {
     /// Measure throughput and latency of a cluster or a gateway
     Bench(commands::run::bench::Args),
     /// Print a completion script for a shell
-    Completion(commands::completion::Args),
+    Completion(commands::run::completion::Args),
 }

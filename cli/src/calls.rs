@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use holdfast_client::{CallError, Certificates, Client, ClientBuilder, ErrorReason, Failure as Answered};
+use holdfast_ledger::ids::ActorName;
+use holdfast_ledger::plan::Plan;
 use holdfast_tls::NO_TLS;
 
 use crate::failure::{Failure, Kind, Outcome};
@@ -174,6 +176,32 @@ fn lacks_plan(answered: &Answered) -> bool {
     // The ledger finds this field wrong only if there is no plan.
     answered.facts.violations.iter().any(|violation| violation.field == "plan")
         || answered.reason == ErrorReason::NotFound && answered.message == NO_PLAN_IN_FORCE
+}
+
+/// The name that the cluster records as the author of a change: this machine's user name, or `cli`.
+pub fn actor() -> String {
+    let named = std::env::var("USER").ok().filter(|name| name.parse::<ActorName>().is_ok());
+    named.unwrap_or_else(|| "cli".to_owned())
+}
+
+/// As [`actor`], for commands of the ledger.
+pub fn named_actor() -> Outcome<ActorName> {
+    ActorName::new(actor()).map_err(|error| Failure::usage(format!("the actor {error}")))
+}
+
+/// Reads the plan in force.
+pub async fn in_force(client: &Client) -> Outcome<Plan> {
+    let answer = client.plan(None).await.map_err(|error| failure("reading the plan", error))?;
+    Plan::parse(&answer.document)
+        .map_err(|_| Failure::failed("this version of the program cannot read the plan in force"))
+}
+
+/// As [`in_force`]. `None`: the caller may not read it, as members and leads may not.
+pub async fn if_allowed(client: &Client) -> Outcome<Option<Plan>> {
+    match in_force(client).await {
+        Err(failure) if failure.reason == Some(ErrorReason::Denied) => Ok(None),
+        plan => plan.map(Some),
+    }
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ use comfy_table::presets::NOTHING;
 use comfy_table::{Cell, CellAlignment, ColumnConstraint, ContentArrangement, Row, Table, Width};
 pub use holdfast_proto::json::put_u64;
 pub use holdfast_proto::json::words::grouped_wide;
+use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::Value;
 
 use crate::failure::{Failure, Outcome};
@@ -146,6 +147,20 @@ fn is_number(text: &str) -> bool {
 /// Groups the digits: 12345678 becomes `12 345 678`.
 pub fn grouped(number: u64) -> String {
     grouped_wide(number.into())
+}
+
+/// A counter on standard error, which goes away when it is dropped. It is hidden if that is not a terminal.
+pub fn progress(what: &'static str) -> ProgressBar {
+    let bar = ProgressBar::no_length().with_message(what);
+    if let Ok(style) = ProgressStyle::with_template("{human_pos} {msg} {elapsed}") {
+        bar.set_style(style);
+    }
+    bar
+}
+
+/// `1 dispute`, `2 disputes`.
+pub fn counted(count: usize, what: &str) -> String {
+    format!("{} {what}{}", grouped(count as u64), if count == 1 { "" } else { "s" })
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use holdfast_ledger::ids::RouteName;
 use holdfast_ledger::labels::{KEY, LineageId};
 use holdfast_ledger::plan::{LabelSource, Level, Limit, Plan, TenantRecord, did_you_mean};
 
-use super::plan::in_force;
+use crate::calls::in_force;
 use crate::failure::{Failure, Outcome};
 
 /// Advice for a failed adjustment. If the plan does not have the limit, lists the plan's limits of the same level. If the

@@ -3,15 +3,13 @@
 pub mod access;
 mod choices;
 pub mod cluster;
-pub mod completion;
+pub mod corrections;
 mod labels;
-pub mod limit;
+pub mod limits;
 mod money;
-pub mod plan;
-pub mod record;
+pub mod reports;
 pub mod reservation;
 pub mod run;
-pub mod usage;
 mod warnings;
 
 use std::pin::Pin;
@@ -51,16 +49,16 @@ fn run_one(settings: &Settings, command: Command) -> Outcome {
         Command::Serve(args) => run::serve::run(settings, args),
         Command::Gateway(args) => wait(run::gateway::run(settings, args)),
         Command::StandIn(args) => wait(run::stand_in::run(args)),
-        Command::Plan(command) => wait(plan::run(settings, command)),
-        Command::Prices(command) => plan::prices::run(settings, command),
-        Command::Import(command) => wait(plan::import::run(settings, command)),
-        Command::Limit(command) => wait(limit::run(settings, command)),
-        Command::Explain(args) => wait(limit::explain::run(settings, args)),
-        Command::Tenant(command) => wait(plan::tenant::run(settings, command)),
-        Command::Webhook(command) => wait(plan::webhook::run_for_platform(settings, command)),
+        Command::Plan(command) => wait(limits::plan::run(settings, command)),
+        Command::Prices(command) => limits::prices::run(settings, command),
+        Command::Import(command) => wait(limits::import::run(settings, command)),
+        Command::Limit(command) => wait(limits::limit::run(settings, command)),
+        Command::Explain(args) => wait(limits::explain::run(settings, args)),
+        Command::Tenant(command) => wait(limits::tenant::run(settings, command)),
+        Command::Webhook(command) => wait(reports::webhook::run_for_platform(settings, command)),
         Command::Key(command) => wait(access::key::run(settings, command)),
         Command::Cert(command) => access::cert::run(settings, command),
-        Command::History(args) => wait(usage::history::run(settings, args)),
+        Command::History(args) => wait(reports::history::run(settings, args)),
         Command::Reserve(args) => wait(reservation::reserve::run(settings, args)),
         Command::Start(args) => wait(reservation::start::run(settings, args)),
         Command::Renew(args) => wait(reservation::renew::run(settings, args)),
@@ -68,18 +66,18 @@ fn run_one(settings: &Settings, command: Command) -> Outcome {
         Command::Correct(args) => wait(reservation::correct::run(settings, args)),
         Command::Release(args) => wait(reservation::release::run(settings, args)),
         Command::Get(args) => wait(reservation::get::run(settings, args)),
-        Command::Unknown(command) => wait(usage::unknown::run(settings, command)),
-        Command::Report(args) => wait(usage::report::run(settings, args)),
-        Command::Reservations(args) => wait(reservation::list::run(settings, args)),
-        Command::Disputed(command) => wait(usage::disputed::run(settings, command)),
-        Command::Route(command) => wait(plan::route::run(settings, command)),
+        Command::Unknown(command) => wait(corrections::unknown::run(settings, command)),
+        Command::Report(args) => wait(reservation::report::run(settings, args)),
+        Command::Reservations(args) => wait(reservation::reservations::run(settings, args)),
+        Command::Disputed(command) => wait(corrections::disputed::run(settings, command)),
+        Command::Route(command) => wait(limits::route::run(settings, command)),
         Command::Shard(command) => wait(reservation::shard::run(settings, command)),
-        Command::Quota(args) => wait(usage::quota::run(settings, args)),
-        Command::Usage(command) => wait(record::run(settings, command)),
-        Command::Top(args) => wait(usage::top::run(settings, args)),
-        Command::Adjust(args) => wait(plan::adjust::run(settings, args)),
-        Command::Events(args) => wait(usage::events::run(settings, args)),
-        Command::Statements(args) => wait(usage::statements::run(settings, args)),
+        Command::Quota(args) => wait(reports::quota::run(settings, args)),
+        Command::Usage(command) => wait(reports::usage::run(settings, command)),
+        Command::Top(args) => wait(reports::top::run(settings, args)),
+        Command::Adjust(args) => wait(corrections::adjust::run(settings, args)),
+        Command::Events(args) => wait(reports::events::run(settings, args)),
+        Command::Statements(args) => wait(reports::statements::run(settings, args)),
         Command::Status(_) => wait(cluster::status::run(settings)),
         Command::Doctor(args) => wait(cluster::doctor::run(settings, args)),
         Command::Audit(_) => wait(cluster::audit::run(settings)),
@@ -88,7 +86,7 @@ fn run_one(settings: &Settings, command: Command) -> Outcome {
         Command::Snapshot(command) => cluster::snapshot::run(settings, command),
         Command::Upgrade(command) => wait(cluster::upgrade::run(settings, command)),
         Command::Bench(args) => wait_on_one_thread(run::bench::run(settings, args)),
-        Command::Completion(args) => completion::run(&args),
+        Command::Completion(args) => run::completion::run(&args),
     }
 }
 

@@ -8,7 +8,7 @@ use holdfast_ledger::plan::Plan;
 use holdfast_ledger::unit::{Amounts, Unit};
 use holdfast_proto::v1;
 
-use super::plan::in_force;
+use crate::calls::in_force;
 use crate::failure::{Failure, Outcome};
 use crate::parse::{self, Amount, UnitAmount};
 use crate::settings::Settings;

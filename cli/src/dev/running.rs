@@ -15,7 +15,7 @@ use super::sample::Sample;
 use super::stop::StopSignal;
 use crate::bench::Process;
 use crate::calls;
-use crate::commands::plan;
+use crate::commands::limits::plan;
 use crate::failure::{Failure, Outcome};
 
 /// How long the nodes may take until they serve. Long enough for a busy machine with a slow disk.

@@ -7,5 +7,4 @@ pub mod member;
 mod programs;
 pub mod snapshot;
 pub mod status;
-mod survivor;
 pub mod upgrade;

@@ -3,8 +3,7 @@
 use holdfast_proto::v1;
 use serde_json::{Map, Value, json};
 
-use crate::calls;
-use crate::commands::plan::actor;
+use crate::calls::{self, actor};
 use crate::failure::Outcome;
 use crate::output::{Rows, put_u64};
 use crate::settings::Settings;

@@ -2,16 +2,17 @@
 
 pub mod correct;
 pub mod get;
-pub mod list;
 pub mod release;
 pub mod renew;
+pub mod report;
+pub mod reservations;
 pub mod reserve;
 pub mod settle;
 pub mod shard;
 pub mod start;
 
 use holdfast_client::{Client, Command, Decided, Done, Receipt, v1};
-use holdfast_ledger::ids::ReservationId;
+use holdfast_ledger::ids::{GatewayName, ReservationId};
 
 use super::money;
 use crate::calls;
@@ -53,4 +54,10 @@ pub async fn show_receipt(settings: &Settings, client: &Client, revision: u64, r
         false => money::for_table(settings, client, true).await,
     };
     settings.output.show(&receipt_document(revision, &receipt), || receipt_text(&receipt, &money))
+}
+
+/// Whether this gateway has started the reservation: its operation ids are `NAME/ID`.
+pub fn is_run_by(receipt: &v1::Receipt, gateway: &GatewayName) -> bool {
+    let rest = receipt.operation.as_ref().and_then(|operation| operation.strip_prefix(gateway.as_str()));
+    rest.is_some_and(|rest| rest.starts_with('/'))
 }

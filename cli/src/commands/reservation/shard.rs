@@ -8,9 +8,8 @@ use holdfast_ledger::ids::{GatewayName, RouteName, ShardId, TenantId};
 use holdfast_proto::json::{gateway_document, shard_document};
 use serde_json::{Map, Value, json};
 
-use crate::calls;
+use crate::calls::{self, actor};
 use crate::commands::money;
-use crate::commands::plan::actor;
 use crate::failure::{Failure, Outcome};
 use crate::listing::Listing;
 use crate::output::{Rows, print, put_u64};

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use serde_json::{Value, json};
 
-use crate::commands::plan;
+use crate::commands::limits::plan;
 use crate::dev::{self, Company, DevGateway, FirstPlan, Running, Sample, StopSignal, Wanted};
 use crate::failure::{Failure, Outcome};
 use crate::output::Rows;

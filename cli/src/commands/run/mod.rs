@@ -1,9 +1,9 @@
-//! Commands that run until they are stopped: a node, a gateway, a whole cluster, a load.
+//! Commands that run until they are stopped: a node, a gateway, a whole cluster, a load. Also `completion`.
 
 pub mod bench;
+pub mod completion;
 pub mod dev;
 pub mod gateway;
 mod reload;
 pub mod serve;
-mod serve_init;
 pub mod stand_in;

@@ -10,9 +10,8 @@ use holdfast_ledger::credential::{Credential, Holder, SecretHash};
 use serde_json::{Value, json};
 
 use super::callers::{ADA, AGENT, CI, KEYS, Key, LOOPING_RUN};
-use crate::calls;
+use crate::calls::{self, named_actor};
 use crate::commands::access::key::make_secret;
-use crate::commands::plan::named_actor;
 use crate::failure::{Failure, Outcome};
 use crate::output::Rows;
 

@@ -1,0 +1,93 @@
+//! `holdfast key list`.
+
+use std::iter::once_with;
+
+use holdfast_client::{Client, v1};
+use holdfast_ledger::credential::Holder;
+use holdfast_proto::access::Role;
+use holdfast_proto::json::labels_document;
+use serde_json::{Map, Value, json};
+
+use super::has_expired;
+use crate::calls;
+use crate::failure::Outcome;
+use crate::listing::Listing;
+use crate::output::progress;
+use crate::settings::Settings;
+use crate::show::{instant, labels_text, name};
+
+/// Lists the keys page by page.
+pub async fn run(settings: &Settings, client: &Client) -> Outcome {
+    let titles = ["key", "tenant", "user", "with", "label", "set", "by", "expires", "note"];
+    let mut list = Listing::new(settings.output, "keys", titles);
+    let (mut after, bar) = (String::new(), progress("keys read"));
+    loop {
+        let page = client.credentials_page(&after).await;
+        let page = page.map_err(|error| calls::failure("key list", error))?;
+        bar.inc(page.credentials.len() as u64);
+        for entry in &page.credentials {
+            list.add(|| document(entry), once_with(|| row(entry)));
+        }
+        after = page.next;
+        if !bar.suspend(|| list.end_page())? || after.is_empty() {
+            bar.finish_and_clear();
+            return list.end(Map::new(), "there are no keys\n", "");
+        }
+    }
+}
+
+fn row(entry: &v1::CredentialEntry) -> [String; 9] {
+    let tenant = match (role(entry), &entry.tenant) {
+        (Some(role), _) => format!("({role})"),
+        (None, tenant) => tenant.as_deref().map(name).unwrap_or_default(),
+    };
+    let notes = [
+        (has_expired(entry), "expired"),
+        (entry.forward_only, "forward only"),
+        (entry.names_users, "names users"),
+    ];
+    [
+        entry.id.clone(),
+        tenant,
+        name(entry.user.as_deref().unwrap_or_default()),
+        labels_text(&entry.labels),
+        entry.label.clone(),
+        instant(entry.set_at_ms),
+        entry.actor.clone(),
+        entry.expires_at_ms.map(instant).unwrap_or_default(),
+        notes.iter().filter(|(is_so, _)| *is_so).map(|(_, note)| *note).collect::<Vec<_>>().join(", "),
+    ]
+}
+
+/// The role of a key that belongs to no tenant.
+fn role(entry: &v1::CredentialEntry) -> Option<Role> {
+    let holder = Holder::try_from(entry).ok()?;
+    holder.tenant().is_none().then(|| Role::from(&holder))
+}
+
+fn document(entry: &v1::CredentialEntry) -> Value {
+    let mut document = json!({
+        "id": entry.id,
+        "tenant": entry.tenant,
+        "user": entry.user,
+        "operator": entry.operator,
+        "label": entry.label,
+        "created_at": instant(entry.created_at_ms),
+        "set_at": instant(entry.set_at_ms),
+        "actor": entry.actor,
+        "expires_at": entry.expires_at_ms.map(instant),
+    });
+    if let Some(role) = role(entry).filter(|_| !entry.operator) {
+        document["role"] = role.as_str().into();
+    }
+    if entry.forward_only {
+        document["forward_only"] = true.into();
+    }
+    if entry.names_users {
+        document["names_users"] = true.into();
+    }
+    if !entry.labels.is_empty() {
+        document["labels"] = labels_document(&entry.labels);
+    }
+    document
+}

@@ -1,0 +1,369 @@
+//! `holdfast key`: the credentials of callers, gateways and operators.
+//!
+//! This command makes the secret and prints it once. The cluster receives only the secret's hash.
+
+mod budget;
+mod list;
+
+use holdfast_client::{CallError, Client, ErrorReason, v1};
+use holdfast_ledger::command::{RemoveCredential, SetCredential, SetKey};
+use holdfast_ledger::credential::{Credential, Holder, KeyOptions, SecretHash};
+use holdfast_ledger::ids::{CredentialId, LimitId, TenantId, UserId};
+use holdfast_ledger::labels::KEY;
+use holdfast_ledger::plan::{LabelSource, Override, Plan};
+use holdfast_proto::convert::labels::encode_labels;
+use holdfast_proto::json::put_labels;
+use serde_json::{Map, Value};
+
+use self::budget::Budget;
+use crate::calls::{self, in_force, named_actor};
+use crate::commands::labels::{if_there, of_pairs};
+use crate::commands::warnings;
+use crate::failure::{Failure, Kind, Outcome};
+use crate::output::put_u64;
+use crate::parse;
+use crate::settings::Settings;
+use crate::show::{Money, at_ms, instant, limit_text, override_document, override_text, subject_document};
+
+const EXAMPLES: &str = "Examples:
+  holdfast key create ci --tenant web --budget \"50 USD\" --with project=atlas
+  holdfast key create ada-laptop --tenant web --user ada --budget key-day=200000 --expires-in 90d
+  holdfast key create chat-page --tenant support --names-users
+  holdfast key create kim --operator";
+
+/// The options of keys that belong to no tenant.
+const ROLES: [&str; 4] = ["operator", "gateway", "observer", "admin"];
+
+/// Commands on keys.
+#[derive(Debug, clap::Subcommand)]
+pub enum Command {
+    /// Create a key and print its secret, which is shown only once
+    Create(Create),
+    /// List all keys, without their secrets
+    List,
+    /// Replace a key's secret and print the new one, which is shown only once; the old secret stops working
+    ///
+    /// The key keeps its name, its labels, its options, its amounts and its balances. Its labels and options can change only here,
+    /// together with the secret. `holdfast limit set` changes its amounts at any time.
+    Rotate(Rotate),
+    /// Remove a key and its own amounts; its secret stops working
+    Remove {
+        /// The key's id
+        id: CredentialId,
+    },
+}
+
+/// Options of `key create`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = EXAMPLES, group(
+    clap::ArgGroup::new("holder").required(true).args(["tenant", "operator", "gateway", "observer", "admin"])
+))]
+pub struct Create {
+    /// The new key's id; it becomes part of the secret
+    id: CredentialId,
+    /// The tenant that pays for requests with this key
+    #[arg(long)]
+    tenant: Option<TenantId>,
+    /// The user of requests with this key [default: none, so that limits of the user level do not apply]
+    #[arg(long, requires = "tenant", conflicts_with_all = ROLES)]
+    user: Option<UserId>,
+    /// The key is only for requests that a gateway forwards: its holder can neither reserve nor report usage
+    #[arg(long, requires = "tenant", conflicts_with_all = ROLES)]
+    forward_only: bool,
+    /// The key is for a front end that serves many people: it may name the user of each request that a gateway forwards
+    #[arg(long, requires = "tenant", conflicts_with = "user", conflicts_with_all = ROLES)]
+    names_users: bool,
+    /// A label of every request with this key, which the plan declares with `from: credential`; may be repeated
+    #[arg(long, value_name = "NAME=VALUE", value_parser = parse::label, requires = "tenant", conflicts_with_all = ROLES)]
+    with: Vec<(String, String)>,
+    /// The key's own amount of a limit that is keyed by `key`, for example "50 USD". Without LIMIT, it is for the one such limit
+    /// whose unit fits; may be repeated
+    #[arg(long, value_name = "[LIMIT=]AMOUNT", value_parser = budget::parse, requires = "tenant", conflicts_with_all = ROLES)]
+    budget: Vec<Budget>,
+    /// Create an operator's key, which may read and adjust every tenant
+    #[arg(long)]
+    operator: bool,
+    /// Create a key for a gateway, which reserves for all tenants
+    #[arg(long)]
+    gateway: bool,
+    /// Create a key that may read everything but secrets
+    #[arg(long)]
+    observer: bool,
+    /// Create an admin's key: an operator's that may also change the members and take backups
+    #[arg(long)]
+    admin: bool,
+    /// A description of the key, for people; --with sets labels that limits can use
+    #[arg(long, default_value = "", hide_default_value = true)]
+    label: String,
+    /// How long the key is valid, from now [default: until it is removed]
+    #[arg(long, value_name = "DURATION", value_parser = parse::duration_ms)]
+    expires_in: Option<u64>,
+}
+
+/// Options of `key rotate`.
+#[derive(Debug, clap::Args)]
+pub struct Rotate {
+    /// The key's id
+    id: CredentialId,
+    /// How long the key is valid, from now [default: its expiry stays]
+    #[arg(long, value_name = "DURATION", value_parser = parse::duration_ms)]
+    expires_in: Option<u64>,
+    /// Add a label, or change its value; may be repeated
+    #[arg(long, value_name = "NAME=VALUE", value_parser = parse::label)]
+    with: Vec<(String, String)>,
+    /// Remove a label; may be repeated
+    #[arg(long, value_name = "NAME", value_parser = parse::label_name)]
+    without: Vec<String>,
+    /// Whether the key may name the user of each request that a gateway forwards [default: as before]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    names_users: Option<bool>,
+    /// Whether the key is only for requests that a gateway forwards [default: as before]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    forward_only: Option<bool>,
+}
+
+/// A key that gets a new secret.
+struct NewKey {
+    id: CredentialId,
+    holder: Holder,
+    description: String,
+    expires_at_ms: Option<u64>,
+    options: KeyOptions,
+    /// False: the key has these options already. The call for that works with every release.
+    sets_options: bool,
+    amounts: Vec<(LimitId, Override)>,
+}
+
+/// Runs the command.
+pub async fn run(settings: &Settings, command: Command) -> Outcome {
+    let client = calls::client(settings)?;
+    match command {
+        Command::Create(create) => self::create(settings, &client, create).await,
+        Command::List => list::run(settings, &client).await,
+        Command::Rotate(rotate) => self::rotate(settings, &client, rotate).await,
+        Command::Remove { id } => remove(settings, &client, id).await,
+    }
+}
+
+async fn create(settings: &Settings, client: &Client, create: Create) -> Outcome {
+    let Create { id, tenant, user, forward_only, names_users, gateway, observer, admin, label, .. } = create;
+    let options = KeyOptions { forward_only, names_users, labels: of_pairs(&create.with)? };
+    let standing = match find(client, &id).await {
+        // Members and leads do not learn whether a name is free. The ledger decides whether they may have it.
+        Err(failure) if failure.reason == Some(ErrorReason::Denied) => None,
+        found => found?,
+    };
+    if standing.is_some() {
+        let failure = Failure::new(Kind::Refused, format!("key {id} exists already"));
+        return Err(failure.advise(format!(
+            "Use another id, or replace the key's secret with `holdfast key rotate {id}`."
+        )));
+    }
+    let plan = match (create.budget.is_empty(), &tenant) {
+        (false, _) => Some(in_force(client).await?),
+        // Only warnings need it, and a key can be made before the first plan.
+        (true, Some(_)) => in_force(client).await.ok(),
+        (true, None) => None,
+    };
+    let (mut amounts, mut warnings) = (Vec::new(), Vec::new());
+    if let Some((plan, tenant)) = plan.as_ref().zip(tenant.as_ref()) {
+        amounts = budget::amounts(plan, &create.budget)?;
+        warnings.extend(warnings::unknown_tenant(client, plan, tenant.as_str()).await);
+        warnings.extend(label_doubts(plan, &label, &options));
+    }
+    let money = Money::of(plan);
+    for (budget, (limit, _)) in create.budget.iter().zip(&amounts) {
+        warnings.extend(crate::commands::money::doubts(&money, limit, budget.amount.iter()));
+    }
+    let holder = match tenant {
+        Some(tenant) => Holder::Tenant { tenant, user },
+        None if gateway => Holder::Gateway,
+        None if observer => Holder::Observer,
+        None if admin => Holder::Admin,
+        None => Holder::Operator,
+    };
+    let (expires_at_ms, sets_options) = (until_ms(create.expires_in), options != KeyOptions::default());
+    let key = NewKey { id, holder, description: label, expires_at_ms, options, sets_options, amounts };
+    set(settings, client, key, &money, &warnings).await
+}
+
+/// Warnings about labels of the plan that a new key probably should have.
+fn label_doubts(plan: &Plan, description: &str, options: &KeyOptions) -> Vec<String> {
+    let of_keys = plan.labels.iter().filter(|(_, label)| label.source == LabelSource::Credential);
+    let doubts =
+        of_keys.filter(|(name, _)| options.labels.get(name).is_none()).filter_map(|(name, label)| {
+            let add = format!("`holdfast key rotate` adds it with --with {name}=VALUE");
+            match description.split_once('=') {
+                Some((typed, _)) if typed == name => {
+                    Some(format!("--label is a description, so the key has no label {name}; {add}"))
+                }
+                _ => label
+                    .required
+                    .then(|| format!("the plan refuses requests without the label {name}; {add}")),
+            }
+        });
+    doubts.collect()
+}
+
+async fn rotate(settings: &Settings, client: &Client, rotate: Rotate) -> Outcome {
+    let Rotate { id, expires_in, with, without, names_users, forward_only } = rotate;
+    let with = of_pairs(&with)?;
+    let (entry, holder, before) = read(client, &id).await?;
+    if expires_in.is_none() && has_expired(&entry) {
+        return Err(Failure::failed(format!("key {id} has expired; give it a new end with --expires-in")));
+    }
+    if let Some(label) = without.iter().find(|label| before.labels.get(label).is_none()) {
+        return Err(Failure::usage(format!(
+            "key {id} has no label {label} that can be removed; its secret stays"
+        )));
+    }
+    let options = KeyOptions {
+        forward_only: forward_only.unwrap_or(before.forward_only),
+        names_users: names_users.unwrap_or(before.names_users),
+        labels: before.labels.filter(|label| !without.iter().any(|gone| gone == label)).joined(&with),
+    };
+    let (expires_at_ms, sets_options) = (until_ms(expires_in).or(entry.expires_at_ms), options != before);
+    let key = NewKey {
+        id,
+        holder,
+        description: entry.label,
+        expires_at_ms,
+        options,
+        sets_options,
+        amounts: Vec::new(),
+    };
+    set(settings, client, key, &Money::default(), &[]).await
+}
+
+/// Whether the key's time is over.
+pub fn has_expired(entry: &v1::CredentialEntry) -> bool {
+    entry.expires_at_ms.is_some_and(|end_ms| end_ms <= at_ms())
+}
+
+fn until_ms(expires_in: Option<u64>) -> Option<u64> {
+    expires_in.map(|ms| at_ms().saturating_add(ms))
+}
+
+/// Sets the key with a new secret and prints the secret.
+async fn set(
+    settings: &Settings,
+    client: &Client,
+    key: NewKey,
+    money: &Money,
+    warnings: &[String],
+) -> Outcome {
+    let NewKey { id, holder, description, expires_at_ms, options, sets_options, amounts } = key;
+    let secret = make_secret(&id)?;
+    let credential =
+        Credential { secret_hash: SecretHash::of(&secret), holder, label: description, expires_at_ms };
+    let key = SetKey { set: SetCredential { id, credential, actor: named_actor()? }, options, amounts };
+    let id = &key.set.id;
+    let answer = match sets_options || !key.amounts.is_empty() {
+        true => client.set_key(&key).await,
+        false => client.set_credential(&key.set).await,
+    };
+    let answer = answer.map_err(|error| {
+        let is_unknown = matches!(error, CallError::Unknown(_));
+        let failure = calls::failure(&format!("key {id}"), error);
+        // The secret is lost, whether the key was set or not.
+        match is_unknown {
+            true => failure.advise(format!(
+                "If `holdfast key list` shows {id}, rotate it to get a new secret; if not, create it again."
+            )),
+            false => failure,
+        }
+    })?;
+    let mut object = Map::new();
+    object.insert("id".into(), id.as_str().into());
+    object.insert("secret".into(), secret.clone().into());
+    object.insert("expires_at".into(), expires_at_ms.map(instant).into());
+    put_u64(&mut object, "revision", answer.revision);
+    put_labels(&mut object, &encode_labels(&key.options.labels));
+    if !key.amounts.is_empty() {
+        let amounts =
+            key.amounts.iter().map(|(limit, amount)| (limit.to_string(), override_document(*amount)));
+        object.insert("amounts".into(), amounts.collect());
+    }
+    // Standard output has the secret only, for scripts.
+    warnings::show(settings, object, warnings, || format!("{secret}\n"))?;
+    if !settings.output.is_json() {
+        eprintln!("Keep it: it is not shown again.");
+        for (limit, amount) in &key.amounts {
+            eprintln!("{limit} for this key is {}.", override_text(limit.as_str(), *amount, money));
+        }
+    }
+    Ok(())
+}
+
+async fn remove(settings: &Settings, client: &Client, id: CredentialId) -> Outcome {
+    let tenant = find(client, &id).await?.and_then(|entry| entry.tenant);
+    let remove = RemoveCredential { id, actor: named_actor()? };
+    let id = &remove.id;
+    let answer = client.remove_credential(&remove).await;
+    let answer = answer.map_err(|error| calls::failure("key remove", error))?;
+    // The key goes first: without its amounts, it could use more than before.
+    let amounts = match tenant {
+        Some(tenant) => remove_amounts(client, &tenant, id).await.map_err(|failure| {
+            failure.advise(format!(
+                "The key is removed. `holdfast limit list --label {KEY}={id}` shows the amounts that it still has."
+            ))
+        })?,
+        None => Vec::new(),
+    };
+    let mut object = Map::new();
+    object.insert("changed".into(), answer.changed.into());
+    put_u64(&mut object, "revision", answer.revision);
+    if !amounts.is_empty() {
+        object.insert(
+            "amounts_removed".into(),
+            amounts.iter().map(subject_document).map(Value::from).collect(),
+        );
+    }
+    settings.output.show(&object.into(), || {
+        let amounts =
+            amounts.iter().map(|subject| format!("its amount of {} is removed\n", limit_text(subject)));
+        match answer.changed {
+            true => format!("key {id} removed; its secret no longer works\n{}", amounts.collect::<String>()),
+            false => format!("nothing changed: there is no key {id}\n"),
+        }
+    })
+}
+
+async fn remove_amounts(client: &Client, tenant: &str, id: &CredentialId) -> Outcome<Vec<v1::LimitSubject>> {
+    let plan =
+        if_there(client.plan(None).await).map_err(|error| calls::failure("reading the plan", error))?;
+    let Some(plan) = plan else { return Ok(Vec::new()) };
+    let plan = Plan::parse(&plan.document)
+        .map_err(|_| Failure::failed("this version of the program cannot read the plan in force"))?;
+    let removed = client.remove_key_amounts(&plan, tenant, id, &named_actor()?).await;
+    removed.map_err(|error| calls::failure("removing the key's amounts", error))
+}
+
+/// A key that must exist, with its holder and its options.
+pub async fn read(client: &Client, id: &CredentialId) -> Outcome<(v1::CredentialEntry, Holder, KeyOptions)> {
+    let Some(entry) = find(client, id).await? else {
+        return Err(Failure::failed(format!("there is no key {id}; `holdfast key list` shows all keys")));
+    };
+    let unreadable = |error| Failure::failed(format!("key {id}: {error}"));
+    let holder = Holder::try_from(&entry).map_err(unreadable)?;
+    let options = KeyOptions::try_from(&entry).map_err(unreadable)?;
+    Ok((entry, holder, options))
+}
+
+async fn find(client: &Client, id: &CredentialId) -> Outcome<Option<v1::CredentialEntry>> {
+    let found = match client.credential(id.as_str()).await {
+        Err(error) if error.reason() == Some(ErrorReason::NotFound) => Ok(None),
+        // A member of an earlier release can only list them, and has far fewer.
+        Err(error) if error.reason() == Some(ErrorReason::Unsupported) => client
+            .credentials()
+            .await
+            .map(|all| all.credentials.into_iter().find(|entry| entry.id == id.as_str())),
+        answer => answer.map(Some),
+    };
+    found.map_err(|error| calls::failure(&format!("key {id}"), error))
+}
+
+/// A new secret for a key.
+pub fn make_secret(id: &CredentialId) -> Outcome<String> {
+    holdfast_client::new_secret(id).map_err(Failure::usage)
+}

@@ -1,0 +1,338 @@
+//! `holdfast snapshot`: takes a backup of the ledger, checks one, and begins a new cluster with one.
+
+mod survivor;
+
+use std::fs::File;
+use std::io::{self, Write};
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use holdfast_client::{Client, v1};
+use holdfast_config::Layer;
+use holdfast_node::backup::{self, Contents};
+use holdfast_node::config::NodeConfig;
+use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
+use serde_json::{Map, Value, json};
+use tempfile::NamedTempFile;
+
+use crate::calls;
+use crate::failure::{Failure, Kind, Outcome};
+use crate::output::{Rows, grouped, put_u64};
+use crate::service;
+use crate::settings::Settings;
+use crate::show::instant;
+use crate::stopping::signalled;
+
+/// Commands on backups.
+#[derive(Debug, clap::Subcommand)]
+pub enum Command {
+    /// Take a backup of the whole ledger from a running cluster, or from one stopped member
+    Save(SaveArgs),
+    /// Check every byte of a backup and show what is in it; needs no cluster
+    Status(FileArgs),
+    /// Begin a new cluster with a backup: fill the data directory of its first node, which must be empty
+    Restore(RestoreArgs),
+}
+
+/// Options of `snapshot save`.
+#[derive(Debug, clap::Args)]
+pub struct SaveArgs {
+    /// The backup's file
+    file: PathBuf,
+    /// Include the usage record, which may be much larger than the ledger
+    #[arg(long)]
+    with_usage: bool,
+    /// Read the data directory of one stopped member, if the quorum is lost for good. Includes the usage record, changes nothing in
+    /// the directory, and says what may be missing
+    #[arg(long, value_name = "DIR")]
+    data_dir: Option<PathBuf>,
+}
+
+/// The backup.
+#[derive(Debug, clap::Args)]
+pub struct FileArgs {
+    /// The backup's file
+    file: PathBuf,
+}
+
+/// Options of `snapshot restore`.
+#[derive(Debug, clap::Args)]
+pub struct RestoreArgs {
+    /// The backup's file
+    file: PathBuf,
+    /// The configuration file of the new cluster's first node, with a new cluster_id
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+    /// Set a key, as for `holdfast serve`; may be repeated
+    #[arg(long = "set", value_name = "KEY=VALUE", value_parser = service::layer)]
+    set: Vec<Layer>,
+    /// For a step before each start of every node: succeed without a restore, unless this node has the lowest id of `members`, its
+    /// directory is empty, and no other member answers that the cluster runs
+    #[arg(long)]
+    if_needed: bool,
+}
+
+/// Runs the command.
+pub fn run(settings: &Settings, command: Command) -> Outcome {
+    match command {
+        Command::Save(args) => crate::commands::wait(save(settings, &args)),
+        Command::Status(args) => status(settings, &args.file),
+        Command::Restore(args) => restore(settings, args),
+    }
+}
+
+async fn save(settings: &Settings, args: &SaveArgs) -> Outcome {
+    let path = args.file.as_path();
+    if path.symlink_metadata().is_ok() {
+        let exists = Failure::failed(format!("{} exists already, and nothing was changed", path.display()));
+        return Err(exists.advise("Give another name, or remove the file first."));
+    }
+    let cannot = |error: &dyn std::fmt::Display| {
+        Failure::failed(format!("cannot write the backup {}: {error}", path.display()))
+    };
+    let Some(name) = path.file_name() else { return Err(cannot(&"it is not the name of a file")) };
+    let folder = match path.parent() {
+        Some(folder) if !folder.as_os_str().is_empty() => folder,
+        _ => Path::new("."),
+    };
+    if let Some(data_dir) = &args.data_dir {
+        survivor::check_outside(data_dir, folder)?;
+    }
+    // The file name shows that the file is unfinished. Dropping `partial` removes the file.
+    let mut partial = tempfile::Builder::new()
+        .prefix(&format!("{}.", name.to_string_lossy()))
+        .suffix(".partial")
+        .tempfile_in(folder)
+        .map_err(|error| cannot(&error))?;
+    // Hidden if standard error is not a terminal.
+    let bar = ProgressBar::new(0).with_finish(ProgressFinish::AndClear);
+    if let Ok(style) = ProgressStyle::with_template("{msg} {wide_bar} {elapsed}") {
+        bar.set_style(style);
+    }
+    let writing = async {
+        Outcome::Ok(match &args.data_dir {
+            Some(data_dir) => {
+                let found = survivor::save(data_dir, partial.path(), &bar).await?;
+                (found.revision, found.bytes, Some(found))
+            }
+            None => {
+                let sent = receive(&calls::client(settings)?, args.with_usage, &mut partial, &bar).await?;
+                (sent.revision, sent.bytes, None)
+            }
+        })
+    };
+    let (revision, bytes, salvaged) = tokio::select! {
+        written = writing => written?,
+        Ok(signal) = signalled() => return Err(cannot(&format!("stopped by {signal}"))),
+    };
+    bar.set_message("checking the file");
+    bar.enable_steady_tick(Duration::from_secs(1));
+    partial.as_file().sync_all().map_err(|error| cannot(&error))?;
+    let rows = backup::verify(partial.path()).map_err(|error| cannot(&error))?;
+    bar.finish_and_clear();
+    put_in_place(partial, folder, path).map_err(|error| cannot(&error))?;
+    let mut document = Map::new();
+    document.insert("file".into(), path.display().to_string().into());
+    put_u64(&mut document, "revision", revision);
+    put_u64(&mut document, "bytes", bytes);
+    put_rows(&mut document, rows.as_ref());
+    let notes = salvaged.map_or(String::new(), |found| survivor::report(&found, &mut document));
+    settings.output.show(&document.into(), || {
+        let (revision, bytes) = (grouped(revision), grouped(bytes));
+        let rows = rows.as_ref().map_or(String::new(), |rows| format!(", usage record: {}", rows_text(rows)));
+        format!("{}: backup at revision {revision}, {bytes} bytes{rows}\n{notes}", path.display())
+    })
+}
+
+/// Adds the rows of the usage record, if the backup was taken with them.
+fn put_rows(document: &mut Map<String, Value>, rows: Option<&Range<u64>>) {
+    if let Some(rows) = rows {
+        put_u64(document, "usage_rows", rows.end - rows.start);
+        put_u64(document, "usage_last_row", rows.end - 1);
+    }
+}
+
+fn rows_text(rows: &Range<u64>) -> String {
+    match rows.is_empty() {
+        true => "no rows".to_owned(),
+        false => format!("rows {} to {}", grouped(rows.start), grouped(rows.end - 1)),
+    }
+}
+
+/// Gives a finished file in `folder` its name, durably. Never replaces another file.
+pub fn put_in_place(partial: NamedTempFile, folder: &Path, path: &Path) -> io::Result<()> {
+    match partial.persist_noclobber(path) {
+        Ok(_) => {}
+        // Some network file systems have neither hard links nor a way to rename without replacing.
+        Err(failed) if path.symlink_metadata().is_err() => {
+            failed.file.persist(path).map_err(|failed| failed.error)?;
+        }
+        Err(failed) => return Err(failed.error),
+    }
+    match File::open(folder)?.sync_all() {
+        // Some network file systems cannot sync a directory.
+        Err(error) if error.kind() == io::ErrorKind::InvalidInput => Ok(()),
+        synced => synced,
+    }
+}
+
+/// Writes what a member sends to a file. Returns the totals.
+async fn receive(
+    client: &Client,
+    with_usage: bool,
+    partial: &mut NamedTempFile,
+    bar: &ProgressBar,
+) -> Outcome<v1::BackupProgress> {
+    let failed = |error| {
+        let mut failure = calls::failure("snapshot save", error);
+        if let (Kind::Unavailable, Some(advice)) = (failure.kind, &mut failure.advice) {
+            advice.push_str(" If the quorum is lost for good, stop a member and use --data-dir.");
+        }
+        failure
+    };
+    let backup = if with_usage { client.backup_with_usage().await } else { client.backup().await };
+    let mut backup = backup.map_err(failed)?;
+    while let Some(bytes) = backup.next().await.map_err(failed)? {
+        partial
+            .write_all(&bytes)
+            .map_err(|error| Failure::failed(format!("cannot write the backup: {error}")))?;
+        let progress = backup.progress();
+        let (what, done, all) = match progress.bytes {
+            0 if backup.received_bytes() > 0 => ("receiving", progress.records_written, progress.records),
+            0 => ("the member writes", progress.records_written, progress.records),
+            bytes => ("receiving", backup.received_bytes(), bytes),
+        };
+        bar.set_message(what);
+        bar.set_length(all);
+        bar.set_position(done);
+    }
+    Ok(*backup.progress())
+}
+
+fn status(settings: &Settings, path: &Path) -> Outcome {
+    let contents = backup::inspect(path).map_err(|error| Failure::failed(error.to_string()))?;
+    let mut document = contents_document(&contents);
+    document.insert("file".into(), path.display().to_string().into());
+    settings.output.show(&document.into(), || contents_text(path, &contents))
+}
+
+fn restore(settings: &Settings, args: RestoreArgs) -> Outcome {
+    let RestoreArgs { file, config, set, if_needed } = args;
+    crate::logs::keep_text();
+    let Some(config) = service::configuration::<NodeConfig>(settings, config.as_deref(), set, false)? else {
+        return Ok(());
+    };
+    let cannot = |error| Failure::failed(format!("cannot restore the backup: {error}"));
+    if if_needed && let Some(why) = backup::why_not_needed(&config).map_err(cannot)? {
+        let document = json!({"restored": false, "why": why});
+        return settings.output.show(&document, || format!("nothing to restore: {why}\n"));
+    }
+    let contents = backup::restore(&file, &config).map_err(cannot)?;
+    let NodeConfig { cluster_id, node_id, data_dir, .. } = &config;
+    let document = json!({
+        "restored": true,
+        "cluster_id": cluster_id,
+        "node_id": node_id,
+        "data_dir": data_dir.display().to_string(),
+        "backup": contents_document(&contents),
+    });
+    settings.output.show(&document, || {
+        format!(
+            "{} begins cluster {cluster_id:?} with the ledger of cluster {:?} at {}.\n\
+             Start node {node_id} with `holdfast serve` and the same configuration, then add the other members.\n",
+            data_dir.display(),
+            contents.head.cluster_id,
+            instant(contents.head.taken_at_ms)
+        )
+    })
+}
+
+fn contents_document(contents: &Contents) -> Map<String, Value> {
+    let member = |member: &v1::BackupMember| {
+        json!({
+            "id": member.id,
+            "client": member.client_address,
+            "peer": member.peer_address,
+            "voter": member.voter,
+        })
+    };
+    let head = &contents.head;
+    let mut document = Map::new();
+    document.insert("cluster_id".into(), head.cluster_id.clone().into());
+    document.insert("taken_at".into(), instant(head.taken_at_ms).into());
+    document.insert("program".into(), head.program.clone().into());
+    document.insert("members".into(), head.members.iter().map(member).collect());
+    document.insert("rules_version".into(), contents.rules_version.into());
+    document.insert("digest".into(), format!("{:032x}", contents.digest).into());
+    for (name, value) in [
+        ("taken_at_ms", head.taken_at_ms),
+        ("revision", contents.revision),
+        ("index", contents.index),
+        ("term", contents.term),
+        ("book_ms", contents.book_ms),
+        ("generation", contents.generation),
+        ("tenants", contents.tenants),
+        ("reservations", contents.reservations),
+        ("reservations_open", contents.reservations_open),
+        ("shards", contents.shards),
+        ("shards_open", contents.shards_open),
+        ("bytes", contents.bytes),
+    ] {
+        put_u64(&mut document, name, value);
+    }
+    put_rows(&mut document, contents.usage_rows.as_ref());
+    document
+}
+
+fn contents_text(path: &Path, contents: &Contents) -> String {
+    let head = &contents.head;
+    let members = head.members.iter().map(|member| match member.voter {
+        true => format!("{} ({})", member.id, member.client_address),
+        false => format!("{} ({}, learner)", member.id, member.client_address),
+    });
+    let open = |all: u64, open: u64| format!("{} ({} open)", grouped(all), grouped(open));
+    let mut rows = Rows::new(["backup", ""]);
+    for (name, value) in [
+        ("file", path.display().to_string()),
+        ("cluster", head.cluster_id.clone()),
+        ("taken at", instant(head.taken_at_ms)),
+        ("revision", grouped(contents.revision)),
+        ("term, index", format!("{}, {}", contents.term, contents.index)),
+        ("rules version", contents.rules_version.to_string()),
+        ("plan generation", contents.generation.to_string()),
+        ("digest", format!("{:032x}", contents.digest)),
+        ("members", members.collect::<Vec<_>>().join(", ")),
+        ("tenants", grouped(contents.tenants)),
+        ("reservations", open(contents.reservations, contents.reservations_open)),
+        ("shards", open(contents.shards, contents.shards_open)),
+        ("usage record", contents.usage_rows.as_ref().map_or("not included".to_owned(), rows_text)),
+        ("bytes", grouped(contents.bytes)),
+    ] {
+        rows.add_fact(name, value);
+    }
+    rows.text()
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn a_backup_replaces_no_file() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("ledger.backup");
+        let finished = |text: &str| {
+            let mut partial = NamedTempFile::new_in(folder.path()).unwrap();
+            partial.write_all(text.as_bytes()).unwrap();
+            partial
+        };
+        put_in_place(finished("first"), folder.path(), &path).unwrap();
+        let refused = put_in_place(finished("second"), folder.path(), &path).unwrap_err();
+        assert_eq!(refused.kind(), io::ErrorKind::AlreadyExists);
+        assert_eq!(std::fs::read_to_string(&path).unwrap(), "first");
+        // The refused file is gone.
+        assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 1);
+    }
+}

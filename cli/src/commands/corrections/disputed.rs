@@ -1,0 +1,246 @@
+//! `holdfast disputed`: usage that shared limits have not booked, and an operator's decision on it.
+
+use std::collections::BTreeSet;
+
+use holdfast_client::{CallError, Client, ErrorReason};
+use holdfast_ledger::dispute::{ResolveDispute, Verdict};
+use holdfast_ledger::ids::{ReservationId, TenantId};
+use holdfast_proto::v1;
+use serde_json::{Map, Value, json};
+
+use super::CALLS_AT_ONCE;
+use crate::calls::{self, named_actor};
+use crate::commands::labels::{LabelArgs, has_all};
+use crate::commands::money;
+use crate::failure::{Failure, Outcome};
+use crate::listing::Listing;
+use crate::output::{counted, progress, put_u64};
+use crate::settings::Settings;
+use crate::show::{Money, argument, dispute_document, dispute_rows};
+
+/// Commands on disputed usage.
+#[derive(Debug, clap::Subcommand)]
+pub enum Command {
+    /// List the disputes that wait for a decision
+    #[command(mut_arg("labels", |arg| arg.help("Only disputes on an account with this label, for example department=research; may be repeated")))]
+    List {
+        /// Only disputes of this tenant
+        #[arg(long)]
+        tenant: Option<TenantId>,
+        #[command(flatten)]
+        labels: LabelArgs,
+    },
+    /// The usage was real: book it on the shared limits too, even if they then refuse everybody
+    Confirm {
+        /// The dispute's id
+        id: ReservationId,
+        /// The number of its bookings that `disputed list` shows; refuse if it has another number
+        #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..))]
+        bookings: u64,
+        /// How you know it; recorded
+        #[arg(long)]
+        reason: String,
+    },
+    /// The usage was not real: the shared limits never book it. The debt and the freeze of its own tenant or user stay
+    #[command(group(clap::ArgGroup::new("which").required(true).args(["id", "tenant"])))]
+    Void {
+        /// The dispute's id
+        id: Option<ReservationId>,
+        /// Instead of an id: all disputes of this tenant
+        #[arg(long)]
+        tenant: Option<TenantId>,
+        /// How you know it; recorded
+        #[arg(long)]
+        reason: String,
+    },
+}
+
+/// Runs the command.
+pub async fn run(settings: &Settings, command: Command) -> Outcome {
+    let client = calls::client(settings)?;
+    match command {
+        Command::List { tenant, labels } => {
+            list(settings, &client, tenant.as_ref(), &labels.on_the_wire()?).await
+        }
+        Command::Confirm { id, bookings, reason } => confirm(settings, &client, id, bookings, reason).await,
+        Command::Void { id: Some(id), reason, .. } => {
+            let dispute = find(&client, id).await?;
+            let resolve = ResolveDispute { id, verdict: Verdict::Void, actor: named_actor()?, reason };
+            let answer = client.resolve_dispute(&resolve).await;
+            answer.map_err(|error| calls::failure(&format!("disputed void {id}"), error))?;
+            show_voided(settings, &[dispute])
+        }
+        Command::Void { id: None, tenant, reason } => {
+            let mut voided = Vec::new();
+            match void_all(&client, tenant.as_ref(), &reason, &mut voided).await {
+                Ok(()) => show_voided(settings, &voided),
+                Err(failure) if voided.is_empty() => Err(failure),
+                Err(failure) => {
+                    let done = counted(voided.len(), "dispute");
+                    Err(failure.advise(format!("Voided so far: {done}. Repeat the command for the rest.")))
+                }
+            }
+        }
+    }
+}
+
+/// The page after an id, with the disputes of one tenant or of all.
+async fn page(client: &Client, tenant: Option<&TenantId>, after: &str) -> Outcome<v1::ListDisputesResponse> {
+    let mut page =
+        client.disputes_page(after).await.map_err(|error| calls::failure("disputed list", error))?;
+    page.disputes.retain(|dispute| tenant.is_none_or(|tenant| dispute.tenant == tenant.as_str()));
+    Ok(page)
+}
+
+async fn find(client: &Client, id: ReservationId) -> Outcome<v1::Dispute> {
+    let before = id.0.checked_sub(1).map(|before| ReservationId(before).to_string()).unwrap_or_default();
+    let first = page(client, None, &before).await?.disputes.into_iter().next();
+    first.filter(|dispute| dispute.id == id.to_string()).ok_or_else(|| {
+        let failure = Failure::failed(format!("no dispute {id} waits for a decision"));
+        Failure { reason: Some(ErrorReason::NotFound), ..failure }
+            .advise("`holdfast disputed list` shows those that wait, and `holdfast events` the decisions.")
+    })
+}
+
+async fn list(
+    settings: &Settings,
+    client: &Client,
+    tenant: Option<&TenantId>,
+    labels: &[v1::Label],
+) -> Outcome {
+    let titles = ["dispute", "since", "tenant", "user", "route", "bookings", "limit", "disputed"];
+    let mut list = Listing::new(settings.output, "disputes", titles);
+    let (mut after, mut money) = (String::new(), Money::default());
+    loop {
+        let v1::ListDisputesResponse { revision, mut disputes, next } = page(client, tenant, &after).await?;
+        disputes.retain(|dispute| {
+            let mut subjects = dispute.amounts.iter().filter_map(|amount| amount.subject.as_ref());
+            labels.is_empty() || subjects.any(|subject| has_all(&subject.labels, labels))
+        });
+        let units = disputes.iter().flat_map(|dispute| &dispute.amounts).map(|amount| amount.unit);
+        money = money::for_page(settings, client, money, units).await;
+        for dispute in &disputes {
+            list.add(|| dispute_document(dispute), dispute_rows(dispute, &money));
+        }
+        after = next;
+        if !list.end_page()? || after.is_empty() {
+            let mut about = Map::new();
+            put_u64(&mut about, "revision", revision);
+            return list.end(about, "no usage is disputed\n", "");
+        }
+    }
+}
+
+async fn confirm(
+    settings: &Settings,
+    client: &Client,
+    id: ReservationId,
+    bookings: u64,
+    reason: String,
+) -> Outcome {
+    let dispute = find(client, id).await?;
+    let resolve =
+        ResolveDispute { id, verdict: Verdict::Confirm { bookings }, actor: named_actor()?, reason };
+    let answer = client.resolve_dispute(&resolve).await.map_err(|error| {
+        let has_grown = error.reason() == Some(ErrorReason::Conflict);
+        let failure = calls::failure(&format!("disputed confirm {id}"), error);
+        if !has_grown {
+            return failure;
+        }
+        // It may have grown again since it was read.
+        let number = if dispute.bookings == bookings { "N".to_owned() } else { dispute.bookings.to_string() };
+        failure.advise(format!(
+            "Nothing was changed. Check its amounts with `holdfast disputed list --tenant {}`. If all of it is real, repeat the \
+             command with `--bookings {number}`.",
+            argument(&dispute.tenant)
+        ))
+    })?;
+    let mut object = Map::from_iter([("confirmed".to_owned(), json!([dispute_document(&dispute)]))]);
+    put_u64(&mut object, "revision", answer.revision);
+    settings
+        .output
+        .show(&object.into(), || format!("dispute {id} confirmed: the shared limits have booked its usage\n"))
+}
+
+async fn void_all(
+    client: &Client,
+    tenant: Option<&TenantId>,
+    reason: &str,
+    voided: &mut Vec<v1::Dispute>,
+) -> Outcome {
+    let (actor, bar) = (named_actor()?, progress("disputes voided"));
+    let mut after = String::new();
+    loop {
+        let v1::ListDisputesResponse { disputes, next, .. } = page(client, tenant, &after).await?;
+        for part in disputes.chunks(CALLS_AT_ONCE) {
+            let mut asked = Vec::new();
+            for dispute in part {
+                let id = dispute
+                    .id
+                    .parse()
+                    .map_err(|error| Failure::failed(format!("the id of a dispute {error}")))?;
+                let resolve = ResolveDispute {
+                    id,
+                    verdict: Verdict::Void,
+                    actor: actor.clone(),
+                    reason: reason.to_owned(),
+                };
+                let client = client.clone();
+                asked.push(async move { client.resolve_dispute(&resolve).await });
+            }
+            let mut outcome = Ok(());
+            for (dispute, answer) in part.iter().zip(calls::at_once(asked.into_iter()).await?) {
+                match answer {
+                    Ok(_) => voided.push(dispute.clone()),
+                    // Another operator, or a correction, was faster.
+                    Err(CallError::Rejected(failure)) if failure.reason == ErrorReason::NotFound => {}
+                    Err(error) => {
+                        outcome =
+                            outcome.and(Err(calls::failure(&format!("disputed void {}", dispute.id), error)));
+                    }
+                }
+            }
+            outcome?;
+            bar.set_position(voided.len() as u64);
+        }
+        after = next;
+        if after.is_empty() {
+            return Ok(());
+        }
+    }
+}
+
+fn show_voided(settings: &Settings, voided: &[v1::Dispute]) -> Outcome {
+    let advice = what_stays(voided);
+    let documents: Vec<Value> = voided.iter().map(dispute_document).collect();
+    settings.output.show(&json!({"voided": documents, "advice": advice}), || {
+        format!("{} voided\n{}", counted(voided.len(), "dispute"), advice.clone().unwrap_or_default())
+    })
+}
+
+/// The commands that end the subject's own debt and freeze. A name in which the disputes differ is left open.
+fn what_stays(voided: &[v1::Dispute]) -> Option<String> {
+    let first = voided.first()?;
+    let tenant = argument(&first.tenant);
+    let user = match (voided.iter().all(|other| other.user == first.user), &first.user) {
+        (true, Some(user)) => format!(" --user {}", argument(user)),
+        (true, None) => String::new(),
+        (false, _) => " --user USER".to_owned(),
+    };
+    let route = first.route.as_deref().filter(|_| voided.iter().all(|other| other.route == first.route));
+    let route = route.map_or_else(|| "ROUTE".to_owned(), argument);
+    let accounts = voided.iter().flat_map(|dispute| &dispute.amounts);
+    let shared: BTreeSet<&str> =
+        accounts.filter_map(|of| Some(of.subject.as_ref()?.limit.as_str())).collect();
+    let shared = Vec::from_iter(shared).join(", ");
+    Some(format!(
+        "The subject's own debt and its freeze stay. These commands show the debt, end it, and lift the freeze:\n  \
+         holdfast quota {tenant}{user}\n  \
+         holdfast adjust LIMIT --tenant {tenant}{user} --correct AMOUNT --reason TEXT\n  \
+         holdfast route unfreeze {route} --tenant {tenant}{user} --reason TEXT\n\
+         The part of the usage that was not disputed stays spent on these shared limits: {shared}.\n\
+         `holdfast get ID` shows the usage and the disputed part. Take back the difference with the same `adjust` command,\n\
+         without --user. For a global limit, also leave out --tenant.\n\
+         For a limit or a freeze that is shown with a label, add it with --label. A group has no --tenant.\n"
+    ))
+}

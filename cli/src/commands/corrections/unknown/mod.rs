@@ -1,0 +1,146 @@
+//! `holdfast unknown`: reservations with unknown usage, and how an operator ends them.
+
+mod resolve_many;
+
+use std::iter::once_with;
+
+use holdfast_client::Done;
+use holdfast_ledger::command::{ReportUnknown, ResolveUnknown};
+use holdfast_ledger::ids::{OperationId, ReservationId};
+use holdfast_proto::v1;
+use serde_json::{Map, Value};
+
+use self::resolve_many::{Many, Stated};
+use crate::calls::{self, named_actor};
+use crate::commands::{money, reservation};
+use crate::failure::Outcome;
+use crate::listing::Listing;
+use crate::output::put_u64;
+use crate::parse::{self, UnitAmount};
+use crate::settings::Settings;
+use crate::show::{Money, amounts_text, hours_minutes, labels_text, name, receipt_document, receipt_units};
+
+/// Commands on unknown usage.
+#[derive(Debug, clap::Subcommand)]
+pub enum Command {
+    /// List reservations with unknown usage, oldest first
+    List {
+        /// Only reservations of this tenant
+        #[arg(long)]
+        tenant: Option<String>,
+    },
+    /// Report that an operation's usage is unknown; its capacity stays held until the usage is settled or resolved
+    Report {
+        /// The reservation's id
+        id: ReservationId,
+        /// The operation that the reservation was started with
+        #[arg(long)]
+        operation: OperationId,
+    },
+    /// End one reservation or many with the usage that you state; your name and reason are recorded
+    Resolve(Resolve),
+}
+
+/// Options of `unknown resolve`.
+#[derive(Debug, clap::Args)]
+pub struct Resolve {
+    /// The reservation's id
+    #[arg(required_unless_present = "many")]
+    id: Option<ReservationId>,
+    /// Which reservations, if there is no id.
+    #[command(flatten)]
+    many: Many,
+    /// The usage, if there is no `actual`.
+    #[command(flatten)]
+    stated: Stated,
+    /// Usage of a unit, for example tokens=800; repeat it for every unit that was reserved
+    #[arg(long = "actual", value_name = "UNIT=AMOUNT", value_parser = parse::unit_amount)]
+    actual: Vec<UnitAmount>,
+    /// How you know the usage; recorded
+    #[arg(long)]
+    reason: String,
+}
+
+/// Runs the command.
+pub async fn run(settings: &Settings, command: Command) -> Outcome {
+    match command {
+        Command::List { tenant } => list(settings, tenant.as_deref()).await,
+        Command::Report { id, operation } => {
+            let report = holdfast_client::Command::ReportUnknown(ReportUnknown { id, operation });
+            reservation::submit(settings, &calls::client(settings)?, &format!("unknown report {id}"), report)
+                .await
+        }
+        Command::Resolve(args) => resolve(settings, args).await,
+    }
+}
+
+async fn list(settings: &Settings, tenant: Option<&str>) -> Outcome {
+    let client = calls::client(settings)?;
+    let titles = ["reservation", "age", "tenant", "user", "route", "operation", "held", "labels"];
+    let mut list = Listing::new(settings.output, "unknown", titles);
+    let (mut after, mut money) = (None, Money::default());
+    loop {
+        let page = client.unknowns(tenant, after).await;
+        let page = page.map_err(|error| calls::failure("unknown list", error))?;
+        after = place_after(&page);
+        let v1::ListUnknownResponse { revision, at_ms, entries, .. } = page;
+        let units = entries.iter().filter_map(|entry| entry.receipt.as_ref()).flat_map(receipt_units);
+        money = money::for_page(settings, &client, money, units).await;
+        for entry in &entries {
+            list.add(|| document(revision, at_ms, entry), once_with(|| row(at_ms, entry, &money)));
+        }
+        if !list.end_page()? || after.is_none() {
+            let about = Map::from_iter([("revision".to_owned(), revision.into())]);
+            return list.end(about, "no reservation has unknown usage\n", "");
+        }
+    }
+}
+
+/// Where the next page begins. `None`: this is the last one.
+pub fn place_after(page: &v1::ListUnknownResponse) -> Option<v1::UnknownPlace> {
+    let last = page.entries.last().filter(|_| page.more)?;
+    let id = last.receipt.as_ref().map(|receipt| receipt.id.clone()).unwrap_or_default();
+    Some(v1::UnknownPlace { since_ms: last.since_ms, id })
+}
+
+fn document(revision: u64, at_ms: u64, entry: &v1::UnknownUsage) -> Value {
+    let mut object = Map::new();
+    put_u64(&mut object, "since_ms", entry.since_ms);
+    put_u64(&mut object, "age_ms", at_ms.saturating_sub(entry.since_ms));
+    let receipt = entry.receipt.as_ref().map(|receipt| receipt_document(revision, receipt));
+    object.insert("receipt".into(), receipt.into());
+    object.into()
+}
+
+fn row(at_ms: u64, entry: &v1::UnknownUsage, money: &Money) -> [String; 8] {
+    let receipt = entry.receipt.clone().unwrap_or_default();
+    [
+        receipt.id,
+        hours_minutes(at_ms.saturating_sub(entry.since_ms)),
+        name(&receipt.tenant),
+        name(&receipt.user.unwrap_or_default()),
+        name(&receipt.route),
+        receipt.operation.unwrap_or_default(),
+        amounts_text(receipt.reserved.as_ref(), money.of_legs(&receipt.legs)),
+        labels_text(&receipt.labels),
+    ]
+}
+
+async fn resolve(settings: &Settings, args: Resolve) -> Outcome {
+    let Resolve { id, many, stated, actual, reason } = args;
+    let Some(id) = id else { return resolve_many::run(settings, &many, stated, &reason).await };
+    let failed = |error| calls::failure(&format!("unknown resolve {id}"), error);
+    let actor = named_actor()?;
+    let client = calls::client(settings)?;
+    let actual = match stated.is_given() {
+        true => match client.get(id).await.map_err(failed)?.done {
+            Done::Receipt(receipt) => stated.of(&receipt.reserved),
+            // The ledger says why it cannot be resolved.
+            Done::Tombstone(_) => Default::default(),
+        },
+        false => money::typed(&client, &actual).await?,
+    };
+    let answer = client.resolve_unknown(&ResolveUnknown { id, actual, actor, reason }).await;
+    let decided = answer.map_err(failed)?;
+    reservation::show(settings, &client, &decided).await
+}

@@ -1,0 +1,156 @@
+//! `holdfast unknown resolve` for many reservations at once.
+
+use holdfast_client::{CallError, Client, ErrorReason};
+use holdfast_ledger::command::ResolveUnknown;
+use holdfast_ledger::ids::{ActorName, GatewayName};
+use holdfast_ledger::unit::{Amounts, Unit};
+use holdfast_proto::v1;
+use serde_json::json;
+
+use super::place_after;
+use crate::calls::{self, named_actor};
+use crate::commands::corrections::CALLS_AT_ONCE;
+use crate::commands::reservation::is_run_by;
+use crate::failure::{Failure, Outcome};
+use crate::output::{counted, progress};
+use crate::parse;
+use crate::settings::Settings;
+
+/// Which reservations with unknown usage are meant: those that meet all conditions.
+#[derive(Debug, clap::Args)]
+#[group(id = "many", multiple = true, conflicts_with_all = ["id", "actual"], requires = "usage")]
+pub struct Many {
+    /// Instead of an id: all that this gateway has started
+    #[arg(long, value_name = "NAME")]
+    gateway: Option<GatewayName>,
+    /// Instead of an id: all of this tenant
+    #[arg(long)]
+    tenant: Option<String>,
+    /// Instead of an id: all whose usage is unknown for at least this long
+    #[arg(long, value_name = "DURATION", value_parser = parse::duration_ms)]
+    older_than: Option<u64>,
+    /// Instead of an id: all with unknown usage
+    #[arg(long, conflicts_with_all = ["gateway", "tenant", "older_than"])]
+    all: bool,
+}
+
+/// The usage that is stated for each reservation.
+#[derive(Clone, Copy, Debug, clap::Args)]
+#[group(id = "usage", multiple = false, conflicts_with = "actual")]
+pub struct Stated {
+    /// The usage is what was reserved
+    #[arg(long)]
+    as_held: bool,
+    /// Nothing was used, not even a request
+    #[arg(long)]
+    unused: bool,
+}
+
+impl Stated {
+    /// Whether one of the flags is given.
+    pub fn is_given(self) -> bool {
+        self.as_held || self.unused
+    }
+
+    /// The usage of a reservation that holds these amounts.
+    pub fn of(self, held: &Amounts) -> Amounts {
+        let spent = held.iter().filter(|(unit, _)| *unit != Unit::Slots);
+        spent.fold(Amounts::NONE, |used, (unit, held)| used.with(unit, if self.as_held { held } else { 0 }))
+    }
+}
+
+/// The ids of the reservations that were handled.
+#[derive(Default)]
+struct Handled {
+    resolved: Vec<String>,
+    /// Their executor, or the ledger, was faster.
+    ended_meanwhile: Vec<String>,
+}
+
+/// Resolves them, oldest first. After a failure, the same command goes on with the rest.
+pub async fn run(settings: &Settings, many: &Many, stated: Stated, reason: &str) -> Outcome {
+    let client = calls::client(settings)?;
+    let mut handled = Handled::default();
+    if let Err(mut failure) = resolve_all(&client, many, stated, reason, &mut handled).await {
+        if !handled.resolved.is_empty() {
+            let done = counted(handled.resolved.len(), "reservation");
+            failure = failure.advise(format!("Resolved so far: {done}. Repeat the command for the rest."));
+        }
+        return Err(failure);
+    }
+    let Handled { resolved, ended_meanwhile } = &handled;
+    settings.output.show(&json!({"resolved": resolved, "ended_meanwhile": ended_meanwhile}), || {
+        let how = if stated.as_held { "as held" } else { "as unused" };
+        let others = match ended_meanwhile.len() {
+            0 => String::new(),
+            count => format!("; {count} had ended meanwhile"),
+        };
+        format!("{} resolved {how}{others}\n", counted(resolved.len(), "reservation"))
+    })
+}
+
+async fn resolve_all(
+    client: &Client,
+    many: &Many,
+    stated: Stated,
+    reason: &str,
+    handled: &mut Handled,
+) -> Outcome {
+    let (actor, bar) = (named_actor()?, progress("reservations resolved"));
+    let (mut after, mut until_ms) = (None, None);
+    loop {
+        let page = client.unknowns(many.tenant.as_deref(), after).await;
+        let page = page.map_err(|error| calls::failure("unknown list", error))?;
+        // The operator has said nothing about usage that becomes unknown while the command runs.
+        let until_ms = *until_ms.get_or_insert(page.at_ms.saturating_sub(many.older_than.unwrap_or(0)));
+        let old = page.entries.iter().filter(|entry| entry.since_ms <= until_ms);
+        let receipts = old.filter_map(|entry| entry.receipt.as_ref());
+        let meant =
+            receipts.filter(|receipt| many.gateway.as_ref().is_none_or(|name| is_run_by(receipt, name)));
+        let commands = meant.map(|receipt| command(receipt, stated, &actor, reason));
+        for part in commands.collect::<Outcome<Vec<_>>>()?.chunks(CALLS_AT_ONCE) {
+            resolve_part(client, part, handled).await?;
+            bar.set_position(handled.resolved.len() as u64);
+        }
+        after = place_after(&page).filter(|place| place.since_ms <= until_ms);
+        if after.is_none() {
+            return Ok(());
+        }
+    }
+}
+
+fn command(
+    receipt: &v1::Receipt,
+    stated: Stated,
+    actor: &ActorName,
+    reason: &str,
+) -> Outcome<ResolveUnknown> {
+    let receipt = holdfast_client::Receipt::try_from(receipt.clone()).map_err(|error| {
+        Failure::failed(format!("this version of the program cannot read {}: {error}", receipt.id))
+    })?;
+    let actual = stated.of(&receipt.reserved);
+    Ok(ResolveUnknown { id: receipt.id, actual, actor: actor.clone(), reason: reason.to_owned() })
+}
+
+async fn resolve_part(client: &Client, part: &[ResolveUnknown], handled: &mut Handled) -> Outcome {
+    let asked = part.iter().cloned().map(|resolve| {
+        let client = client.clone();
+        async move { client.resolve_unknown(&resolve).await }
+    });
+    let mut outcome = Ok(());
+    for (ResolveUnknown { id, .. }, answer) in part.iter().zip(calls::at_once(asked).await?) {
+        match answer {
+            Ok(_) => handled.resolved.push(id.to_string()),
+            Err(CallError::Rejected(failure))
+                if matches!(
+                    failure.reason,
+                    ErrorReason::Conflict | ErrorReason::WrongState | ErrorReason::NotFound
+                ) =>
+            {
+                handled.ended_meanwhile.push(id.to_string());
+            }
+            Err(error) => outcome = outcome.and(Err(calls::failure(&format!("unknown resolve {id}"), error))),
+        }
+    }
+    outcome
+}

@@ -1,0 +1,179 @@
+//! `holdfast explain`: what the ledger would do with a request, and why.
+
+use holdfast_client::{Client, Labels, Unit, v1};
+use holdfast_ledger::command::Request;
+use holdfast_ledger::credential::Holder;
+use holdfast_ledger::ids::{CredentialId, ModelName, RegionName, RouteName, TenantId, UserId};
+use holdfast_ledger::plan::Plan;
+use holdfast_proto::figures::add_price;
+use holdfast_proto::words::Word;
+use serde_json::Value;
+
+use crate::calls::{self, in_force};
+use crate::commands::access::key;
+use crate::commands::labels::LabelArgs;
+use crate::commands::warnings;
+use crate::failure::{Failure, Outcome};
+use crate::parse::{self, UnitAmount};
+use crate::settings::Settings;
+use crate::show::{Money, amounts_text, explanation_document, explanation_text, name, whose_text};
+
+const EXAMPLES: &str = "Examples:
+  holdfast explain --key ci --route chat.generate --model gpt-5 --amount tokens=4000
+  holdfast explain --tenant web --user ada --route chat.generate --label run=r1 --amount micros=\"0.25 USD\"
+
+The exit code is 0 also if the request would be refused.";
+
+/// Options of `explain`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = EXAMPLES, group(clap::ArgGroup::new("who").required(true).args(["tenant", "key"])))]
+#[command(mut_arg("labels", |arg| arg.help("A label of the caller or of its key, for example run=r1; may be repeated")))]
+pub struct Args {
+    /// The tenant that pays
+    #[arg(long)]
+    tenant: Option<TenantId>,
+    /// The name of the caller's key, which gives the tenant, the user and its labels
+    #[arg(long, value_name = "NAME")]
+    key: Option<CredentialId>,
+    /// The tenant's user
+    #[arg(long)]
+    user: Option<UserId>,
+    /// The route of the request, for example chat.generate
+    #[arg(long)]
+    route: RouteName,
+    /// The model of the request
+    #[arg(long)]
+    model: Option<ModelName>,
+    /// The region that serves the request
+    #[arg(long)]
+    region: Option<RegionName>,
+    #[command(flatten)]
+    labels: LabelArgs,
+    /// Amount of a unit, for example tokens=1200; may be repeated. requests and slots are 1 by default, and micros are the price of
+    /// the tokens
+    #[arg(long = "amount", value_name = "UNIT=AMOUNT", value_parser = parse::unit_amount)]
+    amounts: Vec<UnitAmount>,
+    /// Accept less than --amount, but at least this, for example tokens=200; may be repeated
+    #[arg(long = "min", value_name = "UNIT=AMOUNT", value_parser = parse::unit_amount)]
+    minimum: Vec<UnitAmount>,
+    /// How many of the tokens are the prompt. They have the model's price for input, and the others that for output
+    #[arg(long, value_name = "N", default_value_t = 0, value_parser = parse::whole_number)]
+    prompt_tokens: u64,
+}
+
+/// Who makes the request.
+struct Caller {
+    tenant: TenantId,
+    user: Option<UserId>,
+    /// The labels of its key, if `--key` names one.
+    labels: Labels,
+}
+
+/// Shows the limits and the decision.
+pub async fn run(settings: &Settings, args: Args) -> Outcome {
+    let typed = args.labels.read()?;
+    let client = calls::client(settings)?;
+    let plan = in_force(&client).await?;
+    let mut warnings = Vec::new();
+    let Caller { tenant, user, labels } = caller(&client, &plan, &args, &mut warnings).await?;
+    let mut sent = plan.sort_labels(&typed);
+    if let Some(key) = args.key.as_ref().filter(|_| !labels.contains(&sent.of_credential)) {
+        return Err(Failure::usage(format!(
+            "key {key} has the labels {labels}, and a caller cannot change them"
+        ))
+        .advise("To try other labels of a key, use --tenant in place of --key."));
+    }
+    sent.of_credential = sent.of_credential.joined(&labels);
+    let read = |parts| parse::amounts(parts, plan.currency.as_deref()).map_err(Failure::usage);
+    let (amounts, minimum) = (read(&args.amounts)?, read(&args.minimum)?);
+    let Args { route, model, region, prompt_tokens, .. } = args;
+    let mut request = Request { tenant, user, route, model, region, amounts, minimum, hold_ttl_ms: None };
+    let priced = add_money(&plan, &mut request, prompt_tokens)?;
+    let answer = client.with_labels(sent).explain(&request.clone().into()).await;
+    let answer = answer.map_err(|error| calls::failure("explain", error))?;
+    warnings.extend(unasked(&answer, &request));
+
+    let wire = v1::Request::from(&request);
+    let mut document = explanation_document(&answer);
+    document.insert("tenant".into(), wire.tenant.clone().into());
+    document.insert("user".into(), wire.user.clone().into());
+    document.insert("currency".into(), Value::from(plan.currency.clone()));
+    let money = Money::of(Some(plan));
+    warnings::show(settings, document, &warnings, || {
+        let v1::Request { tenant, user, model, region, amounts, .. } = wire;
+        let labels = answer.labels.clone();
+        let who =
+            v1::LimitSubject { tenant: Some(tenant), user, model, region, labels, ..Default::default() };
+        let mut head = format!("{} on the route {}\n", whose_text(&who), name(&answer.route));
+        if request.amounts.iter().next().is_some() {
+            head += &format!("asks for {}{priced}\n", amounts_text(amounts.as_ref(), &money));
+        }
+        format!("{head}\n{}", explanation_text(&answer, &money))
+    })
+}
+
+async fn caller(client: &Client, plan: &Plan, args: &Args, warnings: &mut Vec<String>) -> Outcome<Caller> {
+    let id = match (&args.key, &args.tenant) {
+        (Some(id), _) => id,
+        (None, Some(tenant)) => {
+            warnings.extend(warnings::unknown_tenant(client, plan, tenant.as_str()).await);
+            return Ok(Caller { tenant: tenant.clone(), user: args.user.clone(), labels: Labels::NONE });
+        }
+        (None, None) => return Err(Failure::usage("no caller is given: add --tenant or --key")),
+    };
+    let (entry, holder, options) = key::read(client, id).await?;
+    let Holder::Tenant { tenant, user } = holder else {
+        return Err(Failure::usage(format!(
+            "key {id} belongs to no tenant; name one with --tenant in place of --key"
+        )));
+    };
+    if key::has_expired(&entry) {
+        warnings.push(format!("key {id} has expired, so its requests do not reach the ledger"));
+    }
+    match (&user, &args.user) {
+        (Some(own), Some(named)) if own != named => {
+            return Err(Failure::usage(format!("key {id} belongs to the user {own:?}; leave out --user")));
+        }
+        (None, Some(_)) if !options.names_users => warnings.push(format!(
+            "key {id} was made without --names-users, so a request that a gateway forwards has no user"
+        )),
+        _ => {}
+    }
+    Ok(Caller { tenant, user: user.or_else(|| args.user.clone()), labels: options.labels_of(id) })
+}
+
+/// Adds the price of the tokens as a gateway does, unless the request names money itself. Returns how it was found, for people.
+fn add_money(plan: &Plan, request: &mut Request, prompt: u64) -> Outcome<String> {
+    let tokens = request.amounts.get(Unit::Tokens);
+    if prompt > tokens.unwrap_or_default() {
+        return Err(Failure::usage(
+            "--prompt-tokens is a part of the tokens; add --amount tokens=N with at least as many",
+        ));
+    }
+    if !add_price(plan, request, prompt) {
+        return Ok(String::new());
+    }
+    Ok(match prompt {
+        0 => " (all tokens at the price of output; --prompt-tokens says how many are input)".to_owned(),
+        _ => format!(" ({prompt} tokens at the price of input, the others at that of output)"),
+    })
+}
+
+/// A warning about units that limits count and the request does not name. A gateway's request has them, and may get another decision.
+fn unasked(answer: &v1::ExplainResponse, request: &Request) -> Option<String> {
+    let lacks = |unit: Unit| {
+        let mut unasked = answer.limits.iter().filter(|limit| limit.asked.is_none());
+        unasked.any(|limit| limit.quota.as_ref().is_some_and(|line| line.unit == unit.number()))
+    };
+    let warning = match (request.amounts.get(Unit::Tokens), lacks(Unit::Micros), &request.model) {
+        (Some(_), true, Some(model)) => {
+            format!("the plan has no price for the model {model:?}, so a gateway refuses the request")
+        }
+        (Some(_), true, None) => "the tokens have no price without a model; add --model".to_owned(),
+        (None, of_money, _) if of_money || lacks(Unit::Tokens) => {
+            "some limits are not asked, since the request names no tokens; add --amount tokens=N".to_owned()
+        }
+        _ => return None,
+    };
+    Some(warning)
+}

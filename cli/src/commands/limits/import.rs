@@ -1,0 +1,305 @@
+//! `holdfast import`: makes a plan from the limits of another gateway.
+
+use std::fs::OpenOptions;
+use std::io::{ErrorKind, Write};
+use std::path::{Path, PathBuf};
+
+use holdfast_ledger::ids::TenantId;
+use serde_json::json;
+
+use crate::calls::{self, in_force, named_actor};
+use crate::commands::limits::plan::{problems, read_text, wrong_document};
+use crate::failure::{Failure, Outcome};
+use crate::import::{self, Exports, Imported, Notes, PriceList, Row, Upstreams};
+use crate::output::progress;
+use crate::settings::Settings;
+
+/// Longest file, bytes. LiteLLM's price list has 5 MB.
+const FILE_BYTES_MAX: usize = 64 << 20;
+
+/// How many ignored settings a text names.
+const IGNORED_SHOWN_MAX: usize = 5;
+
+/// Amounts that are set at the same time. They share log entries, and leave room for other clients.
+const AMOUNTS_AT_ONCE: usize = 256;
+
+/// Commands that import.
+#[derive(Debug, clap::Subcommand)]
+pub enum Command {
+    /// Make a plan from the configuration of a LiteLLM proxy
+    ///
+    /// Every request begins in the shadow lane, so nobody is refused. What does not fit into a plan is listed by line on standard
+    /// error. LiteLLM has teams, keys and users in its database: save the answers of its API (/team/list,
+    /// /key/list?return_full_object=true&size=100, /user/list?page_size=100, /organization/list, /customer/list, /tag/list,
+    /// /budget/list, /v1/access_group) and name these files, too. The amounts of single keys, organizations and end users are no part of the plan: set
+    /// them after `plan apply`, with the commands that are printed or with --set-amounts.
+    #[command(name = "litellm")]
+    LiteLlm(LiteLlm),
+}
+
+/// Options of `import litellm`.
+#[derive(Debug, clap::Args)]
+pub struct LiteLlm {
+    /// The proxy's configuration, config.yaml; - reads standard input
+    file: PathBuf,
+    /// Write the plan to this new file, and the commands that set amounts and create keys to standard output
+    #[arg(long, value_name = "PLAN")]
+    out: Option<PathBuf>,
+    /// Write the upstreams of a gateway, with the names that callers have for the models, to this new file
+    #[arg(long, value_name = "CONFIG", conflicts_with = "set_amounts")]
+    gateway_out: Option<PathBuf>,
+    /// A saved answer of /team/list; may be repeated
+    #[arg(long, value_name = "FILE")]
+    teams: Vec<PathBuf>,
+    /// A saved answer of /key/list?return_full_object=true; may be repeated, since it has pages
+    #[arg(long, value_name = "FILE")]
+    keys: Vec<PathBuf>,
+    /// A saved answer of /user/list; may be repeated, since it has pages
+    #[arg(long, value_name = "FILE")]
+    users: Vec<PathBuf>,
+    /// A saved answer of /organization/list
+    #[arg(long, value_name = "FILE")]
+    organizations: Vec<PathBuf>,
+    /// A saved answer of /customer/list
+    #[arg(long, value_name = "FILE")]
+    end_users: Vec<PathBuf>,
+    /// A team that serves these end users; may be repeated [default: all teams]
+    #[arg(long, value_name = "TEAM_ID", requires = "end_users")]
+    end_user_team: Vec<TenantId>,
+    /// A saved answer of /tag/list
+    #[arg(long, value_name = "FILE")]
+    tags: Vec<PathBuf>,
+    /// A saved answer of /budget/list, for budgets that the other files name by id
+    #[arg(long, value_name = "FILE")]
+    budgets: Vec<PathBuf>,
+    /// A saved answer of /v1/access_group or /access_group/list, for the groups in lists of models; may be repeated
+    #[arg(long, value_name = "FILE")]
+    access_groups: Vec<PathBuf>,
+    /// Set the amounts in the cluster, where the imported plan must be in force; can be repeated without harm
+    #[arg(long, conflicts_with = "out")]
+    set_amounts: bool,
+    /// LiteLLM's price list, model_prices_and_context_window.json, for models without a price in the configuration
+    #[arg(long, value_name = "FILE")]
+    prices: Option<PathBuf>,
+}
+
+/// Runs the command.
+pub async fn run(settings: &Settings, command: Command) -> Outcome {
+    let Command::LiteLlm(args) = command;
+    let mut notes = Notes::default();
+    let config = import::load(&args.file, &|path| read_text(path, FILE_BYTES_MAX), &mut notes)?;
+    let exports = Exports {
+        teams: read_exports(&args.teams)?,
+        keys: read_exports(&args.keys)?,
+        users: read_exports(&args.users)?,
+        organizations: read_exports(&args.organizations)?,
+        end_users: read_exports(&args.end_users)?,
+        tags: read_exports(&args.tags)?,
+        budgets: read_exports(&args.budgets)?,
+        access_groups: read_exports(&args.access_groups)?,
+        end_user_teams: args.end_user_team.iter().map(|team| team.as_str().to_owned()).collect(),
+    };
+    let list = args.prices.as_deref().map(read_prices).transpose()?;
+    let source = import::name_of(&args.file);
+    let imported = import::import(&source, &config, &exports, list.as_ref(), &mut notes);
+    let found = problems(&imported.document);
+    if !found.is_empty() {
+        return Err(wrong_document(Path::new("the plan"), &found)
+            .advise("Nothing was written. Change these limits in LiteLLM's files, or leave them out."));
+    }
+    if args.set_amounts {
+        return set_amounts(settings, &imported.rows, &notes).await;
+    }
+    let files = [(&args.out, &imported.document), (&args.gateway_out, &imported.upstreams.document)];
+    let files = files.iter().filter_map(|(path, text)| Some((path.as_deref()?, text.as_str())));
+    // Neither file is written if the other one is in the way.
+    let (there, new): (Vec<_>, Vec<_>) = files.partition(|(path, _)| path.exists());
+    for (path, text) in there.into_iter().chain(new) {
+        write_new(path, text)?;
+    }
+    show(settings, &args, &imported, &notes)
+}
+
+/// Sets the rows in the cluster. It begins only if the plan in force has all their limits.
+async fn set_amounts(settings: &Settings, rows: &[Row], notes: &Notes) -> Outcome {
+    let (client, actor) = (calls::client(settings)?, named_actor()?);
+    let nothing = "Nothing was set. Publish the imported plan first: `holdfast plan apply PLAN`.";
+    let plan = in_force(&client).await?;
+    let mut sets = Vec::new();
+    for row in rows {
+        let wrong = |problem: String| Failure::failed(format!("{}: {}: {problem}", row.found.at, row.limit));
+        let set = row.to_set(&actor).map_err(wrong)?;
+        let Some(limit) = plan.limit(&set.subject.limit) else {
+            return Err(wrong("the plan in force does not have this limit".to_owned()).advise(nothing));
+        };
+        set.amount.map_or(Ok(()), |amount| limit.check_amount(amount)).map_err(wrong)?;
+        sets.push(set);
+    }
+    let bar = progress("amounts set");
+    let mut changed = 0;
+    for (sets, rows) in sets.chunks(AMOUNTS_AT_ONCE).zip(rows.chunks(AMOUNTS_AT_ONCE)) {
+        let calls = sets.iter().cloned().map(|set| {
+            let client = client.clone();
+            async move { client.set_amount(&set).await }
+        });
+        for (answer, row) in calls::at_once(calls).await?.into_iter().zip(rows) {
+            let failure = |error| {
+                let again = "The amounts before it are set. The same command can be run again: it changes only what differs.";
+                calls::failure(&format!("setting {} of {}", row.limit, row.found.at), error).advise(again)
+            };
+            changed += usize::from(answer.map_err(failure)?.changed);
+            bar.inc(1);
+        }
+    }
+    bar.finish_and_clear();
+    if !settings.output.is_json() {
+        eprint!("{}", notes.text());
+    }
+    let document = json!({"amounts": rows.len(), "changed": changed, "notes": notes.document()});
+    settings.output.show(&document, || format!("{} amounts are set; {changed} of them changed\n", rows.len()))
+}
+
+fn read_exports(files: &[PathBuf]) -> Outcome<Vec<import::Node>> {
+    let read = |file: &PathBuf| {
+        let text = read_text(file, FILE_BYTES_MAX)?;
+        import::read_export(&text, file).ok_or_else(|| {
+            let error = serde_json::from_str::<serde::de::IgnoredAny>(&text).err();
+            let why = error.map_or_else(|| "it is nested too deeply".to_owned(), |error| error.to_string());
+            Failure::failed(format!(
+                "{} is not the JSON of an answer of LiteLLM's API: {why}",
+                file.display()
+            ))
+        })
+    };
+    files.iter().map(read).collect()
+}
+
+fn read_prices(file: &Path) -> Outcome<PriceList> {
+    PriceList::read(&read_text(file, FILE_BYTES_MAX)?)
+        .ok_or_else(|| Failure::failed(format!("{} is not a price list of LiteLLM", file.display())))
+}
+
+/// Writes a new file. Never overwrites one, since the user may have edited the plan. An existing file with the same content is
+/// accepted.
+fn write_new(path: &Path, text: &str) -> Outcome {
+    let cannot = |error: std::io::Error| Failure::failed(format!("cannot write {}: {error}", path.display()));
+    match OpenOptions::new().write(true).create_new(true).open(path) {
+        Ok(mut file) => {
+            let written = file.write_all(text.as_bytes()).and_then(|()| file.sync_all());
+            if written.is_err() {
+                // Remove the incomplete plan. If the removal fails too, report only the first error.
+                std::fs::remove_file(path).ok();
+            }
+            written.map_err(cannot)
+        }
+        Err(error) if error.kind() == ErrorKind::AlreadyExists => {
+            match std::fs::read(path).is_ok_and(|known| known == text.as_bytes()) {
+                true => Ok(()),
+                false => {
+                    Err(Failure::failed(format!("{} is there already, with other content", path.display()))
+                        .advise("Nothing was written. Name another file, or remove this one."))
+                }
+            }
+        }
+        Err(error) => Err(cannot(error)),
+    }
+}
+
+/// Shows the plan, or the commands for amounts and keys if the plan went to a file.
+fn show(settings: &Settings, args: &LiteLlm, imported: &Imported, notes: &Notes) -> Outcome {
+    let commands: Vec<String> = imported.credentials.iter().map(import::command).collect();
+    let amounts: Vec<String> = imported.rows.iter().map(Row::command).collect();
+    let missing = [("teams", &args.teams), ("keys", &args.keys), ("users", &args.users)];
+    let missing = missing.into_iter().filter(|(_, files)| files.is_empty()).map(|(name, _)| name);
+    let missing: Vec<&str> = missing.collect();
+    let mut document = json!({
+        "limits": imported.limits,
+        "models": imported.models,
+        "tenants": imported.tenants,
+        "notes": notes.document(),
+        "amount_commands": amounts,
+        "key_commands": commands,
+        "not_given": missing,
+        "aliases": imported.upstreams.aliases,
+        "gateway_config": imported.upstreams.document,
+        "ignored": imported.ignored,
+    });
+    if args.out.is_none() {
+        document["document"] = imported.document.as_str().into();
+    }
+    if settings.output.is_json() {
+        return settings.output.show(&document, String::new);
+    }
+    eprint!("{}", notes.text());
+    if !imported.ignored.is_empty() {
+        let some: Vec<&str> = imported.ignored.iter().take(IGNORED_SHOWN_MAX).map(String::as_str).collect();
+        let more = if imported.ignored.len() > IGNORED_SHOWN_MAX { ", …" } else { "" };
+        let some = crate::show::one_line(&some.join(", "));
+        eprintln!("{} settings limit nothing and are left out: {some}{more}", imported.ignored.len());
+    }
+    eprint!("{}", about_upstreams(args, &imported.upstreams));
+    let further =
+        [("organizations", &args.organizations), ("end-users", &args.end_users), ("tags", &args.tags)];
+    let further: Vec<String> =
+        further.iter().filter(|(_, files)| files.is_empty()).map(|(name, _)| format!("--{name}")).collect();
+    if missing.is_empty() && !further.is_empty() {
+        eprintln!(
+            "If LiteLLM has further budgets in its database, name their files with {}.",
+            further.join(", ")
+        );
+    }
+    if !missing.is_empty() {
+        eprintln!(
+            "LiteLLM has {} in its database. To import them, save the answers of its API and name the files: \
+             `holdfast import litellm --help` says how.",
+            missing.join(", ")
+        );
+    }
+    // The amounts come first, so that no new key is ever without them.
+    let about =
+        script(
+            "These commands set amounts, once the plan is in force. --set-amounts does the same faster.",
+            &amounts,
+        ) + &script("These commands create the keys anew. Each prints its new secret once.", &commands);
+    let Some(out) = &args.out else {
+        eprint!("{about}");
+        return settings.output.show(&document, || imported.document.clone());
+    };
+    eprintln!(
+        "{}: {} limits, {} models, {} tenants",
+        out.display(),
+        imported.limits,
+        imported.models,
+        imported.tenants
+    );
+    if !amounts.is_empty() {
+        eprintln!(
+            "{} amounts are no part of the plan. After `holdfast plan apply`, run the printed commands, or this import with \
+             --set-amounts in place of --out.",
+            amounts.len()
+        );
+    }
+    settings.output.show(&document, || about)
+}
+
+/// What the gateway's configuration needs.
+fn about_upstreams(args: &LiteLlm, upstreams: &Upstreams) -> String {
+    let Upstreams { document, aliases, without_address } = upstreams;
+    match &args.gateway_out {
+        None if *aliases == 0 => String::new(),
+        None => format!(
+            "{aliases} names of models are not the providers' names. A gateway in place of LiteLLM needs these upstreams with their \
+             aliases, which --gateway-out writes to a file:\n{document}\n"
+        ),
+        Some(out) if *without_address == 0 => format!("{}: {aliases} aliases\n", out.display()),
+        Some(out) => format!(
+            "{}: {aliases} aliases; {without_address} upstreams have no url that the gateway can use: see CHANGE THIS in the file\n",
+            out.display()
+        ),
+    }
+}
+
+/// Lines for a shell below a comment. Empty without commands.
+fn script(comment: &str, commands: &[String]) -> String {
+    if commands.is_empty() { String::new() } else { format!("# {comment}\n{}\n", commands.join("\n")) }
+}

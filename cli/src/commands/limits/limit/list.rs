@@ -1,0 +1,102 @@
+//! `holdfast limit list`.
+
+use std::iter::once_with;
+
+use holdfast_client::v1;
+use holdfast_ledger::labels::LineageId;
+use holdfast_ledger::plan::{LabelSource, Override, Plan, pattern_matches};
+use serde_json::{Map, Value};
+
+use super::read_entry;
+use crate::calls::{self, if_allowed};
+use crate::failure::Outcome;
+use crate::listing::Listing;
+use crate::output::{progress, put_u64};
+use crate::settings::Settings;
+use crate::show::{Money, instant, override_document, override_text, subject_document, whose_text};
+
+/// Lists the amounts whose subjects have all values of the filter.
+pub async fn run(settings: &Settings, filter: &v1::LimitSubject) -> Outcome {
+    let client = calls::client(settings)?;
+    let plan = if_allowed(&client).await?;
+    let unknown =
+        plan.as_ref().zip(filter.limit.parse().ok()).filter(|(plan, limit)| plan.limit(limit).is_none());
+    let unknown = unknown.map(|(plan, limit)| format!("; {}", plan.no_limit(&limit))).unwrap_or_default();
+    let money = Money::of(plan);
+    let mut list = Listing::new(settings.output, "amounts", ["limit", "for", "amount", "set", "by", "note"]);
+    let (mut after, bar) = (String::new(), progress("amounts found"));
+    loop {
+        let page = client.amounts_page(filter, &after).await;
+        let page = page.map_err(|error| calls::failure("limit list", error))?;
+        bar.inc(page.amounts.len() as u64);
+        for entry in &page.amounts {
+            let (Some((subject, amount)), Some(wire)) = (read_entry(entry), &entry.subject) else { continue };
+            let no_effect = money.plan().and_then(|plan| why_no_effect(plan, &subject));
+            let row = || {
+                [
+                    wire.limit.clone(),
+                    whose_text(wire),
+                    override_text(&wire.limit, amount, &money),
+                    instant(entry.set_at_ms),
+                    entry.actor.clone(),
+                    no_effect.as_ref().map(|why| format!("no effect: {why}")).unwrap_or_default(),
+                ]
+            };
+            list.add(|| document(entry, amount, no_effect.as_deref()), once_with(row));
+        }
+        after = page.next;
+        if !bar.suspend(|| list.end_page())? || after.is_empty() {
+            bar.finish_and_clear();
+            let mut about = Map::new();
+            put_u64(&mut about, "revision", page.revision);
+            return list.end(about, &format!("no amounts found{unknown}\n"), "");
+        }
+    }
+}
+
+fn document(entry: &v1::AmountEntry, amount: Override, no_effect: Option<&str>) -> Value {
+    let mut object = entry.subject.as_ref().map(subject_document).unwrap_or_default();
+    object.extend(override_document(amount));
+    put_u64(&mut object, "generation", entry.generation);
+    object.insert("set_at".into(), instant(entry.set_at_ms).into());
+    object.insert("actor".into(), entry.actor.clone().into());
+    object.insert("no_effect".into(), no_effect.into());
+    object.into()
+}
+
+/// Why no request can get the amount of a subject under this plan.
+pub(super) fn why_no_effect(plan: &Plan, subject: &LineageId) -> Option<String> {
+    let Some(limit) = plan.limit(&subject.limit) else {
+        return Some("the plan has no such limit".to_owned());
+    };
+    let [route, model, region] = subject.built_in().map(|value| value.is_some());
+    let is_foreign = subject.owner() > limit.scope.level
+        || (route && !limit.scope.route)
+        || (model && !limit.scope.model)
+        || (region && !limit.scope.region)
+        || subject.each_label().any(|(name, _)| !limit.labels.iter().any(|own| own == name));
+    if is_foreign {
+        return Some(format!("the limit is keyed by {}", limit.scope_text()));
+    }
+    if subject.route().is_some_and(|route| plan.route(&route).is_none()) {
+        return Some("the plan has no such route".to_owned());
+    }
+    let is_matched = |patterns: &[String], value: &str| {
+        patterns.is_empty() || patterns.iter().any(|pattern| pattern_matches(pattern, value))
+    };
+    if subject.tenant.as_ref().is_some_and(|tenant| !is_matched(&limit.audience.tenant, tenant.as_str())) {
+        return Some("the limit matches other tenants".to_owned());
+    }
+    if subject.model().is_some_and(|model| !is_matched(&limit.matches.model, model.as_str())) {
+        return Some("the limit matches other models".to_owned());
+    }
+    subject.each_label().find_map(|(name, value)| {
+        if limit.audience.labels.get(name).is_some_and(|patterns| !is_matched(patterns, value)) {
+            return Some(format!("the limit matches other values of {name}"));
+        }
+        // A tenant keeps a value that a later plan has dropped from its list.
+        let label = plan.labels.get(name).filter(|label| label.source != LabelSource::Tenant)?;
+        let is_allowed = label.values.is_empty() || label.values.contains(value);
+        (!is_allowed).then(|| format!("the plan does not allow this value of {name}"))
+    })
+}

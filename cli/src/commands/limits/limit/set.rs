@@ -1,0 +1,151 @@
+//! `holdfast limit set` and `holdfast limit unset`.
+
+use std::sync::Arc;
+
+use holdfast_client::{CallError, Client, v1};
+use holdfast_ledger::labels::{LineageId, SetAmount};
+use holdfast_ledger::plan::{Level, Override, Plan};
+use holdfast_proto::convert::labels::subject_flags;
+use holdfast_proto::json::quota_line_document;
+
+use super::list::why_no_effect;
+use super::own_amounts;
+use crate::calls::{self, if_allowed, named_actor};
+use crate::commands::limits::plan::published_document;
+use crate::commands::{choices, money, warnings};
+use crate::failure::{Failure, Outcome};
+use crate::output::Rows;
+use crate::parse::{self, Amount};
+use crate::settings::Settings;
+use crate::show::{Money, override_document, override_text, subject_document, whose_text};
+
+/// Sets the amount that was typed.
+pub async fn set(settings: &Settings, subject: LineageId, typed: &str, burst: Option<Amount>) -> Outcome {
+    let typed = parse::amount_or_unlimited(typed).map_err(Failure::usage)?;
+    if typed.is_none() && burst.is_some() {
+        return Err(Failure::usage("an unlimited amount has no burst; leave out --burst"));
+    }
+    let client = calls::client(settings)?;
+    let plan = if_allowed(&client).await?;
+    if plan.is_none() && typed.iter().chain(&burst).any(Amount::is_money) {
+        let failure = Failure::usage("your credential may not read the plan, which has the currency");
+        return Err(failure.advise("Write the amount in millionths of the currency, or use the console."));
+    }
+    let number = |typed: &Option<Amount>| {
+        typed.as_ref().map(|typed| money::of_limit(typed, &subject.limit, plan.as_ref())).transpose()
+    };
+    let amount = match number(&typed)? {
+        Some(amount) => Override::Amount { amount, burst: number(&burst)? },
+        None => Override::Unlimited,
+    };
+    let mut warnings = Vec::new();
+    if let Some((plan, tenant)) = plan.as_ref().zip(subject.tenant.as_ref()) {
+        warnings.extend(warnings::unknown_tenant(&client, plan, tenant.as_str()).await);
+    }
+    let no_effect = plan.as_ref().and_then(|plan| why_no_effect(plan, &subject));
+    warnings.extend(no_effect.map(|why| format!("the amount has no effect: {why}")));
+    let money = Money::of(plan);
+    warnings.extend(money::doubts(&money, &subject.limit, typed.iter().chain(&burst)));
+    change(settings, &client, &money, subject, Some(amount), &warnings).await
+}
+
+/// Removes an amount. This is possible also if the plan no longer has the limit.
+pub async fn unset(settings: &Settings, subject: LineageId) -> Outcome {
+    let client = calls::client(settings)?;
+    let money = Money::of(if_allowed(&client).await?);
+    change(settings, &client, &money, subject, None, &[]).await
+}
+
+async fn change(
+    settings: &Settings,
+    client: &Client,
+    money: &Money,
+    subject: LineageId,
+    amount: Option<Override>,
+    warnings: &[String],
+) -> Outcome {
+    let what = format!("limit {} {}", if amount.is_some() { "set" } else { "unset" }, subject.limit);
+    let wire = v1::LimitSubject::from(&subject);
+    let before = balance(client, money.plan(), &subject).await;
+    // Without a balance to show, the result names the subject's earlier amount.
+    let replaced = match before {
+        Some(_) => None,
+        None => own_amounts(client, &[subject.clone()].into()).await.ok().map(|mut own| own.remove(&subject)),
+    };
+    let set = SetAmount { subject: Arc::new(subject.clone()), amount, actor: named_actor()? };
+    let answer = client.set_amount(&set).await.map_err(|error| {
+        let advice = match &error {
+            CallError::Invalid(_) => money.plan().and_then(|plan| choices::for_amount(plan, &subject)),
+            CallError::Unknown(_) => Some("Repeat the command: a second time changes nothing.".to_owned()),
+            _ => None,
+        };
+        advice.into_iter().fold(calls::failure(&what, error), Failure::advise)
+    })?;
+    let after = if answer.changed { balance(client, money.plan(), &subject).await } else { before.clone() };
+
+    let mut document = published_document(&answer);
+    document.extend(subject_document(&wire));
+    document.extend(amount.map(override_document).unwrap_or_default());
+    document.insert("before".into(), before.as_ref().map(quota_line_document).into());
+    document.insert("after".into(), after.as_ref().map(quota_line_document).into());
+    document.extend(replaced.map(|own| ("replaced".to_owned(), own.map(override_document).into())));
+    warnings::show(settings, document, warnings, || {
+        let shown = |amount| override_text(&wire.limit, amount, money);
+        let (whose, generation) = (format!("{} for {}", wire.limit, whose_text(&wire)), answer.generation);
+        let head = match (amount, answer.changed) {
+            (Some(amount), true) => format!("{whose} is {}: generation {generation}\n", shown(amount)),
+            (Some(amount), false) => format!("nothing changed: {whose} is {} already\n", shown(amount)),
+            (None, true) => format!("the amount of {whose} is removed: generation {generation}\n"),
+            (None, false) => return nothing_to_unset(&whose, &subject, money),
+        };
+        head + &match (&before, &after, replaced.filter(|_| answer.changed)) {
+            (Some(before), Some(after), _) => format!("\n{}", balances_text(before, after, money)),
+            (_, _, Some(Some(own))) => format!("It was {}.\n", shown(own)),
+            (_, _, Some(None)) => "It had no amount of its own before.\n".to_owned(),
+            _ => String::new(),
+        }
+    })
+}
+
+fn nothing_to_unset(whose: &str, subject: &LineageId, money: &Money) -> String {
+    let unknown = money.plan().filter(|plan| plan.limit(&subject.limit).is_none());
+    let unknown =
+        unknown.map(|plan| format!("Also, {}\n", plan.no_limit(&subject.limit))).unwrap_or_default();
+    let tenant =
+        v1::LimitSubject { tenant: subject.tenant.as_ref().map(ToString::to_string), ..Default::default() };
+    format!(
+        "nothing changed: no command has set an amount of {whose}\n{unknown}`holdfast limit list{}` shows the amounts that are set.\n",
+        subject_flags(&tenant)
+    )
+}
+
+/// The balance of a subject. `None`: the subject stands for many balances, or the ledger shows none for it.
+async fn balance(client: &Client, plan: Option<&Plan>, subject: &LineageId) -> Option<v1::QuotaLine> {
+    let limit = plan?.limit(&subject.limit).filter(|limit| choices::is_whole(limit, subject))?;
+    let (client, wire) = (client.with_labels(subject.labels()), v1::LimitSubject::from(subject));
+    let quota = match limit.scope.level {
+        Level::Global => client.quota_global().await,
+        Level::Tenant | Level::User => client.quota(wire.tenant(), wire.user.as_deref()).await,
+    };
+    quota.ok()?.lines.into_iter().find(|line| {
+        (&line.limit_id, &line.route, &line.model, &line.region, &line.labels)
+            == (&wire.limit, &wire.route, &wire.model, &wire.region, &wire.labels)
+    })
+}
+
+fn balances_text(before: &v1::QuotaLine, after: &v1::QuotaLine, money: &Money) -> String {
+    let mut rows = Rows::new(["", "used", "held", "of", "left", "debt"]);
+    for (when, line) in [("before", before), ("after", after)] {
+        let amount = |amount| money.amount(line.unit, amount);
+        let unlimited = || "unlimited".to_owned();
+        rows.add([
+            when.to_owned(),
+            amount(line.used),
+            amount(line.held),
+            line.limit.map_or_else(unlimited, amount),
+            line.remaining.map_or_else(unlimited, amount),
+            amount(line.debt),
+        ]);
+    }
+    rows.text()
+}

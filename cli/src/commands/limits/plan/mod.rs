@@ -1,0 +1,372 @@
+//! `holdfast plan`: check, apply, show, compare and roll back plans.
+
+mod notes;
+
+use std::io::Read;
+use std::path::{Path, PathBuf};
+
+use holdfast_client::{Client, ErrorReason};
+use holdfast_gateway::review::Review;
+pub use holdfast_gateway::review::{problems, with_lookalikes};
+use holdfast_ledger::limits::PLAN_BYTES_MAX;
+use holdfast_ledger::plan::{Plan, PlanError};
+use holdfast_ledger::rules::{NEIGHBOURS, RULES_VERSION_FIRST};
+pub use holdfast_proto::json::published_document;
+use holdfast_proto::json::{diff_document, findings_document, plan_head_document};
+use holdfast_proto::v1;
+use serde_json::{Map, Value, json};
+
+use crate::calls::{self, actor};
+use crate::commands::labels::if_there;
+use crate::commands::money;
+use crate::failure::{Failure, Kind, Outcome};
+use crate::output::{Rows, print, put_u64};
+use crate::settings::Settings;
+use crate::show::{
+    Money, NO_PLAN_TEXT, changes_text, hidden_changes_text, instant, losses_text, plan_status_document,
+    plan_status_text, put_hidden,
+};
+
+/// Commands on plans.
+#[derive(Debug, clap::Subcommand)]
+pub enum Command {
+    /// Check a plan without a cluster, time zones included, and list every problem and warning with its line
+    Check {
+        /// The plan file (schema admissionBudget.v1); - reads standard input
+        file: PathBuf,
+    },
+    /// Publish a plan, which puts it in force
+    ///
+    /// Records, amounts and labels that commands have set stay in force. The result names each change that they hide.
+    Apply {
+        /// The plan file; - reads standard input
+        file: PathBuf,
+        /// Refuse unless this generation, or this same document, is in force
+        #[arg(long, value_name = "N")]
+        expected_generation: Option<u64>,
+        /// Publish even if the plan removes limits that still have reservations or debt; `plan diff` lists them
+        #[arg(long)]
+        force: bool,
+    },
+    /// Print the plan in force, unchanged
+    Get {
+        /// Print the plan of this generation instead
+        #[arg(long, value_name = "N")]
+        generation: Option<u64>,
+    },
+    /// List the stored generations, newest first
+    List,
+    /// Put an earlier plan in force again, as a new generation
+    ///
+    /// Reservations and debts of the generations in between stay valid. `plan status` shows which are still open.
+    Rollback {
+        /// The generation to go back to [default: the one before the generation in force]
+        #[arg(long, value_name = "N")]
+        to: Option<u64>,
+        /// Refuse unless this generation is in force
+        #[arg(long, value_name = "N")]
+        expected_generation: Option<u64>,
+    },
+    /// Show the decisions of the shadow lane, and what is still open after rollbacks
+    Status,
+    /// Show what a plan file or another generation would change, and which changes commands hide
+    Diff {
+        /// The plan file; - reads standard input
+        #[arg(required_unless_present = "to")]
+        file: Option<PathBuf>,
+        /// Compare with this generation instead of the one in force
+        #[arg(long, value_name = "N")]
+        from: Option<u64>,
+        /// Compare to this generation instead of a file
+        #[arg(long, value_name = "N", conflicts_with = "file")]
+        to: Option<u64>,
+    },
+}
+
+/// Runs the command.
+pub async fn run(settings: &Settings, command: Command) -> Outcome {
+    match command {
+        Command::Check { file } => check(settings, &file),
+        Command::Apply { file, expected_generation, force } => {
+            apply(settings, &file, expected_generation, force).await
+        }
+        Command::Get { generation } => get(settings, generation).await,
+        Command::List => list(settings).await,
+        Command::Rollback { to, expected_generation } => rollback(settings, to, expected_generation).await,
+        Command::Status => status(settings).await,
+        Command::Diff { file, from, to } => diff(settings, file.as_deref(), from, to).await,
+    }
+}
+
+fn check(settings: &Settings, file: &Path) -> Outcome {
+    let document = read_document(file)?;
+    let problems = problems(&document);
+    let mut summary = json!({"ok": problems.is_empty(), "problems": findings_document(&problems)});
+    if problems.is_empty() {
+        let lines = add_remarks(&document, &mut summary);
+        return settings
+            .output
+            .show(&summary, || format!("{}: the plan has no problems\n{lines}", file.display()));
+    }
+    if settings.output.is_json() {
+        settings.output.show(&summary, String::new)?;
+    }
+    Err(wrong_document(file, &problems))
+}
+
+/// Adds the warnings and notes of a valid plan to a result, and returns them as text.
+fn add_remarks(document: &str, result: &mut Value) -> String {
+    let warnings = Review::of(document).map(|review| review.warnings()).unwrap_or_default();
+    let notes = notes::notes(document);
+    if !warnings.is_empty() {
+        result["warnings"] = findings_document(&warnings);
+    }
+    if !notes.is_empty() {
+        result["notes"] = json!(notes);
+    }
+    let warnings = warnings.iter().map(|warning| format!("warning: {warning}\n"));
+    warnings.chain(notes.iter().map(|note| format!("note: {note}\n"))).collect()
+}
+
+/// The failure for a plan with problems: one line for each.
+pub fn wrong_document(file: &Path, problems: &[PlanError]) -> Failure {
+    let count =
+        if problems.len() == 1 { "1 problem".to_owned() } else { format!("{} problems", problems.len()) };
+    let lines: Vec<String> = problems.iter().map(|error| format!("\n  {}:{error}", file.display())).collect();
+    Failure::failed(format!("{} has {count}:{}", file.display(), lines.concat()))
+}
+
+/// Reads a document from a file; `-` is standard input.
+pub fn read_document(file: &Path) -> Outcome<String> {
+    read_text(file, PLAN_BYTES_MAX)
+}
+
+/// Reads a text of at most `bytes_max` bytes from a file; `-` is standard input.
+pub fn read_text(file: &Path, bytes_max: usize) -> Outcome<String> {
+    let cannot = |e: &dyn std::fmt::Display| Failure::usage(format!("cannot read {}: {e}", file.display()));
+    let from: Box<dyn Read> = if file == Path::new("-") {
+        Box::new(std::io::stdin())
+    } else {
+        Box::new(std::fs::File::open(file).map_err(|e| cannot(&e))?)
+    };
+    // Reads at most one byte more than is allowed, since a device may never end.
+    let mut bytes = Vec::new();
+    from.take(bytes_max as u64 + 1).read_to_end(&mut bytes).map_err(|e| cannot(&e))?;
+    if bytes.len() > bytes_max {
+        return Err(cannot(&format!("it is longer than {bytes_max} bytes")));
+    }
+    holdfast_config::decode(bytes).map_err(|e| cannot(&e))
+}
+
+/// Reads a plan document and refuses one that has problems.
+fn read_plan(file: &Path) -> Outcome<String> {
+    let document = read_document(file)?;
+    let problems = problems(&document);
+    if problems.is_empty() { Ok(document) } else { Err(wrong_document(file, &problems)) }
+}
+
+async fn apply(settings: &Settings, file: &Path, expected_generation: Option<u64>, force: bool) -> Outcome {
+    let nothing = "Nothing was published; the plan in force has not changed.";
+    let document = read_plan(file).map_err(|failure| failure.advise(nothing))?;
+    let mut result = json!({});
+    let remarks = add_remarks(&document, &mut result);
+    if !settings.output.is_json() {
+        eprint!("{remarks}");
+    }
+    let client = calls::client(settings)?;
+    check_rules_version(&client, file, &document).await?;
+    let diff = diff_to(&client, "plan apply", v1::plan_ref::Plan::Document(document.clone())).await?;
+    let answer = publish(&client, &document, expected_generation, force).await?;
+    published_document(&answer).into_iter().for_each(|(key, value)| result[key] = value);
+    let hidden = add_hidden(&mut result, &diff, &Money::of(Plan::parse(&document).ok()));
+    settings.output.show(&result, || published_text(&answer, &file.display().to_string()) + &hidden)
+}
+
+/// Compares the plan in force with one that is about to be published, to find the changes that commands hide. Fails only if no
+/// member answers: the first plan has nothing to compare with, and the publish reports other problems itself.
+async fn diff_to(client: &Client, what: &str, plan: v1::plan_ref::Plan) -> Outcome<Hidden> {
+    use ErrorReason::{NoLeader, NoQuorum, NotLeader, Unreachable};
+    let side = |plan| v1::PlanRef { plan: Some(plan) };
+    match if_there(client.diff_plans(side(v1::plan_ref::Plan::Generation(0)), side(plan)).await) {
+        Err(error) if matches!(error.reason(), Some(NoLeader | NoQuorum | NotLeader | Unreachable)) => {
+            Err(calls::failure(what, error))
+        }
+        answer => Ok(answer.map(Option::unwrap_or_default).map_err(|error| error.to_string())),
+    }
+}
+
+/// The comparison that has the hidden changes, or why it has failed.
+type Hidden = Result<v1::DiffPlansResponse, String>;
+
+/// Adds the hidden changes to the result of a publish, and returns them as text.
+fn add_hidden(result: &mut Value, hidden: &Hidden, money: &Money) -> String {
+    match hidden {
+        Ok(diff) => {
+            put_hidden(result, diff);
+            hidden_changes_text(diff, money)
+        }
+        Err(why) => {
+            result["hidden_unknown"] = why.as_str().into();
+            format!("! it is not known whether commands hide changes of this plan: {why}\n")
+        }
+    }
+}
+
+/// Refuses a plan that the ledger would publish under an earlier rules version, only to refuse its requests.
+async fn check_rules_version(client: &Client, file: &Path, document: &str) -> Outcome {
+    let problems = Review::of(document).map(|review| review.too_many_limits()).unwrap_or_default();
+    if problems.is_empty() {
+        return Ok(());
+    }
+    let in_force = match client.upgrade_status().await {
+        // A new cluster begins with the newest version that all members support.
+        Ok(status) if status.rules_version == 0 => {
+            let known = status.members.iter().map(|member| member.supports).filter(|supports| *supports > 0);
+            known.min().unwrap_or(status.newest)
+        }
+        Ok(status) => status.rules_version,
+        Err(error) if error.reason() == Some(ErrorReason::Unsupported) => RULES_VERSION_FIRST,
+        Err(error) => return Err(calls::failure("plan apply", error)),
+    };
+    if in_force >= NEIGHBOURS {
+        return Ok(());
+    }
+    Err(Failure { kind: Kind::Refused, ..wrong_document(file, &problems) }.advise(format!(
+        "Nothing was published. Rules version {in_force} is in force: run `holdfast upgrade finish` first, or use fewer limits."
+    )))
+}
+
+/// Publishes a document.
+pub async fn publish(
+    client: &Client,
+    document: &str,
+    expected_generation: Option<u64>,
+    force: bool,
+) -> Outcome<v1::PublishResponse> {
+    let published = client.publish_plan(document, expected_generation, force, &actor()).await;
+    published.map_err(|error| calls::failure("plan apply", error))
+}
+
+/// Shows the result of a publish.
+pub fn published(settings: &Settings, answer: &v1::PublishResponse, what: &str) -> Outcome {
+    settings.output.show(&published_document(answer).into(), || published_text(answer, what))
+}
+
+/// The result of a publish, as text. `what` names the plan or record that was published.
+pub fn published_text(answer: &v1::PublishResponse, what: &str) -> String {
+    match answer.changed {
+        true => format!("{what} is in force: generation {}\n", answer.generation),
+        false => format!("{what} changes nothing: generation {} stays in force\n", answer.generation),
+    }
+}
+
+/// Reads a published plan; `None`: the one in force.
+async fn get_plan(client: &Client, generation: Option<u64>) -> Outcome<v1::GetPlanResponse> {
+    client.plan(generation).await.map_err(|error| calls::failure("plan get", error))
+}
+
+async fn get(settings: &Settings, generation: Option<u64>) -> Outcome {
+    let answer = get_plan(&calls::client(settings)?, generation).await?;
+    if !settings.output.is_json() {
+        return print(&answer.document);
+    }
+    let head = answer.head.unwrap_or_default();
+    let mut document = Map::new();
+    put_u64(&mut document, "generation", head.generation);
+    put_u64(&mut document, "published_at_ms", head.published_at_ms);
+    document.insert("published_at".into(), instant(head.published_at_ms).into());
+    document.insert("actor".into(), head.actor.into());
+    document.insert("document".into(), answer.document.into());
+    settings.output.show(&document.into(), String::new)
+}
+
+async fn list(settings: &Settings) -> Outcome {
+    let answer = plans(&calls::client(settings)?).await?;
+    let plans: Vec<_> = answer.plans.iter().map(plan_head_document).collect();
+    let document = json!({"generation": answer.generation, "plans": plans});
+    settings.output.show(&document, || {
+        if answer.plans.is_empty() {
+            return NO_PLAN_TEXT.to_owned();
+        }
+        let mut rows = Rows::new(["generation", "published", "by", "note"]);
+        for head in &answer.plans {
+            let note =
+                head.restored.map_or_else(String::new, |restored| format!("rolled back to {restored}"));
+            let published = instant(head.published_at_ms);
+            rows.add([head.generation.to_string(), published, head.actor.clone(), note]);
+        }
+        rows.text()
+    })
+}
+
+/// Reads the list of stored generations.
+async fn plans(client: &Client) -> Outcome<v1::ListPlansResponse> {
+    client.plans().await.map_err(|error| calls::failure("plan list", error))
+}
+
+async fn rollback(settings: &Settings, to: Option<u64>, expected_generation: Option<u64>) -> Outcome {
+    let client = calls::client(settings)?;
+    let (to, expected) = match to {
+        Some(to) => (to, expected_generation),
+        None => {
+            let known = plans(&client).await?;
+            let before = known.plans.get(1).map(|head| head.generation);
+            let to = before
+                .ok_or_else(|| Failure::failed("no plan is stored from before the generation in force"))?;
+            // Refuse the rollback if another generation has come into force since `plans` was read.
+            (to, expected_generation.or(Some(known.generation)))
+        }
+    };
+    let diff = diff_to(&client, "plan rollback", v1::plan_ref::Plan::Generation(to)).await?;
+    let answer = client
+        .roll_back_plan(to, expected, &actor())
+        .await
+        .map_err(|error| calls::failure("plan rollback", error))?;
+    let mut result = published_document(&answer).into();
+    let has_amounts = diff.as_ref().is_ok_and(|diff| !diff.hidden_amounts.is_empty());
+    let hidden = add_hidden(&mut result, &diff, &money::for_table(settings, &client, has_amounts).await);
+    settings
+        .output
+        .show(&result, || published_text(&answer, &format!("the plan of generation {to}")) + &hidden)
+}
+
+async fn status(settings: &Settings) -> Outcome {
+    let client = calls::client(settings)?;
+    let answer = client.plan_status().await;
+    let answer = answer.map_err(|error| calls::failure("plan status", error))?;
+    let has_money =
+        answer.rollbacks.iter().any(|rollback| !rollback.held.is_empty() || !rollback.debts.is_empty());
+    let money = money::for_table(settings, &client, has_money).await;
+    settings.output.show(&plan_status_document(&answer), || plan_status_text(&answer, &money))
+}
+
+async fn diff(settings: &Settings, file: Option<&Path>, from: Option<u64>, to: Option<u64>) -> Outcome {
+    use v1::plan_ref::Plan as Ref;
+    let document = file.map(read_plan).transpose()?;
+    let plan = document.as_ref().and_then(|document| Plan::parse(document).ok());
+    // Generation 0 stands for the plan in force.
+    let [from, to] = [from, to].map(|generation| generation.filter(|generation| *generation > 0));
+    let target = match document {
+        Some(document) => Ref::Document(document),
+        None => Ref::Generation(to.unwrap_or_default()),
+    };
+    let side = |plan| v1::PlanRef { plan: Some(plan) };
+    let client = calls::client(settings)?;
+    let answer = client
+        .diff_plans(side(Ref::Generation(from.unwrap_or_default())), side(target))
+        .await
+        .map_err(|error| calls::failure("plan diff", error))?;
+    if answer.same_content || settings.output.is_json() {
+        return settings.output.show(&diff_document(&answer), || "no difference\n".to_owned());
+    }
+    // The plans may have different currencies.
+    let before = Money::of(plan_of(&client, from).await);
+    let after = Money::of(if plan.is_some() { plan } else { plan_of(&client, to).await });
+    let changes = changes_text(&answer.changes, &before, &after);
+    print(&(changes + &losses_text(&answer.losses, &before) + &hidden_changes_text(&answer, &after)))
+}
+
+/// The plan of a generation; `None`: it cannot be read.
+async fn plan_of(client: &Client, generation: Option<u64>) -> Option<Plan> {
+    Plan::parse(&get_plan(client, generation).await.ok()?.document).ok()
+}

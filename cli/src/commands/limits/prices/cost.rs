@@ -1,0 +1,85 @@
+//! `holdfast prices cost`: what a gateway would book for answers of a provider.
+
+use std::io::BufRead;
+use std::path::PathBuf;
+
+use holdfast_gateway::llm::{Body, Form, bill_of_answer};
+use holdfast_ledger::Plan;
+use holdfast_ledger::plan::{Bill, BillItem, PriceBook};
+use serde::Deserialize;
+use serde_json::json;
+use serde_json::value::RawValue;
+
+use crate::commands::limits::plan::{read_document, wrong_document};
+use crate::failure::{Failure, Outcome};
+use crate::settings::Settings;
+
+/// Options of `prices cost`.
+#[derive(Debug, clap::Args)]
+pub struct Cost {
+    /// The plan with the prices
+    #[arg(long)]
+    plan: PathBuf,
+}
+
+/// One line of the input.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Call {
+    model: String,
+    form: Option<Form>,
+    request: Option<Body>,
+    answer: Box<RawValue>,
+}
+
+/// Runs the command.
+pub fn run(settings: &Settings, args: &Cost) -> Outcome {
+    let plan =
+        Plan::parse(&read_document(&args.plan)?).map_err(|problems| wrong_document(&args.plan, &problems))?;
+    let (Some(book), Some(currency)) = (&plan.prices, &plan.currency) else {
+        return Err(Failure::failed(format!("{} has no prices", args.plan.display())));
+    };
+    for (index, line) in std::io::stdin().lock().lines().enumerate() {
+        let wrong =
+            |problem: String| Failure::failed(format!("line {} of standard input: {problem}", index + 1));
+        let line = line.map_err(|error| wrong(error.to_string()))?;
+        let line = line.trim_start_matches('\u{feff}').trim();
+        if line.is_empty() {
+            continue;
+        }
+        let bill = bill_of(book, line).map_err(wrong)?;
+        let item =
+            |item: &BillItem| json!({"name": item.name, "quantity": item.quantity, "price": item.price});
+        let (micros, unpriced) = (bill.cost(), bill.unpriced().collect::<Vec<_>>());
+        let items: Vec<_> = bill.items.iter().map(item).collect();
+        let factors: Vec<_> =
+            bill.factors.iter().map(|(name, percent)| json!({"name": name, "percent": percent})).collect();
+        let document = json!({"micros": micros, "unpriced": unpriced, "items": items, "factors": factors});
+        let text = || {
+            let rest =
+                if unpriced.is_empty() { String::new() } else { format!("; no price for {unpriced:?}") };
+            format!("{}.{:06} {currency}{rest}\n", micros / 1_000_000, micros % 1_000_000)
+        };
+        if !settings.output.show_one(&document, text)? {
+            break;
+        }
+    }
+    Ok(())
+}
+
+fn bill_of(book: &PriceBook, line: &str) -> Result<Bill, String> {
+    let form = r#"write {"model": "NAME", "answer": {"usage": …}}"#;
+    let call: Call = serde_json::from_str(line).map_err(|error| format!("{error}; {form}"))?;
+    if book.price(&call.model).is_none() {
+        return Err(format!("the plan has no price for the model {:?}", call.model));
+    }
+    let request = call.request.map_or_else(|| Body::parse(b"{}"), Ok).map_err(|error| error.to_string())?;
+    let bill = bill_of_answer(
+        book,
+        call.form.unwrap_or(Form::Chat),
+        &call.model,
+        &request,
+        call.answer.get().as_bytes(),
+    );
+    bill.ok_or_else(|| format!("the answer reports no tokens; {form}"))
+}

@@ -1,0 +1,238 @@
+//! `holdfast prices`: imports the prices of models from public price lists.
+
+mod cost;
+
+use std::collections::BTreeMap;
+use std::io::Write;
+use std::path::{Path, PathBuf};
+
+use holdfast_ledger::Plan;
+use holdfast_ledger::limits::{PLAN_BYTES_MAX, PRICES_PER_PLAN_MAX};
+use holdfast_ledger::plan::{PriceBook, pattern_of};
+use serde_json::json;
+
+use super::plan::{problems, read_text, wrong_document};
+use crate::failure::{Failure, Outcome};
+use crate::prices::{self, Choice, Decimal, Line, Model, Reader, Reason};
+use crate::settings::Settings;
+
+/// Longest price list, bytes. LiteLLM's has 5 MB.
+const LIST_BYTES_MAX: usize = 64 << 20;
+
+/// The currency of both lists.
+const DOLLARS: &str = "USD";
+
+/// Commands on prices.
+#[derive(Debug, clap::Subcommand)]
+pub enum Command {
+    /// Write the `prices` of a plan from a price list of LiteLLM or models.dev
+    ///
+    /// Download the list first: model_prices_and_context_window.json from LiteLLM's repository, or api.json from models.dev. What
+    /// does not fit into a plan is summed up on standard error, and listed in full with --json.
+    Import(Import),
+    /// Say what a gateway would book for answers of a provider
+    ///
+    /// Each line of standard input is a JSON object with `model` and `answer`, and optionally `request` and `form` (chat, responses,
+    /// messages, embeddings). Needs no cluster.
+    Cost(cost::Cost),
+}
+
+/// Options of `prices import`.
+#[derive(Debug, clap::Args)]
+pub struct Import {
+    /// The price list; - reads standard input
+    file: PathBuf,
+    /// Only prices of these providers, separated by commas. If several have a model, the first one counts
+    #[arg(long = "provider", value_delimiter = ',', value_name = "PROVIDER", value_parser = prices::check_provider)]
+    providers: Vec<String>,
+    /// Only these models, separated by commas: names, or beginnings of names and *
+    #[arg(long = "model", value_delimiter = ',', value_name = "PATTERN", value_parser = prices::check_pattern)]
+    models: Vec<String>,
+    /// Take the prices of the providers' addresses in this region, such as eu for eu.api.openai.com, or a location of Vertex AI
+    #[arg(long, value_parser = prices::check_provider)]
+    region: Option<String>,
+    /// The currency of the plan [default: that of the plan in --into, or USD]
+    #[arg(long, value_name = "CODE", value_parser = currency_code)]
+    currency: Option<String>,
+    /// What 1 USD costs in the plan's currency, for example 0.92
+    #[arg(long, value_parser = rate)]
+    rate: Option<Decimal>,
+    /// Put the prices into this plan file. Comments and everything else in it stay
+    #[arg(long, value_name = "PLAN")]
+    into: Option<PathBuf>,
+}
+
+/// Runs the command.
+pub fn run(settings: &Settings, command: Command) -> Outcome {
+    let args = match command {
+        Command::Import(args) => args,
+        Command::Cost(args) => return cost::run(settings, &args),
+    };
+    let target = args.into.as_deref().map(Target::read).transpose()?;
+    let (currency, rate) = money(&args, target.as_ref())?;
+    let text = read_text(&args.file, LIST_BYTES_MAX)?;
+    let mut reader = Reader::new(rate, Choice { providers: args.providers, models: args.models });
+    let listed = prices::read(&text, &mut reader).ok_or_else(|| {
+        Failure::failed(format!("{} is not a price list of LiteLLM or models.dev", args.file.display()))
+            .advise("Give model_prices_and_context_window.json of LiteLLM, or api.json of models.dev.")
+    })?;
+    let mut models = prices::choose(listed, &mut reader).map_err(Failure::usage)?;
+    let mut notes = reader.notes;
+    if models.is_empty() {
+        return Err(match notes.text().trim_end() {
+            "" => Failure::failed("the list has none of the chosen models").advise(
+                "Small and large letters differ. A pattern such as 'gpt-*' takes all names that begin so.",
+            ),
+            text => {
+                Failure::failed("none of the chosen models has a price that a plan can hold").advise(text)
+            }
+        });
+    }
+    let others = target.as_ref().map_or(0, |target| target.others(&models));
+    prices::bounded(&mut models, PRICES_PER_PLAN_MAX.saturating_sub(others), &mut notes);
+    for model in models.values_mut() {
+        match &args.region {
+            Some(region) => model.move_to(region),
+            None if model.regions.is_empty() => {}
+            None => notes.add(Reason::Regions, &model.name, ""),
+        }
+    }
+    let lines: BTreeMap<String, Line> = models
+        .values()
+        .map(|model| (pattern_of(&model.name).into_owned(), Line::of(model, &currency)))
+        .collect();
+    let block = prices::block(lines.values());
+    let book = read_back(&block, &currency)?;
+    if !settings.output.is_json() {
+        eprint!("{}", notes.text());
+    }
+    let mut document = json!({"models": lines.len(), "notes": notes.document()});
+    let Some(target) = target else {
+        document["document"] = block.as_str().into();
+        return settings.output.show(&document, || block);
+    };
+    let changed = target.merge(lines, book, &currency)?;
+    document["changed"] = changed.into();
+    settings.output.show(&document, || {
+        let all = models.len();
+        format!("{}: {changed} of {all} prices are new or changed\n", target.path.display())
+    })
+}
+
+fn currency_code(text: &str) -> Result<String, String> {
+    match text.len() == 3 && text.bytes().all(|byte| byte.is_ascii_alphabetic()) {
+        true => Ok(text.to_ascii_uppercase()),
+        false => Err("is not three letters such as EUR".into()),
+    }
+}
+
+fn rate(text: &str) -> Result<Decimal, String> {
+    Decimal::parse(text)
+        .filter(|rate| !rate.is_zero())
+        .ok_or_else(|| "is not a number above 0, such as 0.92".into())
+}
+
+/// The currency of the plan, and what a dollar costs in it.
+fn money(args: &Import, target: Option<&Target>) -> Outcome<(String, Decimal)> {
+    let of_plan = target.and_then(|target| target.plan.currency.clone());
+    if let (Some(of_plan), Some(wanted)) = (&of_plan, &args.currency)
+        && of_plan != wanted
+    {
+        return Err(Failure::usage(format!("the plan's currency is {of_plan}, not {wanted}")));
+    }
+    let currency = of_plan.or_else(|| args.currency.clone()).unwrap_or_else(|| DOLLARS.to_owned());
+    match (currency == DOLLARS, args.rate) {
+        (true, None) => Ok((currency, Decimal::ONE)),
+        (false, Some(rate)) => Ok((currency, rate)),
+        (false, None) => Err(Failure::usage(format!("the list is in USD, and the plan in {currency}"))
+            .advise(format!("Say with --rate what 1 USD costs in {currency}."))),
+        (true, Some(_)) => Err(Failure::usage("--rate is for a plan in a currency other than USD")
+            .advise("Name the currency with --currency.")),
+    }
+}
+
+/// Parses the generated prices as part of a plan, so that invalid prices are never written.
+fn read_back(block: &str, currency: &str) -> Outcome<PriceBook> {
+    let around = format!(
+        "schema: admissionBudget.v1\ncurrency: {currency}\nroutes: [{{ name: all }}]\nlimits: {{}}\n"
+    );
+    check_size(around.len() + block.len())?;
+    let plan = Plan::parse(&format!("{around}{block}"));
+    let plan = plan.map_err(|problems| wrong_document(Path::new("the result"), &problems))?;
+    Ok(plan.prices.unwrap_or_default())
+}
+
+fn check_size(plan_bytes: usize) -> Outcome {
+    if plan_bytes <= PLAN_BYTES_MAX {
+        return Ok(());
+    }
+    let problem =
+        format!("with these prices a plan has {plan_bytes} bytes; at most {PLAN_BYTES_MAX} are possible");
+    Err(Failure::failed(problem)
+        .advise("Nothing was written. Choose fewer models with --provider or --model."))
+}
+
+/// The plan file that gets the prices.
+struct Target {
+    path: PathBuf,
+    document: String,
+    plan: Plan,
+}
+
+impl Target {
+    fn read(path: &Path) -> Outcome<Target> {
+        if path == Path::new("-") {
+            return Err(Failure::usage("--into needs a file; without it, the prices go to standard output"));
+        }
+        let document = super::plan::read_document(path)?;
+        let plan = Plan::parse(&document).map_err(|_| wrong_document(path, &problems(&document)))?;
+        Ok(Target { path: path.to_owned(), document, plan })
+    }
+
+    /// How many other models the plan has.
+    fn others(&self, models: &BTreeMap<String, Model>) -> usize {
+        let names = self.plan.prices.iter().flat_map(|prices| prices.models.keys());
+        names.filter(|name| !models.contains_key(*name)).count()
+    }
+
+    /// Puts the prices into the file, and returns how many were changed. `book`: the same prices as `lines`.
+    fn merge(&self, mut lines: BTreeMap<String, Line>, book: PriceBook, currency: &str) -> Outcome<usize> {
+        let mut wanted = self.plan.clone();
+        let known = wanted.prices.get_or_insert_default();
+        lines.retain(|name, _| known.models.get(name) != book.models.get(name));
+        if lines.is_empty() {
+            return Ok(0);
+        }
+        known.models.extend(book.models);
+        let head = match wanted.currency.replace(currency.to_owned()) {
+            Some(_) => String::new(),
+            None => format!("currency: {currency}\n"),
+        };
+        let merged = prices::merged(&self.document, &lines, &head);
+        check_size(merged.as_ref().map_or(0, String::len))?;
+        let merged = merged.filter(|merged| Plan::parse(merged).is_ok_and(|plan| plan == wanted));
+        let merged = merged.ok_or_else(|| {
+            Failure::failed(format!(
+                "{} is laid out in a way that cannot be changed here",
+                self.path.display()
+            ))
+            .advise("Nothing was written. Run the command without --into, and put its output into the plan.")
+        })?;
+        write_whole(&self.path, &merged)
+            .map_err(|error| Failure::failed(format!("cannot write {}: {error}", self.path.display())))?;
+        Ok(lines.len())
+    }
+}
+
+/// Replaces the content of a file. After a crash it has either the old or the new content.
+fn write_whole(path: &Path, text: &str) -> std::io::Result<()> {
+    // If the path is a link, the file behind it changes.
+    let path = path.canonicalize()?;
+    let folder = path.parent().unwrap_or(Path::new("/"));
+    let mut file = tempfile::NamedTempFile::new_in(folder)?;
+    file.write_all(text.as_bytes())?;
+    file.as_file().set_permissions(std::fs::metadata(&path)?.permissions())?;
+    file.as_file().sync_all()?;
+    file.persist(&path)?;
+    Ok(())
+}

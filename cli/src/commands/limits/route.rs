@@ -1,0 +1,148 @@
+//! `holdfast route`: freezes and unfreezes a route for a tenant, a user or a label.
+
+use holdfast_client::{CallError, Client, Labels};
+use holdfast_ledger::command::{Freeze, Unfreeze};
+use holdfast_ledger::ids::{ModelName, RegionName, RouteName, TenantId, UserId};
+use holdfast_ledger::record::FreezeScope;
+use serde_json::{Map, Value};
+
+use crate::calls::{self, named_actor};
+use crate::commands::choices;
+use crate::commands::labels::LabelArgs;
+use crate::failure::{Failure, Outcome};
+use crate::output::put_u64;
+use crate::settings::Settings;
+
+/// Commands on routes.
+#[derive(Debug, clap::Subcommand)]
+pub enum Command {
+    /// Refuse all new reservations of a tenant, a user, a key or a run on a route until it is unfrozen; started ones continue
+    Freeze(Subject),
+    /// Lift a freeze, whether an operator or a breach caused it
+    Unfreeze(Subject),
+}
+
+/// The subject of the freeze, and the reason.
+#[derive(Debug, clap::Args)]
+#[command(mut_arg("labels", |arg| arg.help("Only requests with this label of the caller or its key, for example key=ci or run=r1. Such a freeze is lifted only with this flag")))]
+pub struct Subject {
+    /// The plan's route
+    route: RouteName,
+    /// The tenant
+    #[arg(long)]
+    tenant: TenantId,
+    /// The user [default: the whole tenant]. A freeze of a user is lifted only with this flag
+    #[arg(long)]
+    user: Option<UserId>,
+    /// Only this model [default: all models]
+    #[arg(long)]
+    model: Option<ModelName>,
+    /// Only this region [default: all regions]
+    #[arg(long)]
+    region: Option<RegionName>,
+    #[command(flatten)]
+    labels: LabelArgs,
+    /// Why you do it; recorded
+    #[arg(long)]
+    reason: String,
+}
+
+impl Subject {
+    /// The frozen scope, and the reason.
+    fn split(self) -> (FreezeScope, String) {
+        let Subject { route, tenant, user, model, region, labels: _, reason } = self;
+        (FreezeScope { tenant, user, route, model, region }, reason)
+    }
+}
+
+/// Runs the command.
+pub async fn run(settings: &Settings, command: Command) -> Outcome {
+    let (Command::Freeze(subject) | Command::Unfreeze(subject)) = &command;
+    let labels = subject.labels.read()?;
+    let client = calls::client(settings)?.with_labels(labels.clone());
+    let actor = named_actor()?;
+    match command {
+        Command::Freeze(subject) => {
+            let (scope, reason) = subject.split();
+            let freeze = Freeze { scope, actor, reason };
+            let answer = match client.freeze(&freeze).await {
+                Ok(answer) => answer,
+                Err(error) => return Err(refused(&client, "route freeze", &freeze.scope, error).await),
+            };
+            show(
+                settings,
+                answer.revision,
+                answer.changed,
+                subject_text(&freeze.scope, &labels),
+                ["frozen", "frozen already"],
+            )
+        }
+        Command::Unfreeze(subject) => {
+            let (scope, reason) = subject.split();
+            let unfreeze = Unfreeze { scope, actor, reason };
+            let answer = match client.unfreeze(&unfreeze).await {
+                Ok(answer) => answer,
+                Err(error) => return Err(refused(&client, "route unfreeze", &unfreeze.scope, error).await),
+            };
+            show(
+                settings,
+                answer.revision,
+                answer.changed,
+                subject_text(&unfreeze.scope, &labels),
+                [
+                    "no longer frozen",
+                    "not frozen under exactly these names; `holdfast quota TENANT --user USER` shows the freezes with their labels",
+                ],
+            )
+        }
+    }
+}
+
+async fn refused(client: &Client, what: &str, scope: &FreezeScope, error: CallError) -> Failure {
+    let advice = match &error {
+        CallError::Invalid(_) => choices::for_route(client, &scope.route).await,
+        _ => None,
+    };
+    advice.into_iter().fold(calls::failure(what, error), Failure::advise)
+}
+
+/// `is` and `was`: the state after a change, and the state if nothing was changed.
+fn show(settings: &Settings, revision: u64, changed: bool, subject: String, [is, was]: [&str; 2]) -> Outcome {
+    let mut object = Map::new();
+    object.insert("changed".into(), changed.into());
+    put_u64(&mut object, "revision", revision);
+    settings.output.show(&Value::from(object), || match changed {
+        true => format!("{subject} is {is}\n"),
+        false => format!("nothing changed: {subject} was {was}\n"),
+    })
+}
+
+/// For example `research/ada on chat.generate`, so that a wrong name is noticed.
+fn subject_text(scope: &FreezeScope, labels: &Labels) -> String {
+    let FreezeScope { tenant, user, route, model, region } = scope;
+    let mut text = format!("{tenant:?}");
+    text.extend(user.iter().map(|user| format!("/{user:?}")));
+    text.extend((!labels.is_empty()).then(|| format!(" {labels}")));
+    text.push_str(&format!(" on {route:?}"));
+    text.extend(model.iter().map(|model| format!(" {model:?}")));
+    text.extend(region.iter().map(|region| format!(" {region:?}")));
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn the_answer_names_whom_and_what_is_frozen() {
+        let scope = FreezeScope {
+            tenant: "acme".parse().unwrap(),
+            user: Some("Zoë M".parse().unwrap()),
+            route: "chat.generate".parse().unwrap(),
+            model: Some("large".parse().unwrap()),
+            region: None,
+        };
+        assert_eq!(subject_text(&scope, &Labels::NONE), "acme/\"Zoë M\" on chat.generate large");
+    }
+}

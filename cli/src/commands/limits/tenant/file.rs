@@ -1,0 +1,217 @@
+//! `holdfast tenant set --file`: replaces a tenant's whole record, and names everything that this changes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+use holdfast_client::{Client, Labels, v1};
+use holdfast_ledger::ids::TenantId;
+use holdfast_ledger::labels::LineageId;
+use holdfast_ledger::plan::{Override, Plan, TenantRecord};
+use holdfast_ledger::record::{Lane, LineageKey};
+use holdfast_proto::convert::labels::subject_flags;
+use serde_json::{Value, json};
+
+use super::{hidden_text, label, printed_record, record_in};
+use crate::calls::{self, actor, in_force};
+use crate::commands::labels::{if_there, of_pairs};
+use crate::commands::limits::limit;
+use crate::commands::limits::plan::{
+    published_document, published_text, read_document, with_lookalikes, wrong_document,
+};
+use crate::commands::warnings;
+use crate::failure::{Failure, Outcome};
+use crate::settings::Settings;
+use crate::show::{Money, name, override_document, override_text, tenant_command, whose_text};
+
+/// A difference between two records. Each side has its text and its JSON value.
+struct Change {
+    path: String,
+    before: Option<(String, Value)>,
+    after: Option<(String, Value)>,
+}
+
+/// Replaces the record. The tenant's labels change only if the file has `labels`.
+pub async fn run(
+    settings: &Settings,
+    client: &Client,
+    tenant: &str,
+    file: &Path,
+    expected: Option<u64>,
+) -> Outcome {
+    let what = format!("tenant set {tenant}");
+    let id: TenantId = tenant.parse().map_err(|error| Failure::usage(format!("the tenant {error}")))?;
+    let text = read_document(file)?;
+    // A record can only be read with the plan in force, which has the limits and tiers.
+    let plan = in_force(client).await?;
+    let (named, document) = printed_record::as_document(&text).unzip();
+    let (record, labels) = TenantRecord::parse_with_labels(document.as_ref().unwrap_or(&text), &plan)
+        .map_err(|problems| wrong_document(file, &with_lookalikes(&text, problems)))?;
+    let other = named.filter(|named| named != tenant);
+    let mut warnings =
+        Vec::from_iter(other.map(|named| format!("the file has the record of the tenant {}", name(&named))));
+
+    let standing =
+        if_there(client.tenant(tenant, None).await).map_err(|error| calls::failure(&what, error))?;
+    // A record of a newer release can be replaced too.
+    let before = standing.and_then(|answer| record_in(answer).ok().flatten()).unwrap_or_default();
+    let answer = client.set_tenant(tenant, Some(&record), expected, &actor()).await;
+    let mut answer = answer.map_err(|error| calls::failure(&what, error))?;
+    let is_replaced = answer.changed;
+    let mut of_labels = Vec::new();
+    if let Some(labels) = labels {
+        let changed =
+            replace_labels(client, &plan, &id, &labels, &mut warnings).await.map_err(|failure| {
+                failure.advise("The record is in force, but perhaps not its labels. Repeat the command.")
+            })?;
+        if let Some((later, changes)) = changed {
+            (answer, of_labels) =
+                (v1::PublishResponse { changed: answer.changed || later.changed, ..later }, changes);
+        }
+    }
+
+    let money = Money::of(Some(plan));
+    let mut changes = changes(&id, &before, &record, &money);
+    warnings.extend(hidden_by_amounts(client, &id, &before, &record, &money).await);
+    let dropped = changes.iter().filter(|change| change.after.is_none()).count();
+    if dropped > 0 {
+        warnings.push(format!(
+            "--file replaces the whole record, so this dropped {dropped} of its entries. To change one amount and keep the others, \
+             use `holdfast limit set LIMIT AMOUNT{} --user USER`",
+            subject_flags(&v1::LimitSubject { tenant: Some(tenant.to_owned()), ..Default::default() })
+        ));
+    }
+    changes.extend(of_labels);
+    let mut document = published_document(&answer);
+    document.insert("changes".into(), changes.iter().map(Change::document).collect());
+    warnings::show(settings, document, &warnings, || {
+        let mut text = published_text(&answer, &format!("the record of {tenant}"));
+        text.extend(changes.iter().map(Change::line));
+        match hidden_text(tenant, &money) {
+            _ if !is_replaced => text,
+            none if none.is_empty() && dropped > 0 => {
+                text + &format!(
+                    "`{}` puts the earlier record in force again.\n",
+                    tenant_command("rollback", tenant, "")
+                )
+            }
+            hidden => text + &hidden,
+        }
+    })
+}
+
+/// Gives the tenant the labels of a file. A value that the plan has too is left to the plan. `None`: it has these labels already.
+async fn replace_labels(
+    client: &Client,
+    plan: &Plan,
+    tenant: &TenantId,
+    wanted: &Labels,
+    warnings: &mut Vec<String>,
+) -> Outcome<Option<(v1::PublishResponse, Vec<Change>)>> {
+    let planned = plan.tenant_labels.get(tenant).cloned().unwrap_or_default();
+    for (label, _) in planned.iter().filter(|(label, _)| wanted.get(label).is_none()) {
+        warnings.push(format!("the file has no label {label}, but the tenant has it from the plan"));
+    }
+    let standing = label::of_tenant(client, tenant.as_str()).await?;
+    let pairs: Vec<_> = standing.labels.into_iter().map(|label| (label.name, label.value)).collect();
+    let (before, after) = (of_pairs(&pairs)?, planned.joined(wanted));
+    let names: BTreeSet<&str> = before.iter().chain(after.iter()).map(|(label, _)| label).collect();
+    let names: Vec<&str> = names.into_iter().filter(|label| before.get(label) != after.get(label)).collect();
+    if names.is_empty() {
+        return Ok(None);
+    }
+    let set = after.filter(|label| names.contains(&label) && after.get(label) != planned.get(label));
+    let unset = names.iter().filter(|label| set.get(label).is_none()).map(ToString::to_string).collect();
+    let answer = label::change(client, tenant, set, unset).await?;
+    let change = |label: &&str| {
+        let [before, after] =
+            [&before, &after].map(|labels| labels.get(label).map(|value| (name(value), value.into())));
+        Change { path: format!("labels.{label}"), before, after }
+    };
+    Ok(Some((answer, names.iter().map(change).collect())))
+}
+
+/// The amounts of a record, by subject.
+fn amounts(tenant: &TenantId, record: &TenantRecord) -> BTreeMap<LineageId, Override> {
+    let of_users = record.users.iter().map(|(user, overrides)| (Some(user), overrides));
+    let mut amounts = BTreeMap::new();
+    for (user, overrides) in of_users.chain([(None, &record.overrides)]) {
+        for (limit, amount) in overrides {
+            let (limit, tenant, user) = (limit.clone(), Some(tenant.clone()), user.cloned());
+            let key = LineageKey {
+                limit,
+                tenant,
+                user,
+                route: None,
+                model: None,
+                region: None,
+                lane: Lane::Enforced,
+            };
+            amounts.insert(key.into(), *amount);
+        }
+    }
+    amounts
+}
+
+fn changes(tenant: &TenantId, before: &TenantRecord, after: &TenantRecord, money: &Money) -> Vec<Change> {
+    let mut changes = Vec::new();
+    if before.tier != after.tier {
+        let [before, after] = [before, after]
+            .map(|record| record.tier.as_ref().map(|tier| (tier.to_string(), tier.as_str().into())));
+        changes.push(Change { path: "tier".to_owned(), before, after });
+    }
+    let (before, after) = (amounts(tenant, before), amounts(tenant, after));
+    let subjects: BTreeSet<&LineageId> = before.keys().chain(after.keys()).collect();
+    for subject in subjects.into_iter().filter(|subject| before.get(subject) != after.get(subject)) {
+        let side = |amount: &Override| {
+            (override_text(subject.limit.as_str(), *amount, money), override_document(*amount).into())
+        };
+        let user = subject.user.as_ref().map(|user| format!("users.{user:?}.")).unwrap_or_default();
+        let path = format!("{user}limits.{}", subject.limit);
+        changes.push(Change {
+            path,
+            before: before.get(subject).map(side),
+            after: after.get(subject).map(side),
+        });
+    }
+    changes
+}
+
+/// Warnings about new amounts of a record that have no effect, since `limit set` has given the same subject another one.
+pub async fn hidden_by_amounts(
+    client: &Client,
+    tenant: &TenantId,
+    before: &TenantRecord,
+    after: &TenantRecord,
+    money: &Money,
+) -> Vec<String> {
+    let (before, mut after) = (amounts(tenant, before), amounts(tenant, after));
+    after.retain(|subject, amount| before.get(subject) != Some(amount));
+    let own = limit::own_amounts(client, &after.keys().cloned().collect()).await.unwrap_or_default();
+    let warning = |(subject, amount): (LineageId, Override)| {
+        let wire = v1::LimitSubject::from(&subject);
+        let (limit, amount) = (&wire.limit, override_text(&wire.limit, amount, money));
+        format!(
+            "{limit} for {} stays {amount}, since a command has set this amount; to remove it: holdfast limit unset {limit}{}",
+            whose_text(&wire),
+            subject_flags(&wire)
+        )
+    };
+    own.into_iter().filter(|(subject, amount)| after.get(subject) != Some(amount)).map(warning).collect()
+}
+
+impl Change {
+    fn document(&self) -> Value {
+        let [before, after] = [&self.before, &self.after].map(|side| side.as_ref().map(|(_, value)| value));
+        json!({"path": self.path, "before": before, "after": after})
+    }
+
+    fn line(&self) -> String {
+        let path = &self.path;
+        match (&self.before, &self.after) {
+            (Some((before, _)), Some((after, _))) => format!("~ {path}: {before} -> {after}\n"),
+            (None, Some((after, _))) => format!("+ {path}: {after}\n"),
+            (Some((before, _)), None) => format!("- {path}: {before} (dropped)\n"),
+            (None, None) => String::new(),
+        }
+    }
+}

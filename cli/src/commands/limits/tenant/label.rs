@@ -1,0 +1,121 @@
+//! `holdfast tenant label`: the labels of a tenant, which put it into groups.
+
+use std::collections::BTreeMap;
+
+use holdfast_client::{Client, Labels, v1};
+use holdfast_ledger::ids::TenantId;
+use holdfast_ledger::labels::SetTenantLabels;
+use holdfast_proto::json::labels_document;
+use serde_json::Map;
+
+use crate::calls::{self, in_force, named_actor};
+use crate::commands::labels::{if_there, of_pairs};
+use crate::commands::limits::plan::published_document;
+use crate::commands::warnings;
+use crate::failure::{Failure, Outcome};
+use crate::output::Rows;
+use crate::parse;
+use crate::settings::Settings;
+use crate::show::name;
+
+/// Options of `tenant label`.
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Examples:\n  holdfast tenant label web department=research\n  holdfast tenant label web --unset department"
+)]
+pub struct Args {
+    /// The tenant
+    tenant: TenantId,
+    /// Labels that the plan declares with `from: tenant`. Each replaces the plan's value; other labels stay
+    #[arg(value_name = "NAME=VALUE", value_parser = parse::label)]
+    set: Vec<(String, String)>,
+    /// Remove the value that a command has set, so that the plan's value applies again, or none; may be repeated
+    #[arg(long, value_name = "NAME", value_parser = parse::label_name)]
+    unset: Vec<String>,
+}
+
+/// Changes the labels as the options say, and shows all labels of the tenant.
+pub async fn run(settings: &Settings, client: &Client, args: Args) -> Outcome {
+    let Args { tenant, set, unset } = args;
+    let (set, shown) = (of_pairs(&set)?, name(tenant.as_str()));
+    if let Some(label) = unset.iter().find(|label| set.get(label).is_some()) {
+        return Err(Failure::usage(format!(
+            "the label {label} has a value and --unset; give it one of them"
+        )));
+    }
+    let plan = in_force(client).await?;
+    let mut warnings = Vec::from_iter(warnings::unknown_tenant(client, &plan, tenant.as_str()).await);
+    let before = of_tenant(client, tenant.as_str()).await?;
+    for label in unset.iter().filter(|label| before.set.iter().all(|own| own.name != **label)) {
+        let planned = plan.tenant_labels.get(&tenant).is_some_and(|planned| planned.get(label).is_some());
+        let why = if planned { "; its value stands in the plan" } else { "" };
+        warnings.push(format!("no command has set the label {label} of {shown}{why}"));
+    }
+    let (mut document, head, now) = match set.is_empty() && unset.is_empty() {
+        true => (Map::new(), String::new(), before),
+        false => {
+            let answer = change(client, &tenant, set, unset).await?;
+            let head = match answer.changed {
+                true => format!("the labels of {shown} have changed: generation {}\n\n", answer.generation),
+                false => "nothing changed\n\n".to_owned(),
+            };
+            (published_document(&answer), head, of_tenant(client, tenant.as_str()).await?)
+        }
+    };
+    document.insert("tenant".into(), tenant.as_str().into());
+    document.insert("labels".into(), labels_document(&now.labels));
+    document.insert("set_by_command".into(), labels_document(&now.set));
+    warnings::show(settings, document, &warnings, || match now.labels.is_empty() {
+        true => format!("{head}{shown} has no labels\n"),
+        false => head + &table(&now),
+    })
+}
+
+/// Sets and removes labels.
+pub async fn change(
+    client: &Client,
+    tenant: &TenantId,
+    set: Labels,
+    unset: Vec<String>,
+) -> Outcome<v1::PublishResponse> {
+    let command = SetTenantLabels { tenant: tenant.clone(), set, unset, actor: named_actor()? };
+    client
+        .set_tenant_labels(&command)
+        .await
+        .map_err(|error| calls::failure(&format!("tenant label {tenant}"), error))
+}
+
+/// The labels of a tenant. Under an earlier release it has none.
+pub async fn of_tenant(client: &Client, tenant: &str) -> Outcome<v1::TenantLabelsEntry> {
+    let page = page(client, Some(tenant), "").await?;
+    Ok(page.tenants.into_iter().next().unwrap_or_default())
+}
+
+/// The labels of all tenants that have some.
+pub async fn of_all(client: &Client) -> Outcome<BTreeMap<String, Vec<v1::Label>>> {
+    let (mut all, mut after) = (BTreeMap::new(), String::new());
+    loop {
+        let page = page(client, None, &after).await?;
+        let labelled = page.tenants.into_iter().filter(|entry| !entry.labels.is_empty());
+        all.extend(labelled.map(|entry| (entry.tenant, entry.labels)));
+        after = page.next;
+        if after.is_empty() {
+            return Ok(all);
+        }
+    }
+}
+
+async fn page(client: &Client, tenant: Option<&str>, after: &str) -> Outcome<v1::ListTenantLabelsResponse> {
+    let page = if_there(client.tenant_labels_page(tenant, after).await);
+    Ok(page.map_err(|error| calls::failure("reading the labels of tenants", error))?.unwrap_or_default())
+}
+
+/// Each label with its value and where that comes from.
+pub fn table(entry: &v1::TenantLabelsEntry) -> String {
+    let mut rows = Rows::new(["label", "value", "from"]);
+    for label in &entry.labels {
+        let from = if entry.set.contains(label) { "command" } else { "plan" };
+        rows.add([label.name.clone(), name(&label.value), from.to_owned()]);
+    }
+    rows.text()
+}

@@ -1,0 +1,347 @@
+//! `holdfast tenant`: the records and labels of tenants.
+
+mod file;
+mod label;
+mod printed_record;
+mod set;
+
+use std::collections::BTreeMap;
+use std::iter::once_with;
+use std::ops::Bound;
+
+use holdfast_client::{CallError, Client};
+use holdfast_ledger::plan::{Plan, TenantRecord};
+use holdfast_proto::json::put_labels;
+use holdfast_proto::{ErrorReason, v1};
+use serde_json::{Map, Value};
+
+use crate::calls::{self, actor};
+use crate::commands::limits::plan::published;
+use crate::commands::money;
+use crate::commands::reports::webhook;
+use crate::failure::{Failure, Outcome};
+use crate::listing::Listing;
+use crate::output::{Rows, put_u64};
+use crate::settings::Settings;
+use crate::show::{Money, argument, instant, labels_text, name, override_in, override_text};
+
+/// Commands on tenants.
+#[derive(Debug, clap::Subcommand)]
+pub enum Command {
+    /// Change a tenant's record, replace it, or remove it
+    ///
+    /// --tier, --limit and --no-limit change only what they name; --file replaces the whole record. A record that this
+    /// command has set replaces the plan's record of the tenant, also in later plans. `holdfast limit set` changes one amount and
+    /// leaves the rest to the plan.
+    Set(set::Args),
+    /// Set, remove or show the labels of a tenant, such as its department
+    ///
+    /// A tenant that moves to another group leaves its usage and its open reservations where they were booked.
+    Label(label::Args),
+    /// Restore an earlier record of a tenant, as a new generation
+    ///
+    /// Reservations that were admitted in the meantime stay valid; `holdfast quota` shows what is held and owed.
+    Rollback {
+        /// The tenant
+        tenant: String,
+        /// Restore the record of this generation [default: the record before the latest change]
+        #[arg(long, value_name = "N")]
+        to: Option<u64>,
+    },
+    /// Show a tenant's record and its labels
+    Get {
+        /// The tenant
+        tenant: String,
+        /// Show the record that `tenant set` had set as of this generation
+        #[arg(long, value_name = "N")]
+        generation: Option<u64>,
+    },
+    /// List the tenants that have a record or labels, in the plan or set by command
+    List,
+    /// Send a tenant's events to a URL
+    #[command(subcommand)]
+    Webhook(webhook::Command),
+}
+
+/// Runs the command.
+pub async fn run(settings: &Settings, command: Command) -> Outcome {
+    let client = calls::client(settings)?;
+    match command {
+        Command::Set(args) => set::run(settings, &client, args).await,
+        Command::Label(args) => label::run(settings, &client, args).await,
+        Command::Rollback { tenant, to } => roll_back(settings, &client, &tenant, to).await,
+        Command::Get { tenant, generation } => get(settings, &client, &tenant, generation).await,
+        Command::List => list(settings, &client).await,
+        Command::Webhook(command) => webhook::run(settings, &client, command).await,
+    }
+}
+
+async fn get(settings: &Settings, client: &Client, tenant: &str, generation: Option<u64>) -> Outcome {
+    let is_latest = generation.is_none();
+    let answer = match read(client, "get", tenant, generation).await {
+        Err(failure) if !is_latest || failure.reason != Some(ErrorReason::NotFound) => return Err(failure),
+        answer => answer,
+    };
+    // Labels have no history.
+    let labels = if is_latest { label::of_tenant(client, tenant).await? } else { Default::default() };
+    let answer = answer
+        .or_else(|failure| if labels.labels.is_empty() { Err(failure) } else { Ok(Default::default()) })?;
+    let entry = answer.tenant.unwrap_or_else(|| v1::TenantEntry { tenant: tenant.to_owned(), record: None });
+    let mut document = entry_document(&entry, &labels.labels);
+    if let Some(setting) = &answer.setting {
+        put_u64(&mut document, "set_by_generation", setting.generation);
+        document.insert("set_at".into(), instant(setting.at_ms).into());
+        document.insert("actor".into(), setting.actor.clone().into());
+        document.insert("removed".into(), entry.record.is_none().into());
+    }
+    let money = money::for_table(settings, client, true).await;
+    settings.output.show(&document.into(), || {
+        let planned = if entry.record.is_some() { "This record comes from the plan.\n" } else { "" };
+        let origin = answer.setting.map_or(planned.to_owned(), |setting| {
+            let v1::TenantSetting { generation, at_ms, actor } = setting;
+            let hidden = if is_latest { hidden_text(tenant, &money) } else { String::new() };
+            format!("Set by {actor}, {}: generation {generation}.\n{hidden}", instant(at_ms))
+        });
+        let record = match entry.record.is_some() {
+            true => entries_text(std::slice::from_ref(&entry), &money) + &origin,
+            false => format!("the record of tenant {tenant} was removed\n{origin}"),
+        };
+        if labels.labels.is_empty() { record } else { format!("{record}\n{}", label::table(&labels)) }
+    })
+}
+
+/// A warning if the record set by a command hides the tenant's record in the plan. Edits of the plan then have no effect on the
+/// tenant.
+pub fn hidden_text(tenant: &str, money: &Money) -> String {
+    match money.plan().is_some_and(|plan| plan.tenants.contains_key(tenant)) {
+        true => format!(
+            "It replaces the plan's record. `holdfast tenant set {} --remove` puts that one in force again.\n",
+            argument(tenant)
+        ),
+        false => String::new(),
+    }
+}
+
+async fn read(
+    client: &Client,
+    command: &str,
+    tenant: &str,
+    generation: Option<u64>,
+) -> Outcome<v1::GetTenantResponse> {
+    let what = format!("tenant {command} {tenant}");
+    client.tenant(tenant, generation).await.map_err(|error| calls::failure(&what, error))
+}
+
+/// Reads an earlier record and sets it again.
+async fn roll_back(settings: &Settings, client: &Client, tenant: &str, to: Option<u64>) -> Outcome {
+    let latest = read(client, "rollback", tenant, Some(0)).await?;
+    let latest_set = latest.setting.unwrap_or_default().generation;
+    let nothing_before = || {
+        Failure::failed(format!("no record of tenant {tenant} is stored from before generation {latest_set}"))
+            .advise(format!(
+                "Remove the current record with `holdfast tenant set {} --remove`.",
+                argument(tenant)
+            ))
+    };
+    let to = match to {
+        Some(to) => to,
+        None => latest_set.checked_sub(1).filter(|to| *to > 0).ok_or_else(nothing_before)?,
+    };
+    let before = match client.tenant(tenant, Some(to)).await {
+        Err(CallError::Rejected(no)) if no.reason == ErrorReason::NotFound => return Err(nothing_before()),
+        answer => answer.map_err(|error| calls::failure(&format!("tenant rollback {tenant}"), error))?,
+    };
+    let record = record_in(before)?;
+    // Refuse the change if another generation has come into force since `latest` was read.
+    let expected = Some(latest.generation);
+    let answer = client.set_tenant(tenant, record.as_ref(), expected, &actor()).await;
+    let answer = answer.map_err(|error| calls::failure(&format!("tenant rollback {tenant}"), error))?;
+    published(settings, &answer, &format!("the record of {tenant} from generation {to}"))
+}
+
+/// The record in an answer, if there is one.
+pub fn record_in(answer: v1::GetTenantResponse) -> Outcome<Option<TenantRecord>> {
+    let record = answer.tenant.and_then(|entry| entry.record);
+    let record = record.as_ref().map(TenantRecord::try_from).transpose();
+    record.map_err(|error| Failure::failed(format!("this program cannot read the tenant's record: {error}")))
+}
+
+/// Where a tenant's record comes from.
+const FROM_PLAN: &str = "plan";
+const FROM_COMMAND: &str = "record";
+/// The tenant has no record, only labels that a command has set.
+const FROM_LABELS: &str = "labels";
+
+async fn list(settings: &Settings, client: &Client) -> Outcome {
+    let money = Money::of(plan_of_tenants(client).await?);
+    let mut list = Listing::new(
+        settings.output,
+        "tenants",
+        ["tenant", "from", "user", "tier", "limit", "amount", "labels"],
+    );
+    let (labels, mut labelled) = (label::of_all(client).await?, Vec::new());
+    let (mut after, mut generation, mut planned) = (String::new(), None, Vec::new());
+    loop {
+        let page = client.tenants_page(&after).await;
+        let page = page.map_err(|error| calls::failure("tenant list", error))?;
+        // Use the generation of the first page. A later generation may have changes that earlier pages lack.
+        let generation = *generation.get_or_insert(page.generation);
+        for (entry, from) in in_force(&page.tenants, money.plan(), &labels, &after, &page.next) {
+            let labels = labels.get(&entry.tenant).map_or(&[][..], Vec::as_slice);
+            // The list has only the records that a command has set, as in the first release.
+            if settings.output.is_json() && from != FROM_COMMAND {
+                let others = if from == FROM_PLAN { &mut planned } else { &mut labelled };
+                others.push(Value::from(entry_document(&entry, labels)));
+                continue;
+            }
+            let rows = once_with(|| entry_rows(&entry, &money)).flatten();
+            let of_tenant = |[user, tier, limit, amount]: [String; 4]| {
+                [name(&entry.tenant), from.to_owned(), user, tier, limit, amount, labels_text(labels)]
+            };
+            list.add(|| entry_document(&entry, labels).into(), rows.map(of_tenant));
+        }
+        after = page.next;
+        if !list.end_page()? || after.is_empty() {
+            let about = Map::from_iter([
+                ("generation".to_owned(), generation.into()),
+                ("plan_tenants".to_owned(), planned.into()),
+                ("labelled_tenants".to_owned(), labelled.into()),
+            ]);
+            return list.end(about, "no tenant has a record\n", "");
+        }
+    }
+}
+
+/// The plan in force; `None` if there is none, or if a newer release wrote it.
+async fn plan_of_tenants(client: &Client) -> Outcome<Option<Plan>> {
+    let document = match client.plan(None).await {
+        Err(CallError::Rejected(no)) if no.reason == ErrorReason::NotFound => return Ok(None),
+        answer => answer.map_err(|error| calls::failure("tenant list", error))?.document,
+    };
+    let plan = Plan::parse(&document).ok();
+    if plan.is_none() {
+        eprintln!(
+            "holdfast: this version of the program cannot read the plan in force, so its tenants are missing"
+        );
+    }
+    Ok(plan)
+}
+
+/// The records in force on a page, by tenant. `set` are those that commands have set; each replaces the plan's. The page begins after
+/// the tenant `after` and ends with the tenant `last`, which is empty on the last page.
+fn in_force(
+    set: &[v1::TenantEntry],
+    plan: Option<&Plan>,
+    labels: &BTreeMap<String, Vec<v1::Label>>,
+    after: &str,
+    last: &str,
+) -> Vec<(v1::TenantEntry, &'static str)> {
+    let end = if last.is_empty() { Bound::Unbounded } else { Bound::Included(last) };
+    let planned =
+        plan.into_iter().flat_map(|plan| plan.tenants.range::<str, _>((Bound::Excluded(after), end)));
+    let of_plan = planned.map(|(tenant, record)| {
+        let entry = v1::TenantEntry { tenant: tenant.to_string(), record: Some(record.into()) };
+        (entry.tenant.clone(), (entry, FROM_PLAN))
+    });
+    let set = set.iter().map(|entry| (entry.tenant.clone(), (entry.clone(), FROM_COMMAND)));
+    let labelled = labels.range::<str, _>((Bound::Excluded(after), end)).map(|(tenant, _)| {
+        (tenant.clone(), (v1::TenantEntry { tenant: tenant.clone(), record: None }, FROM_LABELS))
+    });
+    labelled.chain(of_plan).chain(set).collect::<BTreeMap<_, _>>().into_values().collect()
+}
+
+/// A record and the labels of its tenant as a JSON document.
+pub fn entry_document(entry: &v1::TenantEntry, labels: &[v1::Label]) -> Map<String, Value> {
+    let record = entry.record.clone().unwrap_or_default();
+    let users: Map<String, Value> =
+        record.users.iter().map(|user| (user.user.clone(), overrides_document(&user.overrides))).collect();
+    let mut document = Map::from_iter([
+        ("tenant".into(), entry.tenant.clone().into()),
+        ("tier".into(), record.tier.into()),
+        ("limits".into(), overrides_document(&record.overrides)),
+        ("users".into(), users.into()),
+    ]);
+    put_labels(&mut document, labels);
+    document
+}
+
+/// Values by limit: an amount, an object with amount and burst, or null for unlimited. All keys are limits, so a plain amount
+/// over 2^53 has no `_str` key beside it.
+fn overrides_document(overrides: &[v1::LimitOverride]) -> Value {
+    let mut object = Map::new();
+    for one in overrides {
+        match &one.rule {
+            Some(v1::limit_override::Rule::Amount(amount)) if amount.burst.is_none() => {
+                object.insert(one.limit.clone(), amount.amount.into());
+            }
+            Some(v1::limit_override::Rule::Amount(amount)) => {
+                let mut both = Map::new();
+                put_u64(&mut both, "amount", amount.amount);
+                put_u64(&mut both, "burst", amount.burst.unwrap_or_default());
+                object.insert(one.limit.clone(), both.into());
+            }
+            _ => drop(object.insert(one.limit.clone(), Value::Null)),
+        }
+    }
+    object.into()
+}
+
+/// Records as text.
+pub fn entries_text(entries: &[v1::TenantEntry], money: &Money) -> String {
+    let mut rows = Rows::new(["tenant", "user", "tier", "limit", "amount"]);
+    for entry in entries {
+        for [user, tier, limit, amount] in entry_rows(entry, money) {
+            rows.add([name(&entry.tenant), user, tier, limit, amount]);
+        }
+    }
+    rows.text()
+}
+
+/// User, tier, limit and amount of each row; one row if the record sets no amounts.
+fn entry_rows(entry: &v1::TenantEntry, money: &Money) -> Vec<[String; 4]> {
+    let record = entry.record.clone().unwrap_or_default();
+    let tier = record.tier.unwrap_or_default();
+    let of_tenant = record.overrides.iter().map(|one| (String::new(), one));
+    let of_users = record.users.iter().flat_map(|user| {
+        let user_name = name(&user.user);
+        user.overrides.iter().map(move |one| (user_name.clone(), one))
+    });
+    let rows = of_tenant.chain(of_users);
+    let mut rows: Vec<[String; 4]> = rows
+        .map(|(user, one)| {
+            [user, tier.clone(), one.limit.clone(), override_text(&one.limit, override_in(one), money)]
+        })
+        .collect();
+    if rows.is_empty() {
+        rows.push([String::new(), tier, String::new(), String::new()]);
+    }
+    rows
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn case_131_the_plans_tenants_are_listed_unless_a_command_has_set_their_record() {
+        let plan = "schema: admissionBudget.v1\nroutes:\n  - name: chat\nlimits:\n  \
+                    qps: { scope: tenant, unit: requests, bucket: { amount: 5 } }\n\
+                    tiers: { big: { limits: { qps: 10 } } }\n\
+                    tenants: { beta: { tier: big }, acme: { tier: big } }\n";
+        let plan = Plan::parse(plan).unwrap();
+        let set = |tenant: &str| v1::TenantEntry { tenant: tenant.into(), record: Some(Default::default()) };
+        let records = in_force(&[set("beta"), set("zeta")], Some(&plan), &BTreeMap::new(), "", "");
+        let shown = |records: &[(v1::TenantEntry, &'static str)]| {
+            records.iter().map(|(entry, from)| format!("{} {from}", entry.tenant)).collect::<Vec<_>>()
+        };
+        assert_eq!(shown(&records), ["acme plan", "beta record", "zeta record"]);
+        assert_eq!(shown(&in_force(&[set("aaa")], Some(&plan), &BTreeMap::new(), "", "aaa")), ["aaa record"]);
+        assert_eq!(
+            shown(&in_force(&[], Some(&plan), &BTreeMap::new(), "aaa", "")),
+            ["acme plan", "beta plan"]
+        );
+        let tier = |at: usize| records[at].0.record.as_ref().unwrap().tier.clone();
+        assert_eq!((tier(0), tier(1)), (Some("big".into()), None));
+    }
+}

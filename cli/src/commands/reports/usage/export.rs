@@ -1,0 +1,250 @@
+//! `holdfast usage export`: rows to standard output, to a file or into PostgreSQL.
+
+use std::convert::Infallible;
+use std::io::{IsTerminal, Write};
+use std::path::Path;
+
+use holdfast_client::{Client, v1};
+use indicatif::ProgressBar;
+use serde_json::{Map, json};
+
+use super::selection::{Selection, unknown_names};
+use crate::calls;
+use crate::commands::cluster::snapshot::put_in_place;
+use crate::commands::warnings;
+use crate::export::postgres::{Address, Export, Table};
+use crate::export::{Cursor, Exported, Focus, Layout, Pages};
+use crate::failure::{Failure, Outcome};
+use crate::output::{self, counted, put_u64};
+use crate::settings::Settings;
+use crate::stopping::signalled;
+
+/// Options of `usage export`.
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    /// A new file, or a database: postgres://USER@HOST/DATABASE, with its password in PGPASSWORD [default: standard output]
+    #[arg(long, value_name = "FILE|URL", value_parser = secret)]
+    to: Option<Secret>,
+    /// Taken only to refuse it, since the parser's own error would show the password of a URL.
+    #[arg(hide = true, value_parser = secret)]
+    stray: Vec<Secret>,
+    /// The format [default: csv for a file whose name ends in .csv, else jsonl]
+    #[arg(long, value_enum)]
+    format: Option<Format>,
+    /// Continue after an earlier export, with the cursor that it has printed
+    #[arg(long, value_name = "CURSOR")]
+    after: Option<Cursor>,
+    /// For jsonl: also write what each row has booked on each total
+    #[arg(long)]
+    legs: bool,
+    /// For focus: who provides and charges the usage, for example your platform team [default: Holdfast]
+    #[arg(long, value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    provider: Option<String>,
+    /// For a database: the table, perhaps after its schema and a dot [default: holdfast_usage]
+    #[arg(long, value_name = "NAME")]
+    table: Option<Table>,
+    /// For a database: keep running and add new rows as they come; wait if the database or the cluster is away
+    #[arg(long)]
+    follow: bool,
+    #[command(flatten)]
+    selection: Selection,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+enum Format {
+    /// One JSON document a line
+    Jsonl,
+    /// One column for each column of the record
+    Csv,
+    /// CSV in the columns of FOCUS 1.2; only rows with usage
+    Focus,
+}
+
+/// Text that may have a password.
+#[derive(Clone)]
+struct Secret(String);
+
+impl std::fmt::Debug for Secret {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Secret")
+    }
+}
+
+fn secret(text: &str) -> Result<Secret, Infallible> {
+    Ok(Secret(text.to_owned()))
+}
+
+/// Also true of a mistyped URL, which must not become the name of a file.
+fn is_for_a_database(to: &str) -> bool {
+    ["://", "postgres:", "postgresql:", "password="].iter().any(|part| to.contains(part))
+}
+
+enum Target<'a> {
+    Stream(Option<&'a Path>, Layout),
+    Database(Box<Address>),
+}
+
+impl Args {
+    /// Where the rows go. An option that has no effect there is an error.
+    fn target(&self) -> Outcome<Target<'_>> {
+        if !self.stray.is_empty() {
+            return Err(Failure::usage(
+                "usage export takes only options: name the file or the database with --to",
+            ));
+        }
+        let to = self.to.as_ref().map(|to| to.0.as_str());
+        let url = to.filter(|to| is_for_a_database(to));
+        let by_name = if to.is_some_and(|to| to.to_lowercase().ends_with(".csv")) {
+            Format::Csv
+        } else {
+            Format::Jsonl
+        };
+        let format = url.is_none().then(|| self.format.unwrap_or(by_name));
+        for (is_wrong, option, place) in [
+            (self.follow && url.is_none(), "--follow", "a database"),
+            (self.table.is_some() && url.is_none(), "--table", "a database"),
+            (self.format.is_some() && url.is_some(), "--format", "files"),
+            (self.after.is_some() && url.is_some(), "--after", "files: a database keeps its own cursor"),
+            (
+                self.selection.since.is_some() && url.is_some(),
+                "--since",
+                "files: give a database a fixed start with --from",
+            ),
+            (self.legs && format != Some(Format::Jsonl), "--legs", "the format jsonl"),
+            (self.provider.is_some() && format != Some(Format::Focus), "--provider", "the format focus"),
+        ] {
+            if is_wrong {
+                return Err(Failure::usage(format!("{option} is only for {place}")));
+            }
+        }
+        if let Some(url) = url {
+            let address = Address::read(url, |name| std::env::var(name).ok());
+            return address.map(|address| Target::Database(Box::new(address)));
+        }
+        let layout = match format {
+            Some(Format::Csv) => Layout::Csv,
+            Some(Format::Focus) => Layout::Focus(Focus::new(
+                self.provider.as_deref().unwrap_or("Holdfast"),
+                self.selection.zone.clone(),
+            )),
+            _ => Layout::JsonLines,
+        };
+        Ok(Target::Stream(to.filter(|to| *to != "-").map(Path::new), layout))
+    }
+}
+
+/// Exports, and says how many rows and with which cursor.
+pub async fn run(settings: &Settings, args: Args) -> Outcome {
+    let target = args.target()?;
+    let client = calls::client(settings)?;
+    let selection = args.selection.read(&client).await?;
+    let warnings = unknown_names(&client, &selection, &[]).await;
+    warnings::write(settings, &warnings);
+    let request = v1::ListUsageRequest {
+        selection: Some(selection),
+        after: args.after.map(|cursor| cursor.0),
+        whole: args.legs,
+        ..Default::default()
+    };
+    let is_stdout = matches!(target, Target::Stream(None, _));
+    let keeps_no_cursor = matches!(target, Target::Stream(..));
+    let is_in_the_way = is_stdout && std::io::stdout().is_terminal();
+    let bar = if is_in_the_way { ProgressBar::hidden() } else { super::progress("exporting") };
+    let mut exported = Exported::new(args.after, bar);
+    let place = match target {
+        Target::Stream(None, layout) => {
+            let copied = copy(&client, request, layout, &mut exported, output::write).await;
+            // Nobody knows how much a reader that has closed its end has read, so it gets no cursor.
+            if !copied.map_err(|failure| with_cursor(failure, &exported))? {
+                return Ok(());
+            }
+            "standard output".to_owned()
+        }
+        Target::Stream(Some(path), layout) => {
+            to_file(&client, request, layout, &mut exported, path).await?;
+            path.display().to_string()
+        }
+        Target::Database(address) => {
+            let table = args.table.clone().unwrap_or_default();
+            let export =
+                Export { client: &client, request, address: &address, table: &table, follow: args.follow };
+            tokio::select! {
+                outcome = export.run(&mut exported, settings.output.is_json()) => outcome?,
+                Ok(_) = signalled(), if args.follow => {}
+            }
+            format!("table {table} at {address}")
+        }
+    };
+    let (rows, cursor) = exported.finish();
+    let mut document = Map::from_iter([("to".to_owned(), json!(place))]);
+    put_u64(&mut document, "rows", rows);
+    document.insert("cursor".into(), json!(cursor.map(|cursor| cursor.to_string())));
+    warnings::put(&mut document, &warnings);
+    let next = cursor.filter(|_| keeps_no_cursor).map(|cursor| format!("; continue with --after {cursor}"));
+    let text = format!("{} to {place}{}\n", counted(rows as usize, "row"), next.unwrap_or_default());
+    match (is_stdout, settings.output.is_json()) {
+        (true, true) => eprintln!("{}", json!(document)),
+        (true, false) => eprint!("{text}"),
+        (false, _) => settings.output.show(&document.into(), || text)?,
+    }
+    Ok(())
+}
+
+/// Tells how to go on after the rows that standard output has got.
+fn with_cursor(mut failure: Failure, exported: &Exported) -> Failure {
+    if let Some(cursor) = exported.cursor.filter(|_| exported.rows > 0) {
+        failure.problem += &format!("; the export is incomplete, and the rest follows with --after {cursor}");
+    }
+    failure
+}
+
+/// Hands all rows to `write`, page by page. False: `write` wants no more.
+async fn copy(
+    client: &Client,
+    request: v1::ListUsageRequest,
+    mut layout: Layout,
+    exported: &mut Exported,
+    mut write: impl FnMut(&[u8]) -> Outcome<bool>,
+) -> Outcome<bool> {
+    let mut pages = Pages::read(client, request, false);
+    let mut bytes = Vec::new();
+    layout.header(&mut bytes);
+    while let Some(page) = pages.next().await? {
+        let rows = page.rows.iter().filter(|row| layout.add(&mut bytes, row)).count();
+        if !write(&bytes)? {
+            return Ok(false);
+        }
+        bytes.clear();
+        exported.add(rows as u64, &page);
+    }
+    write(&bytes)
+}
+
+/// The file gets its name when it is whole and synced. Until then its name ends in `.partial`.
+async fn to_file(
+    client: &Client,
+    request: v1::ListUsageRequest,
+    layout: Layout,
+    exported: &mut Exported,
+    path: &Path,
+) -> Outcome {
+    if path.symlink_metadata().is_ok() {
+        let exists = Failure::failed(format!("{} exists already, and nothing was changed", path.display()));
+        return Err(exists.advise("Give another name, or remove the file first."));
+    }
+    let cannot =
+        |error: &dyn std::fmt::Display| Failure::failed(format!("cannot write {}: {error}", path.display()));
+    let name = path.file_name().ok_or_else(|| cannot(&"it is not the name of a file"))?;
+    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let prefix = format!("{}.", name.to_string_lossy());
+    let partial = tempfile::Builder::new().prefix(&prefix).suffix(".partial").tempfile_in(folder);
+    let mut partial = partial.map_err(|error| cannot(&error))?;
+    let write = |bytes: &[u8]| partial.write_all(bytes).map(|()| true).map_err(|error| cannot(&error));
+    tokio::select! {
+        biased;
+        Ok(signal) = signalled() => return Err(cannot(&format!("stopped by {signal}"))),
+        copied = copy(client, request, layout, exported, write) => copied?,
+    };
+    partial.as_file().sync_all().map_err(|error| cannot(&error))?;
+    put_in_place(partial, folder, path).map_err(|error| cannot(&error))
+}

@@ -1,0 +1,243 @@
+//! `holdfast tenant webhook` and `holdfast webhook`: URLs that receive the events of a tenant, or of the whole platform.
+
+use std::iter::once_with;
+use std::path::{Path, PathBuf};
+
+use holdfast_client::{Client, new_webhook_secret, read_webhook_secret};
+use holdfast_ledger::command::SetWebhook;
+use holdfast_ledger::ids::TenantId;
+use holdfast_ledger::webhook::{Webhook, WebhookSecret, WebhookUrl};
+use holdfast_proto::json::{webhook_document, webhook_format};
+use holdfast_proto::v1;
+use serde_json::{Map, Value};
+
+use crate::calls::{self, named_actor};
+use crate::commands::limits::plan::read_document;
+use crate::failure::{Failure, Outcome};
+use crate::listing::Listing;
+use crate::output::{Rows, grouped, put_u64};
+use crate::settings::Settings;
+use crate::show::{instant, name};
+
+/// Commands on webhooks.
+#[derive(Debug, clap::Subcommand)]
+pub enum Command {
+    /// Send a tenant's events to a URL from now on, signed (see docs/guides/webhooks.md)
+    Set {
+        /// The tenant
+        tenant: TenantId,
+        #[command(flatten)]
+        receiver: Receiver,
+    },
+    /// Show a tenant's webhook and how many events wait for delivery
+    Get {
+        /// The tenant
+        tenant: TenantId,
+    },
+    /// Stop sending a tenant's events
+    Remove {
+        /// The tenant
+        tenant: TenantId,
+    },
+    /// List all webhooks and how many events wait for delivery
+    List,
+}
+
+/// Commands on the webhook of the platform.
+#[derive(Debug, clap::Subcommand)]
+pub enum PlatformCommand {
+    /// Send the events of all tenants, groups and global limits to a URL from now on (see docs/guides/webhooks.md)
+    Set(Receiver),
+    /// Show the platform's webhook and how many events wait for delivery
+    Get,
+    /// Stop sending the platform's events. The webhooks of tenants stay
+    Remove,
+}
+
+/// Where events go.
+#[derive(Debug, clap::Args)]
+pub struct Receiver {
+    /// The URL, http or https
+    #[arg(long, required_unless_present = "url_file", conflicts_with = "url_file")]
+    url: Option<String>,
+    /// File with the URL, for one that is a secret; - is standard input
+    #[arg(long, value_name = "FILE")]
+    url_file: Option<PathBuf>,
+    /// The form of the messages [default: slack for Slack's own addresses, else standard]
+    #[arg(long, value_enum)]
+    format: Option<Format>,
+    /// File with the secret: whsec_ and base64, or the plain bytes [default: a new secret, which is printed once]
+    #[arg(long, value_name = "FILE")]
+    secret_file: Option<PathBuf>,
+}
+
+#[derive(Clone, Copy, Debug, clap::ValueEnum)]
+enum Format {
+    /// Every event as signed JSON, for a program
+    Standard,
+    /// Alerts as text, for people
+    Slack,
+}
+
+impl Receiver {
+    /// The webhook, and the text of a new secret that the receiver needs.
+    fn read(self) -> Outcome<(Webhook, Option<String>)> {
+        let (flag, text) = match self.url_file {
+            Some(file) => ("--url-file: the URL", read_document(&file)?.trim().to_owned()),
+            None => ("--url", self.url.unwrap_or_default()),
+        };
+        let url = WebhookUrl::new(&text).map_err(|error| Failure::usage(format!("{flag} {error}")))?;
+        let url = match self.format {
+            Some(Format::Slack) => url.for_slack(),
+            Some(Format::Standard) if url.is_slack() => {
+                return Err(Failure::usage("this URL takes only Slack's form; leave out --format"));
+            }
+            Some(Format::Standard) | None => url,
+        };
+        let (secret, made) = match self.secret_file {
+            Some(file) => (read_secret(&file)?, None),
+            None => {
+                let (secret, text) = new_webhook_secret();
+                // Slack checks no signature.
+                (secret, Some(text).filter(|_| !url.is_slack()))
+            }
+        };
+        Ok((Webhook { url, secret }, made))
+    }
+}
+
+/// Runs the command.
+pub async fn run(settings: &Settings, client: &Client, command: Command) -> Outcome {
+    match command {
+        Command::Set { tenant, receiver } => {
+            let (webhook, made) = receiver.read()?;
+            set(settings, client, tenant, Some(webhook), made).await
+        }
+        Command::Remove { tenant } => set(settings, client, tenant, None, None).await,
+        Command::Get { tenant } => get(settings, client, &tenant).await,
+        Command::List => list(settings, client).await,
+    }
+}
+
+/// Runs a command on the webhook of the platform.
+pub async fn run_for_platform(settings: &Settings, command: PlatformCommand) -> Outcome {
+    let tenant = TenantId::platform();
+    let command = match command {
+        PlatformCommand::Set(receiver) => Command::Set { tenant, receiver },
+        PlatformCommand::Get => Command::Get { tenant },
+        PlatformCommand::Remove => Command::Remove { tenant },
+    };
+    run(settings, &calls::client(settings)?, command).await
+}
+
+/// The name of a command, for its errors.
+fn command_name(tenant: &TenantId, verb: &str) -> String {
+    format!("{}webhook {verb}", if tenant.is_platform() { "" } else { "tenant " })
+}
+
+async fn set(
+    settings: &Settings,
+    client: &Client,
+    tenant: TenantId,
+    webhook: Option<Webhook>,
+    made: Option<String>,
+) -> Outcome {
+    let actor = named_actor()?;
+    let what = command_name(&tenant, if webhook.is_some() { "set" } else { "remove" });
+    let set = SetWebhook { tenant, webhook, actor };
+    let answer = client.set_webhook(&set).await.map_err(|error| calls::failure(&what, error))?;
+    let mut object = Map::new();
+    object.insert("changed".into(), answer.changed.into());
+    put_u64(&mut object, "revision", answer.revision);
+    if let Some(secret) = &made {
+        object.insert("secret".into(), secret.clone().into());
+    }
+    settings.output.show(&Value::from(object), || {
+        let tenant = if set.tenant.is_platform() { "the platform" } else { set.tenant.as_str() };
+        let done = match (set.webhook.is_some(), answer.changed) {
+            (true, true) if set.webhook.as_ref().is_some_and(|webhook| webhook.url.is_slack()) => {
+                format!("webhook set; alerts of {tenant} are sent there from now on, a greeting first\n")
+            }
+            (true, true) => {
+                format!("webhook set; events of {tenant} are sent there from now on, WEBHOOK_SET first\n")
+            }
+            (true, false) => "nothing changed: the webhook was set already\n".to_owned(),
+            (false, true) => format!("webhook removed; events of {tenant} are no longer sent\n"),
+            (false, false) => format!("nothing changed: {tenant} has no webhook\n"),
+        };
+        match &made {
+            Some(secret) => format!("{done}secret: {secret}\nKeep it: it is not shown again.\n"),
+            None => done,
+        }
+    })
+}
+
+async fn get(settings: &Settings, client: &Client, tenant: &TenantId) -> Outcome {
+    let answer = client.webhooks(Some(tenant.as_str())).await;
+    let answer = answer.map_err(|error| calls::failure(&command_name(tenant, "get"), error))?;
+    let Some(entry) = answer.webhooks.first() else {
+        let owner = if tenant.is_platform() { "the platform".to_owned() } else { format!("tenant {tenant}") };
+        return Err(Failure::failed(format!("{owner} has no webhook")));
+    };
+    settings.output.show(&webhook_document(entry), || {
+        let mut rows = Rows::new(["webhook", "value"]);
+        for (name, value) in facts(entry) {
+            rows.add_fact(name, value);
+        }
+        rows.text()
+    })
+}
+
+async fn list(settings: &Settings, client: &Client) -> Outcome {
+    let titles = ["tenant", "url", "delivered", "waiting", "since", "failures", "problem"];
+    let mut list = Listing::new(settings.output, "webhooks", titles);
+    let mut after = String::new();
+    loop {
+        let page = client.webhooks_page(None, &after).await;
+        let page = page.map_err(|error| calls::failure("tenant webhook list", error))?;
+        for entry in &page.webhooks {
+            list.add(|| webhook_document(entry), once_with(|| row(entry)));
+        }
+        after = page.next;
+        if !list.end_page()? || after.is_empty() {
+            return list.end(Map::new(), "no tenant has a webhook\n", "");
+        }
+    }
+}
+
+fn row(entry: &v1::WebhookEntry) -> [String; 7] {
+    [
+        name(&entry.tenant),
+        entry.url.clone(),
+        grouped(entry.cursor),
+        grouped(entry.waiting),
+        entry.waiting_since_ms.map(instant).unwrap_or_default(),
+        grouped(entry.failures.into()),
+        entry.problem.clone().unwrap_or_default(),
+    ]
+}
+
+fn facts(entry: &v1::WebhookEntry) -> Vec<(&'static str, String)> {
+    let mut facts = vec![
+        ("tenant", entry.tenant.clone()),
+        ("url", entry.url.clone()),
+        ("format", webhook_format(entry).to_owned()),
+        ("secret's fingerprint", entry.secret_fingerprint.clone()),
+        ("set", format!("{} by {}", instant(entry.set_at_ms), entry.actor)),
+        ("delivered up to", grouped(entry.cursor)),
+        ("waiting", grouped(entry.waiting)),
+    ];
+    if let Some(since_ms) = entry.waiting_since_ms {
+        facts.push(("since", instant(since_ms)));
+    }
+    if let Some(problem) = &entry.problem {
+        facts.push(("failed attempts", grouped(entry.failures.into())));
+        facts.push(("last problem", problem.clone()));
+    }
+    facts
+}
+
+fn read_secret(file: &Path) -> Outcome<WebhookSecret> {
+    let secret = read_webhook_secret(read_document(file)?.trim());
+    secret.map_err(|problem| Failure::usage(format!("{}: {problem}", file.display())))
+}
