@@ -48,9 +48,9 @@ fn end_at_panic() {
 
 fn main() -> ExitCode {
     end_at_panic();
-    let args::Cli { global, command } = args::Cli::read();
+    let args::Cli { global, command: (name, matches) } = args::Cli::read();
     let (outcome, is_json) = match Settings::resolve(&global) {
-        Ok(settings) => (commands::run(&settings, command), settings.output.is_json()),
+        Ok(settings) => (commands::run(&settings, &name, &matches), settings.output.is_json()),
         Err(failure) => (Err(failure), global.is_json()),
     };
     match outcome {

@@ -9,6 +9,7 @@ mod company;
 mod cost;
 mod gateway;
 mod gateway_killed;
+mod help;
 mod history;
 mod import;
 mod keys;

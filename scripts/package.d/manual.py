@@ -14,7 +14,8 @@ def pages(program, version, epoch):
         words = open_commands.pop()
         help_text = ask(program, *words, "--help")
         about, sections = read(help_text)
-        open_commands += [(*words, name) for name, _ in sections.get("Commands", []) if name != "help"]
+        listed = [name for name, _ in sections.get("Commands", [])]
+        open_commands += [(*words, name) for name in listed if name.islower() and name != "help"]
         name = "-".join(("holdfast", *words))
         yield Item(f"/usr/share/man/man1/{name}.1.gz", gzipped(page(name, about, sections, version, epoch).encode()))
 
@@ -50,6 +51,9 @@ def page(name, about, sections, version, epoch):
     for title, items in sections.items():
         lines.append(f".SH {title.upper()}")
         for term, description in items:
+            if title == "Commands" and not term.islower():
+                lines.append(f".SS {plain(term)}")
+                continue
             lines += [".TP", f".B {plain(term)}"]
             text = "\n".join(description).strip()
             lines += [plain(line) if line else ".IP" for line in re.sub(r"\n(?=- )", "\n\n", text).splitlines()]

@@ -1,4 +1,32 @@
-//! The commands, one file each, in a folder for each topic. [`Command`] lists them with their help.
+//! The commands. Each folder is a group of the help, and has a file or a folder for each of its commands.
+
+/// The table of a group, in its `mod.rs`: the title, and for each command its help and `MODULE(TYPE) RUNNER`.
+///
+/// The module gives the command its name, and has `run(&Settings, TYPE)`. The type is `Args`, or `Command` for a command with
+/// subcommands. The runner is one of the functions `as_*` below.
+macro_rules! group {
+    ($title:literal: $(#[doc = $about:literal] $module:ident($type:ident) $runner:ident,)+) => {
+        /// The commands of this folder.
+        pub const GROUP: super::Group = super::Group {
+            title: $title,
+            entries: &[$(super::Entry {
+                module: stringify!($module),
+                about: $about,
+                define: group!(@define $module $type),
+                run: |settings, matches| super::$runner(settings, $module::run(settings, super::read(matches)?)),
+            }),+],
+        };
+    };
+    (@define $module:ident Args) => {
+        <$module::Args as clap::Args>::augment_args
+    };
+    (@define $module:ident Command) => {
+        |command| {
+            let command = command.subcommand_required(true).arg_required_else_help(true);
+            <$module::Command as clap::Subcommand>::augment_subcommands(command)
+        }
+    };
+}
 
 pub mod access;
 mod choices;
@@ -14,89 +42,91 @@ mod warnings;
 
 use std::pin::Pin;
 
+use clap::{ArgMatches, FromArgMatches};
 use tokio::runtime::Builder;
 
-use crate::args::Command;
 use crate::failure::{Failure, Kind, Outcome};
 use crate::roll_call;
 use crate::settings::Settings;
 
-/// Runs the command. If no member could decide, finds out whether the cluster has no quorum.
-pub fn run(settings: &Settings, command: Command) -> Outcome {
-    // The commands listed here ask every member themselves, or run a part of a cluster.
-    let calls_the_cluster = !matches!(
-        command,
-        Command::Status(_)
-            | Command::Doctor(_)
-            | Command::Audit(_)
-            | Command::Dev(_)
-            | Command::Serve(_)
-            | Command::Gateway(_)
-            | Command::StandIn(_)
-    );
-    match run_one(settings, command) {
-        Err(failure) if calls_the_cluster && matches!(failure.kind, Kind::Unavailable | Kind::Unknown) => {
-            wait(async { Err(roll_call::explain(settings, failure).await) })
-        }
-        outcome => outcome,
+/// All groups, in the order of the help.
+pub const GROUPS: &[Group] = &[
+    run::GROUP,
+    limits::GROUP,
+    access::GROUP,
+    reports::GROUP,
+    corrections::GROUP,
+    reservation::GROUP,
+    cluster::GROUP,
+];
+
+/// The commands for one kind of task.
+pub struct Group {
+    /// The title in the help. It begins with the name of the folder.
+    pub title: &'static str,
+    /// The commands, in the order of the help.
+    pub entries: &'static [Entry],
+}
+
+/// One command.
+pub struct Entry {
+    module: &'static str,
+    about: &'static str,
+    define: fn(clap::Command) -> clap::Command,
+    run: fn(&Settings, &ArgMatches) -> Outcome,
+}
+
+impl Entry {
+    /// What a user types.
+    pub fn name(&self) -> &'static str {
+        // The only name of two words. clap wants a static text.
+        if self.module == "stand_in" { "stand-in" } else { self.module }
+    }
+
+    /// The command with its options and its help.
+    pub fn command(&self) -> clap::Command {
+        (self.define)(clap::Command::new(self.name())).about(self.about.trim()).long_about(None)
     }
 }
 
-fn run_one(settings: &Settings, command: Command) -> Outcome {
-    match command {
-        Command::Dev(args) => wait(run::dev::run(settings, args)),
-        // A node makes its own runtimes.
-        Command::Serve(args) => run::serve::run(settings, args),
-        Command::Gateway(args) => wait(run::gateway::run(settings, args)),
-        Command::StandIn(args) => wait(run::stand_in::run(args)),
-        Command::Plan(command) => wait(limits::plan::run(settings, command)),
-        Command::Prices(command) => limits::prices::run(settings, command),
-        Command::Import(command) => wait(limits::import::run(settings, command)),
-        Command::Limit(command) => wait(limits::limit::run(settings, command)),
-        Command::Explain(args) => wait(limits::explain::run(settings, args)),
-        Command::Tenant(command) => wait(limits::tenant::run(settings, command)),
-        Command::Webhook(command) => wait(reports::webhook::run_for_platform(settings, command)),
-        Command::Key(command) => wait(access::key::run(settings, command)),
-        Command::Cert(command) => access::cert::run(settings, command),
-        Command::History(args) => wait(reports::history::run(settings, args)),
-        Command::Reserve(args) => wait(reservation::reserve::run(settings, args)),
-        Command::Start(args) => wait(reservation::start::run(settings, args)),
-        Command::Renew(args) => wait(reservation::renew::run(settings, args)),
-        Command::Settle(args) => wait(reservation::settle::run(settings, args)),
-        Command::Correct(args) => wait(reservation::correct::run(settings, args)),
-        Command::Release(args) => wait(reservation::release::run(settings, args)),
-        Command::Get(args) => wait(reservation::get::run(settings, args)),
-        Command::Unknown(command) => wait(corrections::unknown::run(settings, command)),
-        Command::Report(args) => wait(reservation::report::run(settings, args)),
-        Command::Reservations(args) => wait(reservation::reservations::run(settings, args)),
-        Command::Disputed(command) => wait(corrections::disputed::run(settings, command)),
-        Command::Route(command) => wait(limits::route::run(settings, command)),
-        Command::Shard(command) => wait(reservation::shard::run(settings, command)),
-        Command::Quota(args) => wait(reports::quota::run(settings, args)),
-        Command::Usage(command) => wait(reports::usage::run(settings, command)),
-        Command::Top(args) => wait(reports::top::run(settings, args)),
-        Command::Adjust(args) => wait(corrections::adjust::run(settings, args)),
-        Command::Events(args) => wait(reports::events::run(settings, args)),
-        Command::Statements(args) => wait(reports::statements::run(settings, args)),
-        Command::Status(_) => wait(cluster::status::run(settings)),
-        Command::Doctor(args) => wait(cluster::doctor::run(settings, args)),
-        Command::Audit(_) => wait(cluster::audit::run(settings)),
-        Command::Member(command) => wait(cluster::member::run(settings, command)),
-        Command::Clock(command) => wait(cluster::clock::run(settings, command)),
-        Command::Snapshot(command) => cluster::snapshot::run(settings, command),
-        Command::Upgrade(command) => wait(cluster::upgrade::run(settings, command)),
-        Command::Bench(args) => wait_on_one_thread(run::bench::run(settings, args)),
-        Command::Completion(args) => run::completion::run(&args),
-    }
+/// Runs the command with this name.
+pub fn run(settings: &Settings, name: &str, matches: &ArgMatches) -> Outcome {
+    let entry = GROUPS.iter().flat_map(|group| group.entries).find(|entry| entry.name() == name);
+    (entry.ok_or_else(|| Failure::usage(format!("there is no command {name}")))?.run)(settings, matches)
+}
+
+fn read<T: FromArgMatches>(matches: &ArgMatches) -> Outcome<T> {
+    T::from_arg_matches(matches).map_err(|error| Failure::usage(error.to_string()))
+}
+
+/// Runs a command that calls the cluster. This is the usual runner.
+fn as_client(settings: &Settings, command: impl Future<Output = Outcome>) -> Outcome {
+    explained(settings, as_task(settings, command))
 }
 
 /// Runs the load of a measurement: on one thread, thousands of callers that wake each other need less CPU time.
-fn wait_on_one_thread(command: impl Future<Output = Outcome>) -> Outcome {
-    block_on(Builder::new_current_thread(), Box::pin(command))
+fn as_load(settings: &Settings, command: impl Future<Output = Outcome>) -> Outcome {
+    explained(settings, block_on(Builder::new_current_thread(), Box::pin(command)))
 }
 
-fn wait(command: impl Future<Output = Outcome>) -> Outcome {
+/// Runs a command that asks every member itself, or that runs a part of a cluster.
+fn as_task(_: &Settings, command: impl Future<Output = Outcome>) -> Outcome {
     block_on(Builder::new_multi_thread(), Box::pin(command))
+}
+
+/// For a command that needs no runtime, or makes its own.
+fn as_is(_: &Settings, outcome: Outcome) -> Outcome {
+    outcome
+}
+
+/// If no member could decide, finds out whether the cluster has no quorum.
+fn explained(settings: &Settings, outcome: Outcome) -> Outcome {
+    match outcome {
+        Err(failure) if matches!(failure.kind, Kind::Unavailable | Kind::Unknown) => {
+            as_task(settings, async { Err(roll_call::explain(settings, failure).await) })
+        }
+        outcome => outcome,
+    }
 }
 
 /// Takes any command in a box, so that the runtime's code is compiled once.

@@ -56,7 +56,8 @@ fn commands() -> Rows {
         let listed = help.lines().skip_while(|line| *line != "Commands:").skip(1);
         for line in listed.take_while(|line| line.is_empty() || line.starts_with("  ")) {
             let name = line.strip_prefix("  ").and_then(|line| line.split(' ').next()).unwrap_or("");
-            if !name.is_empty() && name != "help" {
+            // The titles of groups begin with a capital.
+            if name.starts_with(char::is_lowercase) && name != "help" {
                 open.push(words.iter().cloned().chain([name.to_owned()]).collect());
             }
         }

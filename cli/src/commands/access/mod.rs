@@ -2,3 +2,11 @@
 
 pub mod cert;
 pub mod key;
+
+group! {
+    "Access":
+    /// Create, list, rotate and remove keys: credentials of callers, gateways and operators
+    key(Command) as_client,
+    /// Make a certificate authority for a cluster; make and revoke certificates for nodes, gateways and people
+    cert(Command) as_is,
+}

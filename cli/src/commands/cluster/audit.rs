@@ -18,7 +18,7 @@ use crate::show::{Money, bytes_hex, instant};
 pub struct Args {}
 
 /// Asks every member. Fails if one finds a violation, does not answer, or has another digest at the same revision.
-pub async fn run(settings: &Settings) -> Outcome {
+pub async fn run(settings: &Settings, _: Args) -> Outcome {
     let client = calls::client(settings)?;
     let list = client.members().await.map_err(|error| calls::failure("members", error))?;
     // An audit reads the whole ledger, so each member gets the whole deadline.

@@ -8,3 +8,21 @@ mod programs;
 pub mod snapshot;
 pub mod status;
 pub mod upgrade;
+
+group! {
+    "Cluster":
+    /// Show the state of every member: role, term, log, lag and clock
+    status(Args) as_task,
+    /// Check a running cluster and its gateways, and say what to do about each finding
+    doctor(Args) as_task,
+    /// Check the accounts on every member, and compare the members' digests
+    audit(Args) as_task,
+    /// List the members of the cluster; add, promote, remove and replace them
+    member(Command) as_client,
+    /// Confirm the members' clocks after a large step
+    clock(Command) as_client,
+    /// Take backups of the ledger, check them, and begin a new cluster with one
+    snapshot(Command) as_is,
+    /// Show the state of an upgrade, and finish it: put the rules of the newer release in force
+    upgrade(Command) as_client,
+}

@@ -21,7 +21,7 @@ const LEDGER_AHEAD_MS: u64 = 10_000;
 pub struct Args {}
 
 /// Asks every member and shows one row for each.
-pub async fn run(settings: &Settings) -> Outcome {
+pub async fn run(settings: &Settings, _: Args) -> Outcome {
     let call = RollCall::take(settings).await?;
     let last = call.present().map(|(_, present)| present.status.last_index).max();
     let notes = notes(&call);

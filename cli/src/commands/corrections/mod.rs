@@ -4,5 +4,15 @@ pub mod adjust;
 pub mod disputed;
 pub mod unknown;
 
+group! {
+    "Corrections":
+    /// Adjust an account by hand: grant, take, charge, correct, set usage, boost
+    adjust(Args) as_client,
+    /// List and resolve reservations with unknown usage
+    unknown(Command) as_client,
+    /// List, confirm and void disputed usage: the part of a breach that shared limits have not booked
+    disputed(Command) as_client,
+}
+
 /// Calls that a command on many entries has under way. They share log entries, and leave room for other clients.
 const CALLS_AT_ONCE: usize = 64;

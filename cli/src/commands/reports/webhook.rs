@@ -1,4 +1,4 @@
-//! `holdfast tenant webhook` and `holdfast webhook`: URLs that receive the events of a tenant, or of the whole platform.
+//! `holdfast webhook` and `holdfast tenant webhook`: URLs that receive the events of the whole platform, or of a tenant.
 
 use std::iter::once_with;
 use std::path::{Path, PathBuf};
@@ -19,9 +19,9 @@ use crate::output::{Rows, grouped, put_u64};
 use crate::settings::Settings;
 use crate::show::{instant, name};
 
-/// Commands on webhooks.
+/// Commands on the webhooks of tenants.
 #[derive(Debug, clap::Subcommand)]
-pub enum Command {
+pub enum TenantCommand {
     /// Send a tenant's events to a URL from now on, signed (see docs/guides/webhooks.md)
     Set {
         /// The tenant
@@ -45,7 +45,7 @@ pub enum Command {
 
 /// Commands on the webhook of the platform.
 #[derive(Debug, clap::Subcommand)]
-pub enum PlatformCommand {
+pub enum Command {
     /// Send the events of all tenants, groups and global limits to a URL from now on (see docs/guides/webhooks.md)
     Set(Receiver),
     /// Show the platform's webhook and how many events wait for delivery
@@ -106,28 +106,28 @@ impl Receiver {
     }
 }
 
-/// Runs the command.
-pub async fn run(settings: &Settings, client: &Client, command: Command) -> Outcome {
+/// Runs `tenant webhook`.
+pub async fn run_for_tenant(settings: &Settings, client: &Client, command: TenantCommand) -> Outcome {
     match command {
-        Command::Set { tenant, receiver } => {
+        TenantCommand::Set { tenant, receiver } => {
             let (webhook, made) = receiver.read()?;
             set(settings, client, tenant, Some(webhook), made).await
         }
-        Command::Remove { tenant } => set(settings, client, tenant, None, None).await,
-        Command::Get { tenant } => get(settings, client, &tenant).await,
-        Command::List => list(settings, client).await,
+        TenantCommand::Remove { tenant } => set(settings, client, tenant, None, None).await,
+        TenantCommand::Get { tenant } => get(settings, client, &tenant).await,
+        TenantCommand::List => list(settings, client).await,
     }
 }
 
 /// Runs a command on the webhook of the platform.
-pub async fn run_for_platform(settings: &Settings, command: PlatformCommand) -> Outcome {
+pub async fn run(settings: &Settings, command: Command) -> Outcome {
     let tenant = TenantId::platform();
     let command = match command {
-        PlatformCommand::Set(receiver) => Command::Set { tenant, receiver },
-        PlatformCommand::Get => Command::Get { tenant },
-        PlatformCommand::Remove => Command::Remove { tenant },
+        Command::Set(receiver) => TenantCommand::Set { tenant, receiver },
+        Command::Get => TenantCommand::Get { tenant },
+        Command::Remove => TenantCommand::Remove { tenant },
     };
-    run(settings, &calls::client(settings)?, command).await
+    run_for_tenant(settings, &calls::client(settings)?, command).await
 }
 
 /// The name of a command, for its errors.

@@ -20,6 +20,30 @@ use crate::failure::Outcome;
 use crate::settings::Settings;
 use crate::show::{at_ms, receipt_document, receipt_text, receipt_units, tombstone_document};
 
+group! {
+    "Reservations":
+    /// Reserve capacity
+    reserve(Args) as_client,
+    /// Mark a reservation as started and bind an operation to it
+    start(Args) as_client,
+    /// Extend the deadline of a reservation
+    renew(Args) as_client,
+    /// End a started reservation and book its usage
+    settle(Args) as_client,
+    /// Correct the usage of an estimated settlement, once
+    correct(Args) as_client,
+    /// End a reservation that was not started
+    release(Args) as_client,
+    /// Book usage that happened without a reservation, whatever is left
+    report(Args) as_client,
+    /// Show a reservation
+    get(Args) as_client,
+    /// List the reservations that are open
+    reservations(Args) as_client,
+    /// List, issue and close shards: capacity that gateways may spend while they cannot reach the cluster
+    shard(Command) as_client,
+}
+
 /// A new id: this machine's time and 80 random bits.
 pub fn new_id() -> ReservationId {
     ReservationId::from_parts(at_ms(), rand::random())

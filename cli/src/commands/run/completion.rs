@@ -1,11 +1,11 @@
 //! `holdfast completion`: a completion script for a shell.
 
-use clap::CommandFactory;
 use clap_complete::Shell;
 
 use crate::args::Cli;
 use crate::failure::Outcome;
 use crate::output::print;
+use crate::settings::Settings;
 
 /// Options of `completion`.
 #[derive(Debug, clap::Args)]
@@ -16,8 +16,8 @@ pub struct Args {
 }
 
 /// Prints the script.
-pub fn run(args: &Args) -> Outcome {
+pub fn run(_: &Settings, args: Args) -> Outcome {
     let mut script = Vec::new();
-    clap_complete::generate(args.shell, &mut Cli::command(), "holdfast", &mut script);
+    clap_complete::generate(args.shell, &mut Cli::with_commands(), "holdfast", &mut script);
     print(&String::from_utf8_lossy(&script))
 }

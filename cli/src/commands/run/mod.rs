@@ -7,3 +7,19 @@ pub mod gateway;
 mod reload;
 pub mod serve;
 pub mod stand_in;
+
+group! {
+    "Run":
+    /// Start a cluster on this machine: nodes, a gateway, a stand-in for the model, a sample plan and demo traffic
+    dev(Args) as_task,
+    /// Run one node
+    serve(Args) as_is,
+    /// Run a gateway: an HTTP proxy for a model's API and a rate limit service for Envoy
+    gateway(Args) as_task,
+    /// Run the stand-in for a model provider that `dev` puts behind its gateway
+    stand_in(Args) as_task,
+    /// Measure throughput and latency of a cluster or a gateway
+    bench(Args) as_load,
+    /// Print a completion script for a shell
+    completion(Args) as_is,
+}

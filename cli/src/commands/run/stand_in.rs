@@ -4,9 +4,11 @@ use holdfast_stand_in::StandIn;
 
 use crate::dev::StopSignal;
 use crate::failure::{Failure, Outcome};
+use crate::settings::Settings;
 
 /// Options of `stand-in`.
 #[derive(Debug, clap::Args)]
+#[command(hide = true)]
 pub struct Args {
     /// Address to listen on, HOST:PORT
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:9000")]
@@ -20,7 +22,7 @@ pub struct Args {
 }
 
 /// Serves until it is stopped.
-pub async fn run(args: Args) -> Outcome {
+pub async fn run(_: &Settings, args: Args) -> Outcome {
     let orders: serde_json::Value = serde_json::from_str(&args.orders)
         .map_err(|e| Failure::usage(format!("--orders is not JSON: {e}")))?;
     let mut stop = StopSignal::listen(args.stop_with_stdin)?;

@@ -76,7 +76,7 @@ pub struct RestoreArgs {
 /// Runs the command.
 pub fn run(settings: &Settings, command: Command) -> Outcome {
     match command {
-        Command::Save(args) => crate::commands::wait(save(settings, &args)),
+        Command::Save(args) => crate::commands::as_client(settings, save(settings, &args)),
         Command::Status(args) => status(settings, &args.file),
         Command::Restore(args) => restore(settings, args),
     }

@@ -60,7 +60,7 @@ pub enum Command {
     List,
     /// Send a tenant's events to a URL
     #[command(subcommand)]
-    Webhook(webhook::Command),
+    Webhook(webhook::TenantCommand),
 }
 
 /// Runs the command.
@@ -72,7 +72,7 @@ pub async fn run(settings: &Settings, command: Command) -> Outcome {
         Command::Rollback { tenant, to } => roll_back(settings, &client, &tenant, to).await,
         Command::Get { tenant, generation } => get(settings, &client, &tenant, generation).await,
         Command::List => list(settings, &client).await,
-        Command::Webhook(command) => webhook::run(settings, &client, command).await,
+        Command::Webhook(command) => webhook::run_for_tenant(settings, &client, command).await,
     }
 }
 
