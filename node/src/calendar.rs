@@ -11,7 +11,7 @@ use jiff::civil::Date;
 use jiff::tz::TimeZone;
 use jiff::{Span, Timestamp};
 
-use crate::raft::limits::{EPOCH_BOUNDS_PER_ENTRY_MAX, EPOCHS_AHEAD};
+use crate::limits::raft::{EPOCH_BOUNDS_PER_ENTRY_MAX, EPOCHS_AHEAD};
 
 /// Why no bounds can be computed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

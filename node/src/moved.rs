@@ -2,7 +2,8 @@
 
 use openraft_rt::AsyncRuntime;
 
-use crate::raft::{DiskUsage, NodeHandle};
+use crate::handle::NodeHandle;
+use crate::raft::DiskUsage;
 
 pub mod root {
     pub use crate::failpoints as points;
@@ -10,9 +11,13 @@ pub mod root {
 
 pub mod raft {
     pub use crate::guards::disk_space::DiskUsage as DiskRoom;
+    pub use crate::handle::NodeHandle;
+    pub use crate::limits::raft as limits;
+    pub use crate::membership::{MemberChange, MembershipError, NewMember};
     pub use crate::metrics::counters as metrics;
     pub use crate::peers::{grpc, transport};
     pub use crate::serve::raft_thread as host;
+    pub use crate::start::start;
     pub use crate::testing::{cluster, machine, network as memory};
 }
 
@@ -26,14 +31,14 @@ pub mod http {
 }
 
 pub mod raft_limits {
-    pub use crate::raft::limits::ACKNOWLEDGEMENTS_POLL as WITNESS_POLL;
-    pub use crate::raft::limits::ACKNOWLEDGEMENTS_SAVE_INTERVAL as WITNESS_SAVE_INTERVAL;
-    pub use crate::raft::limits::DISK_FULL_TURN as ROOM_TURN;
-    pub use crate::raft::limits::DISK_SPACE_POLL as ROOM_POLL;
-    pub use crate::raft::limits::FAILOVER_HEARTBEATS as VACANCY_HEARTBEATS;
-    pub use crate::raft::limits::RECONCILE_POLL as CARE_POLL;
-    pub use crate::raft::limits::ROLLBACK_CHECK_PAUSE_MAX as RECALL_PAUSE_MAX;
-    pub use crate::raft::limits::ROLLBACK_CHECK_PAUSE_MIN as RECALL_PAUSE_MIN;
+    pub use crate::limits::raft::ACKNOWLEDGEMENTS_POLL as WITNESS_POLL;
+    pub use crate::limits::raft::ACKNOWLEDGEMENTS_SAVE_INTERVAL as WITNESS_SAVE_INTERVAL;
+    pub use crate::limits::raft::DISK_FULL_TURN as ROOM_TURN;
+    pub use crate::limits::raft::DISK_SPACE_POLL as ROOM_POLL;
+    pub use crate::limits::raft::FAILOVER_HEARTBEATS as VACANCY_HEARTBEATS;
+    pub use crate::limits::raft::RECONCILE_POLL as CARE_POLL;
+    pub use crate::limits::raft::ROLLBACK_CHECK_PAUSE_MAX as RECALL_PAUSE_MAX;
+    pub use crate::limits::raft::ROLLBACK_CHECK_PAUSE_MIN as RECALL_PAUSE_MIN;
 }
 
 pub mod storage_limits {

@@ -5,8 +5,8 @@ use holdfast_proto::v1;
 use holdfast_proto::v1::backups_client::BackupsClient;
 
 use super::{Context, access};
+use crate::limits::raft::ACT_EVENT_WAIT;
 use crate::membership::acts::log_act;
-use crate::raft::limits::ACT_EVENT_WAIT;
 
 /// The name of a caller who has proved none, which only open access allows.
 const ANONYMOUS: &str = "anonymous";

@@ -3,12 +3,11 @@
 use std::time::Duration;
 
 use holdfast_proto::FieldError;
-use openraft_rt::Instant as _;
-use openraft_rt_tokio::TokioInstant;
 use tokio::time::Instant;
 use tonic::metadata::MetadataMap;
 
 use crate::limits::{DEADLINE_HEAD_START_MAX, DEADLINE_MAX};
+pub(super) use crate::on_tokio::on_raft;
 
 /// The header with the time that the caller gives the call.
 const HEADER: &str = "grpc-timeout";
@@ -39,11 +38,6 @@ pub(super) fn of_command(now: Instant, left_ms: u64, default: Duration, stream: 
     let left = if left_ms == 0 { default } else { Duration::from_millis(left_ms) };
     let at = now + left.min(DEADLINE_MAX);
     stream.map_or(at, |stream| at.min(stream))
-}
-
-/// The same instant in the clock type of Raft's runtime.
-pub(crate) fn on_raft(at: Instant) -> TokioInstant {
-    TokioInstant::now() + at.saturating_duration_since(Instant::now())
 }
 
 fn parse(text: &str) -> Option<Duration> {

@@ -50,13 +50,12 @@ use crate::webhooks::Deliveries;
 
 pub(crate) use access::{Access, Claim, Shares};
 pub(crate) use connections::{Connection, ConnectionBounds, ConnectionPermit, Connections};
-pub(crate) use deadline::on_raft;
 pub(crate) use services::gateways::Gateways;
 pub(crate) use services::health::HealthTeller;
 pub(crate) use services::record::Readers;
 
 /// The handle by which the services call the node. The node runs on its own runtime.
-pub(crate) type Node = crate::serve::raft_thread::TokioNode;
+pub(crate) type Node = crate::on_tokio::TokioNode;
 
 /// What every service needs.
 pub(crate) struct Context {
@@ -136,7 +135,7 @@ impl Context {
 
     /// Describes what anyone who reaches this member's ports can access, one sentence per item.
     fn open(&self) -> Vec<String> {
-        let ports = crate::serve::open(self.certificates.as_ref());
+        let ports = crate::config::tls::open(self.certificates.as_ref());
         let access = "Access is open: callers need no credential (docs/operate/access.md)";
         let access = (!self.access.is_closed).then_some(access);
         ports.into_iter().chain(access).map(str::to_owned).collect()

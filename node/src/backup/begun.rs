@@ -6,9 +6,9 @@ use holdfast_proto::v1;
 
 use super::error::BackupError;
 use crate::config::{Member, NodeConfig};
+use crate::limits::raft::PEER_CALL_TIMEOUT;
 use crate::peers::grpc::GrpcTransport;
 use crate::peers::transport::{Lane, Transport};
-use crate::raft::limits::PEER_CALL_TIMEOUT;
 use crate::storage::{Identity, RealDisk};
 
 /// Why this node need not restore a backup, if every node of `members` asks this before each start. `None`: it has to.
@@ -36,7 +36,7 @@ pub(super) fn runs_already(config: &NodeConfig) -> Result<Option<String>, Backup
     if others.is_empty() {
         return Ok(None);
     }
-    let certificates = crate::serve::read_certificates(config).map_err(BackupError::Refused)?;
+    let certificates = crate::config::tls::read_certificates(config).map_err(BackupError::Refused)?;
     let transport = GrpcTransport::new(certificates);
     let question = v1::IdentifyRequest { cluster_id: config.cluster_id.clone(), ..Default::default() };
     let ask = async |member: &&Member| {

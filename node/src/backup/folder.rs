@@ -19,14 +19,14 @@ const TIME: &str = "%Y%m%dT%H%M%SZ";
 
 /// Every method waits for the disk.
 #[derive(Clone)]
-pub(super) struct Folder {
+pub(crate) struct Folder {
     path: PathBuf,
     /// The beginning of this node's names.
     prefix: String,
 }
 
 impl Folder {
-    pub(super) fn new(path: PathBuf, cluster_id: &str, node_id: u64) -> Folder {
+    pub(crate) fn new(path: PathBuf, cluster_id: &str, node_id: u64) -> Folder {
         let plain = |byte: u8| match byte.is_ascii_alphanumeric() || b"._-".contains(&byte) {
             true => char::from(byte).to_string(),
             false => format!("%{byte:02X}"),
@@ -48,14 +48,14 @@ impl Folder {
     }
 
     /// The times of this node's backups, oldest first, in seconds since the Unix epoch.
-    pub(super) fn times(&self) -> io::Result<Vec<u64>> {
+    pub(crate) fn times(&self) -> io::Result<Vec<u64>> {
         let names = RealDisk::new(&self.path)?.list("")?;
         Ok(names.iter().filter_map(|name| self.time_of(name)).collect())
     }
 
     /// Writes the parts of a backup under a temporary name, syncs the file, reads it back, and gives it its name. Returns its path.
     /// Leaves `free_bytes_min` free on the disk. After an error, nothing of the file stays.
-    pub(super) fn add(
+    pub(crate) fn add(
         &self,
         at_s: u64,
         parts: impl Iterator<Item = Result<v1::SaveBackupResponse, Status>>,
@@ -79,7 +79,7 @@ impl Folder {
 
     /// Removes this node's oldest backups until `keep` are left. The one of `newest_s` stays, also if a wrong clock gave others a
     /// later time.
-    pub(super) fn prune(&self, newest_s: u64, keep: u64) -> io::Result<()> {
+    pub(crate) fn prune(&self, newest_s: u64, keep: u64) -> io::Result<()> {
         let disk = RealDisk::new(&self.path)?;
         let others = self.times()?.into_iter().rev().filter(|at_s| *at_s != newest_s);
         let kept = usize::try_from(keep.saturating_sub(1)).unwrap_or(usize::MAX);

@@ -20,16 +20,15 @@ mod head;
 mod past;
 mod restore;
 mod rows;
-mod schedule;
 mod send;
 mod survivor;
 
 pub use begun::why_not_needed;
 pub use error::BackupError;
 pub use file::{Contents, inspect, verify};
+pub(crate) use folder::Folder;
 pub use head::encode_head;
 pub use past::Past;
 pub use restore::restore;
-pub(crate) use schedule::keep_schedule;
 pub(crate) use send::{Backups, Sending};
 pub use survivor::{Progress, Salvaged, save_stopped};

@@ -6,6 +6,7 @@
 mod access;
 mod address;
 mod filter;
+pub(crate) mod tls;
 mod validate;
 
 use crate::usage::Retention;

@@ -22,9 +22,8 @@ use openraft_rt::{AsyncRuntime, Instant};
 use parking_lot::{Mutex, MutexGuard};
 use rand::RngExt;
 
-use crate::raft::handle::NodeHandle;
-use crate::raft::limits::{COPY_REPORTED, RUN_RECENT, RUNS_REMEMBERED};
-use crate::raft::types::NodeId;
+use crate::limits::raft::{COPY_REPORTED, RUN_RECENT, RUNS_REMEMBERED};
+use crate::peers::member::NodeId;
 
 /// The runs of the members that this node has seen.
 pub(crate) struct Runs<R: AsyncRuntime> {
@@ -146,8 +145,8 @@ impl<R: AsyncRuntime> Runs<R> {
         copies
     }
 
-    /// The text of [`NodeHandle::copied_disks`].
-    fn problems(&self) -> Vec<String> {
+    /// The text of `NodeHandle::copied_disks`.
+    pub(crate) fn problems(&self) -> Vec<String> {
         let now = R::Instant::now();
         let members = self.lock();
         let copied = members.iter().filter(|(_, seen)| seen.reported(now).next().is_some());
@@ -232,13 +231,6 @@ impl<I: Instant> SeenRuns<I> {
     fn is_in_doubt(&self, now: I) -> bool {
         let recent = self.0.iter().filter(|run| run.last_seen + RUN_RECENT > now);
         recent.filter(|run| !run.is_copy && !self.is_replaced(run)).count() > 1
-    }
-}
-
-impl<R: AsyncRuntime> NodeHandle<R> {
-    /// What an operator has to do about processes that run with a copy of a member's disk. One sentence for each such member.
-    pub fn copied_disks(&self) -> Vec<String> {
-        self.inner.shared.runs.problems()
     }
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use crate::raft::types::NodeId;
+use crate::peers::member::NodeId;
 use crate::replica::EntryDigest;
 
 /// A member whose book differs from a majority's, with the first log index that shows it.

@@ -5,8 +5,8 @@ use holdfast_ledger::event::Act;
 use holdfast_ledger::ids::ActorName;
 use openraft_rt::{AsyncRuntime, Instant};
 
-use crate::raft::handle::NodeHandle;
-use crate::raft::limits::ACT_EVENT_WAIT;
+use crate::handle::NodeHandle;
+use crate::limits::raft::ACT_EVENT_WAIT;
 
 /// Logs an act. The target is outside this crate's, so the line is never left out to keep the log short.
 pub(crate) fn log_act(kind: &str, actor: &ActorName, what: &str) {

@@ -10,27 +10,14 @@ use std::sync::Arc;
 use holdfast_proto::v1;
 use openraft_rt::AsyncRuntime;
 
-use crate::peers::identify::identify;
+use crate::limits::raft::FOUND_POLL;
 use crate::peers::transport::{PeerError, Transport};
-use crate::raft::limits::FOUND_POLL;
+use crate::raft::peers::identify;
 use crate::raft::shared::Shared;
-use crate::raft::start::RaftStartMode;
+use crate::raft::start::{FoundingMember, RaftStartMode};
 use crate::raft::types::{Member, NodeId};
 use crate::raft::wire;
 use crate::storage::identity::DiskId;
-
-/// A founding member of a cluster.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FoundingMember {
-    /// Its node id.
-    pub node_id: NodeId,
-    /// `host:port` of its peer port.
-    pub peer_address: String,
-    /// `host:port` of its client port.
-    pub client_address: String,
-    /// `host:port` of its HTTP port. Empty if unknown.
-    pub http_address: String,
-}
 
 /// The task of a node that has no log yet.
 pub(crate) struct Founding<R: AsyncRuntime> {

@@ -1,6 +1,6 @@
 //! Operators' changes of the membership: adding, promoting, removing and replacing members.
 //!
-//! Each call checks the requested change, stores it, and answers. The leader then completes the change ([`reconciler`]). A
+//! Each call checks the requested change, stores it, and answers. The leader then completes the change (`reconciler.rs`). A
 //! repeated call does nothing twice and reports the progress.
 
 pub(crate) mod acts;
@@ -14,14 +14,14 @@ use holdfast_ledger::rules::{MEMBER_CHANGES, Need};
 use holdfast_ledger::{Answer, Command, Refusal};
 use openraft_rt::{AsyncRuntime, Instant};
 
+use crate::handle::NodeHandle;
+use crate::limits::raft::{CHANGE_DEADLINE, CHANGE_POLL, CLOCK_SAMPLE_HEARTBEATS, RULES_WAIT};
 use crate::peers::transport::Transport;
 use crate::propose::{LeaderAt, ProposeError, Refused};
-use crate::raft::handle::NodeHandle;
-use crate::raft::limits::{CHANGE_DEADLINE, CHANGE_POLL, CLOCK_SAMPLE_HEARTBEATS, RULES_WAIT};
-use crate::raft::members::Change;
+use crate::raft::members::{Change, ChangeError};
 use crate::raft::reads::ReadError;
 use crate::raft::types::{Member, NodeId};
-use newcomer::NewMember;
+pub use newcomer::NewMember;
 use reconciler::{Seat, Seats};
 
 /// Why a change of the membership failed.
@@ -45,6 +45,16 @@ pub enum MembershipError {
     /// The ledger did not take part in the change.
     #[error(transparent)]
     Propose(#[from] ProposeError),
+}
+
+impl From<ChangeError> for MembershipError {
+    fn from(error: ChangeError) -> Self {
+        match error {
+            ChangeError::NotLeader(leader) => MembershipError::NotLeader(leader),
+            ChangeError::Refused(why) => MembershipError::Refused(why),
+            ChangeError::Unknown(why) => ProposeError::Unknown(why).into(),
+        }
+    }
 }
 
 /// The progress of a membership change.
@@ -347,7 +357,7 @@ impl<R: AsyncRuntime> NodeHandle<R> {
                 // The leader first completes a change that an earlier leader began.
                 if !seats.is_joint {
                     let Some(change) = change(&seats) else { return Ok(false) };
-                    if self.change_from(seats.version, change, deadline).await? {
+                    if self.inner.leadership.change_from(seats.version, change, deadline).await? {
                         return Ok(true);
                     }
                 }

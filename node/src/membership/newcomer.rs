@@ -5,9 +5,9 @@ use holdfast_proto::v1;
 use openraft_rt::AsyncRuntime;
 
 use super::MembershipError;
-use crate::peers::identify::identify;
+use crate::handle::NodeHandle;
 use crate::peers::transport::{PeerError, Transport};
-use crate::raft::handle::NodeHandle;
+use crate::raft::peers::identify;
 use crate::raft::types::{Member, NodeId};
 use crate::raft::wire;
 use crate::storage::identity::Identity;

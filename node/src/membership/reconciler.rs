@@ -14,8 +14,8 @@ use holdfast_ledger::member::RetireMember;
 use openraft_rt::{AsyncRuntime, Instant};
 
 use super::MembershipError;
-use crate::raft::handle::{Inner, NodeHandle};
-use crate::raft::limits::{CAUGHT_UP_ENTRIES, CHANGE_DEADLINE, LEADER_SILENCE_ELECTIONS, RECONCILE_POLL};
+use crate::handle::{Inner, NodeHandle};
+use crate::limits::raft::{CAUGHT_UP_ENTRIES, CHANGE_DEADLINE, LEADER_SILENCE_ELECTIONS, RECONCILE_POLL};
 use crate::raft::types::{Member, NodeId};
 
 /// A member as the leader sees it.
@@ -180,7 +180,7 @@ impl<R: AsyncRuntime> NodeHandle<R> {
     }
 
     pub(super) fn seats(&self) -> Seats {
-        let (shared, view) = (&self.inner.shared, self.membership_view());
+        let (shared, view) = (&self.inner.shared, self.inner.leadership.membership_view());
         let retired: BTreeSet<u128> =
             shared.replica.read(|book| book.retired_members().map(|removed| removed.disk_id).collect());
         let samples = shared.clock.samples();
@@ -196,7 +196,7 @@ impl<R: AsyncRuntime> NodeHandle<R> {
                 lag: if is_me { Some(0) } else { view.lags.get(id).copied() },
                 rows_missing: shared.rows_missing(*id),
                 is_retired: retired.contains(&member.disk_id.0),
-                moved: shared.moved(*id, member),
+                moved: shared.moved.entry(*id, member),
             }
         };
         Seats {
@@ -249,7 +249,7 @@ impl<R: AsyncRuntime> NodeHandle<R> {
             }
             Duty::HandOver => return Ok(self.transfer_leader(None).await.is_some()),
         };
-        self.change_from(seats.version, change, deadline).await
+        Ok(self.inner.leadership.change_from(seats.version, change, deadline).await?)
     }
 }
 

@@ -255,7 +255,7 @@ impl std::fmt::Debug for Metrics {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::raft::status::CounterSnapshot;
+    use crate::metrics::counters::CounterSnapshot;
     use holdfast_ledger::answer::{Reason, State};
     use holdfast_ledger::plan::Level;
     use holdfast_ledger::unit::Unit as LedgerUnit;

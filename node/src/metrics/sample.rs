@@ -12,8 +12,7 @@ use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Unit;
 
-use crate::metrics::counters::HistogramSnapshot;
-use crate::raft::status::CounterSnapshot;
+use crate::metrics::counters::{CounterSnapshot, HistogramSnapshot};
 
 /// The node's values at one moment. Times are in ms.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

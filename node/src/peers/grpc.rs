@@ -16,14 +16,14 @@ use parking_lot::Mutex;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request, Response, Status, Streaming};
 
+use super::member::NodeId;
 use super::transport::{
     AppendRequests, AppendResponses, Lane, Peer, PeerError, Reply, SnapshotParts, Transport,
 };
-use crate::raft::limits::{
+use crate::limits::raft::{
     CONNECT_TIMEOUT, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, PEER_MESSAGE_BYTES_MAX, STREAM_WINDOW_BYTES,
     TLS_REFUSAL_KEPT,
 };
-use crate::raft::types::NodeId;
 
 /// Reaches peers over gRPC.
 #[derive(Clone, Debug, Default)]

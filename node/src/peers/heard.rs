@@ -10,8 +10,7 @@ use std::time::Duration;
 use openraft_rt::{AsyncRuntime, Instant};
 use parking_lot::Mutex;
 
-use crate::raft::shared::Shared;
-use crate::raft::types::NodeId;
+use super::member::NodeId;
 
 /// Why no leader is known.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -68,7 +67,7 @@ impl<R: AsyncRuntime> Contacts<R> {
         Some(R::Instant::now().saturating_duration_since(at))
     }
 
-    fn has_heard_of(&self, member: NodeId, within: Duration) -> bool {
+    pub(crate) fn has_heard_of(&self, member: NodeId, within: Duration) -> bool {
         let at = self.members.lock().get(&member).copied();
         at.is_some_and(|at| R::Instant::now().saturating_duration_since(at) <= within)
     }
@@ -112,16 +111,6 @@ impl fmt::Display for Attendance {
         }
         Ok(())
     }
-}
-
-/// Which voters this node has heard from recently. Without a leader, each round of an election calls all of them.
-pub(crate) fn attendance<R: AsyncRuntime>(shared: &Shared<R>) -> Attendance {
-    let voters = shared.voters();
-    let within = shared.timeouts.leader_silence * 2;
-    let is_silent = |id: &NodeId| *id != shared.me() && !shared.heard.has_heard_of(*id, within);
-    let silent = voters.iter().copied().filter(is_silent);
-    let with_address = |id| (id, shared.member(id).map(|member| member.client_address).unwrap_or_default());
-    Attendance { voters: voters.len(), silent: silent.map(with_address).collect() }
 }
 
 #[cfg(test)]

@@ -3,5 +3,5 @@
 pub(crate) mod addresses;
 pub mod grpc;
 pub(crate) mod heard;
-pub(crate) mod identify;
+pub(crate) mod member;
 pub mod transport;

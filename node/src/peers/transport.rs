@@ -11,8 +11,8 @@ use std::time::Duration;
 use holdfast_proto::v1;
 use openraft_rt::{BoxFuture, BoxStream};
 
+use super::member::NodeId;
 use crate::failpoints::{self, Point};
-use crate::raft::types::NodeId;
 
 /// The kind of a call to a peer. Each kind has its own connection, so that a large append request or a snapshot never
 /// delays a heartbeat.

@@ -12,12 +12,12 @@ use super::bounds::BoundsKeeper;
 use super::encode::encode_entry;
 use super::{ProposeError, QueuedProposal};
 use crate::clock::ClockFault;
-use crate::metrics::counters::RaftCounters;
-use crate::raft::leadership::Leadership;
-use crate::raft::limits::{
+use crate::limits::raft::{
     CLOCK_POLL, CLOCK_WAIT, ENTRY_BYTES_MAX, ENTRY_COMMANDS_ENOUGH, ENTRY_COMMANDS_MAX, ENTRY_GATHER,
     RULES_WAIT,
 };
+use crate::metrics::counters::RaftCounters;
+use crate::raft::leadership::Leadership;
 use crate::raft::writes::{PendingWrite, WriteOutcome};
 use crate::replica::AppliedCommands;
 

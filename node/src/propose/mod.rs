@@ -23,6 +23,9 @@ pub(crate) use batcher::Batcher;
 pub(crate) use queue::{Proposer, QueuedProposal};
 pub use refuse::Refused;
 
+pub use crate::raft::leadership::LeaderAt;
+pub use crate::raft::writes::UnknownWhy;
+
 /// The results of commands, some of which may have been refused without a log entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Decision {
@@ -30,15 +33,6 @@ pub struct Decision {
     pub refused: Vec<(usize, Refused)>,
     /// The result of the other commands, in their order. `None` if there were none.
     pub proposed: Option<Result<AppliedCommands, ProposeError>>,
-}
-
-/// The leader that this node knows.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LeaderAt {
-    /// Its node id.
-    pub node_id: u64,
-    /// Its client address. Empty if unknown.
-    pub client_address: String,
 }
 
 /// Why a proposal got no answers.
@@ -67,17 +61,6 @@ pub enum ProposeError {
     Stopping,
     /// The commands were handed to Raft, and this node does not know the outcome. Repeat them with the same ids.
     Unknown(UnknownWhy),
-}
-
-/// Why an outcome is unknown.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum UnknownWhy {
-    /// The deadline passed while the entry was under way.
-    TimedOut,
-    /// This node lost leadership while the entry was under way.
-    LeadershipLost,
-    /// The node stopped while the entry was under way.
-    Stopped,
 }
 
 impl fmt::Display for ProposeError {

@@ -11,7 +11,7 @@ use openraft_rt::{AsyncRuntime, Instant, Mpsc, MpscSender, Oneshot, OneshotSende
 use super::encode::encode_commands;
 use super::refuse::{Refuser, ReservesUnderWay};
 use super::{ProposeError, UnknownWhy};
-use crate::raft::limits::ENTRY_COMMANDS_MAX;
+use crate::limits::raft::ENTRY_COMMANDS_MAX;
 use crate::replica::AppliedCommands;
 
 type SenderOf<R, T> = <<R as AsyncRuntime>::Mpsc as Mpsc>::Sender<T>;

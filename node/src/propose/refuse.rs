@@ -22,7 +22,7 @@ use holdfast_ledger::plan::Level;
 use holdfast_ledger::{Answer, Book, Command, ReservationId};
 use parking_lot::Mutex;
 
-use crate::raft::limits::{REFUSING_SCOPES_MAX, RELENT_AFTER};
+use crate::limits::raft::{REFUSING_SCOPES_MAX, RELENT_AFTER};
 
 /// A refusal without a log entry.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -7,8 +7,8 @@ use futures_util::{Stream, StreamExt, stream};
 use openraft::raft::AppendEntriesRequest;
 use openraft_rt::{AsyncRuntime, Instant};
 
-use super::limits::COMMIT_NEWS_WAIT;
 use super::types::TypeConfig;
+use crate::limits::raft::COMMIT_NEWS_WAIT;
 
 /// The requests of one append stream, without those that a later one replaces. openraft finds the request of an answer by its log
 /// position, so it misses no answer.

@@ -15,14 +15,14 @@ use openraft_rt::AsyncRuntime;
 use openraft_rt::watch::WatchReceiver;
 
 use super::leadership::Leadership;
-use super::limits::FAILOVER_HEARTBEATS;
 use super::shared::Shared;
 use super::types::{NodeId, RaftVote};
-use crate::peers::identify::identify;
+use crate::limits::raft::FAILOVER_HEARTBEATS;
 use crate::peers::transport::{PeerError, Transport};
+use crate::raft::peers::identify;
 
 /// The task that looks for a leader that has gone.
-pub(super) struct Failover<R: AsyncRuntime> {
+pub(crate) struct Failover<R: AsyncRuntime> {
     pub(crate) shared: Arc<Shared<R>>,
     pub(crate) leadership: Leadership<R>,
     pub(crate) transport: Arc<dyn Transport>,

@@ -11,15 +11,23 @@ use openraft_rt::watch::WatchReceiver;
 use openraft_rt::{AsyncRuntime, Instant};
 use parking_lot::{Mutex, MutexGuard};
 
-use super::limits::{
-    CLOCK_POLL, CLOCK_SAMPLE_HEARTBEATS, HAND_OVER_INTERVAL, HAND_OVERS_MAX, SETTLE_MAX, SETTLE_POLL,
-};
 use super::shared::{RaftNode, Shared};
 use super::types::{Member, NodeId};
 use crate::clock::ClockFault;
+use crate::limits::raft::{
+    CLOCK_POLL, CLOCK_SAMPLE_HEARTBEATS, HAND_OVER_INTERVAL, HAND_OVERS_MAX, SETTLE_MAX, SETTLE_POLL,
+};
 use crate::peers::heard::NoLeader;
-use crate::propose::LeaderAt;
 use crate::replica::Replica;
+
+/// The leader that this node knows.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LeaderAt {
+    /// Its node id.
+    pub node_id: u64,
+    /// Its client address. Empty if unknown.
+    pub client_address: String,
+}
 
 /// The rules version that a member supports.
 #[derive(Clone, Debug, PartialEq, Eq)]

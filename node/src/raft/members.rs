@@ -7,11 +7,10 @@ use openraft::{ChangeMembers, Precondition};
 use openraft_rt::AsyncRuntime;
 use openraft_rt::watch::WatchReceiver;
 
-use super::handle::NodeHandle;
+use super::leadership::{LeaderAt, Leadership};
 use super::shared::Shared;
 use super::types::{Member, NodeId, RaftLogId};
-use crate::membership::MembershipError;
-use crate::propose::{ProposeError, UnknownWhy};
+use super::writes::UnknownWhy;
 use crate::storage::identity::Identity;
 
 /// One change of the membership.
@@ -25,6 +24,13 @@ pub(crate) enum Change {
     SetMember(NodeId, Member),
     RemoveVoter(NodeId),
     RemoveLearner(NodeId),
+}
+
+/// Why a change has failed.
+pub(crate) enum ChangeError {
+    NotLeader(Option<LeaderAt>),
+    Refused(String),
+    Unknown(UnknownWhy),
 }
 
 /// The log entry of a membership.
@@ -71,9 +77,9 @@ impl<R: AsyncRuntime> Shared<R> {
     }
 }
 
-impl<R: AsyncRuntime> NodeHandle<R> {
+impl<R: AsyncRuntime> Leadership<R> {
     pub(crate) fn membership_view(&self) -> MembershipView {
-        let seen = self.inner.raft.metrics().borrow_watched().clone();
+        let seen = self.raft().metrics().borrow_watched().clone();
         let (membership, last) = (&seen.membership_config, seen.last_log_index.unwrap_or(0));
         let matched = seen.replication.iter().flatten();
         MembershipView {
@@ -93,7 +99,7 @@ impl<R: AsyncRuntime> NodeHandle<R> {
         seen: MembershipVersion,
         change: Change,
         deadline: R::Instant,
-    ) -> Result<bool, MembershipError> {
+    ) -> Result<bool, ChangeError> {
         let change = match change {
             Change::Finish => ChangeMembers::AddVoterIds(BTreeSet::new()),
             Change::AddLearner(id, member) => ChangeMembers::AddNodes([(id, member)].into()),
@@ -103,14 +109,14 @@ impl<R: AsyncRuntime> NodeHandle<R> {
             Change::RemoveLearner(id) => ChangeMembers::RemoveNodes([id].into()),
         };
         let unchanged = Precondition::LastMembershipLogId { last_membership_log_id: seen.0 };
-        let changing = self.inner.raft.change_membership_if(change, false, [unchanged]);
-        let unknown = |why| Err(ProposeError::Unknown(why).into());
+        let changing = self.raft().change_membership_if(change, false, [unchanged]);
+        let unknown = |why| Err(ChangeError::Unknown(why));
         match R::timeout_at(deadline, changing).await {
             Ok(Ok(_)) => Ok(true),
             Ok(Err(RaftError::APIError(error))) => match error {
                 // The first half of a change may be in the log already.
                 ClientWriteError::ForwardToLeader(_) if self.membership_view().version == seen => {
-                    Err(MembershipError::NotLeader(self.leader()))
+                    Err(ChangeError::NotLeader(self.leader()))
                 }
                 ClientWriteError::ForwardToLeader(_) | ClientWriteError::LogEntryDiscarded(_) => {
                     unknown(UnknownWhy::LeadershipLost)
@@ -118,7 +124,7 @@ impl<R: AsyncRuntime> NodeHandle<R> {
                 ClientWriteError::PreconditionFailed(_)
                 | ClientWriteError::ChangeMembershipError(ChangeMembershipError::InProgress(_)) => Ok(false),
                 ClientWriteError::ChangeMembershipError(error) => {
-                    Err(MembershipError::Refused(error.to_string()))
+                    Err(ChangeError::Refused(error.to_string()))
                 }
             },
             Ok(Err(RaftError::Fatal(_))) => unknown(UnknownWhy::Stopped),

@@ -8,13 +8,13 @@
 //! - Both ends of every peer call check cluster, node and disk.
 
 mod commits;
-mod failover;
-pub(crate) mod handle;
-mod incoming;
+pub(crate) mod core;
+pub(crate) mod failover;
+pub(crate) mod incoming;
 pub(crate) mod leadership;
-pub mod limits;
 pub(crate) mod members;
 mod network;
+pub(crate) mod peers;
 pub(crate) mod reads;
 pub mod settings;
 pub(crate) mod shared;
@@ -28,18 +28,14 @@ pub(crate) mod wire;
 pub(crate) mod writes;
 
 pub use crate::guards::disk_space::DiskUsage;
-pub use crate::membership::bootstrap::FoundingMember;
-pub use crate::membership::newcomer::NewMember;
-pub use crate::membership::{MemberChange, MembershipError};
 pub use crate::peers::heard::{Attendance, NoLeader};
-pub use handle::NodeHandle;
 pub use leadership::MemberRules;
 pub use reads::ReadError;
 pub use settings::RaftSettings;
 pub use snapshot::Offload;
 pub(crate) use snapshot::restored::write_founder;
 pub use snapshot::restored::write_restored;
-pub use start::{NodeParts, RaftStartMode, StartError, start};
+pub use start::{FoundingMember, NodeParts, RaftStartMode, StartError};
 pub use status::{MemberStatus, NodeStatus, Role};
 pub use storage::sync::SyncDrive;
 pub use types::{Member, NodeId};

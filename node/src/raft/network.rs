@@ -16,13 +16,13 @@ use openraft::raft::{
 use openraft::{RPCTypes, RaftNetworkFactory, RaftNetworkV2};
 use openraft_rt::{AsyncRuntime, BoxFuture, BoxStream, Instant, Select2};
 
-use super::limits::{PEER_CALL_TIMEOUT, SNAPSHOT_INSTALL_MAX};
 use super::shared::Shared;
 use super::snapshot::{Offload, OpenSnapshot};
 use super::storage::log_store::position;
 use super::types::{Member, NodeId, RaftSnapshotMeta, RaftVote, TypeConfig};
 use super::{commits, wire};
 use crate::failpoints::Point;
+use crate::limits::raft::{PEER_CALL_TIMEOUT, SNAPSHOT_INSTALL_MAX};
 use crate::peers::transport::{Lane, Peer, PeerError, Transport, hit};
 use crate::storage::identity::Identity;
 

@@ -11,12 +11,11 @@ use openraft::ReadPolicy;
 use openraft::errors::{LinearizableReadError, RaftError};
 use openraft_rt::{AsyncRuntime, Mpsc, MpscReceiver, MpscSender, Oneshot, OneshotSender};
 
-use super::leadership::Leadership;
-use super::limits::READS_WAITING_MAX;
+use super::leadership::{LeaderAt, Leadership};
 use super::settings::RaftSettings;
 use crate::failpoints::{self, Point};
+use crate::limits::raft::READS_WAITING_MAX;
 use crate::metrics::counters::RaftCounters;
-use crate::propose::LeaderAt;
 
 /// Why a read got no answer. A read has no effect, so the caller may repeat it at any member.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -69,7 +68,7 @@ impl<R: AsyncRuntime> Reads<R> {
 
     /// Waits until a quorum has confirmed, after this call began, that this node leads, and this node has applied
     /// everything that was committed before.
-    pub(super) async fn barrier(&self, deadline: R::Instant) -> Result<(), ReadError> {
+    pub(crate) async fn barrier(&self, deadline: R::Instant) -> Result<(), ReadError> {
         let waiting = self.waiting.fetch_add(1, Ordering::AcqRel);
         // Keeps the count right if the caller drops this future.
         let _counted = WaitingReader(&self.waiting);

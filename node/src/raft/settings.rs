@@ -6,7 +6,7 @@ use std::time::Duration;
 use holdfast_ledger::rules::RULES_VERSION_MAX;
 use openraft::{Config, ConfigError, ReadPolicy, SnapshotPolicy};
 
-use super::limits::{SNAPSHOT_IDLE, STATE_MACHINE_QUEUE_MAX};
+use crate::limits::raft::{SNAPSHOT_IDLE, STATE_MACHINE_QUEUE_MAX};
 use crate::usage::Retention;
 
 /// Raft's timing and the policy of its snapshots.
@@ -111,7 +111,7 @@ impl RaftSettings {
             // committed.
             enable_leader_restore: Some(self.unsafe_leader_restore),
             // A member whose disk was put back to an older copy gets its log again from where it ends. Without this setting,
-            // the leader would send it the same entries for ever. `guards/rollback/` keeps such a member from voting.
+            // the leader would send it the same entries for ever. `guards/rollback.rs` keeps such a member from voting.
             allow_log_reversion: Some(true),
             // An isolated follower must not raise the term.
             enable_pre_vote: Some(true),

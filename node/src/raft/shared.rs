@@ -36,7 +36,7 @@ use crate::storage::identity::Identity;
 pub(super) type RaftNode<R> = Raft<TypeConfig<R>, StateMachine<R>>;
 
 type WatchSenderOf<R, T> = <<R as AsyncRuntime>::Watch as Watch>::Sender<T>;
-pub(super) type WatchReceiverOf<R, T> = <<R as AsyncRuntime>::Watch as Watch>::Receiver<T>;
+pub(crate) type WatchReceiverOf<R, T> = <<R as AsyncRuntime>::Watch as Watch>::Receiver<T>;
 
 /// Number of digests in a heartbeat, the newest ones: enough for a common index with a member that is slightly behind.
 const DIGESTS_SENT: usize = 4;
@@ -130,7 +130,7 @@ impl<R: AsyncRuntime> Shared<R> {
     }
 
     /// Runs `task` until it ends or the node stops.
-    pub(super) fn until_stop(
+    pub(crate) fn until_stop(
         &self,
         task: impl Future<Output = ()> + Send + 'static,
     ) -> BoxFuture<'static, ()> {
@@ -168,7 +168,7 @@ impl<R: AsyncRuntime> Shared<R> {
         })
     }
 
-    pub(super) fn watch_fatal(&self) -> WatchReceiverOf<R, Option<String>> {
+    pub(crate) fn watch_fatal(&self) -> WatchReceiverOf<R, Option<String>> {
         self.fatal.lock().subscribe()
     }
 

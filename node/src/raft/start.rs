@@ -1,48 +1,47 @@
-//! Starts a node: identity, log, snapshots, usage record, replica and Raft, in this order. An error names the part that failed.
+//! Starts Raft: identity, log, snapshots, usage record, replica and Raft, in this order. An error names the part that failed.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use futures_util::FutureExt;
 use openraft::StorageHelper;
-use openraft_rt::{AsyncRuntime, Instant, Mutex as _, Watch};
+use openraft_rt::{AsyncRuntime, Instant};
 use rand::RngExt;
 
-use super::failover::Failover;
-use super::handle::NodeHandle;
+use super::core::Core;
 use super::incoming::PeerServer;
 use super::leadership::Leadership;
-use super::limits::{CLOCK_SAMPLE_HEARTBEATS, LEADER_SILENCE_ELECTIONS};
 use super::network::Network;
-use super::reads::Reads;
 use super::settings::RaftSettings;
 use super::shared::{RaftNode, Shared, Timeouts};
 use super::snapshot::{Offload, SnapshotFiles};
 use super::storage::log_store::LogStore;
-use super::storage::purge::purge_log;
 use super::storage::state_machine::StateMachine;
 use super::storage::sync::{SyncDrive, Syncing};
-use super::types::{GROUP, Member, NodeId};
-use super::watch::{watch_core, watch_snapshots};
+use super::types::{GROUP, Member, NodeId, RaftStoredMembership};
 use crate::clock::{Clock, ClockBounds, StampClock};
 use crate::failpoints::{self, Point};
-use crate::guards::disk_space::watch_disk_space;
-use crate::guards::health::{resume_clock, watch_health};
-use crate::guards::rollback::tasks::{ask_voters, keep};
-use crate::membership::bootstrap::{Founding, FoundingMember};
-use crate::membership::reconciler::reconcile_members;
+use crate::limits::raft::{CLOCK_SAMPLE_HEARTBEATS, LEADER_SILENCE_ELECTIONS};
 use crate::metrics::counters::{RaftCounters, micros};
-use crate::peers::addresses::Presence;
 use crate::peers::transport::Transport;
-use crate::propose::{Batcher, Proposer};
 use crate::replica::{EffectSink, Replica};
 use crate::storage::identity::{DiskId, Identity, IdentityError};
 use crate::storage::log::{Log, LogConfig, LogOpenError};
 use crate::storage::snapshot::{SnapshotError, SnapshotStore};
-use crate::storage::{Disk, SyncedBy, acknowledgements};
-use crate::timers::Timers;
-use crate::usage::{Keeper, UsageRecord};
+use crate::storage::{Disk, SyncedBy, acknowledgements, clock_note};
+use crate::usage::UsageRecord;
+
+/// A founding member of a cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FoundingMember {
+    /// Its node id.
+    pub node_id: NodeId,
+    /// `host:port` of its peer port.
+    pub peer_address: String,
+    /// `host:port` of its client port.
+    pub client_address: String,
+    /// `host:port` of its HTTP port. Empty if unknown.
+    pub http_address: String,
+}
 
 /// How a node becomes part of its cluster, with the members that it contacts for that.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,17 +52,6 @@ pub enum RaftStartMode {
     Bootstrap(Vec<FoundingMember>),
     /// It is new and waits to be added. It asks these members (peer addresses) whether its id is free.
     Join(Vec<String>),
-}
-
-impl RaftStartMode {
-    /// The peer addresses of the members that it names.
-    fn peers(&self) -> Vec<String> {
-        match self {
-            RaftStartMode::Normal => Vec::new(),
-            RaftStartMode::Bootstrap(members) => members.iter().map(|m| m.peer_address.clone()).collect(),
-            RaftStartMode::Join(seeds) => seeds.clone(),
-        }
-    }
 }
 
 /// The parts and settings of a node.
@@ -137,8 +125,19 @@ pub enum StartError {
     NotAFounder(NodeId),
 }
 
-/// Starts a node on the current runtime. The caller must serve [`NodeHandle::peer_server`], so that peers can reach it.
-pub async fn start<R: AsyncRuntime>(parts: NodeParts) -> Result<NodeHandle<R>, StartError> {
+/// Raft runs, but without any of the node's tasks.
+pub(crate) struct Started<R: AsyncRuntime> {
+    pub(crate) shared: Arc<Shared<R>>,
+    pub(crate) leadership: Leadership<R>,
+    pub(crate) peers: PeerServer<R>,
+    pub(crate) metrics: Arc<RaftCounters>,
+    pub(crate) core: Core<R>,
+    /// The membership at the start. It has no log id if the node has no log yet.
+    pub(crate) membership: Arc<RaftStoredMembership>,
+}
+
+/// Starts Raft on the current runtime.
+pub(crate) async fn start_raft<R: AsyncRuntime>(parts: NodeParts) -> Result<Started<R>, StartError> {
     let NodeParts { cluster_id, node_id, peer_address, client_address, http_address, mode, settings, .. } =
         parts;
     let NodeParts { log: log_config, disk, transport, clock, effects, offload, sync, .. } = parts;
@@ -199,14 +198,13 @@ pub async fn start<R: AsyncRuntime>(parts: NodeParts) -> Result<NodeHandle<R>, S
     failpoints::hit(Point::StartRestored)?;
     let membership = state.membership_state.effective().clone();
     check_own_disk(&identity, membership.get_node(&node_id))?;
-    let is_new = membership.log_id().is_none();
     // A leader may have removed the end of the log just before a crash. The removed entries count too, because they were once on
     // this disk.
     let had = log.bounds()?.last.max(log.dropped());
     let acknowledged = acknowledgements::load(disk.as_ref())?;
     shared.rollback.begin(node_id, membership.get_joint_config(), had, acknowledged);
 
-    let network = Network { shared: shared.clone(), transport: transport.clone(), offload: offload.clone() };
+    let network = Network { shared: shared.clone(), transport, offload: offload.clone() };
     let raft = RaftNode::<R>::build(node_id, config, network, store, machine).await;
     let raft = raft.map_err(|e| StartError::State(e.to_string()))?;
     let _ = shared.raft.set(raft.clone());
@@ -215,85 +213,19 @@ pub async fn start<R: AsyncRuntime>(parts: NodeParts) -> Result<NodeHandle<R>, S
 
     let disk_id = identity.disk_id;
     let me = Member { peer_address, client_address, http_address, disk_id, ..Member::default() };
-    let peers = PeerServer {
-        shared: shared.clone(),
-        files: files.clone(),
-        record: record.clone(),
-        me: me.clone(),
-        offload: offload.clone(),
-    };
+    let peers = PeerServer { shared: shared.clone(), files, record, me, offload };
     let leadership = Leadership::new(shared.clone(), raft.clone());
-    let (proposer, queue) = Proposer::new(settings.queue_commands_max);
-    let batcher = Batcher::new(leadership.clone(), queue, metrics.clone(), settings.entries_under_way_max);
-    let timers = Timers::new(leadership.clone(), proposer.clone());
-    let reads = Reads::start(leadership.clone(), &settings, metrics.clone());
-    let (leader_tx, leader_rx) = R::Watch::channel(None);
-    let keeper = Keeper {
-        shared: shared.clone(),
-        record: record.clone(),
-        transport: transport.clone(),
-        offload: offload.clone(),
-    };
-    let mut tasks = vec![
-        R::spawn(shared.until_stop(keeper.run())),
-        R::spawn(shared.until_stop(batcher.run())),
-        R::spawn(shared.until_stop(timers.run())),
-        R::spawn(watch_core(shared.clone(), raft.clone(), log.clone(), leader_tx, metrics.clone()).boxed()),
-        R::spawn(shared.until_stop(watch_snapshots(
-            raft.clone(),
-            shared.clone(),
-            metrics.clone(),
-            settings.clone(),
-        ))),
-        R::spawn(shared.until_stop(watch_health(
-            shared.clone(),
-            leadership.clone(),
-            disk.clone(),
-            offload.clone(),
-        ))),
-        R::spawn(shared.until_stop(ask_voters(shared.clone(), transport.clone(), membership))),
-        R::spawn(shared.until_stop(keep(shared.clone(), disk.clone(), offload))),
-        R::spawn(shared.until_stop(watch_disk_space(
-            shared.clone(),
-            leadership.clone(),
-            disk,
-            files,
-            settings.clone(),
-        ))),
-        R::spawn(shared.until_stop(purge_log(raft.clone(), shared.clone(), log.clone(), settings.clone()))),
-    ];
-    let presence = Presence {
-        shared: shared.clone(),
-        leadership: leadership.clone(),
-        transport: transport.clone(),
-        me: me.clone(),
-        seeds: mode.peers(),
-    };
-    tasks.push(R::spawn(shared.until_stop(presence.run())));
-    let failover =
-        Failover { shared: shared.clone(), leadership: leadership.clone(), transport: transport.clone() };
-    tasks.push(R::spawn(shared.until_stop(failover.run())));
-    if is_new {
-        let founding = Founding { shared: shared.clone(), transport, me };
-        tasks.push(R::spawn(shared.until_stop(founding.run(mode))));
+    let core = Core::new(shared.clone(), raft, log, syncing, metrics.clone());
+    Ok(Started { shared, leadership, peers, metrics, core, membership })
+}
+
+/// Restores the ledger's time from the note that this node stored before a restart.
+fn resume_clock<R: AsyncRuntime>(clock: &StampClock<R>, disk: &dyn Disk) {
+    match clock_note::load(disk) {
+        Ok(Some(ahead_ms)) => clock.resume(ahead_ms),
+        Ok(None) => {}
+        Err(error) => tracing::warn!("cannot read this node's note about its clock: {error}"),
     }
-    let node = NodeHandle::new(super::handle::Inner {
-        shared: shared.clone(),
-        raft,
-        leadership,
-        proposer,
-        reads,
-        peers,
-        metrics,
-        log,
-        leader_rx,
-        tasks: R::Mutex::new(Some(tasks)),
-        syncing: R::Mutex::new(Some(syncing)),
-        handed_over: AtomicBool::new(false),
-        is_changing_members: AtomicBool::new(false),
-    });
-    drop(R::spawn(shared.until_stop(reconcile_members(Arc::downgrade(&node.inner)))));
-    Ok(node)
 }
 
 fn check_own_disk(identity: &Identity, member: Option<&Member>) -> Result<(), StartError> {

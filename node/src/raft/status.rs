@@ -9,7 +9,8 @@ use super::leadership::known_leader;
 use super::shared::{RaftNode, Shared};
 use super::types::{Member, NodeId};
 use crate::clock::ClockFault;
-use crate::metrics::counters::{HistogramSnapshot, RaftCounters};
+pub use crate::metrics::counters::CounterSnapshot;
+use crate::metrics::counters::RaftCounters;
 use crate::replica::EntryDigest;
 use crate::storage::identity::Identity;
 use crate::storage::log::{Log, LogStats};
@@ -51,55 +52,6 @@ pub struct MemberStatus {
     /// Set if the member's disk was put back to an older copy: the last index that it lacks. It has no vote until it has caught
     /// up. Only the leader knows it of other members.
     pub lacks_until: Option<u64>,
-}
-
-/// The counters at one moment.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct CounterSnapshot {
-    /// µs to apply one entry.
-    pub apply_us: HistogramSnapshot,
-    /// µs from handing an entry to Raft to its answers.
-    pub commit_us: HistogramSnapshot,
-    /// Commands per proposed entry.
-    pub entry_commands: HistogramSnapshot,
-    /// Bytes per proposed entry.
-    pub entry_bytes: HistogramSnapshot,
-    /// µs for one sync of the log.
-    pub sync_us: HistogramSnapshot,
-    /// µs for one quorum round for reads.
-    pub read_us: HistogramSnapshot,
-    /// µs to build one snapshot.
-    pub snapshot_us: HistogramSnapshot,
-    /// Applied commands since the start, including replayed ones.
-    pub commands_applied: u64,
-    /// Applied payload bytes.
-    pub bytes_applied: u64,
-    /// Applied entries.
-    pub entries_applied: u64,
-    /// Answered proposals.
-    pub proposals_ok: u64,
-    /// Refused proposals, which certainly had no effect.
-    pub proposals_refused: u64,
-    /// Proposals with an unknown outcome.
-    pub proposals_unknown: u64,
-    /// Proposals dropped because their deadline had passed.
-    pub proposals_late: u64,
-    /// Commands refused without a log entry.
-    pub refused_unlogged: u64,
-    /// How often the leader refused to stamp because of its clock.
-    pub clock_faults: u64,
-    /// Members whose book differed from a majority's, including this one.
-    pub digest_mismatches: u64,
-    /// Changes of leader that this node saw.
-    pub leader_changes: u64,
-    /// Snapshots that this node built.
-    pub snapshots_built: u64,
-    /// Snapshots installed from a leader or at the start.
-    pub snapshots_installed: u64,
-    /// Size of the last snapshot that this node built, bytes.
-    pub snapshot_bytes: u64,
-    /// Log entries under way.
-    pub entries_under_way: u64,
 }
 
 /// A node's status.

@@ -8,11 +8,8 @@ use openraft::impls::{InlineBatch, LogId, OneshotResponder, Vote, leader_id_std}
 use openraft::{EntryPayload, RaftTypeConfig};
 use openraft_rt::AsyncRuntime;
 
+pub use crate::peers::member::{Member, NodeId};
 use crate::replica::AppliedCommands;
-use crate::storage::identity::DiskId;
-
-/// A member's id in the cluster. After its disk is lost, the id must never be used again.
-pub type NodeId = u64;
 
 /// The only Raft group. Messages and log records contain it, so that later versions can have more groups.
 pub const GROUP: u64 = 0;
@@ -62,29 +59,6 @@ pub type RaftSnapshotMeta = openraft::SnapshotMeta<CommittedLeader, NodeId, Memb
 /// The log id of `index` in `term`.
 pub fn log_id(term: u64, index: u64) -> RaftLogId {
     LogId::new_term_index(term, index)
-}
-
-/// A member in the membership: its addresses and its disk.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Member {
-    /// `host:port` of its peer port.
-    pub peer_address: String,
-    /// `host:port` of its client port. Empty if unknown.
-    pub client_address: String,
-    /// `host:port` of its HTTP port. Empty if unknown.
-    pub http_address: String,
-    /// The disk with its state. Members refuse calls from or to another disk under the same node id.
-    pub disk_id: DiskId,
-    /// Whether a learner gets no vote when it has caught up.
-    pub stays_learner: bool,
-    /// The member that the leader removes when this one votes.
-    pub replaces: Option<NodeId>,
-}
-
-impl fmt::Display for Member {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} (disk {})", self.peer_address, self.disk_id)
-    }
 }
 
 /// An encoded `LogEntry`. openraft, the log and the network share its bytes and never decode them.

@@ -5,13 +5,13 @@ use std::sync::atomic::Ordering;
 
 use openraft_rt::{AsyncRuntime, Watch, WatchReceiver, WatchSender};
 
-use super::limits::{
-    LARGE_SNAPSHOT_BYTES, QUIET_COMMANDS_PER_POLL, QUIET_SNAPSHOT_BYTES_PER_COMMAND, QUIET_SNAPSHOT_COMMANDS,
-    SNAPSHOT_POLL,
-};
 use super::settings::RaftSettings;
 use super::shared::{RaftNode, Shared};
 use super::types::NodeId;
+use crate::limits::raft::{
+    LARGE_SNAPSHOT_BYTES, QUIET_COMMANDS_PER_POLL, QUIET_SNAPSHOT_BYTES_PER_COMMAND, QUIET_SNAPSHOT_COMMANDS,
+    SNAPSHOT_POLL,
+};
 use crate::metrics::counters::RaftCounters;
 use crate::storage::disk::is_full;
 use crate::storage::log::Log;

@@ -13,14 +13,24 @@ use openraft::impls::OneshotResponder;
 use openraft::raft::ClientWriteResult;
 use openraft_rt::{AsyncRuntime, Oneshot};
 
-use super::leadership::Leadership;
+use super::leadership::{LeaderAt, Leadership};
 use super::types::{ApplyResult, Payload, TypeConfig, log_id};
 use crate::failpoints::{self, Point};
-use crate::propose::{LeaderAt, UnknownWhy};
 use crate::replica::AppliedCommands;
 
 type WriteResult<R> = ClientWriteResult<TypeConfig<R>>;
 type OnceReceiverOf<R, T> = <<R as AsyncRuntime>::Oneshot as Oneshot>::Receiver<T>;
+
+/// Why an outcome is unknown.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum UnknownWhy {
+    /// The deadline passed while the entry was under way.
+    TimedOut,
+    /// This node lost leadership while the entry was under way.
+    LeadershipLost,
+    /// The node stopped while the entry was under way.
+    Stopped,
+}
 
 /// The result of an entry that was handed to Raft.
 #[derive(Debug)]

@@ -15,7 +15,7 @@ use holdfast_ledger::{Answer, Book, BookSnapshot, Command, Effect, EntryHeader};
 use holdfast_proto::log::{EntryError, decode_entry};
 use parking_lot::{Mutex, RwLock};
 
-use crate::raft::limits::{DIGEST_INTERVAL, DIGESTS_KEPT};
+use crate::limits::raft::{DIGEST_INTERVAL, DIGESTS_KEPT};
 use crate::storage::applied_log::AppliedRecord;
 use crate::usage::UsageRecord;
 

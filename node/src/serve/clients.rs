@@ -22,7 +22,7 @@ use crate::limits::{
     CONNECTION_WINDOW_BYTES, STREAM_WINDOW_BYTES,
 };
 
-use crate::webhooks::Sender;
+use crate::webhooks::{Origin, Sender};
 
 /// The running tasks, with the channels that stop them.
 pub(super) struct Clients {
@@ -77,7 +77,14 @@ impl Clients {
             },
         );
         let webhooks = webhooks.enabled.then(|| {
-            let sender = Sender::new(Arc::clone(&cx), Duration::from_millis(webhooks.deadline_ms));
+            let origin = Origin {
+                node: cx.node.clone(),
+                cluster_id: cx.cluster_id.clone(),
+                events: cx.events.clone(),
+                deliveries: Arc::clone(&cx.deliveries),
+                propose_within: cx.bounds.deadline,
+            };
+            let sender = Sender::new(Arc::new(origin), Duration::from_millis(webhooks.deadline_ms));
             tokio::spawn(sender.run(stop.subscribe()).boxed())
         });
         let (stop_http, http_stopped) = watch::channel(false);

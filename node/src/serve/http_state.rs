@@ -123,7 +123,7 @@ impl StatusSource for NodeStatusSource {
             log_syncs: status.log.syncs,
             disk_free_bytes: usage.map(|usage| usage.space.free_bytes),
             disk_is_low: usage.is_some_and(|usage| usage.is_low()),
-            requires_tls: super::open(certificates).is_none(),
+            requires_tls: crate::config::tls::open(certificates).is_none(),
             certificates_left_s: certificates.map(Certificates::left_s).unwrap_or_default(),
             certificates_revoked: certificates.map_or(0, Certificates::revoked),
             misses_revocations: certificates.is_some_and(Certificates::misses_revocations),

@@ -20,6 +20,7 @@
 //! After a fatal error (of the log, the book or Raft's core) the node does not hand leadership over. The other steps are
 //! the same, and the process ends with the reason.
 
+mod backup_schedule;
 mod clients;
 mod data;
 mod fatal;
@@ -45,12 +46,13 @@ use openraft_rt::watch::WatchReceiver;
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
 
+use self::backup_schedule::keep_schedule;
 use self::clients::Clients;
 use self::data::DataDirectory;
 use self::history::History;
 use self::usage_index::IndexThread;
 use crate::api::{Access, Context, Readers, Shares};
-use crate::backup::{Backups, keep_schedule};
+use crate::backup::Backups;
 use crate::config::NodeConfig;
 use crate::events::EventBell;
 use crate::limits::{CLIENT_THREADS_MAX, DRAIN_TIMEOUT, RUNTIME_STOP_TIMEOUT};
@@ -64,7 +66,6 @@ use crate::storage::usage::UsageIndex;
 
 pub use fatal::Fatal;
 pub use ports::{Addresses, Ports};
-pub(crate) use tls::{open, read_certificates};
 
 /// How a node becomes part of its cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

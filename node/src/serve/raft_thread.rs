@@ -12,15 +12,13 @@ use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 use tonic::transport::Server;
 
-use crate::peers::grpc::service;
-use crate::raft::handle::NodeHandle;
-use crate::raft::limits::{
+use crate::limits::raft::{
     KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, PEER_HANDSHAKES_MAX, STREAM_WINDOW_BYTES,
 };
-use crate::raft::start::{NodeParts, StartError, start};
-
-/// The handle of a node on this machine.
-pub type TokioNode = NodeHandle<TokioRuntime>;
+pub use crate::on_tokio::TokioNode;
+use crate::peers::grpc::service;
+use crate::raft::start::{NodeParts, StartError};
+use crate::start::start;
 
 /// Raft's thread, which also serves the peer port.
 #[derive(Debug)]

@@ -9,16 +9,16 @@
 //! - No reader holds a lock that apply needs while it reads a file.
 
 mod index;
-mod keeper;
 mod read;
 mod record;
 mod report;
 mod sums;
+mod upkeep;
 mod verify;
 
 pub use index::{Indexer, Needle};
-pub(crate) use keeper::{Keeper, blocks_to_copy};
 pub use read::{Reader, RowsError, Scan};
 pub use record::{Retention, UsageRecord};
 pub use report::{Grouping, Lines};
+pub(crate) use upkeep::blocks_to_copy;
 pub use verify::Verifier;

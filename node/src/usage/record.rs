@@ -67,8 +67,8 @@ impl Waiting {
 pub struct UsageRecord {
     cluster_id: String,
     pub(super) retention: Retention,
-    pub(super) segments: Arc<Segments>,
-    pub(super) bounds: SegmentBounds,
+    pub(crate) segments: Arc<Segments>,
+    pub(crate) bounds: SegmentBounds,
     waiting: Mutex<Waiting>,
     appender: Mutex<Appender>,
     is_writing: AtomicBool,
@@ -172,7 +172,7 @@ impl UsageRecord {
     }
 
     /// Finds all missing rows, and counts them for [`UsageRecord::completeness`].
-    pub(super) fn count_missing(&self) -> Vec<Numbers> {
+    pub(crate) fn count_missing(&self) -> Vec<Numbers> {
         let restores = self.waiting.lock().restores;
         let missing = self.missing(self.kept());
         let mut waiting = self.waiting.lock();
@@ -222,7 +222,7 @@ impl UsageRecord {
     }
 
     /// Writes a block and closes a segment if they are old at the book's time `now_ms`.
-    pub(super) fn write_old(&self, now_ms: u64) -> io::Result<()> {
+    pub(crate) fn write_old(&self, now_ms: u64) -> io::Result<()> {
         let age_ms = USAGE_BLOCK_AGE_MS.min(self.bounds.age_ms);
         self.seal_if(|waiting| now_ms.saturating_sub(waiting.opened_ms) >= age_ms);
         self.with_appender(|appender| appender.close_if_due(now_ms))

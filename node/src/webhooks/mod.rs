@@ -15,4 +15,4 @@ mod sender;
 mod slack;
 mod slack_text;
 
-pub(crate) use sender::{Deliveries, Sender};
+pub(crate) use sender::{Deliveries, Origin, Sender};

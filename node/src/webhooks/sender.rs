@@ -20,8 +20,9 @@ use super::delivery::{Delivery, delivery, standard_body};
 use super::post::{Poster, Undelivered};
 use super::schedule::{DueEvent, Schedule};
 use super::slack;
-use crate::api::{Context, on_raft};
+use crate::events::EventEar;
 use crate::limits::{WEBHOOK_POLL, WEBHOOK_RECORD_PAUSE};
+use crate::on_tokio::{TokioNode, on_raft};
 
 /// Counts and problems of deliveries, for metrics and for the list of webhooks.
 #[derive(Debug, Default)]
@@ -47,6 +48,16 @@ impl Deliveries {
     }
 }
 
+/// The member whose events are sent.
+pub(crate) struct Origin {
+    pub(crate) node: TokioNode,
+    pub(crate) cluster_id: String,
+    pub(crate) events: EventEar,
+    pub(crate) deliveries: Arc<Deliveries>,
+    /// How long the book has to store a cursor.
+    pub(crate) propose_within: Duration,
+}
+
 /// The result of a background task.
 enum TaskResult {
     Delivery(DueEvent, Result<(), Undelivered>),
@@ -55,7 +66,7 @@ enum TaskResult {
 }
 
 pub(crate) struct Sender {
-    cx: Arc<Context>,
+    cx: Arc<Origin>,
     poster: Poster,
     /// The progress of all webhooks. `None` if this node does not lead.
     schedule: Option<Schedule>,
@@ -68,7 +79,7 @@ pub(crate) struct Sender {
 }
 
 impl Sender {
-    pub(crate) fn new(cx: Arc<Context>, deadline: Duration) -> Sender {
+    pub(crate) fn new(cx: Arc<Origin>, deadline: Duration) -> Sender {
         let now = Instant::now();
         Sender {
             cx,
@@ -214,7 +225,7 @@ impl Sender {
             };
             for some in cursors.chunks(holdfast_ledger::limits::COMMANDS_PER_ENTRY_MAX) {
                 let commands: Vec<Command> = some.iter().map(advance).collect();
-                let deadline = on_raft(Instant::now() + cx.bounds.deadline);
+                let deadline = on_raft(Instant::now() + cx.propose_within);
                 if let Err(error) = cx.node.propose(&commands, deadline).await {
                     tracing::debug!("cannot store the cursors of webhooks, will try again: {error}");
                     return TaskResult::Recorded(None);
@@ -274,7 +285,7 @@ enum PreparedDelivery {
     Nowhere,
 }
 
-fn prepare(cx: &Context, due: &DueEvent) -> PreparedDelivery {
+fn prepare(cx: &Origin, due: &DueEvent) -> PreparedDelivery {
     let DueEvent { tenant, event, missed } = due;
     let (row, plan, clock_ms) = cx.node.replica().read(|book| {
         let plan = book.plan().map(|published| Arc::clone(&published.plan));

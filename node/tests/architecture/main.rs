@@ -2,6 +2,8 @@
 #![allow(clippy::unwrap_used)]
 
 mod crates;
+mod floors;
+mod imports;
 mod links;
 mod names;
 mod services;

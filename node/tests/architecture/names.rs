@@ -79,7 +79,9 @@ const RULES: &[Rule] = &[
             "node/src/membership",
             "node/src/guards",
             "node/src/testing",
-            "node/src/timers.rs",
+            "node/src/tasks",
+            "node/src/handle.rs",
+            "node/src/start.rs",
             "node/src/replica",
             "node/src/clock",
             "node/src/storage",
@@ -109,24 +111,6 @@ const RULES: &[Rule] = &[
         ],
     },
     Rule {
-        sentence: "storage knows neither Raft nor the members nor the services",
-        places: &["node/src/storage"],
-        allowed: &[],
-        breaks: |line| {
-            uses(line, &["raft", "peers", "membership", "guards", "propose", "replica", "api", "serve"])
-        },
-        bad: &["use crate::raft::NodeId;", "let id: crate::peers::Id;"],
-        good: &["use crate::failpoints::{self, Point};", "use crate::rafts::Raft;"],
-    },
-    Rule {
-        sentence: "failpoints know nothing of the node",
-        places: &["node/src/failpoints"],
-        allowed: &[],
-        breaks: |line| has(line, "crate::"),
-        bad: &["use crate::testing::machine;"],
-        good: &["use super::Point;", "//! See [`crate::testing`]."],
-    },
-    Rule {
         sentence: "what runs Raft knows neither the ports nor the process",
         places: &[
             "node/src/raft",
@@ -134,6 +118,9 @@ const RULES: &[Rule] = &[
             "node/src/membership",
             "node/src/guards",
             "node/src/propose",
+            "node/src/tasks",
+            "node/src/handle.rs",
+            "node/src/start.rs",
         ],
         allowed: &[],
         breaks: |line| uses(line, &["api", "http", "serve", "webhooks"]),

@@ -14,8 +14,9 @@ use tonic::{Request, Response, Status};
 use crate::api::{Context, access, deadline, failures};
 use crate::config::Address;
 use crate::limits::{HAND_OVER_POLL, MEMBER_STATUS_TIMEOUT};
+use crate::membership::{MemberChange, MembershipError, NewMember};
 use crate::propose::ProposeError;
-use crate::raft::{Member, MemberChange, MemberStatus, MembershipError, NewMember, NodeStatus, Role};
+use crate::raft::{Member, MemberStatus, NodeStatus, Role};
 
 pub(crate) struct MembersService {
     pub(crate) cx: Arc<Context>,

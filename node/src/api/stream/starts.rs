@@ -9,9 +9,9 @@ use tokio::time::Instant;
 
 use super::groups::AnswerSlot;
 use crate::api::{Context, deadline};
+use crate::limits::raft::ENTRY_COMMANDS_MAX;
 use crate::metrics::{Kind, Metrics};
 use crate::propose::ProposeError;
-use crate::raft::limits::ENTRY_COMMANDS_MAX;
 use crate::replica::AppliedCommands;
 
 /// Proposes the commands of a group, with the starts that its reserves ask for. If an id may be in use, or if there is no room for

@@ -9,7 +9,7 @@ use holdfast_proto::records::decode_record;
 use openraft_rt::AsyncRuntime;
 
 use super::{Offload, OpenSnapshot};
-use crate::raft::limits::{SNAPSHOT_PARTS_AHEAD, SNAPSHOT_RECORDS_PER_STEP};
+use crate::limits::raft::{SNAPSHOT_PARTS_AHEAD, SNAPSHOT_RECORDS_PER_STEP};
 use crate::storage::snapshot::SnapshotReader;
 
 /// Loads the book and checks the whole file. Also returns the snapshot with its length and checksum.

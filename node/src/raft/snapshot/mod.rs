@@ -17,10 +17,10 @@ use openraft_rt::AsyncRuntime;
 use parking_lot::Mutex;
 use prost::Message;
 
-use super::limits::{SNAPSHOT_CHUNK_BYTES, SNAPSHOT_RECORDS_PER_STEP};
 use super::types::{GROUP, RaftSnapshotMeta, RaftStoredMembership, log_id};
 use super::wire;
 use crate::failpoints::{self, Point};
+use crate::limits::raft::{SNAPSHOT_CHUNK_BYTES, SNAPSHOT_RECORDS_PER_STEP};
 use crate::peers::transport::{PeerError, SnapshotParts};
 use crate::storage::disk::{DiskFile, read_up_to};
 use crate::storage::log::LogPosition;

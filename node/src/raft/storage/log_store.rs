@@ -18,7 +18,7 @@ use openraft_rt::{AsyncRuntime, Oneshot, OneshotSender};
 use prost::Message;
 
 use crate::failpoints::{self, Point};
-use crate::raft::limits::APPEND_BYTES_MAX;
+use crate::limits::raft::APPEND_BYTES_MAX;
 use crate::raft::types::{Payload, RaftEntry, RaftLogId, RaftVote, TypeConfig, log_id};
 use crate::raft::wire;
 use crate::storage::log::{Done, EntryKind, Log, LogEntry, LogPosition, LogVote};

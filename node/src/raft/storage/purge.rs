@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use openraft_rt::{AsyncRuntime, Instant, WatchReceiver};
 use parking_lot::{Mutex, MutexGuard};
 
-use crate::raft::limits::{SNAPSHOT_POLL, TRANSFER_REMEMBERED};
+use crate::limits::raft::{SNAPSHOT_POLL, TRANSFER_REMEMBERED};
 use crate::raft::settings::RaftSettings;
 use crate::raft::shared::{RaftNode, Shared};
 use crate::storage::log::Log;

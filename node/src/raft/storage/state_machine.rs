@@ -2,7 +2,7 @@
 //!
 //! Raft's core, the state machine and the peers' calls share one thread. So nothing here may hold it for long, or heartbeats
 //! would be late: long work goes to [`Offload`]. No heartbeat takes the book's lock, and the core never waits for the state
-//! machine: it only puts commands into a queue ([`crate::raft::limits::STATE_MACHINE_QUEUE_MAX`]).
+//! machine: it only puts commands into a queue ([`crate::limits::raft::STATE_MACHINE_QUEUE_MAX`]).
 
 use std::io;
 use std::sync::Arc;
@@ -16,8 +16,8 @@ use openraft::{EntryPayload, RaftSnapshotBuilder};
 use openraft_rt::AsyncRuntime;
 
 use crate::failpoints::{self, Point};
+use crate::limits::raft::{APPLY_ENTRIES_INLINE_MAX, APPLY_ENTRIES_PER_PART};
 use crate::metrics::counters::RaftCounters;
-use crate::raft::limits::{APPLY_ENTRIES_INLINE_MAX, APPLY_ENTRIES_PER_PART};
 use crate::raft::snapshot::loading::load_snapshot;
 use crate::raft::snapshot::{Offload, OpenSnapshot, SnapshotFiles, build_snapshot};
 use crate::raft::types::{

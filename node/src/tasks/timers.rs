@@ -7,10 +7,10 @@ use holdfast_ledger::{Answer, Command};
 use openraft_rt::{AsyncRuntime, Instant};
 
 use crate::calendar::extend_before_ms;
+use crate::limits::raft::{TICK_DEADLINE, TICKS_IN_A_ROW_MAX, TIMER_PAUSE_MIN, TIMER_POLL};
 use crate::propose::Proposer;
 use crate::raft::NoLeader;
 use crate::raft::leadership::Leadership;
-use crate::raft::limits::{TICK_DEADLINE, TICKS_IN_A_ROW_MAX, TIMER_PAUSE_MIN, TIMER_POLL};
 
 /// The timer task of one node. It proposes only while this node probably leads.
 pub(crate) struct Timers<R: AsyncRuntime> {

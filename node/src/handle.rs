@@ -7,41 +7,39 @@ use holdfast_ledger::rules::RULES_VERSION_FIRST;
 use holdfast_ledger::{Book, Command, Refusal, ReservationId};
 use openraft_rt::{AsyncRuntime, Instant, Mutex as _};
 
-use super::incoming::PeerServer;
-use super::leadership::{Leadership, MemberRules};
-use super::limits::{HAND_OVER_POLL, HAND_OVER_WAIT, RULES_WAIT};
-use super::reads::{ReadError, Reads};
-use super::shared::{RaftNode, Shared, WatchReceiverOf};
-use super::status::{NodeStatus, status};
-use super::storage::sync::Syncing;
-use super::types::NodeId;
-use super::watch::LeaderView;
 use crate::clock::ClockFault;
 use crate::guards::disk_space::DiskUsage;
+use crate::limits::raft::{HAND_OVER_POLL, HAND_OVER_WAIT, RULES_WAIT};
 use crate::metrics::counters::RaftCounters;
-use crate::peers::heard::{Attendance, NoLeader, attendance};
+use crate::peers::heard::{Attendance, NoLeader};
 use crate::peers::transport::Peer;
 use crate::propose::{Decision, LeaderAt, ProposeError, Proposer, Refused};
+use crate::raft::core::Core;
+use crate::raft::incoming::PeerServer;
+use crate::raft::leadership::{Leadership, MemberRules};
+use crate::raft::peers::attendance;
+use crate::raft::reads::{ReadError, Reads};
+use crate::raft::shared::{Shared, WatchReceiverOf};
+use crate::raft::status::NodeStatus;
+use crate::raft::types::NodeId;
+use crate::raft::watch::LeaderView;
 use crate::replica::{AppliedCommands, Replica};
 use crate::storage::identity::Identity;
-use crate::storage::log::Log;
 use crate::usage::UsageRecord;
 
 /// The node, which all clones of a handle share.
 pub(crate) struct Inner<R: AsyncRuntime> {
     pub(crate) shared: Arc<Shared<R>>,
-    pub(super) raft: RaftNode<R>,
+    pub(crate) core: Core<R>,
     pub(crate) leadership: Leadership<R>,
-    pub(super) proposer: Proposer<R>,
+    pub(crate) proposer: Proposer<R>,
     pub(crate) reads: Reads<R>,
     pub(crate) peers: PeerServer<R>,
     pub(crate) metrics: Arc<RaftCounters>,
-    pub(crate) log: Log,
-    pub(super) leader_rx: WatchReceiverOf<R, Option<LeaderView>>,
+    pub(crate) leader_rx: WatchReceiverOf<R, Option<LeaderView>>,
     pub(crate) tasks: R::Mutex<Option<Vec<R::JoinHandle<()>>>>,
-    pub(super) syncing: R::Mutex<Option<Syncing<R>>>,
     /// Set by the first hand-over before a stop. There is only one attempt.
-    pub(super) handed_over: AtomicBool,
+    pub(crate) handed_over: AtomicBool,
     /// Whether this node is changing the membership. It makes one change at a time.
     pub(crate) is_changing_members: AtomicBool,
 }
@@ -298,13 +296,12 @@ impl<R: AsyncRuntime> NodeHandle<R> {
 
     /// Whether Raft's core and its thread respond. Waits until the core has handled a request.
     pub async fn responds(&self) -> bool {
-        self.inner.raft.with_raft_state(|_| ()).await.is_ok()
+        self.inner.core.responds().await
     }
 
     /// The node's status.
     pub fn status(&self) -> NodeStatus {
-        let Inner { shared, raft, proposer, log, metrics, .. } = self.inner.as_ref();
-        status(shared, raft, log, metrics, proposer.queued())
+        self.inner.core.status(self.inner.proposer.queued())
     }
 
     /// The index of the newest log entry that any member has, as far as the heartbeats have told this node. 0: none is known.
@@ -316,6 +313,11 @@ impl<R: AsyncRuntime> NodeHandle<R> {
     /// What this node lacks because its disk was put back to an older copy, and what to do about it. `None` if it lacks nothing.
     pub fn old_copy(&self) -> Option<String> {
         self.inner.shared.rollback.problem()
+    }
+
+    /// What an operator has to do about processes that run with a copy of a member's disk. One sentence for each such member.
+    pub fn copied_disks(&self) -> Vec<String> {
+        self.inner.shared.runs.problems()
     }
 
     /// Answers the calls of this node's peers. The caller connects it to a transport.
@@ -380,9 +382,7 @@ impl<R: AsyncRuntime> NodeHandle<R> {
 
     /// Begins a snapshot of the applied book.
     pub async fn begin_snapshot(&self) {
-        if let Err(fatal) = self.inner.raft.trigger().snapshot().await {
-            tracing::warn!("cannot begin a snapshot: {fatal}");
-        }
+        self.inner.core.begin_snapshot().await;
     }
 
     /// Stops the node: hands leadership over if it leads, ends Raft, and makes the log durable. Does nothing if it is
@@ -391,28 +391,14 @@ impl<R: AsyncRuntime> NodeHandle<R> {
         let tasks = self.inner.tasks.lock().await.take();
         let Some(tasks) = tasks else { return };
         self.hand_over().await;
-        self.stop(tasks).await;
+        self.inner.core.stop(tasks).await;
     }
 
     /// Stops the node like a crash, without a hand-over. For the simulator, after it cut the disk and the network off.
     pub async fn abandon(&self) {
         let tasks = self.inner.tasks.lock().await.take();
         if let Some(tasks) = tasks {
-            self.stop(tasks).await;
-        }
-    }
-
-    async fn stop(&self, tasks: Vec<R::JoinHandle<()>>) {
-        self.inner.shared.begin_stop();
-        if let Err(error) = self.inner.raft.shutdown().await {
-            tracing::warn!("Raft did not stop cleanly: {error}");
-        }
-        drop(tasks);
-        let syncing = self.inner.syncing.lock().await.take();
-        if let Some(syncing) = syncing
-            && let Err(error) = syncing.stop(&self.inner.log).await
-        {
-            tracing::warn!("the log did not close cleanly: {error}");
+            self.inner.core.stop(tasks).await;
         }
     }
 }

@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use openraft_rt::{AsyncRuntime, Instant};
 
-use crate::clock::{ClockFault, StampClock, span};
+use crate::clock::{ClockFault, span};
 use crate::limits::CLOCK_SLOWER;
-use crate::peers::heard::attendance;
+use crate::limits::raft::{HEALTH_CLOCK_MS, HEALTH_LOG_INTERVAL, HEALTH_POLL};
 use crate::raft::leadership::Leadership;
-use crate::raft::limits::{HEALTH_CLOCK_MS, HEALTH_LOG_INTERVAL, HEALTH_POLL};
+use crate::raft::peers::attendance;
 use crate::raft::shared::Shared;
 use crate::raft::snapshot::Offload;
 use crate::storage::{Disk, clock_note};
@@ -52,15 +52,6 @@ impl<I: Instant> Trouble<I> {
         }
         self.logged = Some(now);
         Due::Line
-    }
-}
-
-/// Restores the ledger's time from the note that this node stored before a restart.
-pub(crate) fn resume_clock<R: AsyncRuntime>(clock: &StampClock<R>, disk: &dyn Disk) {
-    match clock_note::load(disk) {
-        Ok(Some(ahead_ms)) => clock.resume(ahead_ms),
-        Ok(None) => {}
-        Err(error) => tracing::warn!("cannot read this node's note about its clock: {error}"),
     }
 }
 

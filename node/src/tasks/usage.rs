@@ -1,22 +1,21 @@
-//! The record's background work: it writes old blocks, removes what retention ends, looks for damage, and copies missing rows from
+//! The usage record's background work: it writes old blocks, removes what retention ends, looks for damage, and copies missing rows from
 //! other members.
 
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use bytes::Bytes;
 use holdfast_proto::v1;
 use openraft_rt::{AsyncRuntime, Instant};
 
-use super::UsageRecord;
-use crate::limits::{USAGE_COPY_BYTES, USAGE_COPY_TIMEOUT, USAGE_GAPS_MAX, USAGE_KEEPER_POLL};
+use crate::limits::{USAGE_COPY_TIMEOUT, USAGE_GAPS_MAX, USAGE_KEEPER_POLL};
 use crate::peers::transport::{Lane, Peer, PeerError, Transport};
 use crate::raft::Offload;
 use crate::raft::shared::Shared;
 use crate::storage::Identity;
 use crate::storage::disk::is_full;
 use crate::storage::usage::{Appender, Block, Numbers};
+use crate::usage::UsageRecord;
 
 /// The task.
 pub(crate) struct Keeper<R: AsyncRuntime> {
@@ -161,96 +160,5 @@ impl<R: AsyncRuntime> Keeper<R> {
         let answer = peer.copy_rows(request, USAGE_COPY_TIMEOUT).await?;
         self.shared.check_answer(&answer.envelope, to, Some(sent))?;
         Ok(answer)
-    }
-}
-
-/// The first blocks with rows of a range that this node has, for another member.
-pub(crate) fn blocks_to_copy(record: &UsageRecord, numbers: Numbers) -> io::Result<Vec<Bytes>> {
-    let (kept, mut blocks, mut bytes) = (record.kept(), Vec::new(), 0);
-    let (mut next, end) = (numbers.start.max(kept.start), numbers.end.min(kept.end));
-    while next < end && bytes < USAGE_COPY_BYTES {
-        match record.block(next)? {
-            Some(block) => {
-                blocks.push(block.encode()?);
-                (next, bytes) = (block.numbers().end, bytes + block.bytes());
-            }
-            None => next = record.missing(next..end).first().map_or(next + 1, |missing| missing.end),
-        }
-    }
-    Ok(blocks)
-}
-
-impl UsageRecord {
-    /// Removes the oldest segments while they are too old at `now_ms`, or the record is too large.
-    fn remove_old(&self, now_ms: u64) -> io::Result<()> {
-        while let Some(oldest) = self.segments.oldest() {
-            let is_too_large = self.bytes() > self.retention.bytes_max;
-            // If its last row cannot be read, a later one tells its age.
-            let known = self
-                .missing(oldest.end - 1..u64::MAX)
-                .first()
-                .filter(|missing| missing.start < oldest.end)
-                .map(|missing| missing.end);
-            let at_ms = self.segments.time_of(known.unwrap_or(oldest.end - 1));
-            let is_old = at_ms.is_some_and(|at_ms| now_ms.saturating_sub(at_ms) > self.retention.age_ms);
-            if !(is_old || is_too_large || oldest.end <= self.segments.first_kept()) {
-                break;
-            }
-            if !is_old && is_too_large && self.removed_early.fetch_add(1, Ordering::Relaxed) == 0 {
-                tracing::warn!(
-                    bytes_max = self.retention.bytes_max,
-                    "the usage record is full, so rows are removed before usage.retention_ms ends; raise usage.bytes_max, or export them"
-                );
-            }
-            self.segments.remove_before(oldest.end)?;
-        }
-        Ok(())
-    }
-
-    /// Reads the block with a row, so that damage is noticed in rows that nobody asks for. Returns the row to read next.
-    fn check_next(&self, number: u64) -> u64 {
-        let kept = self.kept();
-        let number = if kept.contains(&number) { number } else { kept.start };
-        match self.segments.read(number) {
-            Ok(Some(block)) => block.numbers().end,
-            _ => self.segments.missing(number..kept.end).first().map_or(kept.start, |missing| missing.end),
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    #![allow(clippy::unwrap_used)]
-
-    use super::*;
-    use crate::testing::SimDisk;
-    use crate::usage::Retention;
-
-    const DAY_MS: u64 = 24 * 3_600_000;
-
-    /// One row a day, for 20 days.
-    fn record(retention: Retention) -> UsageRecord {
-        let record = UsageRecord::open(Arc::new(SimDisk::new()), "test", retention).unwrap();
-        let mut appender = Appender::new(Arc::clone(&record.segments), record.bounds);
-        for day in 1..=20 {
-            let mut block = Block::at(day);
-            block.push(day * DAY_MS, |out| out.push(7));
-            appender.append(&block).unwrap();
-        }
-        record
-    }
-
-    #[test]
-    fn age_or_size_ends_rows_and_only_size_is_counted() {
-        let by_age = record(Retention { age_ms: 16 * DAY_MS, bytes_max: 1 << 20 });
-        for (today, first_kept) in [(17, 1), (18, 2), (25, 9), (100, 20)] {
-            by_age.remove_old(today * DAY_MS).unwrap();
-            assert_eq!(by_age.segments.first_kept(), first_kept, "on day {today}");
-        }
-        assert_eq!(by_age.removed_early.load(Ordering::Relaxed), 0);
-
-        let by_size = record(Retention { age_ms: 400 * DAY_MS, bytes_max: 5 * by_age.bytes() });
-        by_size.remove_old(20 * DAY_MS).unwrap();
-        assert_eq!((by_size.segments.first_kept(), by_size.removed_early.load(Ordering::Relaxed)), (16, 15));
     }
 }

@@ -25,14 +25,12 @@
 //! a time when this member was the only voter. The member then leads alone until the others reach it. `disk_copies.rs` handles a copy
 //! that runs at the same time as the member itself.
 
-pub(crate) mod tasks;
-
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_proto::v1;
 use parking_lot::{Mutex, MutexGuard};
 
-use crate::raft::types::NodeId;
+use crate::peers::member::NodeId;
 use crate::storage::acknowledgements::Acknowledged;
 use crate::storage::log::LogPosition;
 
@@ -215,7 +213,7 @@ impl RollbackGuard {
     }
 
     /// What to write to the disk, if there is something new and a write `is_due`. A new leader makes a write due.
-    pub(super) fn take_unsaved(&self, is_due: bool) -> Option<Acknowledged> {
+    pub(crate) fn take_unsaved(&self, is_due: bool) -> Option<Acknowledged> {
         let mut state = self.lock();
         if !state.is_unsaved || !(is_due || state.has_new_leader) {
             return None;
@@ -226,7 +224,7 @@ impl RollbackGuard {
     }
 
     /// Forgets nodes that are no longer members.
-    pub(super) fn forget_unless(&self, is_member: impl Fn(NodeId) -> bool) {
+    pub(crate) fn forget_unless(&self, is_member: impl Fn(NodeId) -> bool) {
         let mut state = self.lock();
         let me = state.me;
         state.acknowledged.retain(|node, _| *node == me || is_member(*node));

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 use openraft_rt::{AsyncRuntime, Instant};
 
-use crate::peers::identify::identify;
-use crate::peers::transport::Transport;
-use crate::raft::limits::{
+use crate::limits::raft::{
     ACKNOWLEDGEMENTS_POLL, ACKNOWLEDGEMENTS_SAVE_INTERVAL, ROLLBACK_CHECK_PAUSE_MAX, ROLLBACK_CHECK_PAUSE_MIN,
 };
+use crate::peers::transport::Transport;
+use crate::raft::peers::identify;
 use crate::raft::shared::Shared;
 use crate::raft::snapshot::Offload;
 use crate::raft::types::{Member, NodeId, RaftStoredMembership};

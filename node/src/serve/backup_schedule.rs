@@ -10,14 +10,14 @@ use std::time::Duration;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
-use super::folder::Folder;
 use crate::api::Context;
+use crate::backup::Folder;
 use crate::config::BackupPolicy;
 use crate::limits::{BACKUP_AHEAD_S, BACKUP_DUE_POLL, BACKUP_RETRY_MAX, BACKUP_RETRY_MIN};
 use crate::storage::backup_note;
 
 /// Sets the metrics of backups, and follows the schedule until the node stops.
-pub(crate) async fn keep_schedule(cx: Arc<Context>, policy: BackupPolicy) {
+pub(super) async fn keep_schedule(cx: Arc<Context>, policy: BackupPolicy) {
     let mut stop = cx.stop.clone();
     let disk = cx.backups.disk();
     let sent_s = blocking(move || backup_note::load(disk.as_ref())).await.ok().flatten();

@@ -1,5 +1,7 @@
 //! The node's limits, each with its reason.
 
+pub mod raft;
+
 use std::time::Duration;
 
 use holdfast_ledger::limits::PLAN_BYTES_MAX;

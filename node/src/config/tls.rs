@@ -1,0 +1,36 @@
+//! The certificates that the configuration names.
+
+use holdfast_tls::{Certificates, Mode, Peer};
+
+use super::NodeConfig;
+
+/// Reads the certificates. `None` if none are configured.
+pub(crate) fn read_certificates(config: &NodeConfig) -> Result<Option<Certificates>, String> {
+    if config.tls.is_empty() {
+        return Ok(None);
+    }
+    let owner = Peer::node(config.certified_cluster(), config.node_id);
+    Certificates::open(&config.tls, Some(owner)).map(Some).map_err(|error| {
+        let holder = Certificates::open(&config.tls, None).ok().and_then(|found| found.holder());
+        match holder.filter(|holder| holder.cluster != config.certified_cluster()) {
+            Some(Peer { cluster, .. }) => format!(
+                "tls: {error}. If this cluster is restored from a backup of that one, set cluster_in_certificates = {cluster:?}"
+            ),
+            None => format!("tls: {error}"),
+        }
+    })
+}
+
+/// Describes what anyone who reaches the ports can access. `None`: every connection needs TLS.
+pub(crate) fn open(certificates: Option<&Certificates>) -> Option<&'static str> {
+    match certificates.map(Certificates::mode) {
+        None => Some(
+            "The ports have no TLS: everybody who reaches them can listen, and can pretend to be a member (docs/operate/tls.md)",
+        ),
+        Some(Mode::Optional) => Some(
+            "The ports also accept connections without TLS; set tls.mode to \"required\" when all members, gateways and \
+             programs use it (docs/operate/tls.md)",
+        ),
+        Some(Mode::Required) => None,
+    }
+}

@@ -1,0 +1,15 @@
+//! A node in a real process: its handle and its clock type.
+
+use openraft_rt::Instant as _;
+use openraft_rt_tokio::{TokioInstant, TokioRuntime};
+use tokio::time::Instant;
+
+use crate::handle::NodeHandle;
+
+/// The handle of a node on this machine.
+pub type TokioNode = NodeHandle<TokioRuntime>;
+
+/// The same instant in the clock type of a [`TokioNode`].
+pub(crate) fn on_raft(at: Instant) -> TokioInstant {
+    TokioInstant::now() + at.saturating_duration_since(Instant::now())
+}

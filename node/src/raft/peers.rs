@@ -1,0 +1,107 @@
+//! What this node knows of the others: who they are, where they listen, whether they answer, and whether they may take part.
+
+use holdfast_proto::v1;
+use openraft_rt::{AsyncRuntime, Instant};
+
+use super::shared::Shared;
+use super::types::NodeId;
+use super::wire;
+use crate::limits::raft::PEER_CALL_TIMEOUT;
+use crate::peers::addresses::{Addresses, WAS_REMOVED};
+use crate::peers::heard::Attendance;
+use crate::peers::transport::{Lane, PeerError, Transport};
+use crate::storage::identity::Identity;
+
+/// Asks the node at `address` for its identity. Fails if the node runs with a copy of a member's disk.
+pub(crate) async fn identify<R: AsyncRuntime>(
+    shared: &Shared<R>,
+    transport: &dyn Transport,
+    node: NodeId,
+    address: &str,
+) -> Result<v1::IdentifyResponse, PeerError> {
+    let asked = R::Instant::now();
+    let peer = transport.peer(node, address, Lane::Control);
+    let answer = peer.identify(question(shared), PEER_CALL_TIMEOUT).await?;
+    if let Ok(found) = wire::decode_identity(answer.identity.clone())
+        && shared.member(found.node_id).is_some_and(|member| member.disk_id == found.disk_id)
+    {
+        let answered = shared.runs.answered(found.node_id, wire::run_of(&answer.identity), Some(asked));
+        answered.map_err(PeerError::WrongIdentity)?;
+    }
+    Ok(answer)
+}
+
+/// The request for another node's identity.
+pub(crate) fn question<R: AsyncRuntime>(shared: &Shared<R>) -> v1::IdentifyRequest {
+    v1::IdentifyRequest {
+        cluster_id: shared.identity.cluster_id.clone(),
+        from: Some(shared.sender()),
+        acknowledged: shared.acknowledged(),
+        ..v1::IdentifyRequest::default()
+    }
+}
+
+/// Which voters this node has heard from recently. Without a leader, each round of an election calls all of them.
+pub(crate) fn attendance<R: AsyncRuntime>(shared: &Shared<R>) -> Attendance {
+    let voters = shared.voters();
+    let within = shared.timeouts.leader_silence * 2;
+    let is_silent = |id: &NodeId| *id != shared.me() && !shared.heard.has_heard_of(*id, within);
+    let silent = voters.iter().copied().filter(is_silent);
+    let with_address = |id| (id, shared.member(id).map(|member| member.client_address).unwrap_or_default());
+    Attendance { voters: voters.len(), silent: silent.map(with_address).collect() }
+}
+
+impl<R: AsyncRuntime> Shared<R> {
+    /// Where a member listens for peers now. `None` if it is no member.
+    pub(crate) fn peer_address(&self, id: NodeId) -> Option<String> {
+        let known = self.member(id)?;
+        Some(self.moved.entry(id, &known).unwrap_or(known).peer_address)
+    }
+
+    /// Records what a calling node reports about itself and the members. Returns why the node may not take part; empty if no
+    /// reason is known.
+    pub(crate) fn hear_presence(&self, request: &v1::IdentifyRequest) -> String {
+        let Ok(from) = wire::decode_identity(request.from.clone()) else { return String::new() };
+        if let Some(known) = self.member(from.node_id).filter(|known| known.disk_id == from.disk_id) {
+            if let Err(why) = self.runs.called(from.node_id, wire::run_of(&request.from)) {
+                return why;
+            }
+            self.hear(from.node_id, &request.acknowledged);
+            let to = Addresses {
+                peer: request.peer_address.clone(),
+                client: request.client_address.clone(),
+                http: request.http_address.clone(),
+            };
+            let known = Addresses::from(&known);
+            if to == known {
+                self.moved.forget(from.node_id);
+            } else if to.are_usable() {
+                self.moved.note(from.node_id, known, to, false);
+            }
+        }
+        self.refusal_of(&from).unwrap_or_default()
+    }
+
+    /// Why a node may not take part: its id or its disk belonged to a member that was removed.
+    pub(crate) fn refusal_of(&self, node: &Identity) -> Option<String> {
+        // A removed member still votes until its removal is committed.
+        self.is_known_outsider(node).then(|| self.removal_of(node))?
+    }
+
+    /// Says that the id or the disk of a node belonged to a member that was removed, if that is so.
+    pub(crate) fn removal_of(&self, node: &Identity) -> Option<String> {
+        let removed = self.replica.read(|book| book.retired_member(node.node_id, node.disk_id.0).copied())?;
+        Some(match removed.disk_id == node.disk_id.0 {
+            true => format!(
+                "node {} {WAS_REMOVED}, and its disk {} is never used again. To use this machine again, \
+                 delete the data directory and join the cluster under a new id",
+                removed.node_id, node.disk_id
+            ),
+            false => format!(
+                "node id {} belonged to a member that was removed, and is never used again. Give this node a new id \
+                 and an empty data directory",
+                node.node_id
+            ),
+        })
+    }
+}

@@ -1,0 +1,104 @@
+//! Starts a member: first Raft, then the tasks around it.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use futures_util::FutureExt;
+use openraft_rt::{AsyncRuntime, Mutex as _, Watch};
+
+use crate::handle::{Inner, NodeHandle};
+use crate::membership::bootstrap::Founding;
+use crate::membership::reconciler::reconcile_members;
+use crate::propose::{Batcher, Proposer};
+use crate::raft::failover::Failover;
+use crate::raft::reads::Reads;
+use crate::raft::start::{NodeParts, RaftStartMode, StartError, Started, start_raft};
+use crate::tasks::disk_space::watch_disk_space;
+use crate::tasks::health::watch_health;
+use crate::tasks::presence::Presence;
+use crate::tasks::rollback::{ask_voters, keep};
+use crate::tasks::timers::Timers;
+use crate::tasks::usage::Keeper;
+
+impl RaftStartMode {
+    /// The peer addresses of the members that it names.
+    fn peers(&self) -> Vec<String> {
+        match self {
+            RaftStartMode::Normal => Vec::new(),
+            RaftStartMode::Bootstrap(members) => members.iter().map(|m| m.peer_address.clone()).collect(),
+            RaftStartMode::Join(seeds) => seeds.clone(),
+        }
+    }
+}
+
+/// Starts a node on the current runtime. The caller must serve [`NodeHandle::peer_server`], so that peers can reach it.
+pub async fn start<R: AsyncRuntime>(parts: NodeParts) -> Result<NodeHandle<R>, StartError> {
+    let (mode, settings, offload) = (parts.mode.clone(), parts.settings.clone(), parts.offload.clone());
+    let (disk, transport) = (parts.disk.clone(), parts.transport.clone());
+    let Started { shared, leadership, peers, metrics, core, membership } = start_raft::<R>(parts).await?;
+    let is_new = membership.log_id().is_none();
+    let (proposer, queue) = Proposer::new(settings.queue_commands_max);
+    let batcher = Batcher::new(leadership.clone(), queue, metrics.clone(), settings.entries_under_way_max);
+    let timers = Timers::new(leadership.clone(), proposer.clone());
+    let reads = Reads::start(leadership.clone(), &settings, metrics.clone());
+    let (leader_tx, leader_rx) = R::Watch::channel(None);
+    let keeper = Keeper {
+        shared: shared.clone(),
+        record: peers.record.clone(),
+        transport: transport.clone(),
+        offload: offload.clone(),
+    };
+    let mut tasks = vec![
+        R::spawn(shared.until_stop(keeper.run())),
+        R::spawn(shared.until_stop(batcher.run())),
+        R::spawn(shared.until_stop(timers.run())),
+        R::spawn(core.watch(leader_tx).boxed()),
+        R::spawn(shared.until_stop(core.take_snapshots(settings.clone()))),
+        R::spawn(shared.until_stop(watch_health(
+            shared.clone(),
+            leadership.clone(),
+            disk.clone(),
+            offload.clone(),
+        ))),
+        R::spawn(shared.until_stop(ask_voters(shared.clone(), transport.clone(), membership))),
+        R::spawn(shared.until_stop(keep(shared.clone(), disk.clone(), offload))),
+        R::spawn(shared.until_stop(watch_disk_space(
+            shared.clone(),
+            leadership.clone(),
+            disk,
+            peers.files.clone(),
+            settings.clone(),
+        ))),
+        R::spawn(shared.until_stop(core.purge_log(settings.clone()))),
+    ];
+    let presence = Presence {
+        shared: shared.clone(),
+        leadership: leadership.clone(),
+        transport: transport.clone(),
+        me: peers.me.clone(),
+        seeds: mode.peers(),
+    };
+    tasks.push(R::spawn(shared.until_stop(presence.run())));
+    let failover =
+        Failover { shared: shared.clone(), leadership: leadership.clone(), transport: transport.clone() };
+    tasks.push(R::spawn(shared.until_stop(failover.run())));
+    if is_new {
+        let founding = Founding { shared: shared.clone(), transport, me: peers.me.clone() };
+        tasks.push(R::spawn(shared.until_stop(founding.run(mode))));
+    }
+    let node = NodeHandle::new(Inner {
+        shared: shared.clone(),
+        core,
+        leadership,
+        proposer,
+        reads,
+        peers,
+        metrics,
+        leader_rx,
+        tasks: R::Mutex::new(Some(tasks)),
+        handed_over: AtomicBool::new(false),
+        is_changing_members: AtomicBool::new(false),
+    });
+    drop(R::spawn(shared.until_stop(reconcile_members(Arc::downgrade(&node.inner)))));
+    Ok(node)
+}
