@@ -118,7 +118,7 @@ fn wrong_prices_are_named() {
         ("when: { a=b: 2 }", "must be a percentage with its sign"),
         ("when: { \"a=b,c=d\": 1%, \"c=d,a=b\": {} }", "is the condition of an earlier entry"),
         ("when: { a=b: { when: {} } }", "when: is not a known key here"),
-        ("input: 1, output: 1, input_max: 0", "input_max: must be"),
+        ("input: 1, output: 1, input_max: 0", "input_max: is 0; at least 1"),
         ("input: 1, output: 1, above: { 9: { input_max: 9 } }", "input_max: is not a known key here"),
     ] {
         let error = with_price(price).unwrap_err();
