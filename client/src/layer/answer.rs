@@ -1,7 +1,7 @@
 //! Answers for requests that the ledger did not admit. They are the same as the gateway's answers.
 
 use holdfast_proto::figures::{main_line, room};
-use holdfast_proto::json::{instant, refusal_members};
+use holdfast_proto::json::{Refusal, instant, object};
 use holdfast_proto::v1::{QuotaLine, Unit};
 use holdfast_proto::{ErrorReason, Failure};
 use serde_json::{Map, Value};
@@ -47,7 +47,7 @@ pub(super) fn refusal<B: From<String>>(error: &CallError, now_ms: u64) -> Respon
         Some(failure) => {
             let refused_by = refusing_line(failure);
             let remaining = refused_by.and_then(|line| line.remaining);
-            problem.extend(refusal_members(failure, failure.facts.retry_after_ms, remaining));
+            problem.extend(object(Refusal::of(failure, failure.facts.retry_after_ms, remaining)));
             headers.extend(wait(failure.facts.retry_after_ms));
             headers.extend(quotas(&failure.facts.quota, refused_by, now_ms));
         }

@@ -75,6 +75,7 @@ impl Schemas {
                     }
                     true
                 }
+                "additionalProperties" if rule == true => true,
                 "items" => {
                     for item in value.as_array().into_iter().flatten() {
                         found.extend(self.problems(rule, item, &format!("{at}[]")));

@@ -6,7 +6,7 @@ use hmac::{Hmac, Mac};
 use holdfast_ledger::event::Event;
 use holdfast_ledger::webhook::WebhookSecret;
 use holdfast_proto::convert::events::encode_event;
-use holdfast_proto::json::{event_document, instant};
+use holdfast_proto::json::{self, instant};
 use serde_json::{Map, Value, json};
 use sha2::Sha256;
 
@@ -43,7 +43,7 @@ pub(super) fn standard_body(event: &Event, missed: Option<(u64, u64)>) -> String
     let mut body = Map::new();
     body.insert("type".into(), format!("holdfast.{}", wire.kind.to_lowercase()).into());
     body.insert("timestamp".into(), instant(wire.at_ms).into());
-    body.insert("data".into(), event_document(&wire));
+    body.insert("data".into(), json::value(json::Event::of(&wire)));
     if let Some((first, last)) = missed {
         body.insert("missed".into(), json!({"first": first, "last": last}));
     }

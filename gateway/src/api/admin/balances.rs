@@ -1,15 +1,55 @@
 //! What subjects have used and have left, and who is frozen.
 
 use holdfast_client::v1;
-use holdfast_proto::json::{freeze_document, instant, put_u64, quota_line_document, subject_document};
+use holdfast_proto::documents;
+use holdfast_proto::json::{Freeze, Instant, Limit, SubjectNames};
 use holdfast_proto::ledger::labels::KEY;
 use holdfast_proto::ledger::plan::{LabelSource, Plan, runs_out_ms};
-use serde_json::{Map, Value, json};
 
-use super::call::{Call, cursor, listed, ok};
+use super::call::{Call, cursor, page};
 use super::problem::Answer;
 
-pub(super) async fn of_subject(call: &Call) -> Answer {
+documents! {
+    pub(super) struct SubjectLimits::of(
+        call: &Call, tenant: Option<String>, user: Option<String>, quota: &v1::GetQuotaResponse, plan: Option<&Plan>
+    ) {
+        limits: Vec<Balance> = lines(tenant.as_deref(), quota),
+        freezes: Vec<Freeze> = freezes_shown(call, quota, plan),
+        tenant: Option<String> = tenant,
+        user: Option<String> = user,
+        at: Instant = Instant(quota.at_ms),
+        currency: Option<String> = plan.and_then(|plan| plan.currency.clone()),
+        next: Option<String> = cursor(&quota.next),
+    }
+
+    pub(super) struct Balances::of(found: &v1::SearchBalancesResponse, currency: Option<String>)
+        let balance = |top: &v1::TopLine| Some(Balance::of(top.tenant.as_deref(), top.quota.as_ref()?, found.at_ms));
+    {
+        at: Instant = Instant(found.at_ms),
+        currency: Option<String> = currency,
+        subjects: u64 = found.subjects,
+        balances: Vec<Balance> = found.lines.iter().filter_map(balance).collect(),
+    }
+
+    /// A balance with the subject that changes of it name, and its forecast
+    pub(super) struct Balance::of(tenant: Option<&str>, line: &v1::QuotaLine, at_ms: u64) {
+        ..limit: Limit = Limit::of(line),
+        subject: SubjectNames = SubjectNames::of(&subject_of(tenant, line)),
+        forecast: Option<Forecast> = forecast(line, at_ms),
+    }
+}
+
+documents! {
+    /// Where the pace since the start of the period leads
+    pub(super) struct Forecast {
+        runs_out_at: Option<Instant>,
+        at_reset: u64,
+    }
+}
+
+page!(Freezes { freezes: Freeze });
+
+pub(super) async fn of_subject(call: &Call) -> Answer<SubjectLimits> {
     let v1::LimitSubject { tenant, user, labels, .. } = call.subject()?;
     let request = v1::GetQuotaRequest {
         tenant: tenant.clone().unwrap_or_default(),
@@ -21,19 +61,10 @@ pub(super) async fn of_subject(call: &Call) -> Answer {
         ..Default::default()
     };
     let (quota, plan) = (call.client.quota_part(request).await?, call.plan().await?);
-    let plan = plan.as_ref().map(|(_, plan)| plan.as_ref());
-    ok(json!({
-        "tenant": tenant,
-        "user": user,
-        "at": instant(quota.at_ms),
-        "currency": plan.and_then(|plan| plan.currency.as_deref()),
-        "limits": lines(tenant.as_deref(), &quota),
-        "freezes": freezes_shown(call, &quota, plan),
-        "next": cursor(&quota.next),
-    }))
+    Ok(SubjectLimits::of(call, tenant, user, &quota, plan.as_ref().map(|(_, plan)| plan.as_ref())))
 }
 
-pub(super) async fn list(call: &Call) -> Answer {
+pub(super) async fn list(call: &Call) -> Answer<Balances> {
     let (filter, largest) = (call.subject()?, call.is_second("order", ["fullest", "largest"])?);
     if largest && filter.limit.is_empty() {
         return Err("order=largest needs a limit, since limits have different units".into());
@@ -44,30 +75,22 @@ pub(super) async fn list(call: &Call) -> Answer {
         most: call.page()?.entries_max,
         stale: false,
     };
-    let found = call.client.search_balances(request).await?;
-    let balances = found
-        .lines
-        .iter()
-        .filter_map(|top| Some(line(top.tenant.as_deref(), top.quota.as_ref()?, found.at_ms)));
-    let balances: Value = balances.collect();
-    ok(
-        json!({"at": instant(found.at_ms), "currency": call.currency().await?, "subjects": found.subjects, "balances": balances}),
-    )
+    Ok(Balances::of(&call.client.search_balances(request).await?, call.currency().await?))
 }
 
-pub(super) async fn freezes(call: &Call) -> Answer {
+pub(super) async fn freezes(call: &Call) -> Answer<Freezes> {
     let request =
         v1::SearchFreezesRequest { tenant: call.subject()?.tenant, page: Some(call.page()?), stale: false };
     let found = call.client.search_freezes(request).await?;
-    listed("freezes", found.freezes.iter().map(freeze_document), &found.next)
+    Ok(Freezes::of(found.freezes.iter().map(Freeze::of), &found.next))
 }
 
-pub(super) fn lines(tenant: Option<&str>, quota: &v1::GetQuotaResponse) -> Value {
-    quota.lines.iter().map(|one| line(tenant, one, quota.at_ms)).collect()
+pub(super) fn lines(tenant: Option<&str>, quota: &v1::GetQuotaResponse) -> Vec<Balance> {
+    quota.lines.iter().map(|one| Balance::of(tenant, one, quota.at_ms)).collect()
 }
 
 /// The freezes of a quota. As in `/api/quota`, members and keys do not see those of other people's keys and projects.
-pub(super) fn freezes_shown(call: &Call, quota: &v1::GetQuotaResponse, plan: Option<&Plan>) -> Value {
+pub(super) fn freezes_shown(call: &Call, quota: &v1::GetQuotaResponse, plan: Option<&Plan>) -> Vec<Freeze> {
     let (visitor, prefix) = (&call.visitor, super::keys::own_prefix(call));
     let is_own = |label: &v1::Label| {
         visitor.labels().get(&label.name) == Some(&label.value)
@@ -78,7 +101,7 @@ pub(super) fn freezes_shown(call: &Call, quota: &v1::GetQuotaResponse, plan: Opt
     let is_shown = |freeze: &&v1::FreezeInForce| {
         sees_all || freeze.scope.iter().flat_map(|scope| &scope.labels).all(is_own)
     };
-    quota.freezes.iter().filter(is_shown).map(freeze_document).collect()
+    quota.freezes.iter().filter(is_shown).map(Freeze::of).collect()
 }
 
 pub(super) fn subject_of(tenant: Option<&str>, line: &v1::QuotaLine) -> v1::LimitSubject {
@@ -86,16 +109,8 @@ pub(super) fn subject_of(tenant: Option<&str>, line: &v1::QuotaLine) -> v1::Limi
     v1::LimitSubject { limit, tenant: tenant.map(str::to_owned), user, route, model, region, labels }
 }
 
-/// A balance with the subject that changes of it name, and its forecast.
-pub(super) fn line(tenant: Option<&str>, line: &v1::QuotaLine, at_ms: u64) -> Value {
-    let mut document = quota_line_document(line);
-    document["subject"] = subject_document(&subject_of(tenant, line)).into();
-    document["forecast"] = forecast(line, at_ms).into();
-    document
-}
-
-/// Where the pace since the start of the period leads. `None`: the limit has no period, or less than a tenth of it has passed.
-fn forecast(line: &v1::QuotaLine, at_ms: u64) -> Option<Map<String, Value>> {
+/// `None`: the limit has no period, or less than a tenth of it has passed.
+fn forecast(line: &v1::QuotaLine, at_ms: u64) -> Option<Forecast> {
     let period = line.epoch_start_ms?..line.reset_at_ms?;
     let (whole_ms, passed_ms) = (period.end.checked_sub(period.start)?, at_ms.checked_sub(period.start)?);
     let at_reset = (u128::from(line.used) * u128::from(whole_ms))
@@ -104,13 +119,16 @@ fn forecast(line: &v1::QuotaLine, at_ms: u64) -> Option<Map<String, Value>> {
     let left =
         line.remaining.map(|remaining| remaining.saturating_add(line.held).saturating_add(line.in_shards));
     let runs_out = left.and_then(|left| runs_out_ms(line.used, left, period, at_ms));
-    let mut object = Map::from_iter([("runs_out_at".to_owned(), runs_out.map(instant).into())]);
-    put_u64(&mut object, "at_reset", u64::try_from(at_reset).unwrap_or(u64::MAX));
-    Some(object)
+    Some(Forecast {
+        runs_out_at: runs_out.map(Instant),
+        at_reset: u64::try_from(at_reset).unwrap_or(u64::MAX),
+    })
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::{Value, json};
+
     use super::*;
 
     #[test]
@@ -124,7 +142,7 @@ mod tests {
             reset_at_ms,
             ..Default::default()
         };
-        let on = |day: u64| Value::from(forecast(&month, day * DAY_MS));
+        let on = |day: u64| json!(forecast(&month, day * DAY_MS));
         assert_eq!(on(10), json!({"runs_out_at": "1970-01-21T00:00:00Z", "at_reset": 1500}));
         assert_eq!(on(20), json!({"runs_out_at": null, "at_reset": 750}));
         assert_eq!((on(0), on(2)), (Value::Null, Value::Null));

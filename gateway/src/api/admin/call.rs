@@ -17,12 +17,11 @@ use holdfast_ceiling::Permit;
 use holdfast_client::{Client, ErrorReason, Labels, v1};
 use holdfast_proto::access::Role;
 use holdfast_proto::convert::labels::encode_labels;
-use holdfast_proto::json::put_u64;
 use holdfast_proto::ledger::ids::{ActorName, TenantId};
 use holdfast_proto::ledger::plan::Plan;
 use holdfast_proto::ledger::rules::NEIGHBOURS;
 use serde::de::DeserializeOwned;
-use serde_json::{Map, Value, json};
+use serde_json::Value;
 
 use super::fields::{name, optional_name};
 use super::operations::Operation;
@@ -247,13 +246,16 @@ pub(super) fn cursor(place: &str) -> Option<String> {
     (!place.is_empty()).then(|| URL_SAFE_NO_PAD.encode(place))
 }
 
-pub(super) fn listed(name: &str, entries: impl Iterator<Item = Value>, next: &str) -> Answer {
-    ok(json!({name: entries.collect::<Value>(), "next": cursor(next)}))
+/// Declares the document of one page of a list: `Things { things: Thing }`.
+macro_rules! page {
+    ($name:ident { $member:ident: $entry:ty }) => {
+        holdfast_proto::documents! {
+            pub(super) struct $name::of(entries: impl Iterator<Item = $entry>, next: &str) {
+                $member: Vec<$entry> = entries.collect(),
+                /// `after` for the next page. `null`: this is the last one
+                next: Option<String> = $crate::api::admin::call::cursor(next),
+            }
+        }
+    };
 }
-
-/// The result of a change that makes no generation.
-pub(super) fn changed(changed: bool, revision: u64) -> Map<String, Value> {
-    let mut object = Map::from_iter([("changed".to_owned(), changed.into())]);
-    put_u64(&mut object, "revision", revision);
-    object
-}
+pub(super) use page;

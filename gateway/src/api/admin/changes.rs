@@ -1,90 +1,98 @@
 //! Amounts, adjustments and freezes.
 
 use std::sync::Arc;
-use std::time::Instant;
 
 use holdfast_client::{CallError, v1};
 use holdfast_proto::convert::operators::checked_reason;
-use holdfast_proto::json::{
-    adjustment_document, instant, override_document, published_document, put_u64, subject_document,
-};
+use holdfast_proto::documents;
+use holdfast_proto::json::{self, Changed, Instant, LimitAmount, SubjectNames};
 use holdfast_proto::ledger::command::{Freeze, Unfreeze};
 use holdfast_proto::ledger::labels::{LineageId, SetAmount};
 use holdfast_proto::ledger::plan::Override;
 use holdfast_proto::ledger::{Adjust, Adjustment, AdjustmentId};
+use schemars::JsonSchema;
 use serde::Deserialize;
-use serde_json::Value;
 
-use super::call::{Call, changed, listed, ok};
-use super::fields::{self, LabelValues, Subject, instant_ms, name, optional_name};
+use super::call::{Call, page};
+use super::fields::{self, LabelValues, Name, Quantity, Subject, instant_ms, name, optional_name};
 use super::problem::{Answer, Problem};
 use crate::limits::RECORD_PAGE_TIME;
 
-pub(super) async fn amounts(call: &Call) -> Answer {
-    let (filter, (client, after), began) = (call.subject()?, call.paging()?, Instant::now());
+documents! {
+    /// An amount that was set for one subject
+    pub(super) struct SubjectAmount::of(entry: &v1::AmountEntry, subject: &v1::LimitSubject, amount: Override) {
+        ..amount: LimitAmount = LimitAmount::of(amount),
+        subject: SubjectNames = SubjectNames::of(subject),
+        set_at: Instant = Instant(entry.set_at_ms),
+        actor: String = entry.actor.clone(),
+        generation: u64 = entry.generation,
+    }
+}
+
+page!(SetAmounts { amounts: SubjectAmount });
+
+pub(super) async fn amounts(call: &Call) -> Answer<SetAmounts> {
+    let (filter, (client, after), began) = (call.subject()?, call.paging()?, std::time::Instant::now());
     let mut page = client.amounts_page(&filter, &after).await?;
     // A member looks at a bounded number of amounts for a page.
     while page.amounts.is_empty() && !page.next.is_empty() && began.elapsed() < RECORD_PAGE_TIME {
         page = client.amounts_page(&filter, &page.next).await?;
     }
-    listed("amounts", page.amounts.iter().filter_map(amount_document), &page.next)
+    let amount = |entry: &v1::AmountEntry| {
+        Some(SubjectAmount::of(entry, entry.subject.as_ref()?, Override::try_from(entry.amount?).ok()?))
+    };
+    Ok(SetAmounts::of(page.amounts.iter().filter_map(amount), &page.next))
 }
 
-fn amount_document(entry: &v1::AmountEntry) -> Option<Value> {
-    let mut object = override_document(Override::try_from(entry.amount?).ok()?);
-    object.insert("subject".into(), subject_document(entry.subject.as_ref()?).into());
-    object.insert("set_at".into(), instant(entry.set_at_ms).into());
-    object.insert("actor".into(), entry.actor.clone().into());
-    put_u64(&mut object, "generation", entry.generation);
-    Some(object.into())
-}
-
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-struct NewAmount {
+pub(super) struct NewAmount {
     subject: Subject,
-    amount: Value,
-    burst: Option<Value>,
+    amount: Quantity,
+    burst: Option<Quantity>,
 }
 
-pub(super) async fn set_amount(call: &Call) -> Answer {
-    let NewAmount { subject, amount, burst } = call.body()?;
+pub(super) async fn set_amount(
+    call: &Call,
+    NewAmount { subject, amount, burst }: NewAmount,
+) -> Answer<Changed> {
     let subject = subject.read()?;
     let amount = fields::rule(&subject.limit, &amount, burst.as_ref(), &*call.needed_plan().await?)?;
     change_amount(call, subject, Some(amount)).await
 }
 
-pub(super) async fn remove_amount(call: &Call) -> Answer {
+pub(super) async fn remove_amount(call: &Call) -> Answer<Changed> {
     change_amount(call, LineageId::try_from(&call.subject()?)?, None).await
 }
 
-async fn change_amount(call: &Call, subject: LineageId, amount: Option<Override>) -> Answer {
+async fn change_amount(call: &Call, subject: LineageId, amount: Option<Override>) -> Answer<Changed> {
     let set = SetAmount { subject: Arc::new(subject), amount, actor: call.actor()? };
-    ok(published_document(&call.client.set_amount(&set).await?))
+    Ok(Changed::published(&call.client.set_amount(&set).await?))
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-struct NewAdjustment {
-    id: Option<String>,
+pub(super) struct NewAdjustment {
+    id: Option<Name>,
     subject: Subject,
     reason: String,
+    #[schemars(with = "Option<Instant>")]
     epoch: Option<String>,
-    grant: Option<Value>,
-    take: Option<Value>,
-    charge: Option<Value>,
-    correct: Option<Value>,
-    set_used: Option<Value>,
-    boost: Option<Value>,
+    grant: Option<Quantity>,
+    take: Option<Quantity>,
+    charge: Option<Quantity>,
+    correct: Option<Quantity>,
+    set_used: Option<Quantity>,
+    boost: Option<Quantity>,
+    #[schemars(with = "Option<Instant>")]
     until: Option<String>,
-    end_boost: Option<String>,
+    end_boost: Option<Name>,
 }
 
-pub(super) async fn adjust(call: &Call) -> Answer {
-    let asked: NewAdjustment = call.body()?;
+pub(super) async fn adjust(call: &Call, asked: NewAdjustment) -> Answer<json::Adjustment> {
     let (subject, plan) = (asked.subject.read()?, call.needed_plan().await?);
     let unit = fields::unit_of(&subject.limit, &plan)?;
-    let amount = |field, value: &Option<Value>| {
+    let amount = |field, value: &Option<Quantity>| {
         value.as_ref().map(|value| fields::amount(field, value, unit, &plan)).transpose()
     };
     let boost = match (amount("boost", &asked.boost)?, instant_ms("until", asked.until.as_deref())?) {
@@ -123,37 +131,38 @@ pub(super) async fn adjust(call: &Call) -> Answer {
             CallError::Unknown(_) => Problem::from(error).with("id", adjust.id.to_string()),
             _ => error.into(),
         })?;
-    ok(adjustment_document(answer.revision, &answer.adjustment.unwrap_or_default()))
+    Ok(json::Adjustment::of(answer.revision, &answer.adjustment.unwrap_or_default()))
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-struct NewFreeze {
-    tenant: String,
-    user: Option<String>,
-    route: String,
-    model: Option<String>,
-    region: Option<String>,
+pub(super) struct NewFreeze {
+    tenant: Name,
+    user: Option<Name>,
+    route: Name,
+    model: Option<Name>,
+    region: Option<Name>,
     labels: LabelValues,
     reason: String,
 }
 
 /// The freeze in a body, and a client with its labels.
-fn read_freeze(call: &Call) -> Result<(Freeze, holdfast_client::Client), Problem> {
-    let NewFreeze { tenant, user, route, model, region, labels, reason } = call.body()?;
+fn read_freeze(call: &Call, asked: NewFreeze) -> Result<(Freeze, holdfast_client::Client), Problem> {
+    let NewFreeze { tenant: Name(tenant), route: Name(route), labels, reason, .. } = asked;
+    let [user, model, region] = [asked.user, asked.model, asked.region].map(|name| Some(name?.0));
     let actor = call.actor()?.to_string();
     let wire = v1::FreezeRequest { tenant, user, route, model, region, actor, reason, labels: Vec::new() };
     Ok((Freeze::try_from(&wire)?, call.client.with_labels(fields::labels(&labels)?)))
 }
 
-pub(super) async fn freeze(call: &Call) -> Answer {
-    let (freeze, client) = read_freeze(call)?;
+pub(super) async fn freeze(call: &Call, asked: NewFreeze) -> Answer<Changed> {
+    let (freeze, client) = read_freeze(call, asked)?;
     let answer = client.freeze(&freeze).await?;
-    ok(changed(answer.changed, answer.revision))
+    Ok(Changed::of(answer.changed, answer.revision))
 }
 
-pub(super) async fn unfreeze(call: &Call) -> Answer {
-    let (Freeze { scope, actor, reason }, client) = read_freeze(call)?;
+pub(super) async fn unfreeze(call: &Call, asked: NewFreeze) -> Answer<Changed> {
+    let (Freeze { scope, actor, reason }, client) = read_freeze(call, asked)?;
     let answer = client.unfreeze(&Unfreeze { scope, actor, reason }).await?;
-    ok(changed(answer.changed, answer.revision))
+    Ok(Changed::of(answer.changed, answer.revision))
 }

@@ -2,24 +2,59 @@
 
 use futures_util::future::join_all;
 use holdfast_client::{Client, v1};
+use holdfast_proto::documents;
 use holdfast_proto::json::words::role;
-use holdfast_proto::json::{
-    Audited, audit_document, exposed_gateway, exposed_member, gateway_document, instant, shard_document,
-};
-use serde_json::{Value, json};
+use holdfast_proto::json::{Audit, Audited, Bare, Gateway, Instant, Shard, exposed_gateway, exposed_member};
 
-use super::call::{Call, listed, ok};
+use super::call::{Call, page};
 use super::problem::Answer;
 use crate::limits::ADMIN_MEMBER_DEADLINE;
+
+documents! {
+    pub(super) struct Cluster::of(status: v1::StatusResponse, rules_version: Option<u32>, members: Vec<Member>, notes: Vec<String>) {
+        cluster_id: String = status.cluster_id,
+        leader: Option<Bare> = status.leader.map(|leader| Bare(leader.node_id)),
+        now: Instant = Instant(status.ledger_ms),
+        rules_version: Option<u64> = rules_version.map(Into::into),
+        members: Vec<Member> = members,
+        notes: Vec<String> = notes,
+    }
+
+    pub(super) struct Member::of(member: v1::Member, status: &v1::MemberStatus, audit: Option<v1::LastAudit>)
+        let known = Some(status).filter(|status| status.reachable);
+    {
+        id: Bare = Bare(member.id),
+        client: String = member.client_address,
+        voter: bool = member.voter,
+        reachable: bool = status.reachable,
+        role: Option<String> = known.map(|status| role(status.role)),
+        version: Option<String> = known.map(|status| status.version.clone()),
+        lag: Option<u64> = status.lag,
+        revision: Option<u64> = known.map(|status| status.revision),
+        clock_off_ms: Option<i64> = status.clock_off_ms,
+        access: Option<&'static str> = known.map(|status| if status.access_closed { "closed" } else { "open" }),
+        last_audit: Option<LastAudit> = audit.map(LastAudit::of),
+    }
+
+    pub(super) struct LastAudit::of(audit: v1::LastAudit) {
+        at: Instant = Instant(audit.at_ms),
+        ok: bool = audit.ok,
+        revision: u64 = audit.revision,
+        violations: u64 = audit.violations,
+    }
+}
+
+page!(Gateways { gateways: Gateway });
+page!(Shards { shards: Shard });
 
 /// A client that asks only this member, also if the cluster has no leader.
 fn only(call: &Call, member: &v1::Member) -> Client {
     call.client.at(&member.client_address).with_stale_reads().with_one_attempt()
 }
 
-pub(super) async fn get(call: &Call) -> Answer {
+pub(super) async fn get(call: &Call) -> Answer<Cluster> {
     let status = call.client.status(false).await?;
-    let members = join_all(status.members.iter().map(|status| member_document(call, status))).await;
+    let members = join_all(status.members.iter().map(|status| member(call, status))).await;
     let upgrade = call.client.with_deadline(ADMIN_MEMBER_DEADLINE).upgrade_status().await.ok();
     let rules_version = upgrade.as_ref().map(|status| status.rules_version);
     let mut notes: Vec<String> = status.members.iter().flat_map(notes).collect();
@@ -31,38 +66,16 @@ pub(super) async fn get(call: &Call) -> Answer {
     );
     notes.extend(status.members.iter().filter_map(|status| exposed_member(status.member.as_ref()?, status)));
     notes.extend(upgrade.iter().flat_map(|status| &status.gateways).filter_map(exposed_gateway));
-    ok(json!({
-        "cluster_id": status.cluster_id,
-        "leader": status.leader.map(|leader| leader.node_id),
-        "now": instant(status.ledger_ms),
-        "rules_version": rules_version,
-        "members": members,
-        "notes": notes,
-    }))
+    Ok(Cluster::of(status, rules_version, members, notes))
 }
 
-async fn member_document(call: &Call, status: &v1::MemberStatus) -> Value {
+async fn member(call: &Call, status: &v1::MemberStatus) -> Member {
     let member = status.member.clone().unwrap_or_default();
-    let known = Some(status).filter(|status| status.reachable);
-    let audit = match known {
-        Some(_) => only(call, &member).with_deadline(ADMIN_MEMBER_DEADLINE).last_audit().await.ok().flatten(),
-        None => None,
+    let audit = match status.reachable {
+        true => only(call, &member).with_deadline(ADMIN_MEMBER_DEADLINE).last_audit().await.ok().flatten(),
+        false => None,
     };
-    json!({
-        "id": member.id,
-        "client": member.client_address,
-        "voter": member.voter,
-        "reachable": status.reachable,
-        "role": known.map(|status| role(status.role)),
-        "version": known.map(|status| &status.version),
-        "lag": status.lag,
-        "revision": known.map(|status| status.revision),
-        "clock_off_ms": status.clock_off_ms,
-        "access": known.map(|status| if status.access_closed { "closed" } else { "open" }),
-        "last_audit": audit.map(|audit| {
-            json!({"at": instant(audit.at_ms), "ok": audit.ok, "revision": audit.revision, "violations": audit.violations})
-        }),
-    })
+    Member::of(member, status, audit)
 }
 
 /// What an operator has to do about a member.
@@ -82,7 +95,7 @@ fn notes(status: &v1::MemberStatus) -> Vec<String> {
         .collect()
 }
 
-pub(super) async fn audit(call: &Call) -> Answer {
+pub(super) async fn audit(call: &Call) -> Answer<Audit> {
     let asked = call.client.members().await?.members.into_iter().map(|member| async move {
         let answer = only(call, &member)
             .audit()
@@ -90,16 +103,16 @@ pub(super) async fn audit(call: &Call) -> Answer {
             .map_err(|error| format!("audit of node {}: {error}", member.id));
         Audited { node_id: member.id, client: member.client_address, answer }
     });
-    ok(audit_document(&join_all(asked).await))
+    Ok(Audit::of(&join_all(asked).await))
 }
 
-pub(super) async fn gateways(call: &Call) -> Answer {
+pub(super) async fn gateways(call: &Call) -> Answer<Gateways> {
     let (client, after) = call.paging()?;
     let page = client.shard_keys_page(&after).await?;
-    listed("gateways", page.gateways.iter().map(gateway_document), &page.next)
+    Ok(Gateways::of(page.gateways.iter().map(Gateway::of), &page.next))
 }
 
-pub(super) async fn shards(call: &Call) -> Answer {
+pub(super) async fn shards(call: &Call) -> Answer<Shards> {
     let v1::Page { after, entries_max } = call.page()?;
     let [tenant, gateway] = ["tenant", "gateway"].map(|name| call.get(name).map(str::to_owned));
     let after = Some(after).filter(|after| !after.is_empty());
@@ -108,5 +121,5 @@ pub(super) async fn shards(call: &Call) -> Answer {
         .shards(v1::ListShardsRequest { tenant, gateway, after, entries_max, ..Default::default() })
         .await?;
     let next = page.shards.last().filter(|_| page.more).map_or("", |last| &last.id);
-    listed("shards", page.shards.iter().map(shard_document), next)
+    Ok(Shards::of(page.shards.iter().map(Shard::of), next))
 }

@@ -4,15 +4,12 @@
 //! So a change reads the tag together with the generation, and the ledger makes it only in that generation. If another change
 //! came between, the tag is read again.
 
-use axum::Json;
 use axum::http::StatusCode;
-use axum::http::header::{ETAG, HeaderName, IF_MATCH, IF_NONE_MATCH};
-use axum::response::IntoResponse;
+use axum::http::header::{HeaderName, IF_MATCH, IF_NONE_MATCH};
 use holdfast_client::{CallError, ErrorReason, v1};
-use serde_json::{Map, Value};
 
 use super::call::Call;
-use super::problem::{Answer, Problem};
+use super::problem::Problem;
 use crate::limits::ADMIN_CHANGE_TRIES_MAX;
 
 /// What a change is about, in one generation.
@@ -69,10 +66,4 @@ impl Call {
             "other changes came between every attempt; try again",
         ))
     }
-}
-
-/// An answer with its entity tag. The document has it too, since proxies that compress make the header's tag weak.
-pub(super) fn tagged(mut document: Map<String, Value>, etag: String) -> Answer {
-    document.insert("etag".into(), etag.clone().into());
-    Ok(([(ETAG, etag)], Json(document)).into_response())
 }

@@ -1,58 +1,72 @@
 //! Usage that waits for an operator: disputed and unknown.
 
-use std::collections::BTreeMap;
-
 use holdfast_client::v1;
 use holdfast_proto::convert::operators::checked_reason;
-use holdfast_proto::json::{amounts_document, dispute_document, instant, labels_document};
+use holdfast_proto::documents;
+use holdfast_proto::json::{Changed, Dispute, Instant, Labels, UnitAmounts};
 use holdfast_proto::ledger::command::ResolveUnknown;
 use holdfast_proto::ledger::dispute::{ResolveDispute, Verdict};
+use schemars::JsonSchema;
 use serde::Deserialize;
-use serde_json::{Value, json};
 
-use super::call::{Call, NO_CURSOR, changed, listed, ok};
-use super::fields;
+use super::call::{Call, NO_CURSOR, page};
+use super::fields::{self, Quantities};
 use super::problem::Answer;
 
-pub(super) async fn disputes(call: &Call) -> Answer {
-    let (client, after) = call.paging()?;
-    let page = client.disputes_page(&after).await?;
-    listed("disputes", page.disputes.iter().map(dispute_document), &page.next)
+documents! {
+    /// A reservation whose usage is unknown
+    pub(super) struct Unknown::of(since_ms: u64, receipt: &v1::Receipt) {
+        id: String = receipt.id.clone(),
+        tenant: String = receipt.tenant.clone(),
+        user: Option<String> = receipt.user.clone(),
+        route: String = receipt.route.clone(),
+        labels: Labels = Labels::of(&receipt.labels),
+        since: Instant = Instant(since_ms),
+        reserved: UnitAmounts = UnitAmounts::of(receipt.reserved.as_ref()),
+    }
 }
 
-#[derive(Deserialize)]
+page!(Disputes { disputes: Dispute });
+page!(Unknowns { unknown: Unknown });
+
+pub(super) async fn disputes(call: &Call) -> Answer<Disputes> {
+    let (client, after) = call.paging()?;
+    let page = client.disputes_page(&after).await?;
+    Ok(Disputes::of(page.disputes.iter().map(Dispute::of), &page.next))
+}
+
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-struct Confirmation {
+pub(super) struct Confirmation {
     bookings: u64,
     reason: String,
 }
 
-pub(super) async fn confirm(call: &Call) -> Answer {
-    let Confirmation { bookings, reason } = call.body()?;
+pub(super) async fn confirm(call: &Call, Confirmation { bookings, reason }: Confirmation) -> Answer<Changed> {
     decide(call, Verdict::Confirm { bookings }, &reason).await
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-struct Reason {
+pub(super) struct Reason {
     reason: String,
 }
 
-pub(super) async fn void(call: &Call) -> Answer {
-    decide(call, Verdict::Void, &call.body::<Reason>()?.reason).await
+pub(super) async fn void(call: &Call, Reason { reason }: Reason) -> Answer<Changed> {
+    decide(call, Verdict::Void, &reason).await
 }
 
-async fn decide(call: &Call, verdict: Verdict, reason: &str) -> Answer {
+async fn decide(call: &Call, verdict: Verdict, reason: &str) -> Answer<Changed> {
     let resolve = ResolveDispute {
         id: call.named("id")?,
         verdict,
         actor: call.actor()?,
         reason: checked_reason(reason)?,
     };
-    ok(changed(true, call.client.resolve_dispute(&resolve).await?.revision))
+    Ok(Changed::of(true, call.client.resolve_dispute(&resolve).await?.revision))
 }
 
-pub(super) async fn unknown(call: &Call) -> Answer {
+pub(super) async fn unknown(call: &Call) -> Answer<Unknowns> {
     let (client, after) = call.paging()?;
     let place = after
         .split_once(' ')
@@ -66,29 +80,20 @@ pub(super) async fn unknown(call: &Call) -> Answer {
         .next_back()
         .filter(|_| page.more)
         .map(|(since_ms, receipt)| format!("{since_ms} {}", receipt.id));
-    let documents = entries().map(|(since_ms, receipt)| {
-        json!({
-            "id": receipt.id,
-            "tenant": receipt.tenant,
-            "user": receipt.user,
-            "route": receipt.route,
-            "labels": labels_document(&receipt.labels),
-            "since": instant(since_ms),
-            "reserved": amounts_document(receipt.reserved.as_ref()),
-        })
-    });
-    listed("unknown", documents, &next.unwrap_or_default())
+    Ok(Unknowns::of(
+        entries().map(|(since_ms, receipt)| Unknown::of(since_ms, receipt)),
+        &next.unwrap_or_default(),
+    ))
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-struct Resolution {
-    actual: BTreeMap<String, Value>,
+pub(super) struct Resolution {
+    actual: Quantities,
     reason: String,
 }
 
-pub(super) async fn resolve(call: &Call) -> Answer {
-    let Resolution { actual, reason } = call.body()?;
+pub(super) async fn resolve(call: &Call, Resolution { actual, reason }: Resolution) -> Answer<Changed> {
     let actual = fields::amounts("actual", &actual, &*call.needed_plan().await?)?;
     let resolve = ResolveUnknown {
         id: call.named("id")?,
@@ -96,5 +101,5 @@ pub(super) async fn resolve(call: &Call) -> Answer {
         actor: call.actor()?,
         reason: checked_reason(&reason)?,
     };
-    ok(changed(true, call.client.resolve_unknown(&resolve).await?.revision))
+    Ok(Changed::of(true, call.client.resolve_unknown(&resolve).await?.revision))
 }

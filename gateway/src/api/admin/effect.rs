@@ -3,12 +3,11 @@
 use std::collections::BTreeMap;
 
 use holdfast_client::v1;
+use holdfast_proto::documents;
 use holdfast_proto::figures::has_all;
-use holdfast_proto::json::words::unit;
-use holdfast_proto::json::{put_u64, subject_document};
+use holdfast_proto::json::{SubjectNames, UnitName};
 use holdfast_proto::ledger::labels::LineageId;
 use holdfast_proto::ledger::plan::{Limit, Plan, Rule, TenantRecord};
-use serde_json::{Map, Value};
 
 use super::balances::subject_of;
 use super::call::Call;
@@ -26,7 +25,7 @@ pub(super) async fn effect(
     before: &Plan,
     after: &Plan,
     diff: &v1::DiffPlansResponse,
-) -> Result<Vec<Value>, Problem> {
+) -> Result<Vec<Stopped>, Problem> {
     let totals = before.limits.iter().filter(|old| old.shape.calendar().is_some() && may_change(old, diff));
     let totals: Vec<_> = totals
         .filter_map(|old| Some((old, after.limit(&old.id).filter(|new| new.unit == old.unit)?)))
@@ -67,7 +66,7 @@ pub(super) async fn effect(
             let added = earlier.zip(line.limit).map_or(0, |(earlier, limit)| limit.saturating_sub(earlier));
             let is_stopped = earlier.is_none_or(|earlier| later < earlier)
                 && line.used.saturating_add(line.held) >= later.saturating_add(added);
-            is_stopped.then(|| document(&wire, &line, earlier, later))
+            is_stopped.then(|| Stopped::of(&wire, &line, earlier, later))
         };
         found.extend(largest.await?.lines.into_iter().filter_map(stopped).take(NAMED_MAX - found.len()));
         if found.len() == NAMED_MAX {
@@ -96,13 +95,13 @@ fn is_hidden(subject: &v1::LimitSubject, diff: &v1::DiffPlansResponse) -> bool {
     amounts.any(|set| set.limit == subject.limit && has_all(subject, set))
 }
 
-fn document(subject: &v1::LimitSubject, line: &v1::QuotaLine, before: Option<u64>, after: u64) -> Value {
-    let mut object = Map::new();
-    object.insert("subject".into(), subject_document(subject).into());
-    object.insert("unit".into(), unit(line.unit).into());
-    object.insert("before".into(), Value::Null);
-    for (name, amount) in [("used", Some(line.used)), ("before", before), ("after", Some(after))] {
-        amount.into_iter().for_each(|amount| put_u64(&mut object, name, amount));
+documents! {
+    /// A balance that has used what the new plan allows
+    pub(super) struct Stopped::of(subject: &v1::LimitSubject, line: &v1::QuotaLine, before: Option<u64>, after: u64) {
+        subject: SubjectNames = SubjectNames::of(subject),
+        unit: UnitName = UnitName(line.unit),
+        used: u64 = line.used,
+        before: Option<u64> = before,
+        after: u64 = after,
     }
-    object.into()
 }

@@ -1,36 +1,44 @@
 //! What the ledger would do with a request, and why.
 
-use std::collections::BTreeMap;
-
-use holdfast_client::{Amounts, Labels, Unit};
+use holdfast_client::{Amounts, Labels, Unit, v1};
+use holdfast_proto::documents;
 use holdfast_proto::figures::add_price;
-use holdfast_proto::json::explanation_document;
+use holdfast_proto::json::Explained;
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::credential::{Holder, KeyOptions};
 use holdfast_proto::ledger::ids::{CredentialId, TenantId, UserId};
+use schemars::JsonSchema;
 use serde::Deserialize;
-use serde_json::Value;
 
-use super::call::{Call, ok};
-use super::fields::{self, LabelValues, name, optional_name};
+use super::call::Call;
+use super::fields::{self, LabelValues, Name, Quantities, name, optional_name};
 use super::problem::{Answer, Problem};
 
-#[derive(Deserialize)]
+documents! {
+    pub(super) struct Explanation::of(answer: &v1::ExplainResponse, request: &Request, currency: Option<String>) {
+        ..decision: Explained = Explained::of(answer),
+        tenant: String = request.tenant.to_string(),
+        user: Option<String> = request.user.as_ref().map(UserId::to_string),
+        currency: Option<String> = currency,
+    }
+}
+
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-struct Question {
-    tenant: Option<String>,
-    key: Option<String>,
-    user: Option<String>,
-    route: String,
-    model: Option<String>,
-    region: Option<String>,
+pub(super) struct Question {
+    tenant: Option<Name>,
+    key: Option<Name>,
+    user: Option<Name>,
+    route: Name,
+    model: Option<Name>,
+    region: Option<Name>,
     labels: LabelValues,
-    amounts: Option<BTreeMap<String, Value>>,
+    amounts: Option<Quantities>,
     prompt_tokens: Option<u64>,
 }
 
-pub(super) async fn post(call: &Call) -> Answer {
-    let (asked, plan) = (call.body::<Question>()?, call.needed_plan().await?);
+pub(super) async fn post(call: &Call, asked: Question) -> Answer<Explanation> {
+    let plan = call.needed_plan().await?;
     let (tenant, user, of_credential) = caller(call, &asked).await?;
     let mut labels = plan.sort_labels(&fields::labels(&asked.labels)?);
     if asked.key.is_some() && !of_credential.contains(&labels.of_credential) {
@@ -53,11 +61,7 @@ pub(super) async fn post(call: &Call) -> Answer {
     }
     add_price(&plan, &mut request, prompt);
     let answer = call.client.with_labels(labels).explain(&request.clone().into()).await?;
-    let mut document = explanation_document(&answer);
-    document.insert("tenant".into(), request.tenant.as_str().into());
-    document.insert("user".into(), request.user.as_ref().map(UserId::as_str).into());
-    document.insert("currency".into(), plan.currency.clone().into());
-    ok(document)
+    Ok(Explanation::of(&answer, &request, plan.currency.clone()))
 }
 
 /// Who makes the request, with the labels of its credential. People who ask about themselves have those of their token.

@@ -1,24 +1,22 @@
 //! Keys. The gateway makes the secret and shows it once; the cluster gets only its hash.
 
-use std::collections::BTreeMap;
-
-use axum::Json;
 use axum::http::StatusCode;
-use axum::response::IntoResponse;
 use holdfast_client::{CallError, ErrorReason, Labels, new_secret, v1};
 use holdfast_oidc::key_prefix;
 use holdfast_proto::access::Role;
-use holdfast_proto::json::{instant, labels_document};
+use holdfast_proto::documents;
+use holdfast_proto::json::{self, Changed, Instant};
 use holdfast_proto::ledger::command::{RemoveCredential, SetCredential, SetKey};
 use holdfast_proto::ledger::credential::{Credential, CredentialRow, Holder, KeyOptions, SecretHash};
 use holdfast_proto::ledger::ids::{CredentialId, LimitId, TenantId};
 use holdfast_proto::ledger::plan::Override;
+use schemars::JsonSchema;
 use serde::Deserialize;
-use serde_json::{Value, json};
 
-use super::call::{Call, changed, listed, ok};
-use super::fields::{self, LabelValues, instant_ms, name, optional_name};
+use super::call::{Call, page};
+use super::fields::{self, LabelValues, Name, Quantities, RoleName, instant_ms, name, optional_name};
 use super::problem::{Answer, Problem};
+use super::reply::Created;
 use crate::api::quota::outcome_unknown;
 
 const DAY_MS: u64 = 86_400_000;
@@ -32,18 +30,18 @@ pub(super) fn own_prefix(call: &Call) -> Option<String> {
     Some(key_prefix(person.tenant.as_ref()?, Some(&person.user)))
 }
 
-pub(super) async fn list(call: &Call) -> Answer {
+pub(super) async fn list(call: &Call) -> Answer<Keys> {
     let v1::LimitSubject { tenant, user, .. } = call.subject()?;
     let text = call.get("search").unwrap_or_default().to_owned();
     let found = call
         .client
         .search_keys(v1::SearchKeysRequest { text, tenant, user, page: Some(call.page()?), stale: false })
         .await?;
-    listed("keys", found.credentials.iter().map(|entry| document(call, entry)), &found.next)
+    Ok(Keys::of(found.credentials.iter().map(|entry| StoredKey::of(call, entry, None)), &found.next))
 }
 
-pub(super) async fn get(call: &Call) -> Answer {
-    ok(document(call, &named(call).await?.1))
+pub(super) async fn get(call: &Call) -> Answer<StoredKey> {
+    Ok(StoredKey::of(call, &named(call).await?.1, None))
 }
 
 /// The key in the path.
@@ -53,46 +51,51 @@ async fn named(call: &Call) -> Result<(CredentialId, v1::CredentialEntry), Probl
     Ok((id, entry))
 }
 
-fn document(call: &Call, entry: &v1::CredentialEntry) -> Value {
-    json!({
-        "id": entry.id,
-        "role": Holder::try_from(entry).ok().map(|holder| Role::from(&holder).as_str()),
-        "tenant": entry.tenant,
-        "user": entry.user,
-        "description": entry.label,
-        "labels": labels_document(&entry.labels),
-        "forward_only": entry.forward_only,
-        "names_users": entry.names_users,
-        "created_at": instant(entry.created_at_ms),
-        "set_at": instant(entry.set_at_ms),
-        "actor": entry.actor,
-        "expires_at": entry.expires_at_ms.map(instant),
-        "expired": entry.expires_at_ms.is_some_and(|end_ms| end_ms <= call.client.ledger_ms()),
-    })
+documents! {
+    #[schemars(rename = "Key")]
+    pub(super) struct StoredKey::of(call: &Call, entry: &v1::CredentialEntry, secret: Option<String>) {
+        id: String = entry.id.clone(),
+        role: Option<RoleName> = Holder::try_from(entry).ok().map(|holder| RoleName(Role::from(&holder).as_str().into())),
+        tenant: Option<String> = entry.tenant.clone(),
+        user: Option<String> = entry.user.clone(),
+        description: String = entry.label.clone(),
+        labels: json::Labels = json::Labels::of(&entry.labels),
+        forward_only: bool = entry.forward_only,
+        names_users: bool = entry.names_users,
+        created_at: Instant = Instant(entry.created_at_ms),
+        set_at: Instant = Instant(entry.set_at_ms),
+        actor: String = entry.actor.clone(),
+        expires_at: Option<Instant> = entry.expires_at_ms.map(Instant),
+        expired: bool = entry.expires_at_ms.is_some_and(|end_ms| end_ms <= call.client.ledger_ms()),
+        secret?: Option<String> = secret,
+    }
 }
 
-#[derive(Deserialize)]
+page!(Keys { keys: StoredKey });
+
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-struct NewKey {
+pub(super) struct NewKey {
     /// The end of the id, after the prefix of the key's holder.
-    name: Option<String>,
-    id: Option<String>,
-    role: Option<String>,
-    tenant: Option<String>,
-    user: Option<String>,
+    name: Option<Name>,
+    id: Option<Name>,
+    role: Option<RoleName>,
+    tenant: Option<Name>,
+    user: Option<Name>,
     description: Option<String>,
+    #[schemars(with = "Option<Instant>")]
     expires_at: Option<String>,
     labels: LabelValues,
     forward_only: Option<bool>,
     names_users: Option<bool>,
-    amounts: Option<BTreeMap<String, Value>>,
+    amounts: Option<Quantities>,
 }
 
 impl NewKey {
     fn holder(&self, call: &Call) -> Result<Holder, Problem> {
         let tenant: Option<TenantId> = optional_name("tenant", self.tenant.as_deref())?;
         let user = optional_name("user", self.user.as_deref())?;
-        match (self.role.as_deref().unwrap_or("caller"), tenant, user) {
+        match (self.role.as_ref().map_or("caller", |role| &role.0), tenant, user) {
             ("caller", Some(tenant), user) => Ok(Holder::Tenant { tenant, user }),
             ("caller", None, None) if self.name.is_some() => Ok(own_holder(call).ok_or("you belong to no tenant; name one")?),
             ("caller", None, _) => Err("name a tenant, or a role".into()),
@@ -126,8 +129,7 @@ fn own_labels(call: &Call, holder: &Holder) -> Option<Labels> {
     Some(person.labels.clone())
 }
 
-pub(super) async fn create(call: &Call) -> Answer {
-    let asked: NewKey = call.body()?;
+pub(super) async fn create(call: &Call, asked: NewKey) -> Answer<Created<StoredKey>> {
     let holder = asked.holder(call)?;
     let (id, is_personal) = (asked.id(&holder)?, asked.name.is_some());
     let options = KeyOptions {
@@ -139,7 +141,7 @@ pub(super) async fn create(call: &Call) -> Answer {
         },
     };
     let mut amounts = Vec::new();
-    if let Some(values) = &asked.amounts {
+    if let Some(Quantities(values)) = &asked.amounts {
         let plan = call.needed_plan().await?;
         for (limit, value) in values {
             let limit = name("limit", limit)?;
@@ -169,20 +171,20 @@ pub(super) async fn create(call: &Call) -> Answer {
         amounts,
         created_at_ms: None,
     };
-    Ok((StatusCode::CREATED, Json(key.set(call).await?)).into_response())
+    Ok(Created(key.set(call).await?))
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-struct Rotation {
+pub(super) struct Rotation {
+    #[schemars(with = "Option<Instant>")]
     expires_at: Option<String>,
     labels: LabelValues,
     forward_only: Option<bool>,
     names_users: Option<bool>,
 }
 
-pub(super) async fn rotate(call: &Call) -> Answer {
-    let asked: Rotation = call.body()?;
+pub(super) async fn rotate(call: &Call, asked: Rotation) -> Answer<StoredKey> {
     let (id, entry) = named(call).await?;
     let (holder, before) = (Holder::try_from(&entry)?, KeyOptions::try_from(&entry)?);
     let options = KeyOptions {
@@ -198,17 +200,10 @@ pub(super) async fn rotate(call: &Call) -> Answer {
     };
     let expires_at_ms = instant_ms("expires_at", asked.expires_at.as_deref())?.or(entry.expires_at_ms);
     let created_at_ms = Some(entry.created_at_ms);
-    ok(Key {
-        id,
-        holder,
-        description: entry.label,
-        expires_at_ms,
-        options,
-        amounts: Vec::new(),
-        created_at_ms,
-    }
-    .set(call)
-    .await?)
+    let amounts = Vec::new();
+    Key { id, holder, description: entry.label, expires_at_ms, options, amounts, created_at_ms }
+        .set(call)
+        .await
 }
 
 /// A key that gets a new secret.
@@ -224,7 +219,7 @@ struct Key {
 
 impl Key {
     /// Returns the key's document with its secret. It is not read back: the caller may have replaced its own secret.
-    async fn set(self, call: &Call) -> Result<Value, Problem> {
+    async fn set(self, call: &Call) -> Answer<StoredKey> {
         let Key { id, holder, description: label, expires_at_ms, options, amounts, created_at_ms } = self;
         let (secret, set_at_ms) = (new_secret(&id)?, call.client.ledger_ms());
         let is_plain = holder.tenant().is_none() && options == KeyOptions::default() && amounts.is_empty();
@@ -251,13 +246,11 @@ impl Key {
             set_at_ms,
             actor,
         };
-        let mut document = document(call, &(&row).into());
-        document["secret"] = secret.into();
-        Ok(document)
+        Ok(StoredKey::of(call, &(&row).into(), Some(secret)))
     }
 }
 
-pub(super) async fn remove(call: &Call) -> Answer {
+pub(super) async fn remove(call: &Call) -> Answer<Changed> {
     let ((id, entry), plan) = (named(call).await?, call.plan().await?);
     let remove = RemoveCredential { id, actor: call.actor()? };
     let answer = call.client.remove_credential(&remove).await?;
@@ -273,5 +266,5 @@ pub(super) async fn remove(call: &Call) -> Answer {
             _ => {}
         }
     }
-    ok(changed(answer.changed, answer.revision))
+    Ok(Changed::of(answer.changed, answer.revision))
 }

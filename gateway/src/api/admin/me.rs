@@ -3,26 +3,99 @@
 use std::collections::BTreeSet;
 
 use holdfast_client::usage::{ColumnType, Value as Cell};
-use holdfast_client::{Unit, v1};
+use holdfast_client::v1;
 use holdfast_proto::convert::labels::encode_labels;
-use holdfast_proto::json::{instant, labels_document};
-use holdfast_proto::ledger::plan::{Limit, ModelList, Plan, pattern_matches};
-use serde_json::{Value, json};
+use holdfast_proto::documents;
+use holdfast_proto::json::{Decimal, Freeze, Instant, Labels, UnitName};
+use holdfast_proto::ledger::plan::{Label, Limit, ModelList, Plan, pattern_matches};
+use holdfast_proto::words::Word;
 
-use super::balances::{freezes_shown, lines};
-use super::call::{Call, ok};
+use super::balances::{Balance, freezes_shown, lines};
+use super::call::Call;
+use super::fields::RoleName;
 use super::keys::own_prefix;
 use super::operations::OPERATIONS;
 use super::problem::Answer;
 
-pub(super) async fn get(call: &Call) -> Answer {
+documents! {
+    pub(super) struct Me::of(call: &Call, quota: &v1::GetQuotaResponse, in_force: Option<(u64, &Plan)>)
+        let (visitor, plan) = (&call.visitor, in_force.map(|(_, plan)| plan));
+        let currency = plan.and_then(|plan| plan.currency.as_deref());
+        let may = OPERATIONS.iter().filter(|operation| operation.rule().is_some_and(|rule| rule.admits(visitor.rights())));
+    {
+        name: String = visitor.name().into(),
+        display_name: Option<String> = visitor.person.as_ref().and_then(|person| person.display_name.clone()),
+        role: RoleName = RoleName(visitor.role_name().into()),
+        tenant: Option<String> = visitor.tenant().map(ToString::to_string),
+        user: Option<String> = visitor.user().map(ToString::to_string),
+        labels: Labels = Labels::of(&encode_labels(visitor.labels())),
+        leads: Led = Led::of(call),
+        /// The ids of the operations that the caller may use
+        may: Vec<&'static str> = may.map(|operation| operation.id).collect(),
+        key_prefix: Option<String> = own_prefix(call),
+        key_days_max: Option<u64> = visitor.person.as_ref().map(|_| call.api.config.oidc.key_days_max.into()),
+        now: Instant = Instant(quota.at_ms),
+        currency: Option<String> = currency.map(Into::into),
+        left: Option<Left> = currency.and_then(|currency| left(&quota.lines, currency)),
+        limits: Vec<Balance> = lines(visitor.tenant().map(|tenant| tenant.as_str()), quota),
+        freezes: Vec<Freeze> = freezes_shown(call, quota, plan),
+        plan: Option<PlanNames> = in_force.map(|(generation, plan)| PlanNames::of(call, generation, plan)),
+    }
+
+    /// What the caller is a lead of
+    pub(super) struct Led::of(call: &Call)
+        let leads = || call.visitor.person.iter().map(|person| &person.leads);
+    {
+        tenants: Vec<String> = leads().flat_map(|leads| &leads.tenants).map(ToString::to_string).collect(),
+        groups: Vec<Group> = leads().flat_map(|leads| &leads.groups).map(|(label, value)| Group::of(label, value)).collect(),
+    }
+
+    pub(super) struct Group::of(label: &str, value: &str) {
+        label: String = label.into(),
+        value: String = value.into(),
+    }
+
+    /// The total of money with the least left
+    pub(super) struct Left::of(line: &v1::QuotaLine, remaining: u64, currency: &str) {
+        amount: Decimal = Decimal(ColumnType::Money.show(Cell::Number(remaining.into())).into()),
+        currency: String = currency.into(),
+        until: Option<Instant> = line.reset_at_ms.map(Instant),
+        limit: String = line.limit_id.clone(),
+    }
+
+    /// The names that forms and filters need
+    pub(super) struct PlanNames::of(call: &Call, generation: u64, plan: &Plan) {
+        generation: u64 = generation,
+        routes: Vec<String> = plan.routes.iter().map(|route| route.name.to_string()).collect(),
+        models: Vec<String> = models(call, plan).into_iter().collect(),
+        tiers: Vec<String> = plan.tiers.keys().filter(|_| call.visitor.reads_all()).map(ToString::to_string).collect(),
+        labels: Vec<PlanLabel> = plan.labels.iter().map(|(name, label)| PlanLabel::of(name, label)).collect(),
+        limits: Vec<PlanLimit> = plan.limits.iter().filter(|limit| is_shown(call, limit)).map(PlanLimit::of).collect(),
+    }
+
+    pub(super) struct PlanLabel::of(name: &str, label: &Label) {
+        name: String = name.into(),
+        from: &'static str = label.source.as_str(),
+        required: bool = label.required,
+    }
+
+    pub(super) struct PlanLimit::of(limit: &Limit) {
+        id: String = limit.id.to_string(),
+        scope: String = limit.scope_text(),
+        level: &'static str = limit.scope.level.as_str(),
+        labels: Vec<String> = limit.labels.to_vec(),
+        unit: UnitName = UnitName(limit.unit.number()),
+        total: bool = limit.shape.calendar().is_some(),
+    }
+}
+
+pub(super) async fn get(call: &Call) -> Answer<Me> {
     let visitor = &call.visitor;
     // With the gateway's own copy of the plan, an operator gets an answer also while the cluster has no quorum.
     let in_force = match call.api.admission.policy() {
         Some(policy) => Some((policy.generation(), policy.shared_plan())),
         None => call.plan().await?,
     };
-    let plan = in_force.as_ref().map(|(_, plan)| plan.as_ref());
     let (tenant, user) =
         (visitor.tenant().map(|tenant| tenant.as_str()), visitor.user().map(|user| user.as_str()));
     let quota = match tenant {
@@ -31,40 +104,11 @@ pub(super) async fn get(call: &Call) -> Answer {
         }
         None => v1::GetQuotaResponse { at_ms: call.client.ledger_ms(), ..Default::default() },
     };
-    let leads = visitor.person.iter().map(|person| &person.leads);
-    let groups = leads
-        .clone()
-        .flat_map(|leads| &leads.groups)
-        .map(|(label, value)| json!({"label": label, "value": value}));
-    let may = OPERATIONS
-        .iter()
-        .filter(|operation| operation.rule().is_some_and(|rule| rule.admits(visitor.rights())));
-    let currency = plan.and_then(|plan| plan.currency.as_deref());
-    ok(json!({
-        "name": visitor.name(),
-        "display_name": visitor.person.as_ref().and_then(|person| person.display_name.as_deref()),
-        "role": visitor.role_name(),
-        "tenant": tenant,
-        "user": user,
-        "labels": labels_document(&encode_labels(visitor.labels())),
-        "leads": {
-            "tenants": leads.flat_map(|leads| &leads.tenants).map(|tenant| tenant.as_str()).collect::<Value>(),
-            "groups": groups.collect::<Value>(),
-        },
-        "may": may.map(|operation| operation.id).collect::<Value>(),
-        "key_prefix": own_prefix(call),
-        "key_days_max": visitor.person.as_ref().map(|_| call.api.config.oidc.key_days_max),
-        "now": instant(quota.at_ms),
-        "currency": currency,
-        "left": currency.and_then(|currency| left(&quota.lines, currency)),
-        "limits": lines(tenant, &quota),
-        "freezes": freezes_shown(call, &quota, plan),
-        "plan": in_force.as_ref().map(|(generation, plan)| names(call, *generation, plan)),
-    }))
+    Ok(Me::of(call, &quota, in_force.as_ref().map(|(generation, plan)| (*generation, plan.as_ref()))))
 }
 
-/// The total of money with the least left. One for a single route, model or region does not end all spending.
-fn left(lines: &[v1::QuotaLine], currency: &str) -> Option<Value> {
+/// A total for a single route, model or region does not end all spending.
+fn left(lines: &[v1::QuotaLine], currency: &str) -> Option<Left> {
     let is_general =
         |line: &&v1::QuotaLine| line.route.is_none() && line.model.is_none() && line.region.is_none();
     let totals = lines
@@ -73,46 +117,16 @@ fn left(lines: &[v1::QuotaLine], currency: &str) -> Option<Value> {
         .filter(|line| line.unit() == v1::Unit::Micros && line.epoch_start_ms.is_some());
     let (remaining, line) =
         totals.filter_map(|line| Some((line.remaining?, line))).min_by_key(|(remaining, _)| *remaining)?;
-    let amount = ColumnType::Money.show(Cell::Number(remaining.into()));
-    Some(
-        json!({"amount": amount, "currency": currency, "until": line.reset_at_ms.map(instant), "limit": line.limit_id}),
-    )
+    Some(Left::of(line, remaining, currency))
 }
 
-/// The names that forms and filters need. Limits for certain other tenants are left out, since their names may tell of those.
-fn names(call: &Call, generation: u64, plan: &Plan) -> Value {
-    let visitor = &call.visitor;
-    let led = visitor.person.iter().flat_map(|person| &person.leads.tenants);
-    let own: Vec<_> = led.chain(visitor.tenant()).collect();
-    let is_shown = |limit: &&Limit| {
-        let patterns = &limit.audience.tenant;
-        visitor.reads_all()
-            || patterns.is_empty()
-            || patterns
-                .iter()
-                .any(|pattern| own.iter().any(|tenant| pattern_matches(pattern, tenant.as_str())))
-    };
-    let limits = plan.limits.iter().filter(is_shown).map(|limit| {
-        json!({
-            "id": limit.id.as_str(),
-            "scope": limit.scope_text(),
-            "level": limit.scope.level.as_str(),
-            "labels": limit.labels,
-            "unit": Unit::as_str(limit.unit),
-            "total": limit.shape.calendar().is_some(),
-        })
-    });
-    let labels = plan.labels.iter().map(
-        |(name, label)| json!({"name": name, "from": label.source.as_str(), "required": label.required}),
-    );
-    json!({
-        "generation": generation,
-        "routes": plan.routes.iter().map(|route| route.name.as_str()).collect::<Value>(),
-        "models": models(call, plan),
-        "tiers": plan.tiers.keys().filter(|_| visitor.reads_all()).map(|tier| tier.as_str()).collect::<Value>(),
-        "labels": labels.collect::<Value>(),
-        "limits": limits.collect::<Value>(),
-    })
+/// Limits for certain other tenants are left out, since their names may tell of those.
+fn is_shown(call: &Call, limit: &Limit) -> bool {
+    let (visitor, patterns) = (&call.visitor, &limit.audience.tenant);
+    let mut own = visitor.person.iter().flat_map(|person| &person.leads.tenants).chain(visitor.tenant());
+    visitor.reads_all()
+        || patterns.is_empty()
+        || own.any(|tenant| patterns.iter().any(|pattern| pattern_matches(pattern, tenant.as_str())))
 }
 
 /// The models that the plan or the gateway names in full, without those that the caller's lists of models refuse.

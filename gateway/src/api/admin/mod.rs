@@ -40,7 +40,6 @@ use self::call::Call;
 pub(super) use self::operations::describe;
 use self::operations::{OPERATIONS, Operation};
 use self::problem::Answer;
-pub(super) use self::samples::samples;
 use super::JsonApi;
 use crate::answer::ErrorAnswer;
 

@@ -3,7 +3,7 @@
 //! A row has the operation's id, its route, `? "PARAMETERS"`, `(TYPE OF THE BODY)`, `if "match"` if it takes a condition, its handler
 //! and its summary. The handler's result, `Answer<T>` with a [`Reply`], says what it answers.
 //!
-//! Until all handlers have types, `("Name")` and `-> "Name"` name samples of `schemas.json`.
+//! A handler with a body gets it as its second argument. `-> "Name"` names a schema of `openapi.json`.
 
 use futures_util::future::BoxFuture;
 use holdfast_proto::access::{Rule, rule_of_gateway_route};
@@ -33,100 +33,102 @@ pub(super) struct Operation {
 /// Stands for the parameters that choose rows of the usage record. Their own code checks them.
 const SELECTION: &str = "selection";
 
-#[allow(dead_code)]
 fn describe_answer<T: Reply>(entry: &mut Entry<'_>, _handler: impl AsyncFn(&Call) -> Answer<T>) {
     T::describe(entry);
 }
 
 macro_rules! operations {
-    ($($id:ident $route:literal $(? $query:literal)? $(($($body:tt)+))? $(if $condition:literal)? $(-> $sample:literal)? = $handler:path, $summary:literal;)*) => {
+    ($($id:ident $route:literal $(? $query:literal)? $(($body:ty))? $(if $condition:literal)? $(-> $sample:literal)? = $handler:path, $summary:literal;)*) => {
         pub(super) static OPERATIONS: &[Operation] = &[$(Operation {
             id: stringify!($id),
             route: $route,
             summary: $summary,
             query: concat!($($query)?),
-            body: operations!(@body $($($body)+)?),
-            describe_answer: operations!(@answer $id $handler $(, $sample)?),
+            body: operations!(@body $($body)?),
+            describe_answer: operations!(@answer $handler $(, -> $sample)? $(, $body)?),
             is_conditional: !concat!($($condition)?).is_empty(),
-            handler: operations!(@handler $handler $(, $sample)?),
+            handler: operations!(@handler $handler $(, -> $sample)? $(, $body)?),
         }),*];
     };
     (@body) => { None };
-    (@body $sample:literal) => { Some(|_| samples::reference($sample)) };
     (@body $body:ty) => { Some(crate::api::description::of::<$body>) };
-    (@answer $id:ident $handler:path) => { |entry| describe_answer(entry, $handler) };
-    (@answer $id:ident $handler:path, $sample:literal) => { |entry| samples::answer(entry, stringify!($id), $sample, |_| samples::reference($sample)) };
-    (@handler $handler:path) => { |call| Box::pin(async move { $handler(call).await.map(Reply::respond) }) };
-    (@handler $handler:path, $sample:literal) => { |call| Box::pin($handler(call)) };
+    (@answer $handler:path, -> $sample:literal) => { |entry| samples::answer(entry, $sample, |_| samples::reference($sample)) };
+    (@answer $handler:path $(, $body:ty)?) => {
+        |entry| describe_answer(entry, async |call: &Call| $handler(call $(, call.body::<$body>()?)?).await)
+    };
+    (@handler $handler:path, -> $sample:literal) => { |call| Box::pin($handler(call)) };
+    (@handler $handler:path $(, $body:ty)?) => {
+        |call| Box::pin(async move { $handler(call $(, call.body::<$body>()?)?).await.map(Reply::respond) })
+    };
 }
 
 operations! {
-    me "GET /api/me" -> "Me" = me::get, "Who the caller is, what it may do, and what it has left";
+    me "GET /api/me" = me::get, "Who the caller is, what it may do, and what it has left";
 
-    getLimits "GET /api/admin/quota" ? "tenant user label lane after most" -> "SubjectLimits" = balances::of_subject,
+    getLimits "GET /api/admin/quota" ? "tenant user label lane after most" = balances::of_subject,
         "All limits of a tenant, a user, a key or a run. Without a tenant: global limits and groups";
-    listBalances "GET /api/admin/balances" ? "limit tenant user route model region label order:rank most" -> "Balances" = balances::list,
+    listBalances "GET /api/admin/balances" ? "limit tenant user route model region label order:rank most" = balances::list,
         "The totals that are nearest to their limit, or the largest of one limit";
-    explain "POST /api/admin/explain" ("Question") -> "Explanation" = explain::post, "Whether a request would pass, and why. Changes nothing";
-    listAmounts "GET /api/admin/amounts" ? "limit tenant user route model region label after most" -> "SetAmounts" = changes::amounts,
+    explain "POST /api/admin/explain" (explain::Question) = explain::post, "Whether a request would pass, and why. Changes nothing";
+    listAmounts "GET /api/admin/amounts" ? "limit tenant user route model region label after most" = changes::amounts,
         "The amounts that were set for single subjects";
-    setAmount "PUT /api/admin/amounts" ("NewAmount") -> "Changed" = changes::set_amount, "Sets the amount of a limit for one subject";
-    removeAmount "DELETE /api/admin/amounts" ? "limit:neededLimit tenant user route model region label" -> "Changed" = changes::remove_amount,
+    setAmount "PUT /api/admin/amounts" (changes::NewAmount) = changes::set_amount, "Sets the amount of a limit for one subject";
+    removeAmount "DELETE /api/admin/amounts" ? "limit:neededLimit tenant user route model region label" = changes::remove_amount,
         "Removes the amount of a subject, so that the plan's counts again";
-    adjust "POST /api/admin/adjustments" ("NewAdjustment") -> "Adjustment" = changes::adjust, "Books an adjustment or a boost, once for each id";
-    listFreezes "GET /api/admin/freezes" ? "tenant after most" -> "Freezes" = balances::freezes,
+    adjust "POST /api/admin/adjustments" (changes::NewAdjustment) = changes::adjust, "Books an adjustment or a boost, once for each id";
+    listFreezes "GET /api/admin/freezes" ? "tenant after most" = balances::freezes,
         "The freezes in force. A page ends with the last freeze of a tenant";
-    freeze "POST /api/admin/freezes" ("NewFreeze") -> "Changed" = changes::freeze, "Refuses new requests of a subject on a route";
-    unfreeze "POST /api/admin/freezes/lift" ("NewFreeze") -> "Changed" = changes::unfreeze, "Lifts the freeze with exactly these names";
+    freeze "POST /api/admin/freezes" (changes::NewFreeze) = changes::freeze, "Refuses new requests of a subject on a route";
+    unfreeze "POST /api/admin/freezes/lift" (changes::NewFreeze) = changes::unfreeze, "Lifts the freeze with exactly these names";
 
-    listTenants "GET /api/admin/tenants" ? "search label after most" -> "Tenants" = tenants::list,
+    listTenants "GET /api/admin/tenants" ? "search label after most" = tenants::list,
         "The tenants that have a record, labels, a key or an account";
-    getTenant "GET /api/admin/tenants/{tenant}" -> "Tenant" = tenants::get, "The record and the labels of a tenant";
-    setTenant "PUT /api/admin/tenants/{tenant}" ("NewRecord") if "match" -> "Changed" = tenants::set, "Replaces the record of a tenant";
-    removeTenant "DELETE /api/admin/tenants/{tenant}" if "match" -> "Changed" = tenants::remove,
+    getTenant "GET /api/admin/tenants/{tenant}" = tenants::get, "The record and the labels of a tenant";
+    setTenant "PUT /api/admin/tenants/{tenant}" (tenants::NewRecord) if "match" = tenants::set, "Replaces the record of a tenant";
+    removeTenant "DELETE /api/admin/tenants/{tenant}" if "match" = tenants::remove,
         "Removes the record that was set, so that the plan's counts again";
-    setTenantLabels "PATCH /api/admin/tenants/{tenant}/labels" ("NewLabels") -> "Changed" = tenants::set_labels,
+    setTenantLabels "PATCH /api/admin/tenants/{tenant}/labels" (tenants::NewLabels) = tenants::set_labels,
         "Sets labels of a tenant. Null gives a label the plan's value again";
-    listWebhooks "GET /api/admin/webhooks" ? "tenant after most" -> "Webhooks" = webhooks::list, "The webhooks of tenants. With the tenant `{platform}`: that of the platform, or none";
-    setWebhook "PUT /api/admin/tenants/{tenant}/webhook" ("NewWebhook") -> "Changed" = webhooks::set, "Sets the webhook of a tenant";
-    removeWebhook "DELETE /api/admin/tenants/{tenant}/webhook" -> "Changed" = webhooks::remove, "Removes the webhook of a tenant";
-    getPlatformWebhook "GET /api/admin/webhook" -> "Webhook" = webhooks::of_platform, "The webhook of the whole platform";
-    setPlatformWebhook "PUT /api/admin/webhook" ("NewWebhook") -> "Changed" = webhooks::set, "Sets the webhook of the whole platform";
-    removePlatformWebhook "DELETE /api/admin/webhook" -> "Changed" = webhooks::remove, "Removes the webhook of the whole platform";
+    listWebhooks "GET /api/admin/webhooks" ? "tenant after most" = webhooks::list, "The webhooks of tenants. With the tenant `{platform}`: that of the platform, or none";
+    setWebhook "PUT /api/admin/tenants/{tenant}/webhook" (webhooks::NewWebhook) = webhooks::set, "Sets the webhook of a tenant";
+    removeWebhook "DELETE /api/admin/tenants/{tenant}/webhook" = webhooks::remove, "Removes the webhook of a tenant";
+    getPlatformWebhook "GET /api/admin/webhook" = webhooks::of_platform, "The webhook of the whole platform";
+    setPlatformWebhook "PUT /api/admin/webhook" (webhooks::NewWebhook) = webhooks::set, "Sets the webhook of the whole platform";
+    removePlatformWebhook "DELETE /api/admin/webhook" = webhooks::remove, "Removes the webhook of the whole platform";
 
-    listKeys "GET /api/admin/keys" ? "tenant user search after most" -> "Keys" = keys::list, "Keys, without their secrets";
-    createKey "POST /api/admin/keys" ("NewKey") -> "Key" = keys::create, "Makes a key. Only this answer has its secret";
-    getKey "GET /api/admin/keys/{id}" -> "Key" = keys::get, "One key, without its secret";
-    rotateKey "POST /api/admin/keys/{id}/rotate" ("Rotation") -> "Key" = keys::rotate, "Gives a key a new secret. The old one stops working";
-    removeKey "DELETE /api/admin/keys/{id}" -> "Changed" = keys::remove, "Removes a key";
+    listKeys "GET /api/admin/keys" ? "tenant user search after most" = keys::list, "Keys, without their secrets";
+    createKey "POST /api/admin/keys" (keys::NewKey) = keys::create, "Makes a key. Only this answer has its secret";
+    getKey "GET /api/admin/keys/{id}" = keys::get, "One key, without its secret";
+    rotateKey "POST /api/admin/keys/{id}/rotate" (keys::Rotation) = keys::rotate, "Gives a key a new secret. The old one stops working";
+    removeKey "DELETE /api/admin/keys/{id}" = keys::remove, "Removes a key";
 
     sumUsage "GET /api/admin/usage/report" ? "by most:largest format:sums selection" -> "UsageSums" = usage::sum, "Sums of the usage record";
     listUsage "GET /api/admin/usage/rows" ? "search:request order legs after most selection" -> "UsageRows" = usage::list, "Rows of the usage record";
-    getRequest "GET /api/admin/usage/requests/{id}" -> "RequestRows" = usage::request, "The rows of one request, with the arithmetic of its price";
+    getRequest "GET /api/admin/usage/requests/{id}" = usage::request, "The rows of one request, with the arithmetic of its price";
     exportUsage "GET /api/admin/usage/export" ? "format selection" -> "File" = usage::export, "All chosen rows as a file";
-    listEvents "GET /api/admin/events" ? "tenant after most" -> "Events" = usage::events, "The events that the ledger keeps, newest first";
+    listEvents "GET /api/admin/events" ? "tenant after most" = usage::events, "The events that the ledger keeps, newest first";
 
-    listDisputes "GET /api/admin/disputes" ? "after most" -> "Disputes" = decisions::disputes, "Disputed usage that waits for an operator";
-    confirmDispute "POST /api/admin/disputes/{id}/confirm" ("Confirmation") -> "Changed" = decisions::confirm,
+    listDisputes "GET /api/admin/disputes" ? "after most" = decisions::disputes, "Disputed usage that waits for an operator";
+    confirmDispute "POST /api/admin/disputes/{id}/confirm" (decisions::Confirmation) = decisions::confirm,
         "Books disputed usage, unless it has grown since it was read";
-    voidDispute "POST /api/admin/disputes/{id}/void" ("Reason") -> "Changed" = decisions::void, "Drops disputed usage";
-    listUnknown "GET /api/admin/unknown" ? "tenant after most" -> "Unknowns" = decisions::unknown, "Reservations with unknown usage, oldest first";
-    resolveUnknown "POST /api/admin/unknown/{id}/resolve" ("Resolution") -> "Changed" = decisions::resolve, "Says what such a reservation has used";
+    voidDispute "POST /api/admin/disputes/{id}/void" (decisions::Reason) = decisions::void, "Drops disputed usage";
+    listUnknown "GET /api/admin/unknown" ? "tenant after most" = decisions::unknown, "Reservations with unknown usage, oldest first";
+    resolveUnknown "POST /api/admin/unknown/{id}/resolve" (decisions::Resolution) = decisions::resolve, "Says what such a reservation has used";
 
-    getPlan "GET /api/admin/plan" -> "Plan" = plans::get, "The plan in force";
-    applyPlan "PUT /api/admin/plan" ("NewPlan") if "match" -> "Changed" = plans::apply, "Puts a plan in force. Needs a condition";
-    checkPlan "POST /api/admin/plan/check" ("PlanDocument") -> "PlanCheck" = plans::check, "The problems and warnings of a document, by line";
-    diffPlan "POST /api/admin/plan/diff" ("Comparison") -> "PlanDiff" = plans::diff, "What a document or a generation would change, and for whom";
-    rollBackPlan "POST /api/admin/plan/rollback" ("Rollback") if "match" -> "Changed" = plans::roll_back,
+    getPlan "GET /api/admin/plan" = plans::get, "The plan in force";
+    applyPlan "PUT /api/admin/plan" (plans::NewPlan) if "match" = plans::apply, "Puts a plan in force. Needs a condition";
+    checkPlan "POST /api/admin/plan/check" (plans::PlanDocument) = plans::check, "The problems and warnings of a document, by line";
+    diffPlan "POST /api/admin/plan/diff" (plans::Comparison) = plans::diff, "What a document or a generation would change, and for whom";
+    rollBackPlan "POST /api/admin/plan/rollback" (plans::Rollback) if "match" = plans::roll_back,
         "Puts an earlier plan in force again. Needs a condition";
-    getPlanStatus "GET /api/admin/plan/status" -> "PlanStatus" = plans::status, "The decisions of the shadow lane, and what rollbacks have left open";
-    listPlans "GET /api/admin/plans" -> "Plans" = plans::list, "The stored plans, newest first";
-    getPlanVersion "GET /api/admin/plans/{generation}" -> "Plan" = plans::get, "The plan of a generation";
+    getPlanStatus "GET /api/admin/plan/status" = plans::status, "The decisions of the shadow lane, and what rollbacks have left open";
+    listPlans "GET /api/admin/plans" = plans::list, "The stored plans, newest first";
+    getPlanVersion "GET /api/admin/plans/{generation}" = plans::get, "The plan of a generation";
 
-    getCluster "GET /api/admin/cluster" -> "Cluster" = cluster::get, "The members, the leader, and each member's last audit";
-    listGateways "GET /api/admin/gateways" ? "after most" -> "Gateways" = cluster::gateways, "The gateways that have registered for emergency shards";
-    listShards "GET /api/admin/shards" ? "tenant gateway after most" -> "Shards" = cluster::shards, "The emergency shards that are out";
-    audit "POST /api/admin/audit" -> "Audit" = cluster::audit, "Lets every member check its book. Changes nothing";
+    getCluster "GET /api/admin/cluster" = cluster::get, "The members, the leader, and each member's last audit";
+    listGateways "GET /api/admin/gateways" ? "after most" = cluster::gateways, "The gateways that have registered for emergency shards";
+    listShards "GET /api/admin/shards" ? "tenant gateway after most" = cluster::shards, "The emergency shards that are out";
+    audit "POST /api/admin/audit" = cluster::audit, "Lets every member check its book. Changes nothing";
 }
 
 /// Adds the admin API to the description.

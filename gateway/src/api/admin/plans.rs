@@ -2,58 +2,79 @@
 
 use axum::http::StatusCode;
 use holdfast_client::{CallError, v1};
+use holdfast_proto::documents;
 use holdfast_proto::json::{
-    change_text, diff_document, findings_document, plan_head_document, plan_status_document,
-    published_document,
+    Changed, Differences, Findings, Hidden, PlanHead, PlanStatus, change_text, value,
 };
 use holdfast_proto::ledger::plan::{Plan, PlanError};
+use schemars::JsonSchema;
 use serde::Deserialize;
-use serde_json::{Value, json};
 
-use super::call::{Call, ok, unsupported};
-use super::condition::{Current, tagged};
-use super::effect::effect;
+use super::call::{Call, unsupported};
+use super::condition::Current;
+use super::effect::{Stopped, effect};
 use super::fields::optional_name;
 use super::problem::{Answer, Problem, if_there};
+use super::reply::Tagged;
 use crate::review::{Review, problems};
+
+documents! {
+    #[schemars(rename = "Plan")]
+    pub(super) struct StoredPlan::of(head: &v1::PlanHead, document: String) {
+        ..head: PlanHead = PlanHead::of(head),
+        document: String = document,
+        etag: String = etag(head.generation),
+    }
+
+    pub(super) struct Plans::of(heads: &[v1::PlanHead]) {
+        plans: Vec<PlanHead> = heads.iter().map(PlanHead::of).collect(),
+    }
+
+    pub(super) struct PlanCheck::of(problems: &[PlanError], warnings: &[PlanError]) {
+        ok: bool = problems.is_empty(),
+        problems: Findings = Findings::of(problems),
+        warnings: Findings = Findings::of(warnings),
+    }
+
+    pub(super) struct PlanDiff::of(diff: &v1::DiffPlansResponse, effect: Vec<Stopped>) {
+        ..differences: Differences = Differences::of(diff),
+        ..hidden: Hidden = Hidden::of(diff),
+        effect: Vec<Stopped> = effect,
+    }
+}
 
 /// The tag is the generation that the plan's publish has made. Later changes of amounts and records leave it as it is.
 fn etag(generation: u64) -> String {
     format!("\"{generation}\"")
 }
 
-pub(super) async fn get(call: &Call) -> Answer {
+pub(super) async fn get(call: &Call) -> Answer<Tagged<StoredPlan>> {
     let generation = optional_name("generation", call.part.as_deref())?;
     let answer = call.client.plan(generation).await?;
-    let head = answer.head.unwrap_or_default();
-    let mut document = plan_head_document(&head);
-    document.insert("document".into(), answer.document.into());
-    tagged(document, etag(head.generation))
+    let plan = StoredPlan::of(&answer.head.unwrap_or_default(), answer.document);
+    Ok(Tagged(plan.etag.clone(), plan))
 }
 
-pub(super) async fn list(call: &Call) -> Answer {
-    ok(json!({"plans": call.client.plans().await?.plans.iter().map(plan_head_document).collect::<Value>()}))
+pub(super) async fn list(call: &Call) -> Answer<Plans> {
+    Ok(Plans::of(&call.client.plans().await?.plans))
 }
 
-pub(super) async fn status(call: &Call) -> Answer {
-    ok(plan_status_document(&call.client.plan_status().await?))
+pub(super) async fn status(call: &Call) -> Answer<PlanStatus> {
+    Ok(PlanStatus::of(&call.client.plan_status().await?))
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-struct Document {
+pub(super) struct PlanDocument {
     document: String,
 }
 
-pub(super) async fn check(call: &Call) -> Answer {
-    let Document { document } = call.body()?;
+pub(super) async fn check(_: &Call, PlanDocument { document }: PlanDocument) -> Answer<PlanCheck> {
     let (problems, warnings) = aside(move || {
         (problems(&document), Review::of(&document).map(|review| review.warnings()).unwrap_or_default())
     })
     .await?;
-    ok(
-        json!({"ok": problems.is_empty(), "problems": findings_document(&problems), "warnings": findings_document(&warnings)}),
-    )
+    Ok(PlanCheck::of(&problems, &warnings))
 }
 
 /// The review of a large plan takes too long for a thread that forwards requests.
@@ -77,21 +98,20 @@ async fn valid(document: &str) -> Result<Plan, Problem> {
             found.first().map(ToString::to_string).unwrap_or_default()
         );
         Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "invalid_plan", detail)
-            .with("problems", findings_document(&found))
+            .with("problems", value(Findings::of(&found)))
     })
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-struct Comparison {
+pub(super) struct Comparison {
     document: Option<String>,
     from: Option<u64>,
     to: Option<u64>,
 }
 
-pub(super) async fn diff(call: &Call) -> Answer {
+pub(super) async fn diff(call: &Call, Comparison { document, from, to }: Comparison) -> Answer<PlanDiff> {
     use v1::plan_ref::Plan::{Document, Generation};
-    let Comparison { document, from, to } = call.body()?;
     let (after, target) = match (document, to) {
         (Some(document), None) => (valid(&document).await?, Document(document)),
         (None, Some(to)) => (stored(call, to).await?, Generation(to)),
@@ -101,7 +121,7 @@ pub(super) async fn diff(call: &Call) -> Answer {
     if from == 0 && if_there(call.client.plan(None).await)?.is_none() {
         let first =
             v1::PlanChange { path: "document".into(), before: None, after: Some("the first plan".into()) };
-        return ok(compared(
+        return Ok(PlanDiff::of(
             &v1::DiffPlansResponse { changes: vec![first], ..Default::default() },
             Vec::new(),
         ));
@@ -115,17 +135,7 @@ pub(super) async fn diff(call: &Call) -> Answer {
             *value = value.as_deref().map(|value| change_text(path, value, Some(plan)));
         }
     }
-    ok(compared(&diff, effect))
-}
-
-fn compared(diff: &v1::DiffPlansResponse, effect: Vec<Value>) -> Value {
-    let mut document = diff_document(diff);
-    if document["hidden"].is_null() {
-        document["hidden"] = json!([]);
-    }
-    document["hidden_more"] = diff.hidden_more.into();
-    document["effect"] = effect.into();
-    document
+    Ok(PlanDiff::of(&diff, effect))
 }
 
 /// The plan of a generation; 0: the one in force.
@@ -136,15 +146,15 @@ async fn stored(call: &Call, generation: u64) -> Result<Plan, Problem> {
         .map_err(|_| unsupported("this gateway cannot read that plan; upgrade it"))
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-struct NewPlan {
+pub(super) struct NewPlan {
     document: String,
     force: Option<bool>,
 }
 
-pub(super) async fn apply(call: &Call) -> Answer {
-    let (NewPlan { document, force }, actor) = (call.body()?, call.actor()?);
+pub(super) async fn apply(call: &Call, NewPlan { document, force }: NewPlan) -> Answer<Tagged<Changed>> {
+    let actor = call.actor()?;
     valid(&document).await?;
     publish(call, |generation| {
         call.client.publish_plan(&document, Some(generation), force.unwrap_or(false), actor.as_str())
@@ -152,14 +162,14 @@ pub(super) async fn apply(call: &Call) -> Answer {
     .await
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-struct Rollback {
+pub(super) struct Rollback {
     to: u64,
 }
 
-pub(super) async fn roll_back(call: &Call) -> Answer {
-    let (Rollback { to }, actor) = (call.body()?, call.actor()?);
+pub(super) async fn roll_back(call: &Call, Rollback { to }: Rollback) -> Answer<Tagged<Changed>> {
+    let actor = call.actor()?;
     publish(call, |generation| call.client.roll_back_plan(to, Some(generation), actor.as_str())).await
 }
 
@@ -167,7 +177,7 @@ pub(super) async fn roll_back(call: &Call) -> Answer {
 async fn publish<W: Future<Output = Result<v1::PublishResponse, CallError>>>(
     call: &Call,
     write: impl Fn(u64) -> W,
-) -> Answer {
+) -> Answer<Tagged<Changed>> {
     if !call.has_condition() {
         let detail =
             "send If-Match with the ETag of GET /api/admin/plan, or for the first plan If-None-Match: *";
@@ -181,8 +191,8 @@ async fn publish<W: Future<Output = Result<v1::PublishResponse, CallError>>>(
         })
     };
     let (answer, before) = call.change_if("the plan in force", read, write).await?;
-    tagged(
-        published_document(&answer),
-        before.filter(|_| !answer.changed).unwrap_or_else(|| etag(answer.generation)),
-    )
+    let tag = before.filter(|_| !answer.changed).unwrap_or_else(|| etag(answer.generation));
+    let mut changed = Changed::published(&answer);
+    changed.etag = Some(tag.clone());
+    Ok(Tagged(tag, changed))
 }

@@ -25,7 +25,6 @@ impl<T: Serialize + JsonSchema> Reply for T {
 }
 
 /// A document with the status 201.
-#[allow(dead_code)]
 pub(super) struct Created<T>(pub(super) T);
 
 impl<T: Serialize + JsonSchema> Reply for Created<T> {
@@ -39,7 +38,6 @@ impl<T: Serialize + JsonSchema> Reply for Created<T> {
 }
 
 /// An entity tag and its document.
-#[allow(dead_code)]
 pub(super) struct Tagged<T>(pub(super) String, pub(super) T);
 
 impl<T: Reply> Reply for Tagged<T> {

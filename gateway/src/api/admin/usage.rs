@@ -9,11 +9,11 @@ use axum::response::IntoResponse;
 use futures_util::{StreamExt, stream};
 use holdfast_ceiling::Permit;
 use holdfast_client::usage::export::{Focus, Layout};
-use holdfast_client::usage::{is, line_sum, lines_csv, request_document};
+use holdfast_client::usage::{RequestRows, is, line_sum, lines_csv};
 use holdfast_client::{CallError, ErrorReason, ReservationId, v1};
-use holdfast_proto::json::event_document;
+use holdfast_proto::json::Event;
 
-use super::call::{Call, NO_CURSOR, listed, ok};
+use super::call::{Call, NO_CURSOR, ok, page};
 use super::problem::{Answer, Problem};
 use crate::answer::ErrorAnswer;
 use crate::api::csv;
@@ -58,7 +58,7 @@ fn with_id(text: &str) -> v1::UsageFilter {
     }
 }
 
-pub(super) async fn request(call: &Call) -> Answer {
+pub(super) async fn request(call: &Call) -> Answer<RequestRows> {
     let (id, _permit) = (call.named::<ReservationId>("id")?, permit(call)?);
     let selection = v1::UsageSelection { filters: vec![is("id", [id.to_string()])], ..Default::default() };
     let request = v1::ListUsageRequest {
@@ -77,7 +77,7 @@ pub(super) async fn request(call: &Call) -> Answer {
         true => Err(Problem::not_found(
             "you can see no request with this id; a request gets its row when it ends",
         )),
-        false => ok(request_document(&rows)),
+        false => Ok(RequestRows::of(&rows)),
     }
 }
 
@@ -178,8 +178,10 @@ pub(super) async fn export(call: &Call) -> Answer {
     Ok((headers, Body::from_stream(chunks)).into_response())
 }
 
+page!(Events { events: Event });
+
 /// The ledger keeps a bounded number of events and gives the oldest first, so this reads up to the page's end.
-pub(super) async fn events(call: &Call) -> Answer {
+pub(super) async fn events(call: &Call) -> Answer<Events> {
     let v1::Page { after, entries_max } = call.page()?;
     let before: u64 = if after.is_empty() { u64::MAX } else { after.parse().map_err(|_| NO_CURSOR)? };
     let (mut events, mut newest, mut has_more) =
@@ -193,5 +195,5 @@ pub(super) async fn events(call: &Call) -> Answer {
         newest.drain(..surplus);
     }
     let next = newest.front().filter(|_| has_more).map(|oldest| oldest.sequence.to_string());
-    listed("events", newest.iter().rev().map(event_document), &next.unwrap_or_default())
+    Ok(Events::of(newest.iter().rev().map(Event::of), &next.unwrap_or_default()))
 }

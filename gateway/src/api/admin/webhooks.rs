@@ -1,43 +1,45 @@
 //! The webhooks of tenants, and that of the platform.
 
 use holdfast_client::{new_webhook_secret, read_webhook_secret};
-use holdfast_proto::json::webhook_document;
+use holdfast_proto::json::{self, Changed};
 use holdfast_proto::ledger::command::SetWebhook;
 use holdfast_proto::ledger::ids::TenantId;
 use holdfast_proto::ledger::webhook::{Webhook, WebhookUrl};
+use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::call::{Call, changed, listed, ok};
+use super::call::{Call, page};
 use super::fields::name;
 use super::problem::{Answer, Problem};
 
-pub(super) async fn list(call: &Call) -> Answer {
+page!(Webhooks { webhooks: json::Webhook });
+
+pub(super) async fn list(call: &Call) -> Answer<Webhooks> {
     let (client, after) = call.paging()?;
     let tenant = match call.get("tenant") {
         Some(TenantId::PLATFORM) => Some(TenantId::platform()),
         _ => call.parsed("tenant")?,
     };
     let page = client.webhooks_page(tenant.as_ref().map(TenantId::as_str), &after).await?;
-    listed("webhooks", page.webhooks.iter().map(webhook_document), &page.next)
+    Ok(Webhooks::of(page.webhooks.iter().map(json::Webhook::of), &page.next))
 }
 
-pub(super) async fn of_platform(call: &Call) -> Answer {
+pub(super) async fn of_platform(call: &Call) -> Answer<json::Webhook> {
     let found = call.client.webhooks(Some(TenantId::PLATFORM)).await?;
-    ok(webhook_document(
+    Ok(json::Webhook::of(
         found.webhooks.first().ok_or_else(|| Problem::not_found("the platform has no webhook"))?,
     ))
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-struct NewWebhook {
+pub(super) struct NewWebhook {
     url: String,
     secret: Option<String>,
     slack: Option<bool>,
 }
 
-pub(super) async fn set(call: &Call) -> Answer {
-    let NewWebhook { url, secret, slack } = call.body()?;
+pub(super) async fn set(call: &Call, NewWebhook { url, secret, slack }: NewWebhook) -> Answer<Changed> {
     let url = WebhookUrl::new(&url).map_err(|error| format!("url {error}"))?;
     let url = if slack == Some(true) { url.for_slack() } else { url };
     let (secret, made) = match secret {
@@ -51,16 +53,16 @@ pub(super) async fn set(call: &Call) -> Answer {
     change(call, Some(Webhook { url, secret }), made).await
 }
 
-pub(super) async fn remove(call: &Call) -> Answer {
+pub(super) async fn remove(call: &Call) -> Answer<Changed> {
     change(call, None, None).await
 }
 
 /// Without a tenant in the path, the webhook is the platform's.
-async fn change(call: &Call, webhook: Option<Webhook>, made: Option<String>) -> Answer {
+async fn change(call: &Call, webhook: Option<Webhook>, made: Option<String>) -> Answer<Changed> {
     let tenant =
         call.part.as_deref().map_or_else(|| Ok(TenantId::platform()), |tenant| name("tenant", tenant))?;
     let answer = call.client.set_webhook(&SetWebhook { tenant, webhook, actor: call.actor()? }).await?;
-    let mut document = changed(answer.changed, answer.revision);
-    document.extend(made.map(|secret| ("secret".to_owned(), secret.into())));
-    ok(document)
+    let mut changed = Changed::of(answer.changed, answer.revision);
+    changed.secret = made;
+    Ok(changed)
 }

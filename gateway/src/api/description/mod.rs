@@ -43,7 +43,7 @@ pub(crate) fn document() -> Value {
         debug_assert!(schemas.get(&name).is_none_or(|other| *other == of_body), "{name} names two schemas");
         schemas.insert(name, of_body);
     }
-    for (name, schema) in super::admin::samples().into_iter().chain(schemas) {
+    for (name, schema) in schemas {
         document["components"]["schemas"][name] = schema;
     }
     document["paths"] = all.paths;
