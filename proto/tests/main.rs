@@ -9,4 +9,5 @@ mod hot_commands;
 mod released;
 mod round_trip;
 mod support;
+mod tables;
 mod usage;
