@@ -178,6 +178,11 @@ fn lacks_plan(answered: &Answered) -> bool {
         || answered.reason == ErrorReason::NotFound && answered.message == NO_PLAN_IN_FORCE
 }
 
+/// The ledger's time after this duration, ms. The clock of this machine may be wrong.
+pub async fn after(client: &Client, duration_ms: Option<u64>) -> Option<u64> {
+    Some(duration_ms?.saturating_add(client.ask_ledger_ms().await))
+}
+
 /// The name that the cluster records as the author of a change: this machine's user name, or `cli`.
 pub fn actor() -> String {
     let named = std::env::var("USER").ok().filter(|name| name.parse::<ActorName>().is_ok());

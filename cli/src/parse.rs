@@ -4,6 +4,7 @@ use holdfast_ledger::ids::LimitId;
 use holdfast_ledger::labels::{Labels, check_name};
 use holdfast_ledger::plan::Plan;
 use holdfast_ledger::unit::{Amounts, Unit};
+use holdfast_proto::times;
 
 /// An amount as it was typed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -154,9 +155,7 @@ pub fn amounts(parts: &[UnitAmount], currency: Option<&str>) -> Result<Amounts, 
 
 /// Reads an RFC 3339 instant, for example `2026-12-01T00:00:00Z`, as milliseconds since the Unix epoch.
 pub fn instant_ms(text: &str) -> Result<u64, String> {
-    let instant: Result<jiff::Timestamp, _> = text.parse();
-    let ms = instant.ok().and_then(|instant| u64::try_from(instant.as_millisecond()).ok());
-    ms.ok_or_else(|| format!("{text:?} is not an instant such as 2026-12-01T00:00:00Z"))
+    times::instant_ms(text).map_err(|expected| format!("{text:?} is not {expected}"))
 }
 
 /// Reads a duration such as `1500ms`, `30s`, `90m`, `1h30m` or `7d` as milliseconds. Larger units come first.

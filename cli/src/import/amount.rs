@@ -2,24 +2,18 @@
 
 use std::borrow::Cow;
 
+use holdfast_proto::money::read_decimal;
+
 use crate::prices::Decimal;
-
-const MICROS: u64 = 1_000_000;
-
-/// The number of decimal places of one millionth.
-const PLACES: usize = 6;
 
 /// Parses dollars as millionths, rounded up. Also returns whether rounding changed the amount. `None`: the text is negative or
 /// not a number.
 pub fn money(text: &str) -> Option<(u64, bool)> {
     let text = plain(text);
-    let (whole, fraction) = text.split_once('.').unwrap_or((&text, ""));
-    let is_exact = fraction.len() <= PLACES && digits(whole) && (fraction.is_empty() || digits(fraction));
-    if !is_exact {
-        return Decimal::parse(&text)?.rounded_up(PLACES as i64);
+    match read_decimal(&text).filter(|_| !text.starts_with(['-', '+'])) {
+        Some(micros) => Some((micros.try_into().ok()?, false)),
+        None => Decimal::parse(&text)?.rounded_up(6),
     }
-    let micros: u64 = format!("{fraction:0<PLACES$}").parse().ok()?;
-    Some((whole.parse::<u64>().ok()?.checked_mul(MICROS)?.checked_add(micros)?, false))
 }
 
 /// Parses a whole number, which may be written as `60.0`. Returns `None` for any other text.
@@ -154,7 +148,7 @@ mod tests {
         for _ in 0..20_000 {
             let digits = random.random_range(1..=19_u32);
             let micros = random.random_range(0..10_u64.pow(digits));
-            let (dollars, rest) = (micros / MICROS, micros % MICROS);
+            let (dollars, rest) = (micros / 1_000_000, micros % 1_000_000);
             for text in [format!("{dollars}.{rest:06}"), format!("{dollars}.{rest:06}").replace('.', "_.")] {
                 assert_eq!(money(&text), Some((micros, false)), "{text}");
             }

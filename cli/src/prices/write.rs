@@ -5,11 +5,10 @@ use std::fmt;
 use holdfast_ledger::ids::is_id;
 use holdfast_ledger::limits::SURCHARGE_PERCENT_MAX;
 use holdfast_ledger::plan::{Conditions, pattern_of};
+use holdfast_proto::money::short_decimal;
 
 use super::Model;
 use super::price::{Item, Price, Rates, SERVICE_TIER, Table};
-
-const MICROS: u64 = 1_000_000;
 
 /// A model in plan syntax.
 #[derive(Clone, Debug)]
@@ -99,15 +98,10 @@ fn write_rates(rates: &Rates, currency: &str) -> Vec<String> {
 
 /// For example `0.075 USD`, `2.50 USD` and `10 USD`.
 pub fn write_money(micros: u64, currency: &str) -> String {
-    let (whole, fraction) = (micros / MICROS, micros % MICROS);
-    if micros == 0 {
-        return "0".into();
+    match micros {
+        0 => "0".into(),
+        _ => format!("{} {currency}", short_decimal(micros).trim_end_matches(".00")),
     }
-    if fraction == 0 {
-        return format!("{whole} {currency}");
-    }
-    let fraction = format!("{fraction:06}");
-    format!("{whole}.{:0<2} {currency}", fraction.trim_end_matches('0'))
 }
 
 /// The key of a model: the pattern that fits only its name.

@@ -3,6 +3,7 @@
 use holdfast_ledger::plan::Plan;
 use holdfast_ledger::unit::Unit;
 use holdfast_proto::json::words::{fraction, with_currency};
+use holdfast_proto::money::MICROS_IN_ONE;
 use holdfast_proto::v1;
 use holdfast_proto::words::Word;
 
@@ -10,7 +11,6 @@ use super::words::unit;
 use crate::output::{grouped, grouped_wide};
 
 const MICROS: i32 = v1::Unit::Micros as i32;
-const MICROS_IN_ONE: u64 = 1_000_000;
 
 /// For money in a currency that is not known.
 static UNKNOWN: Money = Money { plan: None };

@@ -6,7 +6,7 @@ use holdfast_client::Client;
 use serde_json::Value;
 
 use super::page;
-use crate::common::node::{Node, eventually};
+use crate::common::node::{Node, Site, eventually};
 use crate::common::{Dev, http, program};
 
 /// The sections of the page that these tests run.
@@ -135,4 +135,42 @@ fn a_wrong_clock_is_named_and_writes_go_on() {
     });
     assert!(refused.contains("a difference of 8 h"), "{refused}");
     drop(wrong);
+}
+
+const PLAN: &str = "schema: admissionBudget.v1
+routes:
+  - { name: chat, match: { route: chat } }
+limits:
+  all: { scope: tenant, unit: tokens, period: { limit: 1000, every: lifetime } }
+";
+
+/// The clock of the operator's machine is 8 h behind the ledger's.
+#[test]
+fn the_program_goes_by_the_ledgers_clock() {
+    let folder = tempfile::tempdir().unwrap();
+    let node = Site::new(folder.path(), "").start(&["--bootstrap", "--clock-ahead-ms", "28800000"]);
+    node.publish(folder.path(), PLAN);
+    let ask = |line: &str| node.ask(&line.split(' ').collect::<Vec<_>>());
+    let lines = [
+        "key create hour --tenant acme --expires-in 1h",
+        "key rotate hour --expires-in 2h",
+        "key create brief --tenant acme --expires-in 5s",
+        "adjust all --tenant acme --boost 5 --for 1h --reason launch",
+        "reserve acme --route chat --amount tokens=1",
+        "report acme --route chat --amount tokens=1",
+    ];
+    let failed =
+        lines.map(|line| (line, ask(line).stderr)).into_iter().filter(|(_, error)| !error.is_empty());
+    assert_eq!(failed.collect::<Vec<_>>(), []);
+    let list = eventually("a key has expired", || {
+        let list = node.ask_text(&["key", "list"]);
+        if list.contains("expired") { Ok(list) } else { Err(list) }
+    });
+    assert_eq!(list.matches("expired").count(), 1, "{list}");
+    assert!(ask("key rotate brief").stderr.contains("--expires-in"));
+    assert!(ask("explain --key brief --route chat").stdout.contains("has expired"));
+    let entries = |since: &str| {
+        ask(&format!("history --tenant acme --since {since}")).document()["entries"].to_string()
+    };
+    assert!(entries("1h").contains("launch") && !entries("1ms").contains("launch"));
 }

@@ -1,12 +1,29 @@
-//! The members' clocks.
+//! The members' clocks, and the ledger's time.
 
 use holdfast_proto::v1::{self, methods};
 
 use crate::client::Client;
 use crate::core::Kind;
 use crate::error::CallError;
+use crate::limits::CLOCK_QUESTION_TIMEOUT;
 
 impl Client {
+    /// As [`Client::ledger_ms`], but first asks a member if no answer has reported the ledger's time yet. If none answers soon, this
+    /// is the time of this machine; the next call then reports what is wrong.
+    pub async fn ask_ledger_ms(&self) -> u64 {
+        if self.clock_ahead_ms().is_none() {
+            let (client, sent_ms) =
+                (self.with_deadline(self.options.deadline.min(CLOCK_QUESTION_TIMEOUT)), self.own_ms());
+            match client.with_fast_failure().members().await {
+                // Members of earlier releases have the time only in their status, which not every role may read.
+                Ok(list) if list.ledger_ms == 0 => drop(client.status(true).await),
+                Ok(list) => self.core().clock.heard(list.ledger_ms, sent_ms, self.own_ms()),
+                Err(_) => {}
+            }
+        }
+        self.ledger_ms()
+    }
+
     /// Confirms that the members' clocks are right after a large step, so that the ledger follows them. The clock of this machine
     /// must show the same time. Repeating the call changes nothing.
     ///

@@ -1,15 +1,16 @@
-//! The secrets of new keys and webhooks, and the amounts of a removed key.
+//! Making, reading and rotating keys, and the amounts of a removed key. The program and the admin API both use this.
 
 use std::sync::Arc;
 
 use base64::Engine;
-use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
-use holdfast_proto::ledger::ids::{ActorName, CredentialId};
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use holdfast_proto::ledger::SentLabels;
+use holdfast_proto::ledger::command::{SetCredential, SetKey};
+use holdfast_proto::ledger::credential::{Credential, CredentialRow, Holder, KeyOptions, SecretHash};
+use holdfast_proto::ledger::ids::{ActorName, CredentialId, LimitId, TenantId, UserId};
 use holdfast_proto::ledger::labels::{KEY, LineageId, SetAmount};
-use holdfast_proto::ledger::limits::{WEBHOOK_SECRET_BYTES_MAX, WEBHOOK_SECRET_BYTES_MIN};
-use holdfast_proto::ledger::plan::{Level, Plan, Scope};
-use holdfast_proto::ledger::webhook::WebhookSecret;
-use holdfast_proto::v1;
+use holdfast_proto::ledger::plan::{Level, Override, Plan, Scope};
+use holdfast_proto::{ErrorReason, Failure, v1};
 
 use crate::client::Client;
 use crate::error::CallError;
@@ -17,11 +18,87 @@ use crate::error::CallError;
 /// Prefix of secrets, by which secret scanners recognize them.
 const SECRET_PREFIX: &str = "hf_";
 
-/// Prefix of a webhook's secret in text form, from the Standard Webhooks specification.
-const WEBHOOK_PREFIX: &str = "whsec_";
-
 /// Random bytes of a secret: too many to guess.
-const SECRET_BYTES: usize = 32;
+pub(super) const SECRET_BYTES: usize = 32;
+
+/// A key without its secret. Make one with [`Key::new`] or read one with [`Client::key`], change its fields, and pass it to
+/// [`Client::issue_key`].
+#[derive(Clone, Debug)]
+pub struct Key {
+    /// Its name.
+    pub id: CredentialId,
+    /// Who it belongs to.
+    pub holder: Holder,
+    /// A text for people.
+    pub description: String,
+    /// The ledger's time at which it expires, ms. `None`: never.
+    pub expires_at_ms: Option<u64>,
+    /// Its options and labels.
+    pub options: KeyOptions,
+    /// Amounts to set together with the secret. Other amounts of the key stay.
+    pub amounts: Vec<(LimitId, Override)>,
+    /// The options and the time of creation that the ledger has. `None`: the key is new.
+    standing: Option<(KeyOptions, u64)>,
+}
+
+impl Key {
+    /// A new key that never expires and has no options.
+    pub fn new(id: CredentialId, holder: Holder) -> Key {
+        let (description, options, amounts) = Default::default();
+        Key { id, holder, description, expires_at_ms: None, options, amounts, standing: None }
+    }
+
+    /// The tenant and the user of a request with this key that names `user`. Adds the key's labels to `labels`.
+    ///
+    /// # Errors
+    /// Why the key cannot make such a request.
+    pub fn caller(
+        &self,
+        user: Option<UserId>,
+        labels: &mut SentLabels,
+    ) -> Result<(TenantId, Option<UserId>), String> {
+        let (id, own_labels) = (&self.id, self.options.labels_of(&self.id));
+        match &self.holder {
+            Holder::Tenant { user: Some(own), .. } if user.as_ref().is_some_and(|user| user != own) => {
+                Err(format!("key {id} belongs to the user {own:?}; leave out the user"))
+            }
+            Holder::Tenant { .. } if !own_labels.contains(&labels.of_credential) => {
+                Err(format!("key {id} has the labels {own_labels}, and a caller cannot change them"))
+            }
+            Holder::Tenant { tenant, user: own } => {
+                labels.of_credential = own_labels;
+                Ok((tenant.clone(), own.clone().or(user)))
+            }
+            _ => Err(format!("key {id} belongs to no tenant")),
+        }
+    }
+}
+
+/// A key with its new secret. It has no `Debug`, so that the secret reaches no log.
+#[non_exhaustive]
+pub struct IssuedKey {
+    /// The cluster has only its hash, so nobody can read it again.
+    pub secret: String,
+    /// The key as it was set. It is not read back, since the caller may have replaced its own secret. Its times are estimated.
+    pub entry: v1::CredentialEntry,
+    /// The revision of the change.
+    pub revision: u64,
+}
+
+/// Why a key got no secret.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum KeyError {
+    /// A new key has the name of another one.
+    #[error("the key exists already")]
+    Exists,
+    /// Why the name cannot be part of a secret.
+    #[error("{0}")]
+    Id(String),
+    /// After [`CallError::Unknown`], the key may be set, and its secret is lost.
+    #[error(transparent)]
+    Call(#[from] CallError),
+}
 
 /// A new secret for a key: `hf_ID_` and 32 random bytes in base64url.
 ///
@@ -38,35 +115,60 @@ pub fn new_secret(id: &CredentialId) -> Result<String, String> {
     Ok(format!("{SECRET_PREFIX}{id}_{}", URL_SAFE_NO_PAD.encode(bytes)))
 }
 
-/// A new secret for a webhook, and its text form.
-pub fn new_webhook_secret() -> (WebhookSecret, String) {
-    const _: () =
-        assert!(WEBHOOK_SECRET_BYTES_MIN <= SECRET_BYTES && SECRET_BYTES <= WEBHOOK_SECRET_BYTES_MAX);
-    let bytes: [u8; SECRET_BYTES] = rand::random();
-    let Some(secret) = WebhookSecret::new(&bytes) else { unreachable!("its length is between the bounds") };
-    (secret, format!("{WEBHOOK_PREFIX}{}", STANDARD.encode(bytes)))
-}
-
-/// Reads a webhook's secret: `whsec_` and base64, or the plain bytes.
-///
-/// # Errors
-/// What is wrong with it.
-pub fn read_webhook_secret(text: &str) -> Result<WebhookSecret, String> {
-    let bytes = match text.strip_prefix(WEBHOOK_PREFIX) {
-        Some(encoded) => {
-            STANDARD.decode(encoded).map_err(|_| format!("what follows {WEBHOOK_PREFIX} is not base64"))?
-        }
-        None => text.as_bytes().to_vec(),
-    };
-    WebhookSecret::new(&bytes).ok_or_else(|| {
-        format!(
-            "the secret has {} bytes; {WEBHOOK_SECRET_BYTES_MIN} to {WEBHOOK_SECRET_BYTES_MAX} are allowed",
-            bytes.len()
-        )
-    })
-}
-
 impl Client {
+    /// Reads a key, also if it has expired.
+    ///
+    /// # Errors
+    /// *Rejected* with NOT_FOUND if there is none.
+    pub async fn key(&self, id: &CredentialId) -> Result<Key, CallError> {
+        let entry = match self.credential(id.as_str()).await {
+            // A member of an earlier release can only list them, and has far fewer.
+            Err(error) if error.reason() == Some(ErrorReason::Unsupported) => {
+                let found =
+                    self.credentials().await?.credentials.into_iter().find(|entry| entry.id == id.as_str());
+                found.ok_or_else(|| {
+                    CallError::Rejected(Failure::new(ErrorReason::NotFound, "there is no such key"))
+                })?
+            }
+            entry => entry?,
+        };
+        let (key, options) = (Key::new(id.clone(), Holder::try_from(&entry)?), KeyOptions::try_from(&entry)?);
+        let standing = Some((options.clone(), entry.created_at_ms));
+        Ok(Key { description: entry.label, expires_at_ms: entry.expires_at_ms, options, standing, ..key })
+    }
+
+    /// Whether a key with this end has expired, by [`Client::ledger_ms`].
+    pub fn has_expired(&self, expires_at_ms: Option<u64>) -> bool {
+        expires_at_ms.is_some_and(|end_ms| end_ms <= self.ledger_ms())
+    }
+
+    /// Creates a key from [`Key::new`], or rotates one from [`Client::key`]: its old secret stops working.
+    pub async fn issue_key(&self, key: &Key, actor: ActorName) -> Result<IssuedKey, KeyError> {
+        let Key { id, holder, description: label, expires_at_ms, options, amounts, standing } = key.clone();
+        let secret = new_secret(&id).map_err(KeyError::Id)?;
+        if standing.is_none() {
+            match self.key(&id).await {
+                Ok(_) => return Err(KeyError::Exists),
+                // Members and leads are not told whether a key exists outside their reach. The node refuses to replace such a key.
+                Err(error) if matches!(error.reason(), Some(ErrorReason::NotFound | ErrorReason::Denied)) => {
+                }
+                Err(error) => return Err(error.into()),
+            }
+        }
+        let set_at_ms = self.ledger_ms();
+        let (options_before, created_at_ms) = standing.unwrap_or((KeyOptions::default(), set_at_ms));
+        let credential = Credential { secret_hash: SecretHash::of(&secret), holder, label, expires_at_ms };
+        let key = SetKey { set: SetCredential { id, credential, actor }, options, amounts };
+        let answer = match key.options == options_before && key.amounts.is_empty() {
+            // This call keeps the options. It works with every release, and for keys without a tenant.
+            true => self.set_credential(&key.set).await?,
+            false => self.set_key(&key).await?,
+        };
+        let SetKey { set: SetCredential { id, credential, actor }, options, .. } = key;
+        let row = CredentialRow { id, credential, options, created_at_ms, set_at_ms, actor };
+        Ok(IssuedKey { secret, entry: (&row).into(), revision: answer.revision })
+    }
+
     /// Removes the amounts that a key has on the limits of the plan, so that a later key with its name does not get them. Returns
     /// their subjects. Remove the key first: without its amounts, it could use more than before.
     pub async fn remove_key_amounts(

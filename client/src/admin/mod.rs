@@ -13,9 +13,12 @@ mod search;
 mod tenants;
 mod upgrades;
 pub(crate) mod usage;
+pub(crate) mod webhooks;
 
 use futures_util::FutureExt;
+use futures_util::future::join_all;
 use holdfast_proto::convert::answers::{Decided, Done};
+use holdfast_proto::json::Audited;
 use holdfast_proto::ledger::answer::Receipt;
 use holdfast_proto::ledger::command::{
     Freeze, RemoveCredential, ResolveUnknown, SetCredential, SetWebhook, Unfreeze,
@@ -221,6 +224,21 @@ impl Client {
     pub async fn audit(&self) -> Result<v1::AuditResponse, CallError> {
         let request = v1::AuditRequest { stale: self.options.stale };
         self.unary(Kind::Read, request, methods::OPERATIONS_AUDIT).await
+    }
+
+    /// Asks each of these members for an audit of its own state, so that differences between replicas show. `describe` makes the
+    /// text of an error from the name of the call and the error.
+    pub async fn audit_members(
+        &self,
+        members: Vec<v1::Member>,
+        describe: fn(&str, CallError) -> String,
+    ) -> Vec<Audited> {
+        let asked = members.into_iter().map(|member| async move {
+            let answer = self.at(&member.client_address).with_stale_reads().with_one_attempt().audit().await;
+            let answer = answer.map_err(|error| describe(&format!("audit of node {}", member.id), error));
+            Audited { node_id: member.id, client: member.client_address, answer }
+        });
+        join_all(asked).await
     }
 
     /// A page of the reservations in state USAGE_UNKNOWN, oldest first. `after` is the place of the last entry of the page

@@ -11,6 +11,7 @@ use holdfast_client::v1;
 use holdfast_proto::ledger::ids::{ModelName, TenantId};
 use holdfast_proto::ledger::plan::{Bill, Metered, Price, TokenClasses};
 use holdfast_proto::ledger::{Amounts, Unit};
+use holdfast_proto::money::decimal;
 
 use super::Proxy;
 use super::batches::BatchHold;
@@ -173,7 +174,7 @@ impl UsageTally {
     /// What the caller is told of the cost, such as `0.003000 USD`. `None`: the model has no price, or the usage is not known.
     pub(super) fn cost_text(&self, end: &OperationEnd) -> Option<String> {
         let micros = self.price.as_ref().and(self.bill_of(end))?.1.cost();
-        Some(format!("{}.{:06} {}", micros / 1_000_000, micros % 1_000_000, self.prices.currency()?))
+        Some(format!("{} {}", decimal(micros.into()), self.prices.currency()?))
     }
 
     /// The most tokens that the completions may have.

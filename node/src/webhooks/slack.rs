@@ -4,6 +4,8 @@ use holdfast_ledger::event::{Event, EventKind, FORECAST, Progress};
 use holdfast_ledger::plan::Plan;
 use holdfast_ledger::unit::{Amounts, Unit};
 use holdfast_proto::convert::events::encode_event;
+use holdfast_proto::json::words::grouped_wide;
+use holdfast_proto::money::{MICROS_IN_ONE, short_decimal};
 use holdfast_proto::v1;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
@@ -146,18 +148,11 @@ fn amounts(amounts: &Amounts, currency: Option<&str>) -> String {
 /// `50 000 tokens`, `1 250.50 EUR`. Money is cut to hundredths, unless it is less than 1.
 fn amount(unit: Unit, number: u64, currency: Option<&str>) -> String {
     let Some(currency) = currency.filter(|_| unit == Unit::Micros) else {
-        return format!("{} {unit}", grouped(number));
+        return format!("{} {unit}", grouped_wide(number.into()));
     };
-    let (whole, part) = (number / 1_000_000, format!("{:06}", number % 1_000_000));
-    let part = if whole > 0 { &part[..2] } else { part.trim_end_matches('0') };
-    format!("{}.{part:0<2} {currency}", grouped(whole))
-}
-
-fn grouped(number: u64) -> String {
-    match number / 1_000 {
-        0 => number.to_string(),
-        thousands => format!("{} {:03}", grouped(thousands), number % 1_000),
-    }
+    let text = short_decimal(if number < MICROS_IN_ONE { number } else { number - number % 10_000 });
+    let decimals = text.trim_start_matches(|digit| digit != '.');
+    format!("{}{decimals} {currency}", grouped_wide((number / MICROS_IN_ONE).into()))
 }
 
 #[cfg(test)]

@@ -8524,6 +8524,9 @@ pub struct ListMembersResponse {
     pub leader: ::core::option::Option<Leader>,
     #[prost(message, repeated, tag = "4")]
     pub members: ::prost::alloc::vec::Vec<Member>,
+    /// The ledger's time when this member answered, as far as it knows. 0: a member of an earlier release answers.
+    #[prost(uint64, tag = "5")]
+    pub ledger_ms: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TransferLeaderRequest {

@@ -7,6 +7,7 @@ use holdfast_ledger::labels::{KEY, check_name};
 
 use crate::field::FieldError;
 use crate::json::{instant, lane};
+use crate::money::decimal;
 use crate::v1::{self, UsageKind, UsageRow};
 
 /// The kinds of rows that have usage.
@@ -79,10 +80,7 @@ impl ColumnType {
             (Value::None, _) => "".into(),
             (Value::Text(text), _) => text,
             (Value::Number(ms), ColumnType::Time) => instant(u64::try_from(ms).unwrap_or(0)).into(),
-            (Value::Number(micros), ColumnType::Money) => {
-                let (sign, micros) = (if micros < 0 { "-" } else { "" }, micros.unsigned_abs());
-                format!("{sign}{}.{:06}", micros / 1_000_000, micros % 1_000_000).into()
-            }
+            (Value::Number(micros), ColumnType::Money) => decimal(micros).into(),
             (Value::Number(number), _) => number.to_string().into(),
         }
     }

@@ -7,6 +7,7 @@ use jiff::Timestamp;
 
 use super::{ColumnType, Field, Value, kind_name};
 use crate::field::FieldError;
+use crate::money::read_decimal;
 use crate::v1::usage_filter::Test;
 use crate::v1::{self, UsageKind};
 
@@ -98,16 +99,9 @@ fn read_value(column: &str, kind: ColumnType, text: &str) -> Result<Value<'stati
             let instant = text.parse::<Timestamp>().ok().map(|at| at.as_millisecond().into());
             (instant.or_else(|| text.parse().ok()), "a time such as 2026-11-03T08:00:00Z")
         }
-        ColumnType::Money => (read_money(text), "an amount with at most six decimals, such as 0.25"),
+        ColumnType::Money => (read_decimal(text), "an amount with at most six decimals, such as 0.25"),
     };
     number.map(Value::Number).ok_or_else(|| expected.to_owned())
-}
-
-fn read_money(text: &str) -> Option<i128> {
-    let (whole, decimals) = text.split_once('.').unwrap_or((text, ""));
-    let is_valid = decimals.len() <= 6 && text.contains(|letter: char| letter.is_ascii_digit());
-    (is_valid && decimals.bytes().all(|byte| byte.is_ascii_digit()))
-        .then(|| format!("{whole}{decimals:0<6}").parse().ok())?
 }
 
 /// Checked filters. A row must pass all of them.

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use holdfast_client::Client;
 use holdfast_proto::json::{Audited, audit_document, audit_problems};
 use holdfast_proto::v1;
 
@@ -23,14 +22,7 @@ pub async fn run(settings: &Settings, _: Args) -> Outcome {
     let list = client.members().await.map_err(|error| calls::failure("members", error))?;
     // An audit reads the whole ledger, so each member gets the whole deadline.
     let client = client.with_patience(settings.deadline);
-    let asked = list.members.into_iter().map(|member| {
-        let client = client.clone();
-        async move {
-            let answer = ask(&client, &member).await.map_err(|failure| failure.problem);
-            Audited { node_id: member.id, client: member.client_address, answer }
-        }
-    });
-    let audited = calls::at_once(asked).await?;
+    let audited = client.audit_members(list.members, |what, error| calls::failure(what, error).problem).await;
     let (problems, document) = (audit_problems(&audited), audit_document(&audited));
     let disputed =
         audited.iter().find_map(|one| one.answer.as_ref().ok()).map(|answer| disputed(&answer.sums));
@@ -41,12 +33,6 @@ pub async fn run(settings: &Settings, _: Args) -> Outcome {
         return Ok(());
     }
     Err(Failure::failed(format!("the audit found problems:\n  {}", problems.join("\n  "))))
-}
-
-/// Asks the member for an audit of its own state, so that differences between replicas show.
-async fn ask(client: &Client, member: &v1::Member) -> Outcome<v1::AuditResponse> {
-    let pinned = client.at(&member.client_address).with_stale_reads().with_one_attempt();
-    pinned.audit().await.map_err(|error| calls::failure(&format!("audit of node {}", member.id), error))
 }
 
 /// The disputed usage that waits for an operator, by unit, summed over all accounts.

@@ -12,7 +12,7 @@ use crate::commands::{choices, money};
 use crate::failure::{Failure, Outcome};
 use crate::parse::{self, Amount};
 use crate::settings::Settings;
-use crate::show::{adjustment_document, adjustment_text, at_ms};
+use crate::show::{adjustment_document, adjustment_text};
 
 /// Options of `adjust`.
 #[derive(Debug, clap::Args)]
@@ -70,9 +70,10 @@ pub struct What {
 
 /// Makes the adjustment and shows its receipt.
 pub async fn run(settings: &Settings, args: Args) -> Outcome {
-    let id = args.id.unwrap_or_else(|| AdjustmentId::from_parts(at_ms(), rand::random()));
     let client = calls::client(settings)?;
     let what = what(&client, &args).await?;
+    let now_ms = client.ask_ledger_ms().await;
+    let id = args.id.unwrap_or_else(|| AdjustmentId::from_parts(now_ms, rand::random()));
     let actor = named_actor()?;
     let subject = args.subject.of(&args.limit)?;
     let (lineage, reason) = (Arc::new(subject.key()), args.reason);
@@ -112,10 +113,9 @@ impl What {
 }
 
 async fn what(client: &Client, args: &Args) -> Outcome<Adjustment> {
-    let until_ms = args.until.or_else(|| args.lasts.map(|ms| at_ms().saturating_add(ms)));
     let What { grant, take, charge, correct, set_used, boost, end_boost } = &args.what;
     // clap's `requires` does not check this: it ignores a required argument that conflicts with a given one.
-    match (boost.is_some(), until_ms.is_some()) {
+    match (boost.is_some(), args.until.or(args.lasts).is_some()) {
         (true, false) => {
             return Err(Failure::usage("--boost needs an end: add --for DURATION or --until INSTANT"));
         }
@@ -130,7 +130,7 @@ async fn what(client: &Client, args: &Args) -> Outcome<Adjustment> {
     let amount = |typed: &Option<Amount>| {
         typed.as_ref().map(|typed| money::of_limit(typed, &args.limit, plan.as_ref())).transpose()
     };
-    let boost = amount(boost)?.zip(until_ms);
+    let boost = amount(boost)?.zip(args.until.or(calls::after(client, args.lasts).await));
     amount(grant)?
         .map(Adjustment::Grant)
         .or(amount(take)?.map(Adjustment::Take))

@@ -1,6 +1,6 @@
 //! `holdfast explain`: what the ledger would do with a request, and why.
 
-use holdfast_client::{Client, Labels, Unit, v1};
+use holdfast_client::{Client, SentLabels, Unit, v1};
 use holdfast_ledger::command::Request;
 use holdfast_ledger::credential::Holder;
 use holdfast_ledger::ids::{CredentialId, ModelName, RegionName, RouteName, TenantId, UserId};
@@ -61,29 +61,14 @@ pub struct Args {
     prompt_tokens: u64,
 }
 
-/// Who makes the request.
-struct Caller {
-    tenant: TenantId,
-    user: Option<UserId>,
-    /// The labels of its key, if `--key` names one.
-    labels: Labels,
-}
-
 /// Shows the limits and the decision.
 pub async fn run(settings: &Settings, args: Args) -> Outcome {
     let typed = args.labels.read()?;
     let client = calls::client(settings)?;
     let plan = in_force(&client).await?;
     let mut warnings = Vec::new();
-    let Caller { tenant, user, labels } = caller(&client, &plan, &args, &mut warnings).await?;
     let mut sent = plan.sort_labels(&typed);
-    if let Some(key) = args.key.as_ref().filter(|_| !labels.contains(&sent.of_credential)) {
-        return Err(Failure::usage(format!(
-            "key {key} has the labels {labels}, and a caller cannot change them"
-        ))
-        .advise("To try other labels of a key, use --tenant in place of --key."));
-    }
-    sent.of_credential = sent.of_credential.joined(&labels);
+    let (tenant, user) = caller(&client, &plan, &args, &mut sent, &mut warnings).await?;
     let read = |parts| parse::amounts(parts, plan.currency.as_deref()).map_err(Failure::usage);
     let (amounts, minimum) = (read(&args.amounts)?, read(&args.minimum)?);
     let Args { route, model, region, prompt_tokens, .. } = args;
@@ -112,34 +97,35 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
     })
 }
 
-async fn caller(client: &Client, plan: &Plan, args: &Args, warnings: &mut Vec<String>) -> Outcome<Caller> {
-    let id = match (&args.key, &args.tenant) {
-        (Some(id), _) => id,
-        (None, Some(tenant)) => {
-            warnings.extend(warnings::unknown_tenant(client, plan, tenant.as_str()).await);
-            return Ok(Caller { tenant: tenant.clone(), user: args.user.clone(), labels: Labels::NONE });
-        }
-        (None, None) => return Err(Failure::usage("no caller is given: add --tenant or --key")),
+/// Who makes the request. Adds the labels of its key to `labels`.
+async fn caller(
+    client: &Client,
+    plan: &Plan,
+    args: &Args,
+    labels: &mut SentLabels,
+    warnings: &mut Vec<String>,
+) -> Outcome<(TenantId, Option<UserId>)> {
+    let Some(id) = &args.key else {
+        let tenant =
+            args.tenant.clone().ok_or_else(|| Failure::usage("no caller is given: add --tenant or --key"))?;
+        warnings.extend(warnings::unknown_tenant(client, plan, tenant.as_str()).await);
+        return Ok((tenant, args.user.clone()));
     };
-    let (entry, holder, options) = key::read(client, id).await?;
-    let Holder::Tenant { tenant, user } = holder else {
-        return Err(Failure::usage(format!(
-            "key {id} belongs to no tenant; name one with --tenant in place of --key"
-        )));
-    };
-    if key::has_expired(&entry) {
+    let key = key::read(client, id).await?;
+    if client.has_expired(key.expires_at_ms) {
         warnings.push(format!("key {id} has expired, so its requests do not reach the ledger"));
     }
-    match (&user, &args.user) {
-        (Some(own), Some(named)) if own != named => {
-            return Err(Failure::usage(format!("key {id} belongs to the user {own:?}; leave out --user")));
-        }
-        (None, Some(_)) if !options.names_users => warnings.push(format!(
+    if args.user.is_some()
+        && matches!(key.holder, Holder::Tenant { user: None, .. })
+        && !key.options.names_users
+    {
+        warnings.push(format!(
             "key {id} was made without --names-users, so a request that a gateway forwards has no user"
-        )),
-        _ => {}
+        ));
     }
-    Ok(Caller { tenant, user: user.or_else(|| args.user.clone()), labels: options.labels_of(id) })
+    key.caller(args.user.clone(), labels).map_err(|problem| {
+        Failure::usage(problem).advise("To try another caller, use --tenant in place of --key.")
+    })
 }
 
 /// Adds the price of the tokens as a gateway does, unless the request names money itself. Returns how it was found, for people.

@@ -16,9 +16,7 @@ use crate::failure::{Failure, Outcome};
 use crate::output::{Rows, grouped, put_u64};
 use crate::parse;
 use crate::settings::Settings;
-use crate::show::{
-    Money, at_ms, instant, joined, labels_text, name, one_line, receipt_document, state, unit,
-};
+use crate::show::{Money, instant, joined, labels_text, name, one_line, receipt_document, state, unit};
 
 /// Default number of entries: a few screens.
 const ENTRIES_DEFAULT: u32 = 100;
@@ -56,14 +54,15 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
             return Err(Failure::usage("no subject is given: name a reservation's id or a --tenant"));
         }
     };
+    let labels = args.labels.on_the_wire()?;
+    let client = calls::client(settings)?;
+    let now_ms = if args.since.is_some() { client.ask_ledger_ms().await } else { 0 };
     let request = v1::ReadHistoryRequest {
         of: Some(of),
         from_revision: args.from,
-        since_ms: args.since.map_or(0, |ms| at_ms().saturating_sub(ms)),
+        since_ms: args.since.map_or(0, |ms| now_ms.saturating_sub(ms)),
         entries_max: args.most,
     };
-    let labels = args.labels.on_the_wire()?;
-    let client = calls::client(settings)?;
     let mut answer = client.history(request).await.map_err(|error| calls::failure("history", error))?;
     let next = answer.entries.last().map_or(0, |entry| entry.revision + 1);
     answer.entries.retain(|entry| has_all(labels_of(entry), &labels));

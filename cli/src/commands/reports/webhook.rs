@@ -3,7 +3,7 @@
 use std::iter::once_with;
 use std::path::{Path, PathBuf};
 
-use holdfast_client::{Client, new_webhook_secret, read_webhook_secret};
+use holdfast_client::{Client, new_webhook, read_webhook_secret};
 use holdfast_ledger::command::SetWebhook;
 use holdfast_ledger::ids::TenantId;
 use holdfast_ledger::webhook::{Webhook, WebhookSecret, WebhookUrl};
@@ -94,15 +94,7 @@ impl Receiver {
             }
             Some(Format::Standard) | None => url,
         };
-        let (secret, made) = match self.secret_file {
-            Some(file) => (read_secret(&file)?, None),
-            None => {
-                let (secret, text) = new_webhook_secret();
-                // Slack checks no signature.
-                (secret, Some(text).filter(|_| !url.is_slack()))
-            }
-        };
-        Ok((Webhook { url, secret }, made))
+        Ok(new_webhook(url, self.secret_file.as_deref().map(read_secret).transpose()?))
     }
 }
 

@@ -18,7 +18,7 @@ use super::money;
 use crate::calls;
 use crate::failure::Outcome;
 use crate::settings::Settings;
-use crate::show::{at_ms, receipt_document, receipt_text, receipt_units, tombstone_document};
+use crate::show::{receipt_document, receipt_text, receipt_units, tombstone_document};
 
 group! {
     "Reservations":
@@ -44,9 +44,12 @@ group! {
     shard(Command) as_client,
 }
 
-/// A new id: this machine's time and 80 random bits.
-pub fn new_id() -> ReservationId {
-    ReservationId::from_parts(at_ms(), rand::random())
+/// The id that was typed, or a new one: the ledger's time and 80 random bits.
+pub async fn id_or_new(client: &Client, id: Option<ReservationId>) -> ReservationId {
+    match id {
+        Some(id) => id,
+        None => ReservationId::from_parts(client.ask_ledger_ms().await, rand::random()),
+    }
 }
 
 /// Submits a command and shows the answer.

@@ -48,8 +48,8 @@ pub struct Args {
 /// Reports and shows the receipt.
 pub async fn run(settings: &Settings, args: Args) -> Outcome {
     let Args { tenant, user, route, model, region, labels, amounts, key, id } = args;
-    let id = id.unwrap_or_else(reservation::new_id);
     let client = calls::client(settings)?;
+    let id = reservation::id_or_new(&client, id).await;
     let amounts = money::typed(&client, &amounts).await?;
     let request =
         Request { tenant, user, route, model, region, amounts, minimum: Amounts::NONE, hold_ttl_ms: None };

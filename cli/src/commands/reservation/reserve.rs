@@ -51,8 +51,8 @@ pub struct Args {
 
 /// Reserves and shows the receipt.
 pub async fn run(settings: &Settings, args: Args) -> Outcome {
-    let id = args.id.unwrap_or_else(reservation::new_id);
     let client = calls::client(settings)?;
+    let id = reservation::id_or_new(&client, args.id).await;
     let labels = args.labels.of_request(&client).await?;
     let request = request(&client, id, args).await?;
     match client.with_labels(labels).reserve(request).await {

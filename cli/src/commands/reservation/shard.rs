@@ -15,7 +15,7 @@ use crate::listing::Listing;
 use crate::output::{Rows, print, put_u64};
 use crate::parse::{self, UnitAmount};
 use crate::settings::Settings;
-use crate::show::{Money, amounts_text, at_ms, bytes_hex, instant, name, shard_state, unit};
+use crate::show::{Money, amounts_text, bytes_hex, instant, name, shard_state, unit};
 
 /// Commands on shards.
 #[derive(Debug, clap::Subcommand)]
@@ -183,7 +183,8 @@ async fn show(settings: &Settings, client: &Client, shard: &v1::ShardEntry) -> O
 
 async fn issue(settings: &Settings, client: &Client, args: Issue) -> Outcome {
     let amounts = money::typed(client, &args.amount).await?;
-    let id = args.id.unwrap_or_else(|| ShardId::from_parts(at_ms(), rand::random()));
+    let now_ms = client.ask_ledger_ms().await;
+    let id = args.id.unwrap_or_else(|| ShardId::from_parts(now_ms, rand::random()));
     let request = v1::IssueBudgetRequest {
         id: id.to_string(),
         limiter: args.limiter.to_string(),

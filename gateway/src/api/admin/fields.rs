@@ -10,6 +10,7 @@ use holdfast_proto::convert::labels::encode_labels;
 use holdfast_proto::ledger::ids::LimitId;
 use holdfast_proto::ledger::labels::LineageId;
 use holdfast_proto::ledger::plan::{Override, Plan};
+use holdfast_proto::times;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -62,11 +63,9 @@ pub(super) fn labels(values: &LabelValues) -> Result<Labels, Problem> {
 }
 
 pub(super) fn instant_ms(field: &str, text: Option<&str>) -> Result<Option<u64>, Problem> {
-    let read = |text: &str| {
-        let ms = text.parse::<jiff::Timestamp>().ok().and_then(|at| u64::try_from(at.as_millisecond()).ok());
-        ms.ok_or_else(|| {
-            format!("{field} is {:?}; must be an instant such as 2026-12-01T00:00:00Z", shown(text))
-        })
+    let read = |text| {
+        times::instant_ms(text)
+            .map_err(|expected| format!("{field} is {:?}; must be {expected}", shown(text)))
     };
     Ok(text.map(read).transpose()?)
 }

@@ -3,9 +3,8 @@
 use axum::http::StatusCode;
 use holdfast_client::usage::{COLUMNS, is, parse_filter};
 use holdfast_client::{CallError, ErrorReason, v1};
-use jiff::civil::Date;
+use holdfast_proto::times;
 use jiff::tz::TimeZone;
-use jiff::{Timestamp, ToSpan};
 use serde_json::Map;
 
 use super::of_read;
@@ -86,40 +85,22 @@ impl Parameters {
     /// 0 stands for an open end.
     fn range(&self) -> Result<(u64, u64), String> {
         let zone = self.zone()?;
-        let ms = |at: Timestamp| u64::try_from(at.as_millisecond()).ok();
-        let start = |day: Date| ms(day.to_zoned_datetime(zone.clone()).ok()?.timestamp());
-        if let Some(month) = self.get("month") {
-            if self.get("from").or(self.get("until")).is_some() {
-                return Err("month does not go with from and until; leave one out".to_owned());
+        let (from, until) = (self.read("from", times::time)?, self.read("until", times::time)?);
+        match self.read("month", times::month)? {
+            Some(_) if from.or(until).is_some() => {
+                Err("month does not go with from and until; leave one out".to_owned())
             }
-            let first = day_of(&format!("{month}-01"));
-            let range =
-                first.and_then(|first| Some((start(first)?, start(first.checked_add(1.month()).ok()?)?)));
-            return range
-                .ok_or_else(|| format!("month is {:?}; must be a month such as 2026-11", shown(month)));
-        }
-        let end = |name: &str| {
-            let read = |text: &str| {
-                let at_ms = day_of(text).map_or_else(|| ms(text.parse().ok()?), start);
-                at_ms.ok_or_else(|| {
-                    let text = shown(text);
-                    format!("{name} is {text:?}; must be a day such as 2026-11-01 or an instant such as 2026-11-01T08:00:00Z")
-                })
-            };
-            self.get(name).map(read).transpose()
-        };
-        match (end("from")?.unwrap_or(0), end("until")?) {
-            (from_ms, Some(until_ms)) if until_ms <= from_ms => {
-                Err("until must be later than from".to_owned())
-            }
-            (from_ms, until_ms) => Ok((from_ms, until_ms.unwrap_or(0))),
+            Some(first) => times::range_of_month(first, &zone),
+            None => times::range(from, until, &zone),
         }
     }
-}
 
-/// Only a day by itself. A time without an offset must not be cut to its day.
-fn day_of(text: &str) -> Option<Date> {
-    text.parse().ok().filter(|day: &Date| day.to_string() == text)
+    /// The error of `parse` says what was expected.
+    fn read<T>(&self, name: &str, parse: fn(&str) -> Result<T, &'static str>) -> Result<Option<T>, String> {
+        let read =
+            |text| parse(text).map_err(|expected| format!("{name} is {:?}; must be {expected}", shown(text)));
+        self.get(name).map(read).transpose()
+    }
 }
 
 /// The answer if the record could not be read.

@@ -6,6 +6,7 @@ use axum::http::request::Parts;
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::plan::Price;
 use holdfast_proto::ledger::{Amounts, Unit};
+use holdfast_proto::money::short_decimal;
 
 use super::Proxy;
 use super::request::ParsedRequest;
@@ -61,21 +62,15 @@ pub(super) fn refused(
 /// What a refused request may cost and what is left, as text for the caller. `None` if the plan has no currency.
 fn money_help(request: &Request, remaining: Amounts, policy: &Policy) -> Option<String> {
     let currency = policy.plan().currency.as_deref()?;
-    let most = decimal(request.amounts.get(Unit::Micros)?);
+    let most = short_decimal(request.amounts.get(Unit::Micros)?);
     let mut help = format!("the request may cost {most} {currency}");
     if let Some(least) = request.minimum.get(Unit::Micros) {
-        help.push_str(&format!(", or {} {currency} with its shortest answer", decimal(least)));
+        help.push_str(&format!(", or {} {currency} with its shortest answer", short_decimal(least)));
     }
     if let Some(left) = remaining.get(Unit::Micros) {
-        help.push_str(&format!(", and {} {currency} are left", decimal(left)));
+        help.push_str(&format!(", and {} {currency} are left", short_decimal(left)));
     }
     Some(help)
-}
-
-/// Millionths as a decimal number, with at least two digits after the point.
-fn decimal(micros: u64) -> String {
-    let fraction = format!("{:06}", micros % 1_000_000);
-    format!("{}.{:0<2}", micros / 1_000_000, fraction.trim_end_matches('0'))
 }
 
 #[cfg(test)]

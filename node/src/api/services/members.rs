@@ -41,6 +41,7 @@ impl v1::members_server::Members for MembersService {
             term: status.term,
             leader: self.leader(),
             members: status.members.iter().map(encode_member).collect(),
+            ledger_ms: status.ledger_ms,
         }))
     }
 

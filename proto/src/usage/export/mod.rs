@@ -3,13 +3,13 @@
 mod csv;
 mod focus;
 
-use std::borrow::Cow;
 use std::fmt::Display;
 use std::io::Write;
 
 use jiff::Timestamp;
 
-use crate::usage::{self, ColumnType, Value};
+use crate::money::decimal;
+use crate::usage::{self, ColumnType};
 use crate::v1;
 
 pub use focus::Focus;
@@ -60,11 +60,6 @@ pub fn amount(row: &v1::UsageRow, unit: v1::Unit) -> i128 {
         part.map_or(0, |part| i128::from(part.amount))
     };
     of(&row.used) - of(&row.returned)
-}
-
-/// Millionths as a decimal number for programs: `-12.500000`.
-fn decimal(micros: i128) -> Cow<'static, str> {
-    ColumnType::Money.show(Value::Number(micros))
 }
 
 fn put(bytes: &mut Vec<u8>, value: impl Display) {

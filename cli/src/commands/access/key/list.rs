@@ -8,7 +8,6 @@ use holdfast_proto::access::Role;
 use holdfast_proto::json::labels_document;
 use serde_json::{Map, Value, json};
 
-use super::has_expired;
 use crate::calls;
 use crate::failure::Outcome;
 use crate::listing::Listing;
@@ -24,9 +23,10 @@ pub async fn run(settings: &Settings, client: &Client) -> Outcome {
     loop {
         let page = client.credentials_page(&after).await;
         let page = page.map_err(|error| calls::failure("key list", error))?;
+        client.ask_ledger_ms().await;
         bar.inc(page.credentials.len() as u64);
         for entry in &page.credentials {
-            list.add(|| document(entry), once_with(|| row(entry)));
+            list.add(|| document(entry), once_with(|| row(client, entry)));
         }
         after = page.next;
         if !bar.suspend(|| list.end_page())? || after.is_empty() {
@@ -36,13 +36,13 @@ pub async fn run(settings: &Settings, client: &Client) -> Outcome {
     }
 }
 
-fn row(entry: &v1::CredentialEntry) -> [String; 9] {
+fn row(client: &Client, entry: &v1::CredentialEntry) -> [String; 9] {
     let tenant = match (role(entry), &entry.tenant) {
         (Some(role), _) => format!("({role})"),
         (None, tenant) => tenant.as_deref().map(name).unwrap_or_default(),
     };
     let notes = [
-        (has_expired(entry), "expired"),
+        (client.has_expired(entry.expires_at_ms), "expired"),
         (entry.forward_only, "forward only"),
         (entry.names_users, "names users"),
     ];

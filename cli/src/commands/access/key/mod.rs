@@ -5,13 +5,12 @@
 mod budget;
 mod list;
 
-use holdfast_client::{CallError, Client, ErrorReason, v1};
-use holdfast_ledger::command::{RemoveCredential, SetCredential, SetKey};
-use holdfast_ledger::credential::{Credential, Holder, KeyOptions, SecretHash};
-use holdfast_ledger::ids::{CredentialId, LimitId, TenantId, UserId};
+use holdfast_client::{CallError, Client, ErrorReason, IssuedKey, Key, KeyError, v1};
+use holdfast_ledger::command::RemoveCredential;
+use holdfast_ledger::credential::{Holder, KeyOptions};
+use holdfast_ledger::ids::{CredentialId, TenantId, UserId};
 use holdfast_ledger::labels::KEY;
-use holdfast_ledger::plan::{LabelSource, Override, Plan};
-use holdfast_proto::convert::labels::encode_labels;
+use holdfast_ledger::plan::{LabelSource, Plan};
 use holdfast_proto::json::put_labels;
 use serde_json::{Map, Value};
 
@@ -23,7 +22,7 @@ use crate::failure::{Failure, Kind, Outcome};
 use crate::output::put_u64;
 use crate::parse;
 use crate::settings::Settings;
-use crate::show::{Money, at_ms, instant, limit_text, override_document, override_text, subject_document};
+use crate::show::{Money, instant, limit_text, override_document, override_text, subject_document};
 
 const EXAMPLES: &str = "Examples:
   holdfast key create ci --tenant web --budget \"50 USD\" --with project=atlas
@@ -122,18 +121,6 @@ pub struct Rotate {
     forward_only: Option<bool>,
 }
 
-/// A key that gets a new secret.
-struct NewKey {
-    id: CredentialId,
-    holder: Holder,
-    description: String,
-    expires_at_ms: Option<u64>,
-    options: KeyOptions,
-    /// False: the key has these options already. The call for that works with every release.
-    sets_options: bool,
-    amounts: Vec<(LimitId, Override)>,
-}
-
 /// Runs the command.
 pub async fn run(settings: &Settings, command: Command) -> Outcome {
     let client = calls::client(settings)?;
@@ -148,17 +135,6 @@ pub async fn run(settings: &Settings, command: Command) -> Outcome {
 async fn create(settings: &Settings, client: &Client, create: Create) -> Outcome {
     let Create { id, tenant, user, forward_only, names_users, gateway, observer, admin, label, .. } = create;
     let options = KeyOptions { forward_only, names_users, labels: of_pairs(&create.with)? };
-    let standing = match find(client, &id).await {
-        // Members and leads do not learn whether a name is free. The ledger decides whether they may have it.
-        Err(failure) if failure.reason == Some(ErrorReason::Denied) => None,
-        found => found?,
-    };
-    if standing.is_some() {
-        let failure = Failure::new(Kind::Refused, format!("key {id} exists already"));
-        return Err(failure.advise(format!(
-            "Use another id, or replace the key's secret with `holdfast key rotate {id}`."
-        )));
-    }
     let plan = match (create.budget.is_empty(), &tenant) {
         (false, _) => Some(in_force(client).await?),
         // Only warnings need it, and a key can be made before the first plan.
@@ -182,9 +158,10 @@ async fn create(settings: &Settings, client: &Client, create: Create) -> Outcome
         None if admin => Holder::Admin,
         None => Holder::Operator,
     };
-    let (expires_at_ms, sets_options) = (until_ms(create.expires_in), options != KeyOptions::default());
-    let key = NewKey { id, holder, description: label, expires_at_ms, options, sets_options, amounts };
-    set(settings, client, key, &money, &warnings).await
+    let mut key = Key::new(id, holder);
+    (key.description, key.options, key.amounts) = (label, options, amounts);
+    key.expires_at_ms = calls::after(client, create.expires_in).await;
+    issue(settings, client, &key, &money, &warnings).await
 }
 
 /// Warnings about labels of the plan that a new key probably should have.
@@ -208,77 +185,54 @@ fn label_doubts(plan: &Plan, description: &str, options: &KeyOptions) -> Vec<Str
 async fn rotate(settings: &Settings, client: &Client, rotate: Rotate) -> Outcome {
     let Rotate { id, expires_in, with, without, names_users, forward_only } = rotate;
     let with = of_pairs(&with)?;
-    let (entry, holder, before) = read(client, &id).await?;
-    if expires_in.is_none() && has_expired(&entry) {
+    let mut key = read(client, &id).await?;
+    if expires_in.is_none() && client.has_expired(key.expires_at_ms) {
         return Err(Failure::failed(format!("key {id} has expired; give it a new end with --expires-in")));
     }
+    let before = key.options;
     if let Some(label) = without.iter().find(|label| before.labels.get(label).is_none()) {
         return Err(Failure::usage(format!(
             "key {id} has no label {label} that can be removed; its secret stays"
         )));
     }
-    let options = KeyOptions {
+    key.options = KeyOptions {
         forward_only: forward_only.unwrap_or(before.forward_only),
         names_users: names_users.unwrap_or(before.names_users),
         labels: before.labels.filter(|label| !without.iter().any(|gone| gone == label)).joined(&with),
     };
-    let (expires_at_ms, sets_options) = (until_ms(expires_in).or(entry.expires_at_ms), options != before);
-    let key = NewKey {
-        id,
-        holder,
-        description: entry.label,
-        expires_at_ms,
-        options,
-        sets_options,
-        amounts: Vec::new(),
-    };
-    set(settings, client, key, &Money::default(), &[]).await
+    key.expires_at_ms = calls::after(client, expires_in).await.or(key.expires_at_ms);
+    issue(settings, client, &key, &Money::default(), &[]).await
 }
 
-/// Whether the key's time is over.
-pub fn has_expired(entry: &v1::CredentialEntry) -> bool {
-    entry.expires_at_ms.is_some_and(|end_ms| end_ms <= at_ms())
+fn failure(id: &CredentialId, error: KeyError) -> Failure {
+    let what = format!("key {id}");
+    match error {
+        KeyError::Exists => Failure::new(Kind::Refused, format!("{what} exists already"))
+            .advise(format!("Use another id, or replace the key's secret with `holdfast key rotate {id}`.")),
+        KeyError::Call(error @ CallError::Unknown(_)) => calls::failure(&what, error).advise(format!(
+            "If `holdfast key list` shows {id}, rotate it to get a new secret; if not, create it again."
+        )),
+        KeyError::Call(error) => calls::failure(&what, error),
+        error => Failure::usage(error.to_string()),
+    }
 }
 
-fn until_ms(expires_in: Option<u64>) -> Option<u64> {
-    expires_in.map(|ms| at_ms().saturating_add(ms))
-}
-
-/// Sets the key with a new secret and prints the secret.
-async fn set(
+/// Gives the key a new secret and prints the secret.
+async fn issue(
     settings: &Settings,
     client: &Client,
-    key: NewKey,
+    key: &Key,
     money: &Money,
     warnings: &[String],
 ) -> Outcome {
-    let NewKey { id, holder, description, expires_at_ms, options, sets_options, amounts } = key;
-    let secret = make_secret(&id)?;
-    let credential =
-        Credential { secret_hash: SecretHash::of(&secret), holder, label: description, expires_at_ms };
-    let key = SetKey { set: SetCredential { id, credential, actor: named_actor()? }, options, amounts };
-    let id = &key.set.id;
-    let answer = match sets_options || !key.amounts.is_empty() {
-        true => client.set_key(&key).await,
-        false => client.set_credential(&key.set).await,
-    };
-    let answer = answer.map_err(|error| {
-        let is_unknown = matches!(error, CallError::Unknown(_));
-        let failure = calls::failure(&format!("key {id}"), error);
-        // The secret is lost, whether the key was set or not.
-        match is_unknown {
-            true => failure.advise(format!(
-                "If `holdfast key list` shows {id}, rotate it to get a new secret; if not, create it again."
-            )),
-            false => failure,
-        }
-    })?;
+    let IssuedKey { secret, entry, revision, .. } =
+        client.issue_key(key, named_actor()?).await.map_err(|error| failure(&key.id, error))?;
     let mut object = Map::new();
-    object.insert("id".into(), id.as_str().into());
+    object.insert("id".into(), entry.id.into());
     object.insert("secret".into(), secret.clone().into());
-    object.insert("expires_at".into(), expires_at_ms.map(instant).into());
-    put_u64(&mut object, "revision", answer.revision);
-    put_labels(&mut object, &encode_labels(&key.options.labels));
+    object.insert("expires_at".into(), key.expires_at_ms.map(instant).into());
+    put_u64(&mut object, "revision", revision);
+    put_labels(&mut object, &entry.labels);
     if !key.amounts.is_empty() {
         let amounts =
             key.amounts.iter().map(|(limit, amount)| (limit.to_string(), override_document(*amount)));
@@ -296,14 +250,14 @@ async fn set(
 }
 
 async fn remove(settings: &Settings, client: &Client, id: CredentialId) -> Outcome {
-    let tenant = find(client, &id).await?.and_then(|entry| entry.tenant);
+    let tenant = find(client, &id).await?.and_then(|key| key.holder.tenant().cloned());
     let remove = RemoveCredential { id, actor: named_actor()? };
     let id = &remove.id;
     let answer = client.remove_credential(&remove).await;
     let answer = answer.map_err(|error| calls::failure("key remove", error))?;
     // The key goes first: without its amounts, it could use more than before.
     let amounts = match tenant {
-        Some(tenant) => remove_amounts(client, &tenant, id).await.map_err(|failure| {
+        Some(tenant) => remove_amounts(client, tenant.as_str(), id).await.map_err(|failure| {
             failure.advise(format!(
                 "The key is removed. `holdfast limit list --label {KEY}={id}` shows the amounts that it still has."
             ))
@@ -339,28 +293,19 @@ async fn remove_amounts(client: &Client, tenant: &str, id: &CredentialId) -> Out
     removed.map_err(|error| calls::failure("removing the key's amounts", error))
 }
 
-/// A key that must exist, with its holder and its options.
-pub async fn read(client: &Client, id: &CredentialId) -> Outcome<(v1::CredentialEntry, Holder, KeyOptions)> {
-    let Some(entry) = find(client, id).await? else {
-        return Err(Failure::failed(format!("there is no key {id}; `holdfast key list` shows all keys")));
-    };
-    let unreadable = |error| Failure::failed(format!("key {id}: {error}"));
-    let holder = Holder::try_from(&entry).map_err(unreadable)?;
-    let options = KeyOptions::try_from(&entry).map_err(unreadable)?;
-    Ok((entry, holder, options))
+/// A key that must exist. Afterwards the client knows the ledger's time, and so whether the key has expired.
+pub async fn read(client: &Client, id: &CredentialId) -> Outcome<Key> {
+    let missing = || Failure::failed(format!("there is no key {id}; `holdfast key list` shows all keys"));
+    let key = find(client, id).await?.ok_or_else(missing)?;
+    client.ask_ledger_ms().await;
+    Ok(key)
 }
 
-async fn find(client: &Client, id: &CredentialId) -> Outcome<Option<v1::CredentialEntry>> {
-    let found = match client.credential(id.as_str()).await {
+async fn find(client: &Client, id: &CredentialId) -> Outcome<Option<Key>> {
+    match client.key(id).await {
         Err(error) if error.reason() == Some(ErrorReason::NotFound) => Ok(None),
-        // A member of an earlier release can only list them, and has far fewer.
-        Err(error) if error.reason() == Some(ErrorReason::Unsupported) => client
-            .credentials()
-            .await
-            .map(|all| all.credentials.into_iter().find(|entry| entry.id == id.as_str())),
-        answer => answer.map(Some),
-    };
-    found.map_err(|error| calls::failure(&format!("key {id}"), error))
+        found => found.map(Some).map_err(|error| failure(id, error.into())),
+    }
 }
 
 /// A new secret for a key.

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use holdfast_gateway::llm::{Body, Form, bill_of_answer};
 use holdfast_ledger::Plan;
 use holdfast_ledger::plan::{Bill, BillItem, PriceBook};
+use holdfast_proto::money::decimal;
 use serde::Deserialize;
 use serde_json::json;
 use serde_json::value::RawValue;
@@ -58,7 +59,7 @@ pub fn run(settings: &Settings, args: &Cost) -> Outcome {
         let text = || {
             let rest =
                 if unpriced.is_empty() { String::new() } else { format!("; no price for {unpriced:?}") };
-            format!("{}.{:06} {currency}{rest}\n", micros / 1_000_000, micros % 1_000_000)
+            format!("{} {currency}{rest}\n", decimal(micros.into()))
         };
         if !settings.output.show_one(&document, text)? {
             break;

@@ -2,15 +2,14 @@
 
 use holdfast_client::{Client, usage, v1};
 use holdfast_ledger::plan::{Plan, did_you_mean};
+use holdfast_proto::times::{self, Time};
 use jiff::civil::Date;
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, ToSpan};
 
-use crate::commands::labels::if_there;
-use crate::export::failure;
 use crate::failure::{Failure, Outcome};
 use crate::parse;
-use crate::show::{instant, name};
+use crate::show::name;
 
 /// Which rows a command is about.
 #[derive(Debug, clap::Args)]
@@ -59,60 +58,27 @@ enum Month {
     Back(i8),
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Time {
-    Day(Date),
-    Instant(u64),
-}
-
 impl Selection {
     /// The selection as the cluster takes it. "Now" is the ledger's time, since this machine's clock may be wrong.
     pub async fn read(&self, client: &Client) -> Outcome<v1::UsageSelection> {
-        let now_ms = match self.since.is_some() || matches!(self.month, Some(Month::Back(_))) {
-            true => {
-                // Who may read only their own rows does not get the status.
-                let status =
-                    if_there(client.record_status().await).map_err(|error| failure("usage", error))?;
-                status.map_or_else(|| client.ledger_ms(), |status| status.now_ms)
-            }
-            false => 0,
-        };
-        let (from_ms, until_ms) = self.range(now_ms)?;
+        let is_relative = self.since.is_some() || matches!(self.month, Some(Month::Back(_)));
+        let now_ms = if is_relative { client.ask_ledger_ms().await } else { 0 };
+        let (from_ms, until_ms) = self.range(now_ms).map_err(Failure::usage)?;
         let flags =
             [("tenant", &self.tenant), ("user", &self.user), ("key", &self.key), ("model", &self.model)];
         let flags = flags.into_iter().filter(|(_, values)| !values.is_empty());
         let flags = flags.map(|(column, values)| usage::is(column, values));
         let labels = self.label.iter().map(|(name, value)| usage::is(&format!("label:{name}"), [value]));
         let filters = self.filters.iter().cloned().chain(flags).chain(labels).collect();
-        Ok(v1::UsageSelection { from_ms, until_ms: until_ms.unwrap_or(0), filters, ..Default::default() })
+        Ok(v1::UsageSelection { from_ms, until_ms, filters, ..Default::default() })
     }
 
-    fn range(&self, now_ms: u64) -> Outcome<(u64, Option<u64>)> {
-        let wrong = |error: jiff::Error| Failure::usage(format!("the time is out of range: {error}"));
-        let (from, until) = match self.month {
-            None => (self.from, self.until),
-            Some(month) => {
-                let first = first_day(month, now_ms, &self.zone).map_err(wrong)?;
-                (Some(Time::Day(first)), Some(Time::Day(first.checked_add(1.month()).map_err(wrong)?)))
-            }
+    fn range(&self, now_ms: u64) -> Result<(u64, u64), String> {
+        let since = self.since.map(|ms| Time::Instant(now_ms.saturating_sub(ms)));
+        let Some(month) = self.month else {
+            return times::range(self.from.or(since), self.until, &self.zone);
         };
-        let ms = |time| match time {
-            Time::Instant(ms) => Ok(ms),
-            Time::Day(day) => {
-                let start = day.to_zoned_datetime(self.zone.clone()).map_err(wrong)?;
-                Ok(u64::try_from(start.timestamp().as_millisecond()).unwrap_or(0))
-            }
-        };
-        let from_ms =
-            from.map(ms).transpose()?.or(self.since.map(|ms| now_ms.saturating_sub(ms))).unwrap_or(0);
-        match until.map(ms).transpose()? {
-            Some(until_ms) if until_ms <= from_ms => {
-                let (from, until) = (instant(from_ms), instant(until_ms));
-                Err(Failure::usage(format!("the range from {from} until {until} is empty"))
-                    .advise("--until names the first day or instant that is left out."))
-            }
-            until_ms => Ok((from_ms, until_ms)),
-        }
+        times::range_of_month(first_day(month, now_ms, &self.zone).map_err(times::out_of_range)?, &self.zone)
     }
 }
 
@@ -162,22 +128,14 @@ fn month(text: &str) -> Result<Month, String> {
     match text {
         "this" => Ok(Month::Back(0)),
         "last" => Ok(Month::Back(1)),
-        _ => day(&format!("{text}-01"))
+        _ => times::month(text)
             .map(Month::Of)
-            .ok_or_else(|| format!("{text:?} is not a month such as 2026-11, this or last")),
+            .map_err(|expected| format!("{text:?} is not {expected}, this or last")),
     }
 }
 
 fn time(text: &str) -> Result<Time, String> {
-    let time = day(text).map(Time::Day).or_else(|| parse::instant_ms(text).ok().map(Time::Instant));
-    time.ok_or_else(|| {
-        format!("{text:?} is not a day such as 2026-11-01 or an instant such as 2026-11-01T12:00:00Z")
-    })
-}
-
-/// The library would also take a text with a time of day, and drop the time.
-fn day(text: &str) -> Option<Date> {
-    text.parse().ok().filter(|day: &Date| day.to_string() == text)
+    times::time(text).map_err(|expected| format!("{text:?} is not {expected}"))
 }
 
 fn zone(text: &str) -> Result<TimeZone, String> {
@@ -189,9 +147,9 @@ fn zone(text: &str) -> Result<TimeZone, String> {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use clap::Parser;
-    use rand::{RngExt, SeedableRng};
 
     use super::*;
+    use crate::show::instant;
 
     #[derive(Parser)]
     struct Line {
@@ -204,8 +162,8 @@ mod tests {
         let line = Line::try_parse_from(["usage"].into_iter().chain(options.split(' ')));
         let now_ms = parse::instant_ms("2026-12-31T23:30:00Z").unwrap();
         let range = line.map_err(|error| error.to_string())?.selection.range(now_ms);
-        let (from, until) = range.map_err(|failure| failure.problem)?;
-        Ok(format!("{} {}", instant(from), until.map_or("-".into(), instant)))
+        let (from, until) = range?;
+        Ok(format!("{} {}", instant(from), if until == 0 { "-".into() } else { instant(until) }))
     }
 
     #[test]
@@ -243,25 +201,5 @@ mod tests {
             let problem = range(options).unwrap_err();
             assert!(problem.contains(part), "{options}: {problem}");
         }
-    }
-
-    #[test]
-    fn random_times_are_read_or_refused() {
-        let mut random = rand::rngs::StdRng::seed_from_u64(217);
-        let parts =
-            ["2026", "9999", "0000", "-", "-11", "-02", "-31", "T", "T00:00:00", "Z", "+01:00", "é", "last"];
-        let mut read = 0;
-        for _ in 0..20_000 {
-            let text: String =
-                (0..random.random_range(1..5)).map(|_| parts[random.random_range(0..parts.len())]).collect();
-            if let Ok(Month::Of(first)) = month(&text) {
-                assert_eq!(first.to_string(), format!("{text}-01"));
-                read += 1;
-            }
-            if let Ok(Time::Day(day)) = time(&text) {
-                assert_eq!(day.to_string(), text);
-            }
-        }
-        assert!(read > 0);
     }
 }
