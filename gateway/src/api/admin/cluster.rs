@@ -4,7 +4,7 @@ use futures_util::future::join_all;
 use holdfast_client::{Client, v1};
 use holdfast_proto::documents;
 use holdfast_proto::json::words::role;
-use holdfast_proto::json::{Audit, Audited, Bare, Gateway, Instant, Shard, exposed_gateway, exposed_member};
+use holdfast_proto::json::{Audit, Bare, Gateway, Instant, Shard, exposed_gateway, exposed_member};
 
 use super::call::{Call, page};
 use super::problem::Answer;
@@ -96,14 +96,8 @@ fn notes(status: &v1::MemberStatus) -> Vec<String> {
 }
 
 pub(super) async fn audit(call: &Call) -> Answer<Audit> {
-    let asked = call.client.members().await?.members.into_iter().map(|member| async move {
-        let answer = only(call, &member)
-            .audit()
-            .await
-            .map_err(|error| format!("audit of node {}: {error}", member.id));
-        Audited { node_id: member.id, client: member.client_address, answer }
-    });
-    Ok(Audit::of(&join_all(asked).await))
+    let members = call.client.members().await?.members;
+    Ok(Audit::of(&call.client.audit_members(members, |what, error| format!("{what}: {error}")).await))
 }
 
 pub(super) async fn gateways(call: &Call) -> Answer<Gateways> {

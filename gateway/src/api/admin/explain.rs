@@ -1,11 +1,10 @@
 //! What the ledger would do with a request, and why.
 
-use holdfast_client::{Amounts, Labels, Unit, v1};
+use holdfast_client::{Amounts, SentLabels, Unit, v1};
 use holdfast_proto::documents;
 use holdfast_proto::figures::add_price;
 use holdfast_proto::json::Explained;
 use holdfast_proto::ledger::command::Request;
-use holdfast_proto::ledger::credential::{Holder, KeyOptions};
 use holdfast_proto::ledger::ids::{CredentialId, TenantId, UserId};
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -39,12 +38,8 @@ pub(super) struct Question {
 
 pub(super) async fn post(call: &Call, asked: Question) -> Answer<Explanation> {
     let plan = call.needed_plan().await?;
-    let (tenant, user, of_credential) = caller(call, &asked).await?;
     let mut labels = plan.sort_labels(&fields::labels(&asked.labels)?);
-    if asked.key.is_some() && !of_credential.contains(&labels.of_credential) {
-        return Err(format!("the key has the labels {of_credential}, and a caller cannot change them").into());
-    }
-    labels.of_credential = of_credential.joined(&labels.of_credential);
+    let (tenant, user) = caller(call, &asked, &mut labels).await?;
     let mut request = Request {
         tenant,
         user,
@@ -64,22 +59,24 @@ pub(super) async fn post(call: &Call, asked: Question) -> Answer<Explanation> {
     Ok(Explanation::of(&answer, &request, plan.currency.clone()))
 }
 
-/// Who makes the request, with the labels of its credential. People who ask about themselves have those of their token.
-async fn caller(call: &Call, asked: &Question) -> Result<(TenantId, Option<UserId>, Labels), Problem> {
+/// Who makes the request. Adds the labels of its credential to `labels`. People who ask about themselves have those of their token.
+async fn caller(
+    call: &Call,
+    asked: &Question,
+    labels: &mut SentLabels,
+) -> Result<(TenantId, Option<UserId>), Problem> {
     let tenant: Option<TenantId> = optional_name("tenant", asked.tenant.as_deref())?;
     let user: Option<UserId> = optional_name("user", asked.user.as_deref())?;
     let Some(id) = optional_name::<CredentialId>("key", asked.key.as_deref())? else {
         let tenant = tenant.ok_or("name a tenant or a key")?;
-        let is_self = (call.visitor.tenant(), call.visitor.user()) == (Some(&tenant), user.as_ref());
-        return Ok((tenant, user, if is_self { call.visitor.labels().clone() } else { Labels::NONE }));
+        if (call.visitor.tenant(), call.visitor.user()) == (Some(&tenant), user.as_ref()) {
+            labels.of_credential = call.visitor.labels().joined(&labels.of_credential);
+        }
+        return Ok((tenant, user));
     };
-    let entry = call.client.credential(id.as_str()).await?;
-    let Holder::Tenant { tenant: own, user: own_user } = Holder::try_from(&entry)? else {
-        return Err(format!("key {id} belongs to no tenant").into());
-    };
-    if tenant.is_some_and(|tenant| tenant != own) || own_user.is_some() && user.is_some() && own_user != user
-    {
-        return Err(format!("key {id} belongs to somebody else; leave out tenant and user").into());
+    let (own, user) = call.client.key(&id).await?.caller(user, labels)?;
+    if tenant.is_some_and(|tenant| tenant != own) {
+        return Err(format!("key {id} belongs to somebody else; leave out the tenant").into());
     }
-    Ok((own, own_user.or(user), KeyOptions::try_from(&entry)?.labels_of(&id)))
+    Ok((own, user))
 }

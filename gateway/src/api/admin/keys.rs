@@ -1,15 +1,14 @@
 //! Keys. The gateway makes the secret and shows it once; the cluster gets only its hash.
 
 use axum::http::StatusCode;
-use holdfast_client::{CallError, ErrorReason, Labels, new_secret, v1};
+use holdfast_client::{CallError, ErrorReason, Key, KeyError, Labels, v1};
 use holdfast_oidc::key_prefix;
 use holdfast_proto::access::Role;
 use holdfast_proto::documents;
 use holdfast_proto::json::{self, Changed, Instant};
-use holdfast_proto::ledger::command::{RemoveCredential, SetCredential, SetKey};
-use holdfast_proto::ledger::credential::{Credential, CredentialRow, Holder, KeyOptions, SecretHash};
-use holdfast_proto::ledger::ids::{CredentialId, LimitId, TenantId};
-use holdfast_proto::ledger::plan::Override;
+use holdfast_proto::ledger::command::RemoveCredential;
+use holdfast_proto::ledger::credential::{Holder, KeyOptions};
+use holdfast_proto::ledger::ids::{CredentialId, TenantId};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -41,14 +40,8 @@ pub(super) async fn list(call: &Call) -> Answer<Keys> {
 }
 
 pub(super) async fn get(call: &Call) -> Answer<StoredKey> {
-    Ok(StoredKey::of(call, &named(call).await?.1, None))
-}
-
-/// The key in the path.
-async fn named(call: &Call) -> Result<(CredentialId, v1::CredentialEntry), Problem> {
     let id: CredentialId = call.named("id")?;
-    let entry = call.client.credential(id.as_str()).await?;
-    Ok((id, entry))
+    Ok(StoredKey::of(call, &call.client.credential(id.as_str()).await?, None))
 }
 
 documents! {
@@ -66,7 +59,7 @@ documents! {
         set_at: Instant = Instant(entry.set_at_ms),
         actor: String = entry.actor.clone(),
         expires_at: Option<Instant> = entry.expires_at_ms.map(Instant),
-        expired: bool = entry.expires_at_ms.is_some_and(|end_ms| end_ms <= call.client.ledger_ms()),
+        expired: bool = call.client.has_expired(entry.expires_at_ms),
         secret?: Option<String> = secret,
     }
 }
@@ -131,47 +124,29 @@ fn own_labels(call: &Call, holder: &Holder) -> Option<Labels> {
 
 pub(super) async fn create(call: &Call, asked: NewKey) -> Answer<Created<StoredKey>> {
     let holder = asked.holder(call)?;
-    let (id, is_personal) = (asked.id(&holder)?, asked.name.is_some());
-    let options = KeyOptions {
+    let (mut key, is_personal) = (Key::new(asked.id(&holder)?, holder), asked.name.is_some());
+    key.options = KeyOptions {
         forward_only: asked.forward_only.unwrap_or(is_personal),
         names_users: asked.names_users.unwrap_or(false),
         labels: match asked.labels {
             Some(_) => fields::labels(&asked.labels)?,
-            None => own_labels(call, &holder).unwrap_or_default(),
+            None => own_labels(call, &key.holder).unwrap_or_default(),
         },
     };
-    let mut amounts = Vec::new();
     if let Some(Quantities(values)) = &asked.amounts {
         let plan = call.needed_plan().await?;
         for (limit, value) in values {
             let limit = name("limit", limit)?;
             let rule = fields::rule(&limit, value, None, &plan)?;
-            amounts.push((limit, rule));
+            key.amounts.push((limit, rule));
         }
-    }
-    match call.client.credential(id.as_str()).await {
-        Ok(_) => {
-            let detail = format!("key {id} exists already; use another name, or rotate it");
-            return Err(Problem::new(StatusCode::CONFLICT, "exists", detail));
-        }
-        // Members and leads are not told whether a key exists outside their reach. The node refuses to replace such a key.
-        Err(error) if matches!(error.reason(), Some(ErrorReason::NotFound | ErrorReason::Denied)) => {}
-        Err(error) => return Err(error.into()),
     }
     let life_ms =
         u64::from(call.api.config.oidc.key_days_max).saturating_mul(DAY_MS).saturating_sub(MARGIN_MS);
     let latest_ms = is_personal.then(|| call.client.ledger_ms().saturating_add(life_ms));
-    let expires_at_ms = instant_ms("expires_at", asked.expires_at.as_deref())?.or(latest_ms);
-    let key = Key {
-        id,
-        holder,
-        description: asked.description.unwrap_or_default(),
-        expires_at_ms,
-        options,
-        amounts,
-        created_at_ms: None,
-    };
-    Ok(Created(key.set(call).await?))
+    key.expires_at_ms = instant_ms("expires_at", asked.expires_at.as_deref())?.or(latest_ms);
+    key.description = asked.description.unwrap_or_default();
+    Ok(Created(issue(call, &key).await?))
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -185,77 +160,46 @@ pub(super) struct Rotation {
 }
 
 pub(super) async fn rotate(call: &Call, asked: Rotation) -> Answer<StoredKey> {
-    let (id, entry) = named(call).await?;
-    let (holder, before) = (Holder::try_from(&entry)?, KeyOptions::try_from(&entry)?);
-    let options = KeyOptions {
-        forward_only: asked.forward_only.unwrap_or(before.forward_only),
-        names_users: asked.names_users.unwrap_or(before.names_users),
+    let mut key = call.client.key(&call.named("id")?).await?;
+    key.options = KeyOptions {
+        forward_only: asked.forward_only.unwrap_or(key.options.forward_only),
+        names_users: asked.names_users.unwrap_or(key.options.names_users),
         labels: match asked.labels {
             Some(_) => fields::labels(&asked.labels)?,
             // A member's keys follow the token.
-            None => own_labels(call, &holder)
+            None => own_labels(call, &key.holder)
                 .filter(|_| call.visitor.role_name() == "member")
-                .unwrap_or(before.labels),
+                .unwrap_or(key.options.labels),
         },
     };
-    let expires_at_ms = instant_ms("expires_at", asked.expires_at.as_deref())?.or(entry.expires_at_ms);
-    let created_at_ms = Some(entry.created_at_ms);
-    let amounts = Vec::new();
-    Key { id, holder, description: entry.label, expires_at_ms, options, amounts, created_at_ms }
-        .set(call)
-        .await
+    key.expires_at_ms = instant_ms("expires_at", asked.expires_at.as_deref())?.or(key.expires_at_ms);
+    issue(call, &key).await
 }
 
-/// A key that gets a new secret.
-struct Key {
-    id: CredentialId,
-    holder: Holder,
-    description: String,
-    expires_at_ms: Option<u64>,
-    options: KeyOptions,
-    amounts: Vec<(LimitId, Override)>,
-    created_at_ms: Option<u64>,
-}
-
-impl Key {
-    /// Returns the key's document with its secret. It is not read back: the caller may have replaced its own secret.
-    async fn set(self, call: &Call) -> Answer<StoredKey> {
-        let Key { id, holder, description: label, expires_at_ms, options, amounts, created_at_ms } = self;
-        let (secret, set_at_ms) = (new_secret(&id)?, call.client.ledger_ms());
-        let is_plain = holder.tenant().is_none() && options == KeyOptions::default() && amounts.is_empty();
-        let credential = Credential { secret_hash: SecretHash::of(&secret), holder, label, expires_at_ms };
-        let key = SetKey { set: SetCredential { id, credential, actor: call.actor()? }, options, amounts };
-        let answer = if is_plain {
-            call.client.set_credential(&key.set).await
-        } else {
-            call.client.set_key(&key).await
-        };
-        let SetKey { set: SetCredential { id, credential, actor }, options, .. } = key;
-        answer.map_err(|error| match error {
-            CallError::Unknown(_) => outcome_unknown(format!(
-                "key {id} may be set, and its secret is lost; if the list has it, rotate it"
-            ))
-            .into(),
-            _ => Problem::from(error),
-        })?;
-        let row = CredentialRow {
-            id,
-            credential,
-            options,
-            created_at_ms: created_at_ms.unwrap_or(set_at_ms),
-            set_at_ms,
-            actor,
-        };
-        Ok(StoredKey::of(call, &(&row).into(), Some(secret)))
-    }
+/// Gives the key a new secret, and returns its document with the secret.
+async fn issue(call: &Call, key: &Key) -> Answer<StoredKey> {
+    let id = &key.id;
+    let issued = call.client.issue_key(key, call.actor()?).await.map_err(|error| match error {
+        KeyError::Exists => {
+            let detail = format!("key {id} exists already; use another name, or rotate it");
+            Problem::new(StatusCode::CONFLICT, "exists", detail)
+        }
+        KeyError::Call(CallError::Unknown(_)) => outcome_unknown(format!(
+            "key {id} may be set, and its secret is lost; if the list has it, rotate it"
+        ))
+        .into(),
+        KeyError::Call(error) => error.into(),
+        error => error.to_string().into(),
+    })?;
+    Ok(StoredKey::of(call, &issued.entry, Some(issued.secret)))
 }
 
 pub(super) async fn remove(call: &Call) -> Answer<Changed> {
-    let ((id, entry), plan) = (named(call).await?, call.plan().await?);
-    let remove = RemoveCredential { id, actor: call.actor()? };
+    let (key, plan) = (call.client.key(&call.named("id")?).await?, call.plan().await?);
+    let remove = RemoveCredential { id: key.id, actor: call.actor()? };
     let answer = call.client.remove_credential(&remove).await?;
-    if let Some((tenant, (_, plan))) = entry.tenant.zip(plan) {
-        match call.client.remove_key_amounts(&plan, &tenant, &remove.id, &remove.actor).await {
+    if let Some((tenant, (_, plan))) = key.holder.tenant().zip(plan) {
+        match call.client.remove_key_amounts(&plan, tenant.as_str(), &remove.id, &remove.actor).await {
             // A member may not remove amounts, so a new key with this name has them again.
             Err(error) if error.reason() != Some(ErrorReason::Denied) => {
                 return Err(outcome_unknown(format!(

@@ -1,6 +1,6 @@
 //! The webhooks of tenants, and that of the platform.
 
-use holdfast_client::{new_webhook_secret, read_webhook_secret};
+use holdfast_client::{new_webhook, read_webhook_secret};
 use holdfast_proto::json::{self, Changed};
 use holdfast_proto::ledger::command::SetWebhook;
 use holdfast_proto::ledger::ids::TenantId;
@@ -42,15 +42,8 @@ pub(super) struct NewWebhook {
 pub(super) async fn set(call: &Call, NewWebhook { url, secret, slack }: NewWebhook) -> Answer<Changed> {
     let url = WebhookUrl::new(&url).map_err(|error| format!("url {error}"))?;
     let url = if slack == Some(true) { url.for_slack() } else { url };
-    let (secret, made) = match secret {
-        Some(text) => (read_webhook_secret(&text)?, None),
-        None => {
-            let (secret, text) = new_webhook_secret();
-            // Slack checks no signature.
-            (secret, Some(text).filter(|_| !url.is_slack()))
-        }
-    };
-    change(call, Some(Webhook { url, secret }), made).await
+    let (webhook, made) = new_webhook(url, secret.as_deref().map(read_webhook_secret).transpose()?);
+    change(call, Some(webhook), made).await
 }
 
 pub(super) async fn remove(call: &Call) -> Answer<Changed> {
