@@ -1,6 +1,8 @@
 //! Lists that come in pages. A table is printed page by page, and JSON as one document: at the end, or in parts
 //! if it is long.
 
+use holdfast_proto::json;
+use serde::Serialize;
 use serde_json::{Map, Value};
 
 use crate::failure::Outcome;
@@ -26,14 +28,14 @@ impl Listing {
     }
 
     /// Adds an entry: its document, or its rows in the table.
-    pub fn add<const N: usize>(
+    pub fn add<D: Serialize, const N: usize>(
         &mut self,
-        document: impl FnOnce() -> Value,
+        document: impl FnOnce() -> D,
         rows: impl IntoIterator<Item = [String; N]>,
     ) {
         let comma = if std::mem::take(&mut self.is_empty) { "" } else { "," };
         match self.output.is_json() {
-            true => self.json += &format!("{comma}{}", document()),
+            true => self.json += &format!("{comma}{}", json::value(document())),
             false => rows.into_iter().for_each(|row| self.rows.add(row)),
         }
     }

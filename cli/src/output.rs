@@ -4,12 +4,40 @@ use std::io::{ErrorKind, Write};
 
 use comfy_table::presets::NOTHING;
 use comfy_table::{Cell, CellAlignment, ColumnConstraint, ContentArrangement, Row, Table, Width};
-pub use holdfast_proto::json::put_u64;
+use holdfast_proto::json;
 pub use holdfast_proto::json::words::grouped_wide;
 use indicatif::{ProgressBar, ProgressStyle};
-use serde_json::Value;
+use serde::Serialize;
+use serde_json::{Map, Value};
 
 use crate::failure::{Failure, Outcome};
+
+/// A JSON object that only one command has, so it needs no type. Members are written as in [`holdfast_proto::documents`]: `..part`
+/// has the members of another document, `name?` is absent if it is blank, and a number over 2^53 is also text under `name_str`.
+/// As in a struct, a member without a value has that of the variable with its name.
+macro_rules! document {
+    (@value $value:expr $(, $name:ident)?) => {
+        $value
+    };
+    ($(..$part:expr,)* $($name:ident $(? $($absent:lifetime)?)? $(: $value:expr)?),* $(,)?) => {{
+        let mut members = serde_json::Map::new();
+        $(members.extend(holdfast_proto::json::object(&$part));)*
+        $(let value = &$crate::output::document!(@value $($value,)? $name);
+        if true $($($absent)? && !{ use holdfast_proto::json::Blank; value.is_blank() })? {
+            $crate::output::put(&mut members, stringify!($name), holdfast_proto::json::value(value));
+        })*
+        members
+    }};
+}
+pub(crate) use document;
+
+/// Adds a member of a [`document`].
+pub fn put(members: &mut Map<String, Value>, name: &str, value: Value) {
+    match value.as_u64() {
+        Some(number) => json::put_u64(members, name, number),
+        None => drop(members.insert(name.to_owned(), value)),
+    }
+}
 
 /// The output formats.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum, serde::Deserialize)]
@@ -40,14 +68,14 @@ impl Output {
     }
 
     /// Shows one result: the document as JSON, or the text.
-    pub fn show(self, document: &Value, text: impl FnOnce() -> String) -> Outcome {
+    pub fn show(self, document: &impl Serialize, text: impl FnOnce() -> String) -> Outcome {
         self.show_one(document, text).map(drop)
     }
 
     /// Shows one result of many. False: the reader closed its end, so stop.
-    pub fn show_one(self, document: &Value, text: impl FnOnce() -> String) -> Outcome<bool> {
+    pub fn show_one(self, document: &impl Serialize, text: impl FnOnce() -> String) -> Outcome<bool> {
         match self.format {
-            Format::Json => write(&format!("{document}\n")),
+            Format::Json => write(&format!("{}\n", json::value(document))),
             Format::Table => write(&text()),
         }
     }
@@ -166,6 +194,14 @@ pub fn counted(count: usize, what: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_document_tells_null_from_absent_and_has_large_numbers_as_text_too() {
+        let (none, part) = (None::<u64>, document! { small: 1_u64 << 53 });
+        let all = document! { ..part, ..None::<Value>, null: none, absent?: none, large?: Some(u64::MAX) };
+        let wanted = r#"{"large":18446744073709551615,"large_str":"18446744073709551615","null":null,"small":9007199254740992}"#;
+        assert_eq!(Value::from(all).to_string(), wanted);
+    }
 
     #[test]
     fn groups_of_three() {

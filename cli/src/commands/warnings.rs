@@ -4,32 +4,30 @@ use std::collections::BTreeSet;
 
 use holdfast_client::{CallError, Client, v1};
 use holdfast_ledger::plan::{Plan, did_you_mean};
-use serde_json::{Map, Value, json};
+use serde::Serialize;
+use serde_json::{Map, Value};
 
 use super::labels::if_there;
 use crate::failure::Outcome;
+use crate::output::document;
 use crate::settings::Settings;
 use crate::show::name;
 
 /// Shows a result. Its warnings are a member of the JSON document, or follow the text on standard error.
 pub fn show(
     settings: &Settings,
-    mut document: Map<String, Value>,
+    document: impl Serialize,
     warnings: &[String],
     text: impl FnOnce() -> String,
 ) -> Outcome {
-    put(&mut document, warnings);
-    settings.output.show(&document.into(), text)?;
+    settings.output.show(&with(document, warnings), text)?;
     write(settings, warnings);
     Ok(())
 }
 
-/// Adds the warnings to a JSON document, if there are any.
-pub fn put(document: &mut Map<String, Value>, warnings: &[String]) {
-    if !warnings.is_empty() {
-        let documents = warnings.iter().map(|problem| json!({"problem": problem}));
-        document.insert("warnings".into(), documents.collect());
-    }
+/// A JSON document with the warnings, if there are any.
+pub fn with(result: impl Serialize, warnings: &[String]) -> Map<String, Value> {
+    document! { ..result, warnings?: Vec::from_iter(warnings.iter().map(|problem| document! { problem })) }
 }
 
 /// Writes the warnings to standard error, unless the output is JSON.

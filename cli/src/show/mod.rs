@@ -1,4 +1,4 @@
-//! Formats wire messages as JSON documents and as text.
+//! Formats wire messages as text, and as JSON documents that only the program has.
 
 mod adjustment;
 mod dispute;
@@ -19,21 +19,14 @@ pub use adjustment::adjustment_text;
 pub use dispute::dispute_rows;
 pub use explanation::explanation_text;
 pub use hidden::hidden_changes_text;
-pub use holdfast_proto::json::{
-    adjustment_document, dispute_document, explanation_document, plan_status_document, put_hidden,
-    receipt_document, tenant_command, tombstone_document,
-};
-pub use holdfast_proto::usage::request_document;
+pub use holdfast_proto::json::tenant_command;
 pub use money::{Money, signed, signed_money};
 pub use plan_diff::{changes_text, losses_text};
 pub use plan_status::{NO_PLAN_TEXT, plan_status_text};
 pub use quota::quota_text;
 pub use receipt::{amounts_text, receipt_text, receipt_units};
 pub use request::request_text;
-pub use subject::{
-    joined, labels_text, level_of_limit, limit_text, override_document, override_in, override_text,
-    subject_document, whose_text,
-};
+pub use subject::{joined, labels_text, level_of_limit, limit_text, override_in, override_text, whose_text};
 pub use top::{top_document, top_text};
 pub use traffic::Traffic;
 pub use words::{

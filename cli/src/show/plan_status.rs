@@ -139,7 +139,7 @@ mod tests {
             (others)  chat   money                 2\n";
         assert_eq!(text, expected, "{text}");
         let status = v1::PlanStatusResponse { routes: vec![route], ..Default::default() };
-        let document = holdfast_proto::json::plan_status_document(&status);
+        let document = holdfast_proto::json::value(holdfast_proto::json::PlanStatus::of(&status));
         assert_eq!(document["rollouts"][0]["rejected_by_tenant"]["acme"]["money"], 5, "{document}");
         assert_eq!(refused_text(&[v1::RouteRollout::default()]), "");
     }

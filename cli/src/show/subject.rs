@@ -1,7 +1,7 @@
 //! Subjects of limits, their labels and their amounts.
 
 use holdfast_ledger::plan::{Level, Limit, Override};
-pub use holdfast_proto::json::{override_document, override_in, subject_document};
+pub use holdfast_proto::json::override_in;
 use holdfast_proto::v1;
 
 use super::Money;

@@ -2,43 +2,41 @@
 
 use holdfast_ledger::plan::{Level, Limit};
 use holdfast_proto::figures::used_up_at_ms;
-use holdfast_proto::json::put_wide;
-use holdfast_proto::json::quota_line_document;
+use holdfast_proto::json;
 use holdfast_proto::v1;
 use holdfast_proto::words::Word;
-use serde_json::{Map, Value};
+use serde_json::Value;
 
 use super::Money;
 use super::quota::percent;
 use super::subject::{joined, keys_text, labels_text, level_of_limit};
 use super::words::{hours_minutes, instant, name};
-use crate::output::{Rows, put_u64};
+use crate::output::{Rows, document};
 
 /// As a JSON document, with the names of the gateway's `GET /api/usage`.
 pub fn top_document(limit: &Limit, currency: Option<&str>, top: &v1::ListTopResponse) -> Value {
-    let mut object = Map::new();
-    let by = if limit.level() == Level::User { "users" } else { "tenants" };
-    object.insert("by".into(), by.into());
-    object.insert("limit".into(), limit.id.as_str().into());
-    object.insert("unit".into(), limit.unit.as_str().into());
-    object.insert("currency".into(), currency.into());
-    object.insert("at".into(), instant(top.at_ms).into());
-    put_u64(&mut object, "revision", top.revision);
-    put_u64(&mut object, "generation", top.generation);
-    put_u64(&mut object, "subjects", top.subjects);
-    put_wide(&mut object, "used", &top.used);
-    put_wide(&mut object, "held", &top.held);
-    let lines = top.lines.iter().map(|line| {
+    let line = |line: &v1::TopLine| {
         let quota = line.quota.clone().unwrap_or_default();
-        let mut document = quota_line_document(&quota);
-        document["tenant"] = line.tenant.clone().into();
-        document["user"] = quota.user.clone().into();
-        document["share"] = (share_ppm(&quota, top) as f64 / 1e6).into();
-        document["used_up_at"] = used_up_at_ms(&quota, top.at_ms).map(instant).into();
-        document
-    });
-    object.insert("lines".into(), lines.collect());
-    object.into()
+        document! {
+            ..json::Limit::of(&quota),
+            tenant: line.tenant,
+            user: quota.user,
+            share: share_ppm(&quota, top) as f64 / 1e6,
+            used_up_at: used_up_at_ms(&quota, top.at_ms).map(instant),
+        }
+    };
+    Value::from(document! {
+        ..json::Counts::from_iter([("used", &*top.used), ("held", &*top.held)]),
+        by: if limit.level() == Level::User { "users" } else { "tenants" },
+        limit: limit.id.as_str(),
+        unit: limit.unit.as_str(),
+        currency,
+        at: instant(top.at_ms),
+        revision: top.revision,
+        generation: top.generation,
+        subjects: top.subjects,
+        lines: Vec::from_iter(top.lines.iter().map(line)),
+    })
 }
 
 /// A subject's share of the amount that all subjects have used and hold, in millionths.

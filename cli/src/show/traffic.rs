@@ -4,11 +4,11 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use holdfast_proto::v1;
-use serde_json::{Map, Value, json};
+use serde_json::Value;
 
 use super::Money;
 use super::words::{instant, name};
-use crate::output::{Rows, grouped, put_u64};
+use crate::output::{Rows, document, grouped};
 
 /// The label for traffic that has no name, or for which the ledger had no room for a separate row.
 const OTHERS: &str = "(others)";
@@ -73,17 +73,8 @@ impl Traffic {
     /// The models as a JSON document, at most `most`.
     pub fn models_document(&self, most: usize, money: &Money) -> Value {
         let models = self.models.iter().take(most).map(|sum| {
-            let mut object = Map::new();
-            object.insert("model".into(), named(&sum.model));
-            for (name, value) in [
-                ("requests", sum.requests),
-                ("tokens", sum.tokens),
-                ("output_tokens", sum.output_tokens),
-                ("micros", sum.micros),
-            ] {
-                put_u64(&mut object, name, value);
-            }
-            Value::from(object)
+            let v1::AnsweredTraffic { requests, tokens, output_tokens, micros, .. } = sum;
+            document! { model: named(&sum.model), requests, tokens, output_tokens, micros }
         });
         let mut document = self.document("models", models.collect());
         document["currency"] = money.plan().and_then(|plan| plan.currency.as_deref()).into();
@@ -93,30 +84,16 @@ impl Traffic {
     /// The refusals as a JSON document, at most `most`.
     pub fn refusals_document(&self, most: usize) -> Value {
         let refusals = self.refusals.iter().take(most).map(|sum| {
-            let mut object = Map::new();
-            object.insert("tenant".into(), named(&sum.tenant));
-            object.insert("limit".into(), named(&sum.limit));
-            object.insert("reason".into(), sum.reason.clone().into());
-            put_u64(&mut object, "requests", sum.requests);
-            Value::from(object)
+            let (tenant, limit) = (named(&sum.tenant), named(&sum.limit));
+            document! { tenant, limit, reason: sum.reason, requests: sum.requests }
         });
         self.document("refusals", refusals.collect())
     }
 
     /// The JSON document. It uses the field names of the gateway's `GET /api/usage`.
     fn document(&self, by: &str, lines: Value) -> Value {
-        let mut document = json!({
-            "by": by,
-            "from": instant(self.from_ms),
-            "hours": self.hours,
-            "at": instant(self.at_ms),
-            "revision": self.revision,
-            "lines": lines,
-        });
-        if let Some(note) = &self.note {
-            document["note"] = note.as_str().into();
-        }
-        document
+        let Traffic { from_ms, hours, at_ms, revision, note, .. } = self;
+        document! { by, from: instant(*from_ms), hours, at: instant(*at_ms), revision, lines, note? }.into()
     }
 
     /// The text if there are no figures. `what`: the requests that are missing.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use holdfast_proto::json::{Audited, audit_document, audit_problems};
+use holdfast_proto::json::{self, Audited, audit_problems};
 use holdfast_proto::v1;
 
 use crate::calls;
@@ -23,7 +23,7 @@ pub async fn run(settings: &Settings, _: Args) -> Outcome {
     // An audit reads the whole ledger, so each member gets the whole deadline.
     let client = client.with_patience(settings.deadline);
     let audited = client.audit_members(list.members, |what, error| calls::failure(what, error).problem).await;
-    let (problems, document) = (audit_problems(&audited), audit_document(&audited));
+    let (problems, document) = (audit_problems(&audited), json::Audit::of(&audited));
     let disputed =
         audited.iter().find_map(|one| one.answer.as_ref().ok()).map(|answer| disputed(&answer.sums));
     let disputed = disputed.unwrap_or_default();
@@ -72,18 +72,7 @@ fn text(audited: &[Audited]) -> String {
                 grouped(answer.reservations_open),
                 instant(answer.clock_ms),
             ]),
-            Err(_) => {
-                let nothing = String::new;
-                rows.add([
-                    one.node_id.to_string(),
-                    "no answer".into(),
-                    nothing(),
-                    nothing(),
-                    nothing(),
-                    nothing(),
-                    nothing(),
-                ]);
-            }
+            Err(_) => rows.add([one.node_id.to_string(), "no answer".into()]),
         }
     }
     rows.text()

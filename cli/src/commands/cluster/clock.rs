@@ -1,10 +1,10 @@
 //! `holdfast clock`: confirms the members' clocks after a large step.
 
-use serde_json::{Map, Value};
+use holdfast_proto::v1;
 
 use crate::calls;
 use crate::failure::Outcome;
-use crate::output::put_u64;
+use crate::output::document;
 use crate::settings::Settings;
 use crate::show::{about, instant};
 
@@ -21,12 +21,10 @@ pub async fn run(settings: &Settings, command: Command) -> Outcome {
     match command {
         Command::Accept => {
             let done = client.accept_clocks().await;
-            let done = done.map_err(|error| calls::failure("clock accept", error))?;
-            let mut object = Map::new();
-            put_u64(&mut object, "ledger_ms", done.ledger_ms);
-            put_u64(&mut object, "clocks_ms", done.clocks_ms);
-            put_u64(&mut object, "moved_ms", done.moved_ms);
-            settings.output.show(&Value::from(object), || text(done.ledger_ms, done.clocks_ms, done.moved_ms))
+            let v1::AcceptClocksResponse { ledger_ms, clocks_ms, moved_ms, .. } =
+                done.map_err(|error| calls::failure("clock accept", error))?;
+            let document = document! { ledger_ms, clocks_ms, moved_ms };
+            settings.output.show(&document, || text(ledger_ms, clocks_ms, moved_ms))
         }
     }
 }

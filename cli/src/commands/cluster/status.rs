@@ -5,7 +5,7 @@ use serde_json::{Map, Value, json};
 
 use super::programs::Programs;
 use crate::failure::{Failure, Outcome};
-use crate::output::{Rows, grouped, put_u64};
+use crate::output::{Rows, document, grouped};
 use crate::roll_call::{MemberReply, Present, RollCall};
 use crate::settings::Settings;
 use crate::show::{about, bytes_hex, role};
@@ -44,43 +44,32 @@ pub(super) fn lag(present: &Present, last: Option<u64>) -> u64 {
     last.unwrap_or(present.status.last_index).saturating_sub(present.status.applied_index)
 }
 
-fn member_document(asked: &MemberReply, last: Option<u64>) -> Value {
-    let mut object = Map::new();
-    object.insert("id".into(), asked.member.id.into());
-    object.insert("client".into(), asked.member.client_address.clone().into());
-    object.insert("peer".into(), asked.member.peer_address.clone().into());
-    object.insert("http".into(), asked.member.http_address.clone().into());
-    object.insert("voter".into(), asked.member.voter.into());
-    object.insert("reachable".into(), asked.answer.is_ok().into());
-    match &asked.answer {
-        Err(failure) => drop(object.insert("problem".into(), failure.problem.clone().into())),
-        Ok(present) => {
-            let status = &present.status;
-            object.insert("role".into(), role(status.role).into());
-            object.insert("version".into(), status.version.clone().into());
-            object.insert("digest".into(), bytes_hex(&status.digest).into());
-            object.insert("clock_off_ms".into(), status.clock_off_ms.into());
-            let access = if status.access_closed { "closed" } else { "open" };
-            object.insert("access".into(), access.into());
-            for (name, value) in [
-                ("term", status.term),
-                ("last_index", status.last_index),
-                ("committed_index", status.committed_index),
-                ("applied_index", status.applied_index),
-                ("snapshot_index", status.snapshot_index),
-                ("lag", lag(present, last)),
-                ("revision", status.revision),
-                ("generation", status.generation),
-                ("clock_ms", status.clock_ms),
-            ] {
-                put_u64(&mut object, name, value);
-            }
-            if let Some(lacks_until) = status.lacks_until {
-                put_u64(&mut object, "lacks_until", lacks_until);
-            }
+fn member_document(asked: &MemberReply, last: Option<u64>) -> Map<String, Value> {
+    let of_present = |present: &Present| {
+        let v1::MemberStatus { term, last_index, committed_index, applied_index, snapshot_index, .. } =
+            present.status;
+        let v1::MemberStatus { revision, generation, clock_ms, clock_off_ms, lacks_until, .. } =
+            present.status;
+        document! {
+            term, last_index, committed_index, applied_index, snapshot_index,
+            revision, generation, clock_ms, clock_off_ms, lacks_until?,
+            role: role(present.status.role),
+            version: present.status.version,
+            digest: bytes_hex(&present.status.digest),
+            access: if present.status.access_closed { "closed" } else { "open" },
+            lag: lag(present, last),
         }
+    };
+    document! {
+        ..asked.answer.as_ref().ok().map(of_present),
+        ..json!({"id": asked.member.id}),
+        client: asked.member.client_address,
+        peer: asked.member.peer_address,
+        http: asked.member.http_address,
+        voter: asked.member.voter,
+        reachable: asked.answer.is_ok(),
+        problem?: asked.answer.as_ref().err().map(|failure| &failure.problem),
     }
-    object.into()
 }
 
 fn text(call: &RollCall, last: Option<u64>, notes: &[String]) -> String {
@@ -102,21 +91,7 @@ fn text(call: &RollCall, last: Option<u64>, notes: &[String]) -> String {
                 present.status.generation.to_string(),
                 present.status.clock_off_ms.map(signed).unwrap_or_default(),
             ]),
-            Err(_) => {
-                let nothing = String::new;
-                rows.add([
-                    id,
-                    client,
-                    if asked.refuses() { "refuses".into() } else { "no answer".into() },
-                    nothing(),
-                    nothing(),
-                    nothing(),
-                    nothing(),
-                    nothing(),
-                    nothing(),
-                    nothing(),
-                ]);
-            }
+            Err(_) => rows.add([id, client, if asked.refuses() { "refuses" } else { "no answer" }.into()]),
         }
     }
     let lines: String = notes.iter().chain(&open(call)).map(|line| format!("\n{line}")).collect();

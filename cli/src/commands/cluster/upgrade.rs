@@ -1,11 +1,11 @@
 //! `holdfast upgrade`: shows the rules version in force and who supports newer ones, and puts a newer one in force.
 
 use holdfast_proto::v1;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 use crate::calls::{self, actor};
 use crate::failure::Outcome;
-use crate::output::{Rows, put_u64};
+use crate::output::{Rows, document};
 use crate::settings::Settings;
 
 /// Commands on upgrades.
@@ -33,11 +33,8 @@ pub async fn run(settings: &Settings, command: Command) -> Outcome {
         Command::Finish { force } => {
             let done = client.finish_upgrade(&actor(), force).await;
             let done = done.map_err(|error| calls::failure("upgrade finish", error))?;
-            let mut object = Map::new();
-            object.insert("rules_version".into(), done.rules_version.into());
-            object.insert("raised".into(), done.raised.into());
-            put_u64(&mut object, "revision", done.revision);
-            settings.output.show(&Value::from(object), || match done.raised {
+            let v1::FinishUpgradeResponse { rules_version, raised, revision, .. } = done;
+            settings.output.show(&document! { rules_version, raised, revision }, || match done.raised {
                 true => format!("rules version {} is in force\n", done.rules_version),
                 false => format!("rules version {} was in force already\n", done.rules_version),
             })

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use holdfast_client::{CallError, Client};
 use holdfast_ledger::ids::LimitId;
 use holdfast_ledger::{Adjust, Adjustment, AdjustmentId};
+use holdfast_proto::json;
 
 use crate::calls::{self, named_actor};
 use crate::commands::limits::limit::Subject;
@@ -12,7 +13,7 @@ use crate::commands::{choices, money};
 use crate::failure::{Failure, Outcome};
 use crate::parse::{self, Amount};
 use crate::settings::Settings;
-use crate::show::{adjustment_document, adjustment_text};
+use crate::show::adjustment_text;
 
 /// Options of `adjust`.
 #[derive(Debug, clap::Args)]
@@ -99,7 +100,7 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
     let money = money::shown(settings, &client, [adjustment.unit]).await;
     settings
         .output
-        .show(&adjustment_document(answer.revision, &adjustment), || adjustment_text(&adjustment, &money))?;
+        .show(&json::Adjustment::of(answer.revision, &adjustment), || adjustment_text(&adjustment, &money))?;
     money::note_doubts(&money, &adjust.lineage.limit, args.what.amounts());
     Ok(())
 }

@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 use holdfast_client::{CallError, Client, ErrorReason};
 use holdfast_ledger::dispute::{ResolveDispute, Verdict};
 use holdfast_ledger::ids::{ReservationId, TenantId};
+use holdfast_proto::json;
 use holdfast_proto::v1;
-use serde_json::{Map, Value, json};
+use serde_json::json;
 
 use super::CALLS_AT_ONCE;
 use crate::calls::{self, named_actor};
@@ -14,9 +15,9 @@ use crate::commands::labels::{LabelArgs, has_all};
 use crate::commands::money;
 use crate::failure::{Failure, Outcome};
 use crate::listing::Listing;
-use crate::output::{counted, progress, put_u64};
+use crate::output::{counted, document, progress};
 use crate::settings::Settings;
-use crate::show::{Money, argument, dispute_document, dispute_rows};
+use crate::show::{Money, argument, dispute_rows};
 
 /// Commands on disputed usage.
 #[derive(Debug, clap::Subcommand)]
@@ -120,13 +121,11 @@ async fn list(
         let units = disputes.iter().flat_map(|dispute| &dispute.amounts).map(|amount| amount.unit);
         money = money::for_page(settings, client, money, units).await;
         for dispute in &disputes {
-            list.add(|| dispute_document(dispute), dispute_rows(dispute, &money));
+            list.add(|| json::Dispute::of(dispute), dispute_rows(dispute, &money));
         }
         after = next;
         if !list.end_page()? || after.is_empty() {
-            let mut about = Map::new();
-            put_u64(&mut about, "revision", revision);
-            return list.end(about, "no usage is disputed\n", "");
+            return list.end(document! { revision }, "no usage is disputed\n", "");
         }
     }
 }
@@ -155,11 +154,10 @@ async fn confirm(
             argument(&dispute.tenant)
         ))
     })?;
-    let mut object = Map::from_iter([("confirmed".to_owned(), json!([dispute_document(&dispute)]))]);
-    put_u64(&mut object, "revision", answer.revision);
+    let document = document! { confirmed: [json::Dispute::of(&dispute)], revision: answer.revision };
     settings
         .output
-        .show(&object.into(), || format!("dispute {id} confirmed: the shared limits have booked its usage\n"))
+        .show(&document, || format!("dispute {id} confirmed: the shared limits have booked its usage\n"))
 }
 
 async fn void_all(
@@ -212,7 +210,7 @@ async fn void_all(
 
 fn show_voided(settings: &Settings, voided: &[v1::Dispute]) -> Outcome {
     let advice = what_stays(voided);
-    let documents: Vec<Value> = voided.iter().map(dispute_document).collect();
+    let documents: Vec<_> = voided.iter().map(json::Dispute::of).collect();
     settings.output.show(&json!({"voided": documents, "advice": advice}), || {
         format!("{} voided\n{}", counted(voided.len(), "dispute"), advice.clone().unwrap_or_default())
     })

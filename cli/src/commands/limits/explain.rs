@@ -6,17 +6,18 @@ use holdfast_ledger::credential::Holder;
 use holdfast_ledger::ids::{CredentialId, ModelName, RegionName, RouteName, TenantId, UserId};
 use holdfast_ledger::plan::Plan;
 use holdfast_proto::figures::add_price;
+use holdfast_proto::json;
 use holdfast_proto::words::Word;
-use serde_json::Value;
 
 use crate::calls::{self, in_force};
 use crate::commands::access::key;
 use crate::commands::labels::LabelArgs;
 use crate::commands::warnings;
 use crate::failure::{Failure, Outcome};
+use crate::output::document;
 use crate::parse::{self, UnitAmount};
 use crate::settings::Settings;
-use crate::show::{Money, amounts_text, explanation_document, explanation_text, name, whose_text};
+use crate::show::{Money, amounts_text, explanation_text, name, whose_text};
 
 const EXAMPLES: &str = "Examples:
   holdfast explain --key ci --route chat.generate --model gpt-5 --amount tokens=4000
@@ -79,10 +80,8 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
     warnings.extend(unasked(&answer, &request));
 
     let wire = v1::Request::from(&request);
-    let mut document = explanation_document(&answer);
-    document.insert("tenant".into(), wire.tenant.clone().into());
-    document.insert("user".into(), wire.user.clone().into());
-    document.insert("currency".into(), Value::from(plan.currency.clone()));
+    let explained = json::Explained::of(&answer);
+    let document = document! { ..explained, tenant: wire.tenant, user: wire.user, currency: plan.currency };
     let money = Money::of(Some(plan));
     warnings::show(settings, document, &warnings, || {
         let v1::Request { tenant, user, model, region, amounts, .. } = wire;

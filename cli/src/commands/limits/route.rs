@@ -4,13 +4,12 @@ use holdfast_client::{CallError, Client, Labels};
 use holdfast_ledger::command::{Freeze, Unfreeze};
 use holdfast_ledger::ids::{ModelName, RegionName, RouteName, TenantId, UserId};
 use holdfast_ledger::record::FreezeScope;
-use serde_json::{Map, Value};
+use holdfast_proto::json;
 
 use crate::calls::{self, named_actor};
 use crate::commands::choices;
 use crate::commands::labels::LabelArgs;
 use crate::failure::{Failure, Outcome};
-use crate::output::put_u64;
 use crate::settings::Settings;
 
 /// Commands on routes.
@@ -47,55 +46,33 @@ pub struct Subject {
     reason: String,
 }
 
-impl Subject {
-    /// The frozen scope, and the reason.
-    fn split(self) -> (FreezeScope, String) {
-        let Subject { route, tenant, user, model, region, labels: _, reason } = self;
-        (FreezeScope { tenant, user, route, model, region }, reason)
-    }
-}
-
 /// Runs the command.
 pub async fn run(settings: &Settings, command: Command) -> Outcome {
-    let (Command::Freeze(subject) | Command::Unfreeze(subject)) = &command;
-    let labels = subject.labels.read()?;
-    let client = calls::client(settings)?.with_labels(labels.clone());
-    let actor = named_actor()?;
-    match command {
-        Command::Freeze(subject) => {
-            let (scope, reason) = subject.split();
-            let freeze = Freeze { scope, actor, reason };
-            let answer = match client.freeze(&freeze).await {
-                Ok(answer) => answer,
-                Err(error) => return Err(refused(&client, "route freeze", &freeze.scope, error).await),
-            };
-            show(
-                settings,
-                answer.revision,
-                answer.changed,
-                subject_text(&freeze.scope, &labels),
-                ["frozen", "frozen already"],
-            )
+    let is_freeze = matches!(command, Command::Freeze(_));
+    let (Command::Freeze(subject) | Command::Unfreeze(subject)) = command;
+    let Subject { route, tenant, user, model, region, labels, reason } = subject;
+    let (scope, labels) = (FreezeScope { tenant, user, route, model, region }, labels.read()?);
+    let (client, actor) = (calls::client(settings)?.with_labels(labels.clone()), named_actor()?);
+    let (what, answer, is, was) = match is_freeze {
+        true => {
+            let answer = client.freeze(&Freeze { scope: scope.clone(), actor, reason }).await;
+            ("route freeze", answer.map(|done| (done.changed, done.revision)), "frozen", "frozen already")
         }
-        Command::Unfreeze(subject) => {
-            let (scope, reason) = subject.split();
-            let unfreeze = Unfreeze { scope, actor, reason };
-            let answer = match client.unfreeze(&unfreeze).await {
-                Ok(answer) => answer,
-                Err(error) => return Err(refused(&client, "route unfreeze", &unfreeze.scope, error).await),
-            };
-            show(
-                settings,
-                answer.revision,
-                answer.changed,
-                subject_text(&unfreeze.scope, &labels),
-                [
-                    "no longer frozen",
-                    "not frozen under exactly these names; `holdfast quota TENANT --user USER` shows the freezes with their labels",
-                ],
-            )
+        false => {
+            let answer = client.unfreeze(&Unfreeze { scope: scope.clone(), actor, reason }).await;
+            let was = "not frozen under exactly these names; `holdfast quota TENANT --user USER` shows the freezes with their labels";
+            ("route unfreeze", answer.map(|done| (done.changed, done.revision)), "no longer frozen", was)
         }
-    }
+    };
+    let (changed, revision) = match answer {
+        Ok(answer) => answer,
+        Err(error) => return Err(refused(&client, what, &scope, error).await),
+    };
+    let subject = subject_text(&scope, &labels);
+    settings.output.show(&json::Changed::of(changed, revision), || match changed {
+        true => format!("{subject} is {is}\n"),
+        false => format!("nothing changed: {subject} was {was}\n"),
+    })
 }
 
 async fn refused(client: &Client, what: &str, scope: &FreezeScope, error: CallError) -> Failure {
@@ -104,17 +81,6 @@ async fn refused(client: &Client, what: &str, scope: &FreezeScope, error: CallEr
         _ => None,
     };
     advice.into_iter().fold(calls::failure(what, error), Failure::advise)
-}
-
-/// `is` and `was`: the state after a change, and the state if nothing was changed.
-fn show(settings: &Settings, revision: u64, changed: bool, subject: String, [is, was]: [&str; 2]) -> Outcome {
-    let mut object = Map::new();
-    object.insert("changed".into(), changed.into());
-    put_u64(&mut object, "revision", revision);
-    settings.output.show(&Value::from(object), || match changed {
-        true => format!("{subject} is {is}\n"),
-        false => format!("nothing changed: {subject} was {was}\n"),
-    })
 }
 
 /// For example `research/ada on chat.generate`, so that a wrong name is noticed.

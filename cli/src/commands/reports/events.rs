@@ -1,6 +1,6 @@
 //! `holdfast events`: the events of the cluster, in order of their sequence numbers.
 
-use holdfast_proto::json::event_document;
+use holdfast_proto::json;
 use holdfast_proto::v1;
 
 use crate::calls;
@@ -53,7 +53,7 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
                 }
                 for event in found.iter().filter(|event| has_all(&event.labels, &labels)) {
                     let shown = || line(event, money.as_ref().unwrap_or(&Money::default()));
-                    if !settings.output.show_one(&event_document(event), shown)? {
+                    if !settings.output.show_one(&json::Event::of(event), shown)? {
                         return Ok(());
                     }
                 }

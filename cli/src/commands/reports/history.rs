@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use holdfast_ledger::ids::ReservationId;
-use holdfast_proto::json::put_labels;
+use holdfast_proto::json;
 use holdfast_proto::v1;
 use holdfast_proto::v1::history_entry::What;
 use serde_json::{Map, Value, json};
@@ -13,10 +13,10 @@ use crate::calls;
 use crate::commands::labels::{LabelArgs, has_all};
 use crate::commands::money;
 use crate::failure::{Failure, Outcome};
-use crate::output::{Rows, grouped, put_u64};
+use crate::output::{Rows, document, grouped};
 use crate::parse;
 use crate::settings::Settings;
-use crate::show::{Money, instant, joined, labels_text, name, one_line, receipt_document, state, unit};
+use crate::show::{Money, instant, joined, labels_text, name, one_line, state, unit};
 
 /// Default number of entries: a few screens.
 const ENTRIES_DEFAULT: u32 = 100;
@@ -66,18 +66,17 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
     let mut answer = client.history(request).await.map_err(|error| calls::failure("history", error))?;
     let next = answer.entries.last().map_or(0, |entry| entry.revision + 1);
     answer.entries.retain(|entry| has_all(labels_of(entry), &labels));
-    let mut document = Map::new();
-    put_u64(&mut document, "node", answer.node_id);
-    put_u64(&mut document, "complete_from_revision", answer.complete_from_revision);
-    put_u64(&mut document, "statements_from_revision", answer.statements_from_revision);
-    put_u64(&mut document, "indexed_revision", answer.indexed_revision);
-    document.insert("more".into(), answer.more.into());
-    if answer.more {
-        put_u64(&mut document, "next_revision", next);
-    }
-    document.insert("entries".into(), answer.entries.iter().map(entry_document).collect());
+    let document = document! {
+        node: answer.node_id,
+        complete_from_revision: answer.complete_from_revision,
+        statements_from_revision: answer.statements_from_revision,
+        indexed_revision: answer.indexed_revision,
+        more: answer.more,
+        next_revision?: answer.more.then_some(next),
+        entries: Vec::from_iter(answer.entries.iter().map(entry_document)),
+    };
     let money = money::shown(settings, &client, answer.entries.iter().map(unit_of)).await;
-    settings.output.show(&document.into(), || text(&answer, next, &money))
+    settings.output.show(&document, || text(&answer, next, &money))
 }
 
 fn labels_of(entry: &v1::HistoryEntry) -> &[v1::Label] {
@@ -98,10 +97,10 @@ fn unit_of(entry: &v1::HistoryEntry) -> i32 {
     }
 }
 
-fn entry_document(entry: &v1::HistoryEntry) -> Value {
-    let mut document = match &entry.what {
+fn entry_document(entry: &v1::HistoryEntry) -> Map<String, Value> {
+    let what = match &entry.what {
         Some(What::Ended(receipt)) => {
-            json!({"kind": "RESERVATION", "at_ms": entry.at_ms, "reservation": receipt_document(entry.revision, receipt)})
+            json!({"kind": "RESERVATION", "at_ms": entry.at_ms, "reservation": json::Receipt::of(entry.revision, receipt)})
         }
         Some(What::Event(event)) => json!({
             "kind": event.kind,
@@ -116,29 +115,21 @@ fn entry_document(entry: &v1::HistoryEntry) -> Value {
         Some(What::Statement(statement)) => {
             let subject = statement.subject.clone().unwrap_or_default();
             let columns: BTreeMap<_, _> = statement.columns.iter().collect();
-            json!({
+            let of_statement = json!({
                 "kind": "STATEMENT",
                 "at_ms": entry.at_ms,
                 "revision": entry.revision,
-                "tenant": subject.tenant,
-                "user": subject.user,
-                "limit": subject.limit,
-                "route": subject.route,
-                "model": subject.model,
-                "region": subject.region,
                 "lane": if statement.shadow { "shadow" } else { "enforced" },
                 "unit": unit(statement.unit),
                 "generation": statement.generation,
                 "epoch": statement.epoch_start_ms.map(instant),
                 "columns": columns,
-            })
+            });
+            document! { ..json::SubjectNames::of(&subject), ..of_statement, }.into()
         }
         None => json!({"kind": "UNKNOWN_TO_THIS_VERSION", "at_ms": entry.at_ms, "revision": entry.revision}),
     };
-    if let Value::Object(object) = &mut document {
-        put_labels(object, labels_of(entry));
-    }
-    document
+    document! { ..what, labels?: json::Labels::of(labels_of(entry)) }
 }
 
 /// `next`: the revision after the last entry that was read.

@@ -1,6 +1,6 @@
 //! `holdfast quota`: usage and remaining quota of a tenant, a user, a label, the groups or everybody together.
 
-use holdfast_proto::json::quota_document;
+use holdfast_proto::json;
 use serde_json::Value;
 
 use crate::calls;
@@ -48,12 +48,12 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
     };
     let whose = tenant.unwrap_or("the global level");
     let quota = answer.map_err(|error| calls::failure(&format!("quota of {whose}"), error))?;
-    let mut document = quota_document(tenant.unwrap_or_default(), user, &quota);
+    let mut document = json::object(json::SubjectQuota::of(tenant.unwrap_or_default(), user, &quota));
     if tenant.is_none() {
         document.insert("tenant".into(), Value::Null);
     }
     let units =
         quota.lines.iter().map(|line| line.unit).chain(quota.freezes.iter().map(|freeze| freeze.unit));
     let money = money::shown(settings, &client, units).await;
-    settings.output.show(&document.into(), || quota_text(&quota, &money))
+    settings.output.show(&document, || quota_text(&quota, &money))
 }

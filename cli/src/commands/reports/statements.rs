@@ -2,16 +2,16 @@
 
 use std::iter::once_with;
 
-use holdfast_proto::json::put_labels;
+use holdfast_proto::json;
 use holdfast_proto::v1;
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
 
 use crate::calls;
 use crate::commands::labels::LabelArgs;
 use crate::commands::{choices, money};
 use crate::failure::Outcome;
 use crate::listing::Listing;
-use crate::output::put_u64;
+use crate::output::document;
 use crate::parse;
 use crate::settings::Settings;
 use crate::show::{Money, instant, limit_text, name, unit};
@@ -67,9 +67,7 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
         }
         after = page.next;
         if !list.end_page()? || global || after.is_empty() {
-            let mut about = Map::new();
-            put_u64(&mut about, "revision", page.revision);
-            put_u64(&mut about, "complete_from_ms", page.complete_from_ms);
+            let about = document! { revision: page.revision, complete_from_ms: page.complete_from_ms };
             let left_out = left_out(page.complete_from_ms);
             let nothing = format!("no statements: no epoch with usage has ended yet\n{left_out}");
             return list.end(about, &nothing, &left_out);
@@ -77,27 +75,17 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
     }
 }
 
-fn statement_document(statement: &v1::EpochStatement) -> Value {
-    let subject = statement.subject.clone().unwrap_or_default();
-    let mut object = Map::new();
-    for (name, value) in [
-        ("limit", json!(subject.limit)),
-        ("user", json!(subject.user)),
-        ("route", json!(subject.route)),
-        ("model", json!(subject.model)),
-        ("region", json!(subject.region)),
-        ("unit", unit(statement.unit).into()),
-        ("epoch", instant(statement.epoch_start_ms).into()),
-    ] {
-        object.insert(name.to_owned(), value);
+fn statement_document(statement: &v1::EpochStatement) -> Map<String, Value> {
+    let v1::LimitSubject { limit, user, route, model, region, labels, .. } =
+        statement.subject.clone().unwrap_or_default();
+    let v1::EpochStatement { used, held, generation, .. } = statement;
+    document! {
+        limit, user, route, model, region, used, held, generation,
+        labels?: json::Labels::of(&labels),
+        unit: unit(statement.unit),
+        epoch: instant(statement.epoch_start_ms),
+        columns: statement.columns,
     }
-    put_labels(&mut object, &subject.labels);
-    put_u64(&mut object, "used", statement.used);
-    put_u64(&mut object, "held", statement.held);
-    put_u64(&mut object, "generation", statement.generation);
-    let columns: std::collections::BTreeMap<_, _> = statement.columns.iter().collect();
-    object.insert("columns".into(), json!(columns));
-    object.into()
 }
 
 /// Names the epochs whose statements may be missing.

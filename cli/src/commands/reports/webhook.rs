@@ -7,15 +7,15 @@ use holdfast_client::{Client, new_webhook, read_webhook_secret};
 use holdfast_ledger::command::SetWebhook;
 use holdfast_ledger::ids::TenantId;
 use holdfast_ledger::webhook::{Webhook, WebhookSecret, WebhookUrl};
-use holdfast_proto::json::{webhook_document, webhook_format};
+use holdfast_proto::json::{self, webhook_format};
 use holdfast_proto::v1;
-use serde_json::{Map, Value};
+use serde_json::Map;
 
 use crate::calls::{self, named_actor};
 use crate::commands::limits::plan::read_document;
 use crate::failure::{Failure, Outcome};
 use crate::listing::Listing;
-use crate::output::{Rows, grouped, put_u64};
+use crate::output::{Rows, document, grouped};
 use crate::settings::Settings;
 use crate::show::{instant, name};
 
@@ -138,13 +138,8 @@ async fn set(
     let what = command_name(&tenant, if webhook.is_some() { "set" } else { "remove" });
     let set = SetWebhook { tenant, webhook, actor };
     let answer = client.set_webhook(&set).await.map_err(|error| calls::failure(&what, error))?;
-    let mut object = Map::new();
-    object.insert("changed".into(), answer.changed.into());
-    put_u64(&mut object, "revision", answer.revision);
-    if let Some(secret) = &made {
-        object.insert("secret".into(), secret.clone().into());
-    }
-    settings.output.show(&Value::from(object), || {
+    let document = document! { changed: answer.changed, revision: answer.revision, secret?: made };
+    settings.output.show(&document, || {
         let tenant = if set.tenant.is_platform() { "the platform" } else { set.tenant.as_str() };
         let done = match (set.webhook.is_some(), answer.changed) {
             (true, true) if set.webhook.as_ref().is_some_and(|webhook| webhook.url.is_slack()) => {
@@ -171,7 +166,7 @@ async fn get(settings: &Settings, client: &Client, tenant: &TenantId) -> Outcome
         let owner = if tenant.is_platform() { "the platform".to_owned() } else { format!("tenant {tenant}") };
         return Err(Failure::failed(format!("{owner} has no webhook")));
     };
-    settings.output.show(&webhook_document(entry), || {
+    settings.output.show(&json::Webhook::of(entry), || {
         let mut rows = Rows::new(["webhook", "value"]);
         for (name, value) in facts(entry) {
             rows.add_fact(name, value);
@@ -188,7 +183,7 @@ async fn list(settings: &Settings, client: &Client) -> Outcome {
         let page = client.webhooks_page(None, &after).await;
         let page = page.map_err(|error| calls::failure("tenant webhook list", error))?;
         for entry in &page.webhooks {
-            list.add(|| webhook_document(entry), once_with(|| row(entry)));
+            list.add(|| json::Webhook::of(entry), once_with(|| row(entry)));
         }
         after = page.next;
         if !list.end_page()? || after.is_empty() {

@@ -13,12 +13,13 @@ pub mod start;
 
 use holdfast_client::{Client, Command, Decided, Done, Receipt, v1};
 use holdfast_ledger::ids::{GatewayName, ReservationId};
+use holdfast_proto::json;
 
 use super::money;
 use crate::calls;
 use crate::failure::Outcome;
 use crate::settings::Settings;
-use crate::show::{receipt_document, receipt_text, receipt_units, tombstone_document};
+use crate::show::{receipt_text, receipt_units};
 
 group! {
     "Reservations":
@@ -63,7 +64,7 @@ pub async fn show(settings: &Settings, client: &Client, decided: &Decided) -> Ou
     match &decided.done {
         Done::Receipt(receipt) => show_receipt(settings, client, decided.revision, receipt).await,
         Done::Tombstone(id) => {
-            settings.output.show(&tombstone_document(decided.revision, *id), || {
+            settings.output.show(&json::Tombstone::of(decided.revision, *id), || {
                 format!(
                     "there was no reservation {id}. The id is closed now: a later reserve with this id is refused as RELEASED\n"
                 )
@@ -80,7 +81,7 @@ pub async fn show_receipt(settings: &Settings, client: &Client, revision: u64, r
         true => money::shown(settings, client, receipt_units(&receipt)).await,
         false => money::for_table(settings, client, true).await,
     };
-    settings.output.show(&receipt_document(revision, &receipt), || receipt_text(&receipt, &money))
+    settings.output.show(&json::Receipt::of(revision, &receipt), || receipt_text(&receipt, &money))
 }
 
 /// Whether this gateway has started the reservation: its operation ids are `NAME/ID`.

@@ -3,8 +3,8 @@
 use std::iter::once_with;
 
 use holdfast_ledger::ids::GatewayName;
+use holdfast_proto::json;
 use holdfast_proto::v1;
-use serde_json::Map;
 
 use crate::calls;
 use crate::commands::labels::{LabelArgs, has_all};
@@ -12,12 +12,10 @@ use crate::commands::money;
 use crate::commands::reservation::is_run_by;
 use crate::failure::Outcome;
 use crate::listing::Listing;
-use crate::output::{progress, put_u64};
+use crate::output::{document, progress};
 use crate::parse;
 use crate::settings::Settings;
-use crate::show::{
-    Money, amounts_text, hours_minutes, labels_text, name, receipt_document, receipt_units, state,
-};
+use crate::show::{Money, amounts_text, hours_minutes, labels_text, name, receipt_units, state};
 
 /// Options of `reservations`.
 #[derive(Debug, clap::Args)]
@@ -85,15 +83,12 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
         receipts.retain(|receipt| args.takes(receipt, at_ms) && has_all(&receipt.labels, &labels));
         money = money::for_page(settings, &client, money, receipts.iter().flat_map(receipt_units)).await;
         for receipt in &receipts {
-            list.add(|| receipt_document(revision, receipt), once_with(|| row(receipt, at_ms, &money)));
+            list.add(|| json::Receipt::of(revision, receipt), once_with(|| row(receipt, at_ms, &money)));
         }
         after = next;
         if !bar.suspend(|| list.end_page())? || after.is_empty() {
             bar.finish_and_clear();
-            let mut about = Map::new();
-            put_u64(&mut about, "revision", revision);
-            put_u64(&mut about, "at_ms", at_ms);
-            return list.end(about, "no open reservations found\n", "");
+            return list.end(document! { revision, at_ms }, "no open reservations found\n", "");
         }
     }
 }

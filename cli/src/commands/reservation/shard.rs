@@ -5,14 +5,14 @@ use std::iter::once_with;
 
 use holdfast_client::{Client, v1};
 use holdfast_ledger::ids::{GatewayName, RouteName, ShardId, TenantId};
-use holdfast_proto::json::{gateway_document, shard_document};
-use serde_json::{Map, Value, json};
+use holdfast_proto::json;
+use serde_json::{Value, json};
 
 use crate::calls::{self, actor};
 use crate::commands::money;
 use crate::failure::{Failure, Outcome};
 use crate::listing::Listing;
-use crate::output::{Rows, print, put_u64};
+use crate::output::{Rows, document, print};
 use crate::parse::{self, UnitAmount};
 use crate::settings::Settings;
 use crate::show::{Money, amounts_text, bytes_hex, instant, name, shard_state, unit};
@@ -118,14 +118,12 @@ async fn list(
         money = money::for_page(settings, client, money, units(&shards)).await;
         for shard in &shards {
             add_out(&mut out, shard);
-            list.add(|| shard_document(shard), once_with(|| row(shard, &money)));
+            list.add(|| json::Shard::of(shard), once_with(|| row(shard, &money)));
         }
         request.after = shards.last().filter(|_| more).map(|shard| shard.id.clone());
         if !list.end_page()? || request.after.is_none() {
-            let mut sums = Map::new();
-            out.iter().for_each(|(number, sum)| put_u64(&mut sums, &unit(*number), *sum));
-            let about = Map::from_iter([("out".to_owned(), sums.into())]);
-            return list.end(about, "no shards found\n", &out_text(&out, &money));
+            let sums = json::Counts::from_iter(out.iter().map(|(number, sum)| (unit(*number), *sum)));
+            return list.end(document! { out: sums }, "no shards found\n", &out_text(&out, &money));
         }
     }
 }
@@ -173,7 +171,7 @@ fn row(shard: &v1::ShardEntry, money: &Money) -> [String; 9] {
 
 async fn show(settings: &Settings, client: &Client, shard: &v1::ShardEntry) -> Outcome {
     let money = money::shown(settings, client, units(std::slice::from_ref(shard))).await;
-    settings.output.show(&shard_document(shard), || {
+    settings.output.show(&json::Shard::of(shard), || {
         let (mut rows, mut out) = (Rows::new(TITLES), BTreeMap::new());
         rows.add(row(shard, &money));
         add_out(&mut out, shard);
@@ -248,14 +246,12 @@ async fn keys(settings: &Settings, client: &Client) -> Outcome {
         for gateway in &page.gateways {
             let at = instant(gateway.registered_at_ms);
             let row = || [gateway.name.clone(), gateway.boot_epoch.to_string(), at];
-            list.add(|| gateway_document(gateway), once_with(row));
+            list.add(|| json::Gateway::of(gateway), once_with(row));
         }
         after = page.next;
         if !list.end_page()? || after.is_empty() {
-            let mut about = Map::new();
-            about.insert("cluster".into(), page.cluster_id.into());
-            about.insert("keys".into(), page.keys.iter().map(key_document).collect());
-            return list.end(about, "no gateway is registered\n", "");
+            let keys = Value::from_iter(page.keys.iter().map(key_document));
+            return list.end(document! { cluster: page.cluster_id, keys }, "no gateway is registered\n", "");
         }
     }
 }

@@ -5,13 +5,13 @@ use std::iter::once_with;
 use holdfast_client::{Client, v1};
 use holdfast_ledger::credential::Holder;
 use holdfast_proto::access::Role;
-use holdfast_proto::json::labels_document;
-use serde_json::{Map, Value, json};
+use holdfast_proto::json;
+use serde_json::{Map, Value};
 
 use crate::calls;
 use crate::failure::Outcome;
 use crate::listing::Listing;
-use crate::output::progress;
+use crate::output::{document, progress};
 use crate::settings::Settings;
 use crate::show::{instant, labels_text, name};
 
@@ -65,29 +65,16 @@ fn role(entry: &v1::CredentialEntry) -> Option<Role> {
     holder.tenant().is_none().then(|| Role::from(&holder))
 }
 
-fn document(entry: &v1::CredentialEntry) -> Value {
-    let mut document = json!({
-        "id": entry.id,
-        "tenant": entry.tenant,
-        "user": entry.user,
-        "operator": entry.operator,
-        "label": entry.label,
-        "created_at": instant(entry.created_at_ms),
-        "set_at": instant(entry.set_at_ms),
-        "actor": entry.actor,
-        "expires_at": entry.expires_at_ms.map(instant),
-    });
-    if let Some(role) = role(entry).filter(|_| !entry.operator) {
-        document["role"] = role.as_str().into();
+fn document(entry: &v1::CredentialEntry) -> Map<String, Value> {
+    let v1::CredentialEntry { id, tenant, user, operator, label, actor, .. } = entry;
+    document! {
+        id, tenant, user, operator, label, actor,
+        created_at: instant(entry.created_at_ms),
+        set_at: instant(entry.set_at_ms),
+        expires_at: entry.expires_at_ms.map(instant),
+        role?: role(entry).filter(|_| !operator).map(Role::as_str),
+        forward_only?: entry.forward_only,
+        names_users?: entry.names_users,
+        labels?: json::Labels::of(&entry.labels),
     }
-    if entry.forward_only {
-        document["forward_only"] = true.into();
-    }
-    if entry.names_users {
-        document["names_users"] = true.into();
-    }
-    if !entry.labels.is_empty() {
-        document["labels"] = labels_document(&entry.labels);
-    }
-    document
 }

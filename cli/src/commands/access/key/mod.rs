@@ -5,24 +5,25 @@
 mod budget;
 mod list;
 
+use std::collections::BTreeMap;
+
 use holdfast_client::{CallError, Client, ErrorReason, IssuedKey, Key, KeyError, v1};
 use holdfast_ledger::command::RemoveCredential;
 use holdfast_ledger::credential::{Holder, KeyOptions};
 use holdfast_ledger::ids::{CredentialId, TenantId, UserId};
 use holdfast_ledger::labels::KEY;
 use holdfast_ledger::plan::{LabelSource, Plan};
-use holdfast_proto::json::put_labels;
-use serde_json::{Map, Value};
+use holdfast_proto::json;
 
 use self::budget::Budget;
 use crate::calls::{self, in_force, named_actor};
 use crate::commands::labels::{if_there, of_pairs};
 use crate::commands::warnings;
 use crate::failure::{Failure, Kind, Outcome};
-use crate::output::put_u64;
+use crate::output::document;
 use crate::parse;
 use crate::settings::Settings;
-use crate::show::{Money, instant, limit_text, override_document, override_text, subject_document};
+use crate::show::{Money, instant, limit_text, override_text};
 
 const EXAMPLES: &str = "Examples:
   holdfast key create ci --tenant web --budget \"50 USD\" --with project=atlas
@@ -227,17 +228,13 @@ async fn issue(
 ) -> Outcome {
     let IssuedKey { secret, entry, revision, .. } =
         client.issue_key(key, named_actor()?).await.map_err(|error| failure(&key.id, error))?;
-    let mut object = Map::new();
-    object.insert("id".into(), entry.id.into());
-    object.insert("secret".into(), secret.clone().into());
-    object.insert("expires_at".into(), key.expires_at_ms.map(instant).into());
-    put_u64(&mut object, "revision", revision);
-    put_labels(&mut object, &entry.labels);
-    if !key.amounts.is_empty() {
-        let amounts =
-            key.amounts.iter().map(|(limit, amount)| (limit.to_string(), override_document(*amount)));
-        object.insert("amounts".into(), amounts.collect());
-    }
+    let amounts = key.amounts.iter().map(|(limit, amount)| (limit.as_str(), json::LimitAmount::of(*amount)));
+    let object = document! {
+        id: entry.id, secret, revision,
+        expires_at: key.expires_at_ms.map(instant),
+        labels?: json::Labels::of(&entry.labels),
+        amounts?: Some(BTreeMap::from_iter(amounts)).filter(|amounts| !amounts.is_empty()),
+    };
     // Standard output has the secret only, for scripts.
     warnings::show(settings, object, warnings, || format!("{secret}\n"))?;
     if !settings.output.is_json() {
@@ -264,16 +261,9 @@ async fn remove(settings: &Settings, client: &Client, id: CredentialId) -> Outco
         })?,
         None => Vec::new(),
     };
-    let mut object = Map::new();
-    object.insert("changed".into(), answer.changed.into());
-    put_u64(&mut object, "revision", answer.revision);
-    if !amounts.is_empty() {
-        object.insert(
-            "amounts_removed".into(),
-            amounts.iter().map(subject_document).map(Value::from).collect(),
-        );
-    }
-    settings.output.show(&object.into(), || {
+    let removed = Vec::from_iter(amounts.iter().map(json::SubjectNames::of));
+    let object = document! { changed: answer.changed, revision: answer.revision, amounts_removed?: removed };
+    settings.output.show(&object, || {
         let amounts =
             amounts.iter().map(|subject| format!("its amount of {} is removed\n", limit_text(subject)));
         match answer.changed {

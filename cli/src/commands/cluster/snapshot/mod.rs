@@ -18,7 +18,7 @@ use tempfile::NamedTempFile;
 
 use crate::calls;
 use crate::failure::{Failure, Kind, Outcome};
-use crate::output::{Rows, grouped, put_u64};
+use crate::output::{Rows, document, grouped};
 use crate::service;
 use crate::settings::Settings;
 use crate::show::instant;
@@ -132,25 +132,19 @@ async fn save(settings: &Settings, args: &SaveArgs) -> Outcome {
     let rows = backup::verify(partial.path()).map_err(|error| cannot(&error))?;
     bar.finish_and_clear();
     put_in_place(partial, folder, path).map_err(|error| cannot(&error))?;
-    let mut document = Map::new();
-    document.insert("file".into(), path.display().to_string().into());
-    put_u64(&mut document, "revision", revision);
-    put_u64(&mut document, "bytes", bytes);
-    put_rows(&mut document, rows.as_ref());
-    let notes = salvaged.map_or(String::new(), |found| survivor::report(&found, &mut document));
-    settings.output.show(&document.into(), || {
+    let (survivor, notes) = salvaged.as_ref().map(survivor::report).unzip();
+    let (file, notes) = (path.display().to_string(), notes.unwrap_or_default());
+    let document = document! { ..rows.as_ref().map(rows_document), ..survivor, file, revision, bytes };
+    settings.output.show(&document, || {
         let (revision, bytes) = (grouped(revision), grouped(bytes));
         let rows = rows.as_ref().map_or(String::new(), |rows| format!(", usage record: {}", rows_text(rows)));
         format!("{}: backup at revision {revision}, {bytes} bytes{rows}\n{notes}", path.display())
     })
 }
 
-/// Adds the rows of the usage record, if the backup was taken with them.
-fn put_rows(document: &mut Map<String, Value>, rows: Option<&Range<u64>>) {
-    if let Some(rows) = rows {
-        put_u64(document, "usage_rows", rows.end - rows.start);
-        put_u64(document, "usage_last_row", rows.end - 1);
-    }
+/// The rows of the usage record in a backup.
+fn rows_document(rows: &Range<u64>) -> Map<String, Value> {
+    document! { usage_rows: rows.end - rows.start, usage_last_row: rows.end - 1 }
 }
 
 fn rows_text(rows: &Range<u64>) -> String {
@@ -212,9 +206,8 @@ async fn receive(
 
 fn status(settings: &Settings, path: &Path) -> Outcome {
     let contents = backup::inspect(path).map_err(|error| Failure::failed(error.to_string()))?;
-    let mut document = contents_document(&contents);
-    document.insert("file".into(), path.display().to_string().into());
-    settings.output.show(&document.into(), || contents_text(path, &contents))
+    let document = document! { ..contents_document(&contents), file: path.display().to_string() };
+    settings.output.show(&document, || contents_text(path, &contents))
 }
 
 fn restore(settings: &Settings, args: RestoreArgs) -> Outcome {
@@ -257,32 +250,19 @@ fn contents_document(contents: &Contents) -> Map<String, Value> {
             "voter": member.voter,
         })
     };
-    let head = &contents.head;
-    let mut document = Map::new();
-    document.insert("cluster_id".into(), head.cluster_id.clone().into());
-    document.insert("taken_at".into(), instant(head.taken_at_ms).into());
-    document.insert("program".into(), head.program.clone().into());
-    document.insert("members".into(), head.members.iter().map(member).collect());
-    document.insert("rules_version".into(), contents.rules_version.into());
-    document.insert("digest".into(), format!("{:032x}", contents.digest).into());
-    for (name, value) in [
-        ("taken_at_ms", head.taken_at_ms),
-        ("revision", contents.revision),
-        ("index", contents.index),
-        ("term", contents.term),
-        ("book_ms", contents.book_ms),
-        ("generation", contents.generation),
-        ("tenants", contents.tenants),
-        ("reservations", contents.reservations),
-        ("reservations_open", contents.reservations_open),
-        ("shards", contents.shards),
-        ("shards_open", contents.shards_open),
-        ("bytes", contents.bytes),
-    ] {
-        put_u64(&mut document, name, value);
+    let Contents { head, rules_version, revision, index, term, book_ms, generation, bytes, .. } = contents;
+    let Contents { tenants, reservations, reservations_open, shards, shards_open, .. } = contents;
+    document! {
+        ..contents.usage_rows.as_ref().map(rows_document),
+        rules_version, revision, index, term, book_ms, generation, bytes,
+        tenants, reservations, reservations_open, shards, shards_open,
+        cluster_id: head.cluster_id,
+        taken_at: instant(head.taken_at_ms),
+        taken_at_ms: head.taken_at_ms,
+        program: head.program,
+        members: Value::from_iter(head.members.iter().map(member)),
+        digest: format!("{:032x}", contents.digest),
     }
-    put_rows(&mut document, contents.usage_rows.as_ref());
-    document
 }
 
 fn contents_text(path: &Path, contents: &Contents) -> String {

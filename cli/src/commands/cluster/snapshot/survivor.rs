@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 
 use super::rows_text;
 use crate::failure::{Failure, Outcome};
-use crate::output::{grouped, put_u64};
+use crate::output::{document, grouped};
 use crate::show::instant;
 
 /// Refuses a backup's folder in the data directory, which must stay as it is.
@@ -42,36 +42,24 @@ pub(super) async fn save(data_dir: &Path, path: &Path, bar: &ProgressBar) -> Out
     saved.map_err(|error| Failure::failed(error.to_string()))
 }
 
-/// Adds to the command's document what the backup may lack. Returns the same for people.
-pub(super) fn report(found: &Salvaged, document: &mut Map<String, Value>) -> String {
-    let span = |rows: &Range<u64>| numbers(&[("first", rows.start), ("last", rows.end - 1)]);
-    let mut member = numbers(&[
-        ("node_id", found.identity.node_id),
-        ("last_index", found.last.index),
-        ("last_term", found.last.term),
-        ("last_at_ms", found.last_ms),
-        ("entries_unconfirmed", found.entries_unconfirmed),
-        ("commands_unconfirmed", found.commands_unconfirmed),
-    ]);
-    member["cluster_id"] = found.identity.cluster_id.as_str().into();
-    member["last_at"] = instant(found.last_ms).into();
-    member["ahead"] =
-        found.ahead.map(|(id, index)| numbers(&[("node_id", id), ("last_index", index)])).into();
-    member["usage_gaps"] = found.usage_gaps.iter().map(span).collect();
-    member["usage_left_out"] = Some(&found.usage_left_out).filter(|rows| !rows.is_empty()).map(span).into();
+/// What the backup may lack: as members of the command's document, and for people.
+pub(super) fn report(found: &Salvaged) -> (Map<String, Value>, String) {
+    let span = |rows: &Range<u64>| document! { first: rows.start, last: rows.end - 1 };
+    let member = document! {
+        cluster_id: found.identity.cluster_id.as_str(),
+        node_id: found.identity.node_id,
+        last_index: found.last.index,
+        last_term: found.last.term,
+        last_at_ms: found.last_ms,
+        last_at: instant(found.last_ms),
+        entries_unconfirmed: found.entries_unconfirmed,
+        commands_unconfirmed: found.commands_unconfirmed,
+        ahead: found.ahead.map(|(node_id, last_index)| document! { node_id, last_index }),
+        usage_gaps: Vec::from_iter(found.usage_gaps.iter().map(span)),
+        usage_left_out: Some(&found.usage_left_out).filter(|rows| !rows.is_empty()).map(span),
+    };
     let notes = notes(found);
-    let text = format!("\n{}\n", notes.join("\n"));
-    document.insert("member".into(), member);
-    document.insert("notes".into(), notes.into());
-    text
-}
-
-fn numbers(fields: &[(&str, u64)]) -> Value {
-    let mut document = Map::new();
-    for (name, value) in fields {
-        put_u64(&mut document, name, *value);
-    }
-    document.into()
+    (document! { member, notes }, format!("\n{}\n", notes.join("\n")))
 }
 
 fn notes(found: &Salvaged) -> Vec<String> {

@@ -7,6 +7,7 @@ use std::iter::once_with;
 use holdfast_client::Done;
 use holdfast_ledger::command::{ReportUnknown, ResolveUnknown};
 use holdfast_ledger::ids::{OperationId, ReservationId};
+use holdfast_proto::json;
 use holdfast_proto::v1;
 use serde_json::{Map, Value};
 
@@ -15,10 +16,10 @@ use crate::calls::{self, named_actor};
 use crate::commands::{money, reservation};
 use crate::failure::Outcome;
 use crate::listing::Listing;
-use crate::output::put_u64;
+use crate::output::document;
 use crate::parse::{self, UnitAmount};
 use crate::settings::Settings;
-use crate::show::{Money, amounts_text, hours_minutes, labels_text, name, receipt_document, receipt_units};
+use crate::show::{Money, amounts_text, hours_minutes, labels_text, name, receipt_units};
 
 /// Commands on unknown usage.
 #[derive(Debug, clap::Subcommand)]
@@ -103,13 +104,9 @@ pub fn place_after(page: &v1::ListUnknownResponse) -> Option<v1::UnknownPlace> {
     Some(v1::UnknownPlace { since_ms: last.since_ms, id })
 }
 
-fn document(revision: u64, at_ms: u64, entry: &v1::UnknownUsage) -> Value {
-    let mut object = Map::new();
-    put_u64(&mut object, "since_ms", entry.since_ms);
-    put_u64(&mut object, "age_ms", at_ms.saturating_sub(entry.since_ms));
-    let receipt = entry.receipt.as_ref().map(|receipt| receipt_document(revision, receipt));
-    object.insert("receipt".into(), receipt.into());
-    object.into()
+fn document(revision: u64, at_ms: u64, entry: &v1::UnknownUsage) -> Map<String, Value> {
+    let receipt = entry.receipt.as_ref().map(|receipt| json::Receipt::of(revision, receipt));
+    document! { since_ms: entry.since_ms, age_ms: at_ms.saturating_sub(entry.since_ms), receipt }
 }
 
 fn row(at_ms: u64, entry: &v1::UnknownUsage, money: &Money) -> [String; 8] {

@@ -5,15 +5,16 @@ use std::iter::once_with;
 use holdfast_client::v1;
 use holdfast_ledger::labels::LineageId;
 use holdfast_ledger::plan::{LabelSource, Override, Plan, pattern_matches};
+use holdfast_proto::json;
 use serde_json::{Map, Value};
 
 use super::read_entry;
 use crate::calls::{self, if_allowed};
 use crate::failure::Outcome;
 use crate::listing::Listing;
-use crate::output::{progress, put_u64};
+use crate::output::{document, progress};
 use crate::settings::Settings;
-use crate::show::{Money, instant, override_document, override_text, subject_document, whose_text};
+use crate::show::{Money, instant, override_text, whose_text};
 
 /// Lists the amounts whose subjects have all values of the filter.
 pub async fn run(settings: &Settings, filter: &v1::LimitSubject) -> Outcome {
@@ -47,21 +48,18 @@ pub async fn run(settings: &Settings, filter: &v1::LimitSubject) -> Outcome {
         after = page.next;
         if !bar.suspend(|| list.end_page())? || after.is_empty() {
             bar.finish_and_clear();
-            let mut about = Map::new();
-            put_u64(&mut about, "revision", page.revision);
+            let about = document! { revision: page.revision };
             return list.end(about, &format!("no amounts found{unknown}\n"), "");
         }
     }
 }
 
-fn document(entry: &v1::AmountEntry, amount: Override, no_effect: Option<&str>) -> Value {
-    let mut object = entry.subject.as_ref().map(subject_document).unwrap_or_default();
-    object.extend(override_document(amount));
-    put_u64(&mut object, "generation", entry.generation);
-    object.insert("set_at".into(), instant(entry.set_at_ms).into());
-    object.insert("actor".into(), entry.actor.clone().into());
-    object.insert("no_effect".into(), no_effect.into());
-    object.into()
+fn document(entry: &v1::AmountEntry, amount: Override, no_effect: Option<&str>) -> Map<String, Value> {
+    document! {
+        ..entry.subject.as_ref().map(json::SubjectNames::of),
+        ..json::LimitAmount::of(amount),
+        generation: entry.generation, set_at: instant(entry.set_at_ms), actor: entry.actor, no_effect,
+    }
 }
 
 /// Why no request can get the amount of a subject under this plan.

@@ -6,18 +6,17 @@ use holdfast_client::{CallError, Client, v1};
 use holdfast_ledger::labels::{LineageId, SetAmount};
 use holdfast_ledger::plan::{Level, Override, Plan};
 use holdfast_proto::convert::labels::subject_flags;
-use holdfast_proto::json::quota_line_document;
+use holdfast_proto::json;
 
 use super::list::why_no_effect;
 use super::own_amounts;
 use crate::calls::{self, if_allowed, named_actor};
-use crate::commands::limits::plan::published_document;
 use crate::commands::{choices, money, warnings};
 use crate::failure::{Failure, Outcome};
-use crate::output::Rows;
+use crate::output::{Rows, document};
 use crate::parse::{self, Amount};
 use crate::settings::Settings;
-use crate::show::{Money, override_document, override_text, subject_document, whose_text};
+use crate::show::{Money, override_text, whose_text};
 
 /// Sets the amount that was typed.
 pub async fn set(settings: &Settings, subject: LineageId, typed: &str, burst: Option<Amount>) -> Outcome {
@@ -83,12 +82,14 @@ async fn change(
     })?;
     let after = if answer.changed { balance(client, money.plan(), &subject).await } else { before.clone() };
 
-    let mut document = published_document(&answer);
-    document.extend(subject_document(&wire));
-    document.extend(amount.map(override_document).unwrap_or_default());
-    document.insert("before".into(), before.as_ref().map(quota_line_document).into());
-    document.insert("after".into(), after.as_ref().map(quota_line_document).into());
-    document.extend(replaced.map(|own| ("replaced".to_owned(), own.map(override_document).into())));
+    let document = document! {
+        ..json::Changed::published(&answer),
+        ..json::SubjectNames::of(&wire),
+        ..amount.map(json::LimitAmount::of),
+        before: before.as_ref().map(json::Limit::of),
+        after: after.as_ref().map(json::Limit::of),
+        replaced?: replaced.map(|own| own.map(json::LimitAmount::of)),
+    };
     warnings::show(settings, document, warnings, || {
         let shown = |amount| override_text(&wire.limit, amount, money);
         let (whose, generation) = (format!("{} for {}", wire.limit, whose_text(&wire)), answer.generation);

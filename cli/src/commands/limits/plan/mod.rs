@@ -11,8 +11,7 @@ pub use holdfast_gateway::review::{problems, with_lookalikes};
 use holdfast_ledger::limits::PLAN_BYTES_MAX;
 use holdfast_ledger::plan::{Plan, PlanError};
 use holdfast_ledger::rules::{NEIGHBOURS, RULES_VERSION_FIRST};
-pub use holdfast_proto::json::published_document;
-use holdfast_proto::json::{diff_document, findings_document, plan_head_document};
+use holdfast_proto::json;
 use holdfast_proto::v1;
 use serde_json::{Map, Value, json};
 
@@ -20,11 +19,10 @@ use crate::calls::{self, actor};
 use crate::commands::labels::if_there;
 use crate::commands::money;
 use crate::failure::{Failure, Kind, Outcome};
-use crate::output::{Rows, print, put_u64};
+use crate::output::{Rows, document, print};
 use crate::settings::Settings;
 use crate::show::{
-    Money, NO_PLAN_TEXT, changes_text, hidden_changes_text, instant, losses_text, plan_status_document,
-    plan_status_text, put_hidden,
+    Money, NO_PLAN_TEXT, changes_text, hidden_changes_text, instant, losses_text, plan_status_text,
 };
 
 /// Commands on plans.
@@ -101,31 +99,23 @@ pub async fn run(settings: &Settings, command: Command) -> Outcome {
 fn check(settings: &Settings, file: &Path) -> Outcome {
     let document = read_document(file)?;
     let problems = problems(&document);
-    let mut summary = json!({"ok": problems.is_empty(), "problems": findings_document(&problems)});
+    let summary = document! { ok: problems.is_empty(), problems: json::Findings::of(&problems) };
     if problems.is_empty() {
-        let lines = add_remarks(&document, &mut summary);
-        return settings
-            .output
-            .show(&summary, || format!("{}: the plan has no problems\n{lines}", file.display()));
+        let (remarks, lines) = remarks(&document);
+        let text = || format!("{}: the plan has no problems\n{lines}", file.display());
+        return settings.output.show(&document! { ..summary, ..remarks, }, text);
     }
-    if settings.output.is_json() {
-        settings.output.show(&summary, String::new)?;
-    }
+    settings.output.show(&summary, String::new)?;
     Err(wrong_document(file, &problems))
 }
 
-/// Adds the warnings and notes of a valid plan to a result, and returns them as text.
-fn add_remarks(document: &str, result: &mut Value) -> String {
+/// The warnings and notes of a valid plan: as members of a result, and as text.
+fn remarks(document: &str) -> (Map<String, Value>, String) {
     let warnings = Review::of(document).map(|review| review.warnings()).unwrap_or_default();
     let notes = notes::notes(document);
-    if !warnings.is_empty() {
-        result["warnings"] = findings_document(&warnings);
-    }
-    if !notes.is_empty() {
-        result["notes"] = json!(notes);
-    }
+    let members = document! { warnings?: json::Findings::of(&warnings).0, notes? };
     let warnings = warnings.iter().map(|warning| format!("warning: {warning}\n"));
-    warnings.chain(notes.iter().map(|note| format!("note: {note}\n"))).collect()
+    (members, warnings.chain(notes.iter().map(|note| format!("note: {note}\n"))).collect())
 }
 
 /// The failure for a plan with problems: one line for each.
@@ -168,17 +158,16 @@ fn read_plan(file: &Path) -> Outcome<String> {
 async fn apply(settings: &Settings, file: &Path, expected_generation: Option<u64>, force: bool) -> Outcome {
     let nothing = "Nothing was published; the plan in force has not changed.";
     let document = read_plan(file).map_err(|failure| failure.advise(nothing))?;
-    let mut result = json!({});
-    let remarks = add_remarks(&document, &mut result);
+    let (remarks, lines) = remarks(&document);
     if !settings.output.is_json() {
-        eprint!("{remarks}");
+        eprint!("{lines}");
     }
     let client = calls::client(settings)?;
     check_rules_version(&client, file, &document).await?;
     let diff = diff_to(&client, "plan apply", v1::plan_ref::Plan::Document(document.clone())).await?;
     let answer = publish(&client, &document, expected_generation, force).await?;
-    published_document(&answer).into_iter().for_each(|(key, value)| result[key] = value);
-    let hidden = add_hidden(&mut result, &diff, &Money::of(Plan::parse(&document).ok()));
+    let (result, hidden) = with_hidden(&answer, &diff, &Money::of(Plan::parse(&document).ok()));
+    let result = document! { ..result, ..remarks, };
     settings.output.show(&result, || published_text(&answer, &file.display().to_string()) + &hidden)
 }
 
@@ -198,18 +187,14 @@ async fn diff_to(client: &Client, what: &str, plan: v1::plan_ref::Plan) -> Outco
 /// The comparison that has the hidden changes, or why it has failed.
 type Hidden = Result<v1::DiffPlansResponse, String>;
 
-/// Adds the hidden changes to the result of a publish, and returns them as text.
-fn add_hidden(result: &mut Value, hidden: &Hidden, money: &Money) -> String {
-    match hidden {
-        Ok(diff) => {
-            put_hidden(result, diff);
-            hidden_changes_text(diff, money)
-        }
-        Err(why) => {
-            result["hidden_unknown"] = why.as_str().into();
-            format!("! it is not known whether commands hide changes of this plan: {why}\n")
-        }
-    }
+/// The result of a publish with the hidden changes, and these changes as text.
+fn with_hidden(answer: &v1::PublishResponse, hidden: &Hidden, money: &Money) -> (Map<String, Value>, String) {
+    let text = match hidden {
+        Ok(diff) => hidden_changes_text(diff, money),
+        Err(why) => format!("! it is not known whether commands hide changes of this plan: {why}\n"),
+    };
+    let known = hidden.as_ref().ok().and_then(json::Hidden::if_any);
+    (document! { ..json::Changed::published(answer), ..known, hidden_unknown?: hidden.as_ref().err() }, text)
 }
 
 /// Refuses a plan that the ledger would publish under an earlier rules version, only to refuse its requests.
@@ -249,7 +234,7 @@ pub async fn publish(
 
 /// Shows the result of a publish.
 pub fn published(settings: &Settings, answer: &v1::PublishResponse, what: &str) -> Outcome {
-    settings.output.show(&published_document(answer).into(), || published_text(answer, what))
+    settings.output.show(&json::Changed::published(answer), || published_text(answer, what))
 }
 
 /// The result of a publish, as text. `what` names the plan or record that was published.
@@ -270,19 +255,15 @@ async fn get(settings: &Settings, generation: Option<u64>) -> Outcome {
     if !settings.output.is_json() {
         return print(&answer.document);
     }
-    let head = answer.head.unwrap_or_default();
-    let mut document = Map::new();
-    put_u64(&mut document, "generation", head.generation);
-    put_u64(&mut document, "published_at_ms", head.published_at_ms);
-    document.insert("published_at".into(), instant(head.published_at_ms).into());
-    document.insert("actor".into(), head.actor.into());
-    document.insert("document".into(), answer.document.into());
-    settings.output.show(&document.into(), String::new)
+    let v1::PlanHead { generation, published_at_ms, actor, .. } = answer.head.unwrap_or_default();
+    let (published_at, document) = (instant(published_at_ms), answer.document);
+    let result = document! { generation, published_at_ms, published_at, actor, document };
+    settings.output.show(&result, String::new)
 }
 
 async fn list(settings: &Settings) -> Outcome {
     let answer = plans(&calls::client(settings)?).await?;
-    let plans: Vec<_> = answer.plans.iter().map(plan_head_document).collect();
+    let plans: Vec<_> = answer.plans.iter().map(json::PlanHead::of).collect();
     let document = json!({"generation": answer.generation, "plans": plans});
     settings.output.show(&document, || {
         if answer.plans.is_empty() {
@@ -322,9 +303,9 @@ async fn rollback(settings: &Settings, to: Option<u64>, expected_generation: Opt
         .roll_back_plan(to, expected, &actor())
         .await
         .map_err(|error| calls::failure("plan rollback", error))?;
-    let mut result = published_document(&answer).into();
     let has_amounts = diff.as_ref().is_ok_and(|diff| !diff.hidden_amounts.is_empty());
-    let hidden = add_hidden(&mut result, &diff, &money::for_table(settings, &client, has_amounts).await);
+    let (result, hidden) =
+        with_hidden(&answer, &diff, &money::for_table(settings, &client, has_amounts).await);
     settings
         .output
         .show(&result, || published_text(&answer, &format!("the plan of generation {to}")) + &hidden)
@@ -337,7 +318,7 @@ async fn status(settings: &Settings) -> Outcome {
     let has_money =
         answer.rollbacks.iter().any(|rollback| !rollback.held.is_empty() || !rollback.debts.is_empty());
     let money = money::for_table(settings, &client, has_money).await;
-    settings.output.show(&plan_status_document(&answer), || plan_status_text(&answer, &money))
+    settings.output.show(&json::PlanStatus::of(&answer), || plan_status_text(&answer, &money))
 }
 
 async fn diff(settings: &Settings, file: Option<&Path>, from: Option<u64>, to: Option<u64>) -> Outcome {
@@ -357,7 +338,8 @@ async fn diff(settings: &Settings, file: Option<&Path>, from: Option<u64>, to: O
         .await
         .map_err(|error| calls::failure("plan diff", error))?;
     if answer.same_content || settings.output.is_json() {
-        return settings.output.show(&diff_document(&answer), || "no difference\n".to_owned());
+        let document = document! { ..json::Differences::of(&answer), ..json::Hidden::if_any(&answer), };
+        return settings.output.show(&document, || "no difference\n".to_owned());
     }
     // The plans may have different currencies.
     let before = Money::of(plan_of(&client, from).await);

@@ -9,19 +9,19 @@ use holdfast_ledger::labels::LineageId;
 use holdfast_ledger::plan::{Override, Plan, TenantRecord};
 use holdfast_ledger::record::{Lane, LineageKey};
 use holdfast_proto::convert::labels::subject_flags;
+use holdfast_proto::json;
 use serde_json::{Value, json};
 
 use super::{hidden_text, label, printed_record, record_in};
 use crate::calls::{self, actor, in_force};
 use crate::commands::labels::{if_there, of_pairs};
 use crate::commands::limits::limit;
-use crate::commands::limits::plan::{
-    published_document, published_text, read_document, with_lookalikes, wrong_document,
-};
+use crate::commands::limits::plan::{published_text, read_document, with_lookalikes, wrong_document};
 use crate::commands::warnings;
 use crate::failure::{Failure, Outcome};
+use crate::output::document;
 use crate::settings::Settings;
-use crate::show::{Money, name, override_document, override_text, tenant_command, whose_text};
+use crate::show::{Money, name, override_text, tenant_command, whose_text};
 
 /// A difference between two records. Each side has its text and its JSON value.
 struct Change {
@@ -81,8 +81,8 @@ pub async fn run(
         ));
     }
     changes.extend(of_labels);
-    let mut document = published_document(&answer);
-    document.insert("changes".into(), changes.iter().map(Change::document).collect());
+    let listed = Vec::from_iter(changes.iter().map(Change::document));
+    let document = document! { ..json::Changed::published(&answer), changes: listed };
     warnings::show(settings, document, &warnings, || {
         let mut text = published_text(&answer, &format!("the record of {tenant}"));
         text.extend(changes.iter().map(Change::line));
@@ -163,7 +163,10 @@ fn changes(tenant: &TenantId, before: &TenantRecord, after: &TenantRecord, money
     let subjects: BTreeSet<&LineageId> = before.keys().chain(after.keys()).collect();
     for subject in subjects.into_iter().filter(|subject| before.get(subject) != after.get(subject)) {
         let side = |amount: &Override| {
-            (override_text(subject.limit.as_str(), *amount, money), override_document(*amount).into())
+            (
+                override_text(subject.limit.as_str(), *amount, money),
+                json::value(json::LimitAmount::of(*amount)),
+            )
         };
         let user = subject.user.as_ref().map(|user| format!("users.{user:?}.")).unwrap_or_default();
         let path = format!("{user}limits.{}", subject.limit);

@@ -5,15 +5,13 @@ use std::collections::BTreeMap;
 use holdfast_client::{Client, Labels, v1};
 use holdfast_ledger::ids::TenantId;
 use holdfast_ledger::labels::SetTenantLabels;
-use holdfast_proto::json::labels_document;
-use serde_json::Map;
+use holdfast_proto::json;
 
 use crate::calls::{self, in_force, named_actor};
 use crate::commands::labels::{if_there, of_pairs};
-use crate::commands::limits::plan::published_document;
 use crate::commands::warnings;
 use crate::failure::{Failure, Outcome};
-use crate::output::Rows;
+use crate::output::{Rows, document};
 use crate::parse;
 use crate::settings::Settings;
 use crate::show::name;
@@ -51,20 +49,19 @@ pub async fn run(settings: &Settings, client: &Client, args: Args) -> Outcome {
         let why = if planned { "; its value stands in the plan" } else { "" };
         warnings.push(format!("no command has set the label {label} of {shown}{why}"));
     }
-    let (mut document, head, now) = match set.is_empty() && unset.is_empty() {
-        true => (Map::new(), String::new(), before),
+    let (changed, head, now) = match set.is_empty() && unset.is_empty() {
+        true => (None, String::new(), before),
         false => {
             let answer = change(client, &tenant, set, unset).await?;
             let head = match answer.changed {
                 true => format!("the labels of {shown} have changed: generation {}\n\n", answer.generation),
                 false => "nothing changed\n\n".to_owned(),
             };
-            (published_document(&answer), head, of_tenant(client, tenant.as_str()).await?)
+            (Some(json::Changed::published(&answer)), head, of_tenant(client, tenant.as_str()).await?)
         }
     };
-    document.insert("tenant".into(), tenant.as_str().into());
-    document.insert("labels".into(), labels_document(&now.labels));
-    document.insert("set_by_command".into(), labels_document(&now.set));
+    let [labels, set_by_command] = [&now.labels, &now.set].map(|labels| json::Labels::of(labels));
+    let document = document! { ..changed, tenant: tenant.as_str(), labels, set_by_command };
     warnings::show(settings, document, &warnings, || match now.labels.is_empty() {
         true => format!("{head}{shown} has no labels\n"),
         false => head + &table(&now),

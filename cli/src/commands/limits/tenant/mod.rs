@@ -10,8 +10,8 @@ use std::iter::once_with;
 use std::ops::Bound;
 
 use holdfast_client::{CallError, Client};
-use holdfast_ledger::plan::{Plan, TenantRecord};
-use holdfast_proto::json::put_labels;
+use holdfast_ledger::plan::{Override, Plan, TenantRecord};
+use holdfast_proto::json;
 use holdfast_proto::{ErrorReason, v1};
 use serde_json::{Map, Value};
 
@@ -21,7 +21,7 @@ use crate::commands::money;
 use crate::commands::reports::webhook;
 use crate::failure::{Failure, Outcome};
 use crate::listing::Listing;
-use crate::output::{Rows, put_u64};
+use crate::output::{Rows, document};
 use crate::settings::Settings;
 use crate::show::{Money, argument, instant, labels_text, name, override_in, override_text};
 
@@ -87,15 +87,13 @@ async fn get(settings: &Settings, client: &Client, tenant: &str, generation: Opt
     let answer = answer
         .or_else(|failure| if labels.labels.is_empty() { Err(failure) } else { Ok(Default::default()) })?;
     let entry = answer.tenant.unwrap_or_else(|| v1::TenantEntry { tenant: tenant.to_owned(), record: None });
-    let mut document = entry_document(&entry, &labels.labels);
-    if let Some(setting) = &answer.setting {
-        put_u64(&mut document, "set_by_generation", setting.generation);
-        document.insert("set_at".into(), instant(setting.at_ms).into());
-        document.insert("actor".into(), setting.actor.clone().into());
-        document.insert("removed".into(), entry.record.is_none().into());
-    }
+    let set = answer.setting.as_ref().map(|v1::TenantSetting { generation, at_ms, actor }| {
+        let removed = entry.record.is_none();
+        document! { set_by_generation: generation, set_at: instant(*at_ms), actor, removed }
+    });
+    let document = document! { ..entry_document(&entry, &labels.labels), ..set, };
     let money = money::for_table(settings, client, true).await;
-    settings.output.show(&document.into(), || {
+    settings.output.show(&document, || {
         let planned = if entry.record.is_some() { "This record comes from the plan.\n" } else { "" };
         let origin = answer.setting.map_or(planned.to_owned(), |setting| {
             let v1::TenantSetting { generation, at_ms, actor } = setting;
@@ -198,15 +196,11 @@ async fn list(settings: &Settings, client: &Client) -> Outcome {
             let of_tenant = |[user, tier, limit, amount]: [String; 4]| {
                 [name(&entry.tenant), from.to_owned(), user, tier, limit, amount, labels_text(labels)]
             };
-            list.add(|| entry_document(&entry, labels).into(), rows.map(of_tenant));
+            list.add(|| entry_document(&entry, labels), rows.map(of_tenant));
         }
         after = page.next;
         if !list.end_page()? || after.is_empty() {
-            let about = Map::from_iter([
-                ("generation".to_owned(), generation.into()),
-                ("plan_tenants".to_owned(), planned.into()),
-                ("labelled_tenants".to_owned(), labelled.into()),
-            ]);
+            let about = document! { generation, plan_tenants: planned, labelled_tenants: labelled };
             return list.end(about, "no tenant has a record\n", "");
         }
     }
@@ -255,35 +249,19 @@ pub fn entry_document(entry: &v1::TenantEntry, labels: &[v1::Label]) -> Map<Stri
     let record = entry.record.clone().unwrap_or_default();
     let users: Map<String, Value> =
         record.users.iter().map(|user| (user.user.clone(), overrides_document(&user.overrides))).collect();
-    let mut document = Map::from_iter([
-        ("tenant".into(), entry.tenant.clone().into()),
-        ("tier".into(), record.tier.into()),
-        ("limits".into(), overrides_document(&record.overrides)),
-        ("users".into(), users.into()),
-    ]);
-    put_labels(&mut document, labels);
-    document
+    let (limits, labels) = (overrides_document(&record.overrides), json::Labels::of(labels));
+    document! { tenant: entry.tenant, tier: record.tier, limits, users, labels? }
 }
 
 /// Values by limit: an amount, an object with amount and burst, or null for unlimited. All keys are limits, so a plain amount
 /// over 2^53 has no `_str` key beside it.
 fn overrides_document(overrides: &[v1::LimitOverride]) -> Value {
-    let mut object = Map::new();
-    for one in overrides {
-        match &one.rule {
-            Some(v1::limit_override::Rule::Amount(amount)) if amount.burst.is_none() => {
-                object.insert(one.limit.clone(), amount.amount.into());
-            }
-            Some(v1::limit_override::Rule::Amount(amount)) => {
-                let mut both = Map::new();
-                put_u64(&mut both, "amount", amount.amount);
-                put_u64(&mut both, "burst", amount.burst.unwrap_or_default());
-                object.insert(one.limit.clone(), both.into());
-            }
-            _ => drop(object.insert(one.limit.clone(), Value::Null)),
-        }
-    }
-    object.into()
+    let value = |one| match override_in(one) {
+        Override::Amount { amount, burst: None } => amount.into(),
+        Override::Unlimited => Value::Null,
+        with_burst => json::value(json::LimitAmount::of(with_burst)),
+    };
+    overrides.iter().map(|one| (one.limit.clone(), value(one))).collect()
 }
 
 /// Records as text.

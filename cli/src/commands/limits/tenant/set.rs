@@ -5,13 +5,15 @@ use std::path::PathBuf;
 use holdfast_client::{CallError, Client};
 use holdfast_ledger::ids::{LimitId, TierId};
 use holdfast_ledger::plan::{Override, TenantRecord};
+use holdfast_proto::json;
 use holdfast_proto::{ErrorReason, v1};
 
 use super::{entries_text, entry_document, file, hidden_text};
 use crate::calls::{self, actor};
-use crate::commands::limits::plan::{published_document, published_text};
+use crate::commands::limits::plan::published_text;
 use crate::commands::{choices, warnings};
 use crate::failure::{Failure, Outcome};
+use crate::output::document;
 use crate::parse::{self, Amount};
 use crate::settings::Settings;
 
@@ -61,7 +63,7 @@ async fn remove(settings: &Settings, client: &Client, args: &Args) -> Outcome {
     let answer = client.set_tenant(&args.tenant, None, args.expected_generation, &actor()).await;
     let answer = answer.map_err(|error| failure(&args.tenant, error))?;
     let what = format!("the record of {}", args.tenant);
-    settings.output.show(&published_document(&answer).into(), || match answer.changed {
+    settings.output.show(&json::Changed::published(&answer), || match answer.changed {
         true => format!("{what} is removed: generation {}\n", answer.generation),
         false => format!("nothing changed: no command has set {what}\n"),
     })
@@ -91,8 +93,7 @@ async fn change(settings: &Settings, client: &Client, args: &Args) -> Outcome {
         Err(error) => return Err(failure(&args.tenant, error)),
     };
     let entry = v1::TenantEntry { tenant: args.tenant.clone(), record: Some((&record).into()) };
-    let mut document = published_document(&answer);
-    document.extend(entry_document(&entry, &[]));
+    let document = document! { ..json::Changed::published(&answer), ..entry_document(&entry, &[]), };
     let money = crate::commands::money::for_table(settings, client, true).await;
     let warnings = match args.tenant.parse() {
         Ok(tenant) => file::hidden_by_amounts(client, &tenant, &before, &record, &money).await,

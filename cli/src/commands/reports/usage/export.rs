@@ -6,7 +6,7 @@ use std::path::Path;
 
 use holdfast_client::{Client, v1};
 use indicatif::ProgressBar;
-use serde_json::{Map, json};
+use serde_json::json;
 
 use super::selection::{Selection, unknown_names};
 use crate::calls;
@@ -15,7 +15,7 @@ use crate::commands::warnings;
 use crate::export::postgres::{Address, Export, Table};
 use crate::export::{Cursor, Exported, Focus, Layout, Pages};
 use crate::failure::{Failure, Outcome};
-use crate::output::{self, counted, put_u64};
+use crate::output::{self, counted, document};
 use crate::settings::Settings;
 use crate::stopping::signalled;
 
@@ -176,16 +176,14 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
         }
     };
     let (rows, cursor) = exported.finish();
-    let mut document = Map::from_iter([("to".to_owned(), json!(place))]);
-    put_u64(&mut document, "rows", rows);
-    document.insert("cursor".into(), json!(cursor.map(|cursor| cursor.to_string())));
-    warnings::put(&mut document, &warnings);
+    let document = document! { to: place, rows, cursor: cursor.map(|cursor| cursor.to_string()) };
+    let document = warnings::with(document, &warnings);
     let next = cursor.filter(|_| keeps_no_cursor).map(|cursor| format!("; continue with --after {cursor}"));
     let text = format!("{} to {place}{}\n", counted(rows as usize, "row"), next.unwrap_or_default());
     match (is_stdout, settings.output.is_json()) {
         (true, true) => eprintln!("{}", json!(document)),
         (true, false) => eprint!("{text}"),
-        (false, _) => settings.output.show(&document.into(), || text)?,
+        (false, _) => settings.output.show(&document, || text)?,
     }
     Ok(())
 }

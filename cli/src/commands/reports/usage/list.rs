@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::iter::once_with;
 
 use holdfast_client::{Client, ReservationId, usage, v1};
-use serde_json::{Map, json};
 
 use super::selection::{Selection, unknown_names};
 use crate::calls;
@@ -12,9 +11,9 @@ use crate::commands::warnings;
 use crate::export::{Cursor, amount, failure};
 use crate::failure::{Failure, Outcome};
 use crate::listing::Listing;
-use crate::output::grouped;
+use crate::output::{document, grouped};
 use crate::settings::Settings;
-use crate::show::{instant, name, one_line, request_document, request_text, signed, signed_money};
+use crate::show::{instant, name, one_line, request_text, signed, signed_money};
 
 /// Options of `usage list`.
 #[derive(Debug, clap::Args)]
@@ -57,8 +56,7 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
     if !list.end_page()? {
         return Ok(());
     }
-    let mut about = Map::from_iter([("next".to_owned(), json!(next.map(|next| next.to_string())))]);
-    warnings::put(&mut about, &warnings);
+    let about = warnings::with(document! { next: next.map(|next| next.to_string()) }, &warnings);
     let more = next.map(|next| format!("there may be more rows: continue with --after {next}\n"));
     list.end(about, "no rows found\n", &more.unwrap_or_default())?;
     warnings::write(settings, &warnings);
@@ -154,8 +152,8 @@ async fn show_request(
     }
     let mut requests: BTreeMap<String, Vec<v1::UsageRow>> = BTreeMap::new();
     rows.into_iter().for_each(|row| requests.entry(row.id.clone()).or_default().push(row));
-    let documents = requests.values().map(|rows| request_document(rows)).collect();
-    warnings::show(settings, Map::from_iter([("requests".to_owned(), documents)]), &warnings, || {
+    let documents = Vec::from_iter(requests.values().map(|rows| usage::RequestRows::of(rows)));
+    warnings::show(settings, document! { requests: documents }, &warnings, || {
         requests.values().map(|rows| request_text(rows)).collect::<Vec<_>>().join("\n")
     })
 }

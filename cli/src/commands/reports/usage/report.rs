@@ -3,14 +3,13 @@
 use std::collections::BTreeMap;
 
 use holdfast_client::{usage, v1};
-use serde_json::{Map, json};
 
 use super::selection::{Selection, unknown_names};
 use crate::calls;
 use crate::commands::warnings;
 use crate::export::failure;
 use crate::failure::{Failure, Outcome};
-use crate::output::{self, Rows, put_u64};
+use crate::output::{self, Rows, document};
 use crate::settings::Settings;
 use crate::show::{instant, name, one_line, signed, signed_money};
 
@@ -58,18 +57,14 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
         warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
         return Ok(());
     }
-    let bound = |ms| json!((ms != 0).then(|| instant(ms)));
-    let mut document = Map::new();
-    if settings.output.is_json() {
-        document.insert("from".into(), bound(from_ms));
-        document.insert("until".into(), bound(until_ms));
-        document.insert("zone".into(), zone.into());
-        document.insert("by".into(), json!(by));
-        document.insert("record_began_at".into(), bound(report.began_at_ms));
-        put_u64(&mut document, "last", report.last);
-        document
-            .insert("lines".into(), report.lines.iter().map(|line| usage::line_json(&by, line)).collect());
-    }
+    let bound = |ms| (ms != 0).then(|| instant(ms));
+    let document = settings.output.is_json().then(|| {
+        document! {
+            from: bound(from_ms), until: bound(until_ms), zone, by, last: report.last,
+            record_began_at: bound(report.began_at_ms),
+            lines: Vec::from_iter(report.lines.iter().map(|line| usage::SumLine::of(&by, line))),
+        }
+    });
     warnings::show(settings, document, &warnings, || as_table(&by, &report.lines))
 }
 

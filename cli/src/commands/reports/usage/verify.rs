@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use holdfast_client::{CallError, v1};
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 use crate::calls;
 use crate::export::failure;
 use crate::failure::{Failure, Outcome};
-use crate::output::{Rows, grouped, put_u64};
+use crate::output::{Rows, document, grouped};
 use crate::settings::Settings;
 use crate::show::one_line;
 
@@ -81,25 +81,15 @@ fn problems((node, check): &Checked) -> Vec<String> {
 
 fn node_document(checked @ (node, check): &Checked) -> Value {
     let problems = problems(checked);
-    let mut object = Map::from_iter([("ok".to_owned(), problems.is_empty().into())]);
-    put_u64(&mut object, "node", *node);
-    object.insert("problems".into(), json!(problems));
-    if let Ok(check) = check {
+    let found = check.as_ref().ok().map(|check| {
         let status = check.status.clone().unwrap_or_default();
-        for (name, value) in [
-            ("first", status.first_kept),
-            ("last", status.last),
-            ("bytes", status.bytes),
-            ("accounts", check.accounts),
-            ("opened", check.opened),
-            ("problems_found", check.problems_found),
-        ] {
-            put_u64(&mut object, name, value);
-        }
         let gaps = status.missing.iter().map(|gap| json!({"first": gap.first, "last": gap.last}));
-        object.insert("missing".into(), gaps.collect());
-    }
-    object.into()
+        document! {
+            first: status.first_kept, last: status.last, bytes: status.bytes, missing: Value::from_iter(gaps),
+            accounts: check.accounts, opened: check.opened, problems_found: check.problems_found,
+        }
+    });
+    document! { ..found, ok: problems.is_empty(), node, problems }.into()
 }
 
 fn table(members: &[Checked]) -> String {
