@@ -1,6 +1,7 @@
 //! Tests of the JSON API.
 
 mod console;
+mod console_types;
 pub mod on_shards;
 pub mod reservations;
 pub mod schemas;
