@@ -56,7 +56,9 @@ impl<'a> Types<'a> {
             }
             ("integer", _) => "number".to_owned(),
             ("array", _) => format!("Array<{}>", self.of(&schema["items"], " ")),
-            ("object", None) => format!("Record<string, {}>", self.of(&schema["additionalProperties"], " ")),
+            ("object", None) => {
+                format!("{{ [name: string]: {} }}", self.of(&schema["additionalProperties"], " "))
+            }
             ("object", Some(members)) => {
                 let required =
                     |name: &str| schema["required"].as_array().is_some_and(|all| all.contains(&name.into()));
