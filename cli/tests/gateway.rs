@@ -74,7 +74,8 @@ fn dev_has_a_gateway_that_degrades_before_it_refuses() {
 
     let paced = ["bench", "--mix", "reserve", "--route", "chat.generate", "--clients", "2", "--rate", "10"];
     let paced = measure(&paced);
-    // In a run of one second, each of the two clients may also send at the very start.
+    // In a run of one second, each of the two clients may also send at the very start. A busy machine
+    // reaches less, so `bench/pace.rs` checks the exact rate on virtual time.
     assert!((f64::MIN_POSITIVE..=12.0).contains(&paced["ops_per_s"].as_f64().unwrap()), "{paced}");
 
     // The same with a valid key, and with an invalid one.

@@ -3,6 +3,7 @@
 use holdfast_config::{Configuration, Layer, env_name, keys, load, values};
 use holdfast_gateway::{CompletionBound, ConfigProblem, Dialect, EnvoyCount, EnvoyUnit, GatewayConfig};
 use holdfast_proto::ledger::plan::Plan;
+use holdfast_tls::authority::{Authority, Validity};
 
 /// The page with the table of all keys.
 const KEYS: &str = include_str!("../../docs/reference/gateway-keys.md");
@@ -75,10 +76,14 @@ fn the_document_tells_every_key_and_its_default() {
 /// The files that the documentation shows are right.
 #[test]
 fn the_examples_of_the_documents_are_read() {
+    let folder = tempfile::tempdir().unwrap();
+    let (authority, _) = Authority::make(folder.path(), "test", Validity::days(1)).unwrap();
     for page in OTHERS.into_iter().chain([MANUAL, KEYS]) {
         let blocks = blocks(page, "toml");
         assert!(!blocks.is_empty());
         for block in blocks {
+            let block =
+                &block.replace("/etc/holdfast/company-ca.pem", authority.certificate().to_str().unwrap());
             assert!(has_only_unset_variables(block), "{block}\n{:?}", load::<GatewayConfig>(block, [], []));
         }
     }
@@ -86,12 +91,10 @@ fn the_examples_of_the_documents_are_read() {
     assert_eq!((plan.limits.len(), plan.tenants.len()), (1, 3));
 }
 
-/// Whether a file is right where the variables with the keys of providers are set, and the files that it names exist.
+/// Whether a file is right where the variables with the keys of providers are set.
 fn has_only_unset_variables(file: &str) -> bool {
     let problems = load::<GatewayConfig>(file, [], []).err().unwrap_or_default();
-    problems
-        .iter()
-        .all(|problem| problem.problem.ends_with("is not set") || problem.problem.contains("No such file"))
+    problems.iter().all(|problem| problem.problem.ends_with("is not set"))
 }
 
 #[test]

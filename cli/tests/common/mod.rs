@@ -116,13 +116,14 @@ impl Dev {
 
     /// Repeats the command until its document passes `is_so`. Panics with `what` after too long.
     pub fn until(&self, what: &str, args: &[&str], is_so: impl Fn(&Value) -> bool) -> Value {
-        let give_up = Instant::now() + TIMEOUT;
+        let began = Instant::now();
         loop {
             let document = self.ask(args).document();
             if is_so(&document) {
                 return document;
             }
-            assert!(Instant::now() < give_up, "gave up waiting until {what}: {document}");
+            assert!(began.elapsed() < TIMEOUT, "gave up waiting until {what}: {document}");
+            node::pause(began);
         }
     }
 

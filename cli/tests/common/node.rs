@@ -232,12 +232,20 @@ impl Drop for Node {
 }
 
 /// Repeats `ask` until it succeeds. Panics with its last error after too long.
+///
+/// An attempt often starts a process. The pauses grow, so that a long wait leaves the CPU to the cluster that it waits for.
 pub fn eventually<T>(what: &str, mut ask: impl FnMut() -> Result<T, String>) -> T {
-    let deadline = Instant::now() + SOON;
+    let began = Instant::now();
     loop {
         match ask() {
             Ok(found) => return found,
-            Err(last) => assert!(Instant::now() < deadline, "{what}: {last}"),
+            Err(last) => assert!(began.elapsed() < SOON, "{what}: {last}"),
         }
+        pause(began);
     }
+}
+
+/// Sleeps between two attempts of a wait, for a quarter of the time that the wait has taken so far.
+pub fn pause(began: Instant) {
+    std::thread::sleep((began.elapsed() / 4).clamp(Duration::from_millis(5), Duration::from_millis(250)));
 }

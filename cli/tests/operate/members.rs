@@ -38,6 +38,8 @@ impl Place {
     }
 
     /// Starts the node with the page's command. Its configuration lists the founding members.
+    ///
+    /// A member counts as silent after four heartbeats, and a command that needs it is then refused. So the heartbeats are long.
     fn serve(&self, command: &str, founders: &[Place]) -> Command {
         let Place { id, client, peer, http, folder, .. } = self;
         let member = |place: &Place| {
@@ -51,7 +53,7 @@ impl Place {
              client = {{ listen = {client:?}, advertise = \"\" }}\n\
              peer = {{ listen = {peer:?}, advertise = \"\" }}\n\
              http = {{ listen = {http:?}, advertise = \"\" }}\n\
-             raft = {{ heartbeat_ms = 100, election_ms_min = 500, election_ms_max = 1000, clock_bound_ms = 500 }}\n",
+             raft = {{ heartbeat_ms = 400, election_ms_min = 2000, election_ms_max = 3000, clock_bound_ms = 500 }}\n",
             members.join(", ")
         );
         let config = folder.join(format!("node-{id}.toml"));
@@ -72,11 +74,11 @@ fn run(member: &Place, command: &str) -> Answer {
     Answer::of(running.output().unwrap())
 }
 
-/// Runs a command of the page that must say this. It is repeated while it changes nothing: on a busy machine, members answer late.
+/// Runs a command of the page that must say this. It is repeated only while the cluster is unavailable.
 fn check(member: &Place, command: &str, says: &str) {
     let answer = eventually(command, || {
         let answer = run(member, command);
-        if [3, 4].contains(&answer.code) { Err(answer.stderr) } else { Ok(answer) }
+        if answer.code == 4 { Err(answer.stderr) } else { Ok(answer) }
     });
     assert_eq!(answer.code, 0, "{command}: {}", answer.stderr);
     assert!(answer.stdout.contains(says), "{command}: {}", answer.stdout);

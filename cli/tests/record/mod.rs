@@ -11,7 +11,7 @@ use holdfast_ledger::command::{self, Report};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::common::node::{Node, SOON, Site, eventually};
+use crate::common::node::{Node, Site, eventually};
 use crate::common::{Answer, program};
 
 const PLAN: &str = "schema: admissionBudget.v1
@@ -81,14 +81,14 @@ fn assert_lines(text: &str, wanted: &[&str]) {
     }
 }
 
-/// Reports one token for each of so many users, all at once.
+/// Reports one token for each of so many users.
 pub fn report_for_users(node: &Node, tenant: &str, users: u32) {
+    /// Few enough that a debug build answers them within one attempt of the client.
+    const AT_ONCE: u32 = 40;
     node.with_client(async |client| {
-        // On a busy machine, so many calls at once take longer than an attempt may.
-        let client = client.with_patience(SOON);
-        for first in (0..users).step_by(200) {
+        for first in (0..users).step_by(AT_ONCE as usize) {
             let mut calls = tokio::task::JoinSet::new();
-            for user in first..users.min(first + 200) {
+            for user in first..users.min(first + AT_ONCE) {
                 let request = command::Request {
                     tenant: tenant.parse().unwrap(),
                     user: Some(format!("u{user}").parse().unwrap()),

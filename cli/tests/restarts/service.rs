@@ -5,7 +5,6 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::time::Duration;
 
 use holdfast_ports::HeldPort;
 use serde_json::Value;
@@ -14,9 +13,9 @@ use crate::common::http::{Reply, send};
 use crate::common::node::{SOON, eventually};
 use crate::common::{Answer, program};
 
-/// As [`eventually`], with pauses.
-pub fn until(what: &str, mut ask: impl FnMut() -> Result<(), String>) {
-    eventually(what, || ask().inspect_err(|_| std::thread::sleep(Duration::from_millis(10))));
+/// As [`eventually`], without a result.
+pub fn until(what: &str, ask: impl FnMut() -> Result<(), String>) {
+    eventually(what, ask);
 }
 
 /// A running program. It is killed when this is dropped.

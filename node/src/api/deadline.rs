@@ -20,7 +20,11 @@ const HEADER: &str = "grpc-timeout";
 /// # Errors
 /// The header's value is not in the format of `grpc-timeout`.
 pub(super) fn of_call(metadata: &MetadataMap, default: Duration) -> Result<Instant, FieldError> {
-    let Some(value) = metadata.get(HEADER) else { return Ok(Instant::now() + default.min(DEADLINE_MAX)) };
+    Ok(Instant::now() + time_of_call(metadata, default)?)
+}
+
+fn time_of_call(metadata: &MetadataMap, default: Duration) -> Result<Duration, FieldError> {
+    let Some(value) = metadata.get(HEADER) else { return Ok(default.min(DEADLINE_MAX)) };
     let text = value.to_str().unwrap_or_default();
     let Some(given) = parse(text) else {
         return Err(FieldError::new(
@@ -30,7 +34,7 @@ pub(super) fn of_call(metadata: &MetadataMap, default: Duration) -> Result<Insta
     };
     let given = given.min(DEADLINE_MAX);
     let head_start = (given / 10).min(DEADLINE_HEAD_START_MAX);
-    Ok(Instant::now() + (given - head_start))
+    Ok(given - head_start)
 }
 
 /// The deadline of one command of a stream: `left_ms` from now, or `default` for 0, but never after the stream's.
@@ -87,17 +91,14 @@ mod tests {
 
     #[test]
     fn our_answer_comes_before_the_librarys() {
-        let now = Instant::now();
-        let at = of_call(&metadata("20m"), Duration::from_secs(5)).unwrap();
-        assert!(
-            at < Instant::now() + Duration::from_millis(20) && at > now + Duration::from_millis(10),
-            "{:?}",
-            at - now
-        );
-        let unset = of_call(&MetadataMap::new(), Duration::from_secs(5)).unwrap();
-        assert!(unset >= now + Duration::from_secs(5));
-        let long = of_call(&metadata("99999999H"), Duration::ZERO).unwrap();
-        assert!(long <= Instant::now() + DEADLINE_MAX);
+        let (default, ms) = (Duration::from_secs(5), Duration::from_millis);
+        assert_eq!(time_of_call(&metadata("20m"), default).unwrap(), ms(18));
+        assert_eq!(time_of_call(&MetadataMap::new(), default).unwrap(), default);
+        let long = time_of_call(&metadata("99999999H"), default).unwrap();
+        assert_eq!(long, DEADLINE_MAX - DEADLINE_HEAD_START_MAX);
+        let (before, at, after) =
+            (Instant::now(), of_call(&metadata("20m"), default).unwrap(), Instant::now());
+        assert!((before..=after).contains(&(at - ms(18))));
     }
 
     #[test]
