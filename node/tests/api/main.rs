@@ -1,4 +1,4 @@
-//! Tests of nodes in this process through their ports: every service call, wrong input, start and stop.
+//! Tests of nodes in this process through their ports: every service call, wrong input, configuration, start and stop.
 #![allow(clippy::unwrap_used)]
 
 mod access;
@@ -7,6 +7,8 @@ mod bad_operations;
 mod calls;
 mod client;
 mod cluster;
+mod config;
+mod http;
 mod labels;
 mod lifecycle;
 mod limits;

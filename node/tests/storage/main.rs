@@ -3,6 +3,7 @@
 
 mod acknowledgements;
 mod disk;
+mod golden;
 mod history;
 mod identity;
 mod log_basic;

@@ -1,10 +1,9 @@
 //! The configuration file: its defaults, its layers, and what is said of a wrong one.
-#![allow(clippy::unwrap_used)]
 
 use holdfast_node::config::{Layer, NodeConfig, env_name, keys, load};
 
-const SAMPLE: &str = include_str!("../../scripts/holdfast.toml");
-const DOCUMENT: &str = include_str!("../../docs/reference/configuration.md");
+const SAMPLE: &str = include_str!("../../../scripts/holdfast.toml");
+const DOCUMENT: &str = include_str!("../../../docs/reference/configuration.md");
 
 fn problems(file: &str) -> Vec<String> {
     problems_of(file, &[], [])

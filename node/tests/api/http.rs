@@ -1,5 +1,4 @@
 //! The HTTP port alone: probes, metrics, the status page, and refused requests.
-#![allow(clippy::unwrap_used)]
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -79,7 +78,7 @@ async fn probes_metrics_and_the_page() {
 
 #[test]
 fn the_document_tells_every_metric_and_its_type() {
-    const DOCUMENT: &str = include_str!("../../docs/reference/metrics.md");
+    const DOCUMENT: &str = include_str!("../../../docs/reference/metrics.md");
     let metrics = Metrics::new();
     metrics.count_failure(holdfast_proto::ErrorReason::Invalid);
     metrics.count_rejection(&rejection());

@@ -1,6 +1,5 @@
 //! Golden bytes of stored files. Every later version must read them. If a test fails here, the stored format has changed:
 //! raise the format's version, and keep reading the old one. docs/internals/format.md describes these bytes.
-#![allow(clippy::unwrap_used)]
 
 use std::sync::Arc;
 
@@ -41,12 +40,12 @@ fn entry(kind: EntryKind, term: u64, index: u64, payload: &'static [u8]) -> LogE
     LogEntry { position: position(term, index), kind, payload: Bytes::from_static(payload) }
 }
 
-const FIRST_SEGMENT: &str = include_str!("golden/log-1.hex");
-const SECOND_SEGMENT: &str = include_str!("golden/log-2.hex");
-const SNAPSHOT: &str = include_str!("golden/snapshot.hex");
-const IDENTITY: &str = include_str!("golden/identity.txt");
-const WITNESS: &str = include_str!("golden/witness.txt");
-const BACKUP: &str = include_str!("golden/backup.hex");
+const FIRST_SEGMENT: &str = include_str!("../golden/log-1.hex");
+const SECOND_SEGMENT: &str = include_str!("../golden/log-2.hex");
+const SNAPSHOT: &str = include_str!("../golden/snapshot.hex");
+const IDENTITY: &str = include_str!("../golden/identity.txt");
+const WITNESS: &str = include_str!("../golden/witness.txt");
+const BACKUP: &str = include_str!("../golden/backup.hex");
 
 fn log_config() -> LogConfig {
     LogConfig { group: 7, segment_bytes: 500, ..LogConfig::default() }
