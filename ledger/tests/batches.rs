@@ -1,5 +1,4 @@
 //! Field case 20: the result of requests does not depend on how many of them share a log entry.
-#![allow(clippy::unwrap_used)]
 
 use std::sync::Arc;
 

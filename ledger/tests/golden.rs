@@ -2,18 +2,14 @@
 //! the expected answer and the accounts that the command changes. After each command the test audits the book. A second
 //! replica, which is restored from a snapshot after each command, must give the same answers.
 //!
-//! `UPDATE_GOLDEN=1 cargo test -p holdfast-ledger --test golden` writes the current answers into the scripts. Review the
+//! `UPDATE_GOLDEN=1 cargo test -p holdfast-ledger --test ledger golden` writes the current answers into the scripts. Review the
 //! difference before you commit it.
-
-#![allow(clippy::unwrap_used)]
-
-mod golden_runner;
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::PathBuf;
 
-use golden_runner::run::{Run, Transition};
+use crate::golden_runner::run::{Run, Transition};
 
 fn scripts() -> Vec<PathBuf> {
     let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/golden");

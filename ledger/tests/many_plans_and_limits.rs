@@ -1,5 +1,4 @@
 //! What a subject gets depends neither on how many plans were published while it was idle, nor on how many limits it meets.
-#![allow(clippy::unwrap_used)]
 
 use std::sync::Arc;
 

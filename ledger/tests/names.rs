@@ -1,5 +1,4 @@
 //! Every legal name can be written as text and read again. proto/tests/round_trip.rs tests messages, log entries and snapshots.
-#![allow(clippy::unwrap_used)]
 
 use std::str::FromStr;
 

@@ -1,5 +1,4 @@
 //! A new cluster that begins with the book of a backup repeats and continues nothing of the old one.
-#![allow(clippy::unwrap_used)]
 
 use std::sync::Arc;
 

@@ -1,5 +1,4 @@
 //! The plan format: what documents mean, and the message for each error.
-#![allow(clippy::unwrap_used)]
 
 use std::sync::Arc;
 

@@ -1,7 +1,6 @@
 //! Reading any document gives a plan or problems with lines, never a panic.
 //!
 //! `HOLDFAST_FUZZ_DOCUMENTS=N` reads N documents. A failure prints the seed of its document.
-#![allow(clippy::unwrap_used)]
 
 use holdfast_ledger::Plan;
 use holdfast_ledger::plan::TenantRecord;

@@ -1,5 +1,4 @@
 //! Labels in the plan format: the message for each error.
-#![allow(clippy::unwrap_used)]
 
 use holdfast_ledger::Plan;
 

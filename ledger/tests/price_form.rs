@@ -1,5 +1,4 @@
 //! Quantities, factors and tables of a price, and lists of allowed models.
-#![allow(clippy::unwrap_used)]
 
 use holdfast_ledger::Labels;
 use holdfast_ledger::plan::{Metered, Plan, Price, TokenClasses};

@@ -1,5 +1,4 @@
 //! The rows of requests that ran without the ledger, and the beginning of the record.
-#![allow(clippy::unwrap_used)]
 
 use std::sync::Arc;
 
