@@ -1,8 +1,8 @@
-//! Dependencies between the crates point one way.
+//! Dependencies between the crates point one way, and no manifest hides a test.
 
 use toml::Table;
 
-use crate::root;
+use crate::{root, sources};
 
 /// Each folder with the crates that its library or program may use, without `holdfast-`. A crate uses only crates above it.
 const ARROWS: &[(&str, &[&str])] = &[
@@ -46,5 +46,34 @@ fn every_library_has_a_row() {
     let dependencies = workspace["workspace"]["dependencies"].as_table().unwrap().values();
     for folder in dependencies.filter_map(|dependency| dependency.get("path")?.as_str()) {
         assert!(ARROWS.iter().any(|(known, _)| *known == folder), "{folder} needs a row in {}", file!());
+    }
+}
+
+/// `test = false` and `doctest = false` save the build of an empty program. A test that is added there later would never run.
+#[test]
+fn a_target_whose_tests_are_not_built_has_none() {
+    for (folder, _) in ARROWS {
+        let manifest = manifest(folder);
+        let programs = manifest.get("bin").and_then(toml::Value::as_array).into_iter().flatten();
+        let programs = programs.map(|program| (program, program["path"].as_str().unwrap()));
+        for (target, place) in programs.chain(manifest.get("lib").map(|library| (library, "src"))) {
+            for (key, marks) in [("test", ["#[test]", "#[tokio::test"]), ("doctest", ["/// ```", "//! ```"])]
+            {
+                if target.get(key).and_then(toml::Value::as_bool) != Some(false) {
+                    continue;
+                }
+                for file in sources(&format!("{folder}/{place}")) {
+                    let text = std::fs::read_to_string(root().join(&file)).unwrap();
+                    let count = |mark: &str| text.matches(mark).count();
+                    // A block of plain text has two marks, and is no test.
+                    let plain = if key == "doctest" { 2 * count("```text") } else { 0 };
+                    let found = marks.map(count).iter().sum::<usize>();
+                    assert!(
+                        found <= plain,
+                        "{file} has a test: remove `{key} = false` from {folder}/Cargo.toml"
+                    );
+                }
+            }
+        }
     }
 }
