@@ -55,6 +55,8 @@ async fn any_member_gives_a_backup_and_every_flipped_bit_is_found() {
         assert!(contents.head.members.len() == 3 && contents.head.members.iter().all(|member| member.voter));
         whole = bytes;
     }
+    // Its heartbeats would take more CPU time than the rest of this test.
+    drop((ledger, cluster));
 
     for at in 0..whole.len() {
         let mut damaged = whole.clone();
