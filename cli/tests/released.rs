@@ -1,8 +1,11 @@
 //! Compatibility with earlier releases: their data, programs written for them, and their commands, flags and routes still work.
 //! `scripts/record-data` records the data of a release.
 
+mod company;
 #[path = "released/0.2.0/paths.rs"]
 mod paths_of_0_2_0;
+#[path = "released/0.3.0/paths.rs"]
+mod paths_of_0_3_0;
 mod surface;
 
 use std::path::{Path, PathBuf};
@@ -16,7 +19,7 @@ use tempfile::TempDir;
 use tonic::Streaming;
 
 use crate::common;
-use crate::common::node::{Site, eventually};
+use crate::common::node::{Node, Site, eventually};
 use crate::common::{Answer, Dev};
 
 /// The release that had no backups, no shards and no file `witness`, and whose gateways did not send their names.
@@ -28,14 +31,19 @@ fn releases() -> impl Iterator<Item = &'static str> {
     rows.filter_map(|row| row.split_whitespace().next())
 }
 
+/// The releases whose data `scripts/record-data` has recorded. [`company`] has that of 0.3.0.
+fn scripted_releases() -> impl Iterator<Item = &'static str> {
+    releases().filter(|release| *release != "0.3.0")
+}
+
 fn recorded(release: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released").join(release)
 }
 
 /// A new folder with the data of a release.
-fn unpacked(release: &str) -> TempDir {
+fn unpacked(release: &str, archive: &str) -> TempDir {
     let folder = tempfile::tempdir().unwrap();
-    let archive = recorded(release).join("data.tar.gz");
+    let archive = recorded(release).join(archive);
     let status = Command::new("tar").arg("-xzf").arg(archive).arg("-C").arg(folder.path()).status().unwrap();
     assert!(status.success(), "{release}");
     folder
@@ -99,6 +107,30 @@ fn has_the_recorded_ledger(release: &str, folder: &Path, ask: impl Fn(&[&str]) -
     assert_eq!(ask(&["upgrade", "status"]).document()["rules_version"], rules_version, "{release}");
 }
 
+fn run(args: &[&str]) -> Answer {
+    Answer::of(common::program().arg("--json").args(args).output().unwrap())
+}
+
+/// The only node of a new cluster that begins with a backup, and its ports.
+fn restored(folder: &Path, backup: &str) -> (Node, [(&'static str, HeldPort); 3]) {
+    let new = folder.join("new");
+    std::fs::create_dir(&new).unwrap();
+    let site = Site::new(&new, "");
+    let config = new.join("node.toml").display().to_string();
+    // A restored node needs fixed ports.
+    let ports = ["client", "peer", "http"].map(|name| (name, HeldPort::any().unwrap()));
+    let keys = ports.each_ref().map(|(name, port)| format!("--set={name}.listen={}", port.address()));
+    let keys = keys.each_ref().map(String::as_str);
+    let restored = run(&[&["snapshot", "restore", backup, "--config", &config], &keys[..]].concat());
+    assert_eq!(restored.document()["cluster_id"], "test");
+    let node = site.start(&keys);
+    eventually("the restored node leads", || match node.ask(&["quota", "acme"]) {
+        answer if answer.code == 0 => Ok(()),
+        answer => Err(answer.stderr),
+    });
+    (node, ports)
+}
+
 /// Raises the rules version of the first release, whose rules and gateways both stand in the way of something.
 fn finish_the_upgrade_from_the_first_release(dev: &Dev, folder: &Path) {
     // Case 208: these rules would publish the plan, and then refuse each of its requests.
@@ -135,8 +167,8 @@ fn the_version_is_above_that_of_every_release() {
 
 #[test]
 fn the_data_of_every_release_opens_whole() {
-    for release in releases() {
-        let folder = unpacked(release);
+    for release in scripted_releases() {
+        let folder = unpacked(release, "data.tar.gz");
         let data = folder.path().join("data");
         // A node that cannot read its file `witness` only logs this. Node 3 shows that this test would notice.
         if release != FIRST {
@@ -188,11 +220,10 @@ fn the_data_of_every_release_opens_whole() {
 #[test]
 fn the_backup_of_every_release_begins_a_new_cluster() {
     // Each release's own backup, and one from the directory of a stopped member.
-    let own = releases().filter(|release| *release != FIRST).map(|release| (release, true));
-    for (release, is_own) in own.chain(releases().map(|release| (release, false))) {
-        let folder = unpacked(release);
+    let own = scripted_releases().filter(|release| *release != FIRST).map(|release| (release, true));
+    for (release, is_own) in own.chain(scripted_releases().map(|release| (release, false))) {
+        let folder = unpacked(release, "data.tar.gz");
         let backup = folder.path().join("ledger.backup").display().to_string();
-        let run = |args: &[&str]| Answer::of(common::program().arg("--json").args(args).output().unwrap());
         if is_own {
             let found = run(&["snapshot", "status", &backup]).document();
             let mut earlier = expected(folder.path(), "backup");
@@ -204,21 +235,7 @@ fn the_backup_of_every_release_begins_a_new_cluster() {
             run(&["snapshot", "save", &backup, "--data-dir", &member]).document();
         }
 
-        let new = folder.path().join("new");
-        std::fs::create_dir(&new).unwrap();
-        let site = Site::new(&new, "");
-        let config = new.join("node.toml").display().to_string();
-        // A restored node needs fixed ports.
-        let ports = ["client", "peer", "http"].map(|name| (name, HeldPort::any().unwrap()));
-        let keys = ports.each_ref().map(|(name, port)| format!("--set={name}.listen={}", port.address()));
-        let keys = keys.each_ref().map(String::as_str);
-        let restored = run(&[&["snapshot", "restore", &backup, "--config", &config], &keys[..]].concat());
-        assert_eq!(restored.document()["cluster_id"], "test");
-        let node = site.start(&keys);
-        eventually("the restored node leads", || match node.ask(&["quota", "acme"]) {
-            answer if answer.code == 0 => Ok(()),
-            answer => Err(answer.stderr),
-        });
+        let (node, _ports) = restored(folder.path(), &backup);
         has_the_recorded_ledger(release, folder.path(), |args| node.ask(args));
     }
 }
