@@ -12,6 +12,7 @@ import ssl
 import subprocess
 
 import kubernetes_validate
+import test_upgrade
 import yaml
 from place import scratch, wait_for
 from pods import CHART, NODE, PROGRAM, Release, merged, render
@@ -37,6 +38,7 @@ def run(made):
     chart = yaml.safe_load(pathlib.Path(CHART, "Chart.yaml").read_text())
     assert chart["version"] == chart["appVersion"] == released, f"Chart.yaml must have the version {released}"
     check_values()
+    test_upgrade.run()
     with scratch() as place:
         try:
             play(made, place)

@@ -58,3 +58,21 @@ capabilities: { drop: [ALL] }
 {{- $line := regexFind (printf `(?m)^[^#\n]*\b%s["']?\s*=\s*\+?[0-9_]+` .key) .root.Values.gateway.config }}
 {{- regexFind "[0-9_]+$" $line | replace "_" "" | default .default }}
 {{- end }}
+
+{{/* "Deployment" while the gateways' Deployment of chart 0.2.0 must stay, else empty. Helm deletes an object that a chart no longer has
+at once, before it waits for new ones. So the Deployment stays until an upgrade finds all pods of the StatefulSet available. */}}
+{{- define "holdfast.kept-deployment" -}}
+{{- $keep := .Values.gateway.keepDeployment }}
+{{- if kindIs "bool" $keep }}
+{{- if $keep }}Deployment{{ end }}
+{{- else if and $keep (ne (toString $keep) "auto") }}
+{{- fail "gateway.keepDeployment must be auto, true or false" }}
+{{- else if .Release.IsUpgrade }}
+{{- $name := printf "%s-gateway" (include "holdfast.name" .) }}
+{{- $old := lookup "apps/v1" "Deployment" .Release.Namespace $name }}
+{{- if eq (dig "metadata" "annotations" "meta.helm.sh/release-name" "" $old) .Release.Name }}
+{{- $available := lookup "apps/v1" "StatefulSet" .Release.Namespace $name | dig "status" "availableReplicas" 0 }}
+{{- if lt (int $available) (int .Values.gateway.replicas) }}Deployment{{ end }}
+{{- end }}
+{{- end }}
+{{- end }}

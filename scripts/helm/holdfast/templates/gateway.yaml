@@ -4,17 +4,26 @@
 {{- $pods := dict "root" . "component" "gateway" "values" .Values.gateway }}
 {{- $notReady := include "holdfast.gateway-ms" (dict "root" . "key" "not_ready_ms" "default" 5000) }}
 {{- $drain := include "holdfast.gateway-ms" (dict "root" . "key" "drain_ms" "default" 30000) }}
-# A gateway keeps its name and its journal when its pod is replaced, so it ends what it began, such as background responses.
+{{- range $kind := compact (list "StatefulSet" (include "holdfast.kept-deployment" .)) }}
+{{- with $ }}
+---
 apiVersion: apps/v1
-kind: StatefulSet
+kind: {{ $kind }}
 metadata:
   name: {{ $name }}
   labels: {{- include "holdfast.labels" . | nindent 4 }}
 spec:
-  serviceName: {{ $name }}
   replicas: {{ .Values.gateway.replicas }}
+  {{- if eq $kind "StatefulSet" }}
+  # A gateway keeps its name and its journal when its pod is replaced, so it ends what it began, such as background responses.
+  serviceName: {{ $name }}
+  volumeClaimTemplates: {{- include "holdfast.claim" (.Values.gateway.storage | default (dict "size" "1Gi")) | nindent 4 }}
   # Updates still take one pod after the other.
   podManagementPolicy: Parallel
+  {{- else }}
+  strategy:
+    rollingUpdate: { maxUnavailable: 0, maxSurge: 1 }
+  {{- end }}
   minReadySeconds: 5
   selector:
     matchLabels: {{- include "holdfast.selector" $pods | nindent 6 }}
@@ -80,6 +89,9 @@ spec:
             - { name: certificate, mountPath: /etc/holdfast/certificate, readOnly: true }
             {{- end }}
       volumes:
+        {{- if eq $kind "Deployment" }}
+        - { name: data, emptyDir: {} }
+        {{- end }}
         - name: config
           configMap: { name: {{ $name }} }
         {{- if .Values.tls.secret }}
@@ -99,7 +111,8 @@ spec:
         - name: certificate
           secret: { secretName: {{ .Values.gateway.certificate }}, defaultMode: 0440 }
         {{- end }}
-  volumeClaimTemplates: {{- include "holdfast.claim" (.Values.gateway.storage | default (dict "size" "1Gi")) | nindent 4 }}
+{{- end }}
+{{- end }}
 ---
 apiVersion: v1
 kind: ConfigMap

@@ -1,0 +1,112 @@
+"""As much of the API of Kubernetes as Helm needs, on loopback. It counts ready pods and runs none."""
+
+import http.server
+import json
+import re
+import threading
+
+import yaml
+
+KINDS = {
+    "v1": {"configmaps": "ConfigMap", "services": "Service"},
+    "apps/v1": {"deployments": "Deployment", "statefulsets": "StatefulSet"},
+    "policy/v1": {"poddisruptionbudgets": "PodDisruptionBudget"},
+}
+# The fields of `spec` that an update must not change.
+FIXED = {"Deployment": ["selector"], "StatefulSet": ["selector", "serviceName", "podManagementPolicy", "volumeClaimTemplates"]}
+OBJECT = re.compile(r"/apis?/(.*)/namespaces/default/(\w+)/([\w.-]+)")
+
+
+def prefix(version):
+    return f"apis/{version}" if "/" in version else f"api/{version}"
+
+
+def discovery():
+    """What the server says about itself, by path."""
+    groups = [(name.split("/")[0], {"groupVersion": name, "version": "v1"}) for name in KINDS if "/" in name]
+    said = {
+        "/version": {"major": "1", "minor": "33", "gitVersion": "v1.33.0"},
+        "/api": {"kind": "APIVersions", "versions": ["v1"]},
+        "/apis": {"kind": "APIGroupList", "groups": [{"name": name, "versions": [v1], "preferredVersion": v1} for name, v1 in groups]},
+        "/openapi/v3": {"paths": {prefix(version): {"serverRelativeURL": f"/openapi/v3/{prefix(version)}"} for version in KINDS}},
+    }
+    for version, kinds in KINDS.items():
+        resources = [{"name": name, "kind": kind, "namespaced": True, "verbs": ["get", "patch", "delete"]} for name, kind in kinds.items()]
+        said[f"/{prefix(version)}"] = {"kind": "APIResourceList", "groupVersion": version, "resources": resources}
+        # With this parameter, Helm leaves the validation of fields to the server.
+        patch = {"parameters": [{"name": "fieldValidation", "in": "query"}]}
+        of = {"group": version.rpartition("/")[0], "version": "v1"}
+        paths = {f"/{name}": {"patch": patch | {"x-kubernetes-group-version-kind": of | {"kind": kind}}} for name, kind in kinds.items()}
+        said[f"/openapi/v3/{prefix(version)}"] = {"openapi": "3.0.0", "paths": paths}
+    return said
+
+
+class Cluster(http.server.HTTPServer):
+    """New pods become ready only with `settle`. `serving_min` is the lowest number of ready gateways behind their service."""
+
+    def __init__(self):
+        super().__init__(("127.0.0.1", 0), Handler)
+        self.objects, self.serving_min = {}, 0
+        self.kubeconfig = json.dumps({
+            "clusters": [{"name": "test", "cluster": {"server": f"http://127.0.0.1:{self.server_port}"}}],
+            "contexts": [{"name": "test", "context": {"cluster": "test", "namespace": "default"}}],
+            "current-context": "test",
+        })
+        threading.Thread(target=self.serve_forever, args=[0.05]).start()
+
+    def __exit__(self, *_):
+        self.shutdown()
+        self.server_close()
+
+    def settle(self):
+        for (kind, _), document in self.objects.items():
+            if kind in FIXED:
+                document["status"] = {"availableReplicas": document["spec"]["replicas"]}
+
+    def serving(self, service):
+        if ("Service", service) not in self.objects:
+            return 0
+        selector = self.objects["Service", service]["spec"]["selector"].items()
+        owners = (document for (kind, _), document in self.objects.items() if kind in FIXED)
+        chosen = (owner for owner in owners if selector <= owner["spec"]["template"]["metadata"]["labels"].items())
+        return sum(owner["status"].get("availableReplicas", 0) for owner in chosen)
+
+    def apply(self, key, new):
+        """Stores an object, unless it changes a fixed field. An update of pods stops as many as it may, and waits."""
+        kind, old = key[0], self.objects.get(key)
+        new["status"] = dict(old["status"]) if old else {}
+        if old and kind in FIXED:
+            if any(old["spec"].get(field) != new["spec"].get(field) for field in FIXED[kind]):
+                return False
+            if old["spec"]["template"] != new["spec"]["template"]:
+                stopped = new["spec"]["strategy"]["rollingUpdate"]["maxUnavailable"] if kind == "Deployment" else 1
+                new["status"]["availableReplicas"] = min(old["status"].get("availableReplicas", 0), new["spec"]["replicas"] - stopped)
+        self.objects[key] = new
+        return True
+
+
+class Handler(http.server.BaseHTTPRequestHandler):
+    def answer(self):
+        cluster, path = self.server, self.path.partition("?")[0]
+        body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        status, found = 404, discovery().get(path)
+        if named := OBJECT.fullmatch(path):
+            key = KINDS[named[1]][named[2]], named[3]
+            if self.command == "DELETE":
+                found = cluster.objects.pop(key, None)
+            elif self.command == "GET" or cluster.apply(key, yaml.safe_load(body)):
+                found = cluster.objects.get(key)
+            else:
+                status = 422
+            cluster.serving_min = min(cluster.serving_min, cluster.serving("holdfast-gateway"))
+        reason = "NotFound" if status == 404 else "Invalid"
+        failure = {"kind": "Status", "apiVersion": "v1", "status": "Failure", "code": status, "reason": reason, "message": f"{reason}: {path}"}
+        self.send_response(200 if found else status)
+        self.send_header("Content-Type", "application/json")
+        self.end_headers()
+        self.wfile.write(json.dumps(found or failure).encode())
+
+    do_GET = do_PATCH = do_DELETE = answer
+
+    def log_message(self, *_):
+        pass
