@@ -6,6 +6,7 @@ mod fast;
 mod golden_bytes;
 mod golden_records;
 mod hot_commands;
+mod long_log;
 mod released;
 mod round_trip;
 mod support;

@@ -7,25 +7,30 @@ use holdfast_ledger::command::{
     Command, Correct, EntryHeader, Freeze, PublishPlan, Release, Renew, ReportUnknown, Request, Reserve,
     ResolveUnknown, RollBack, SetTenant, SetWebhook, Settle, Start, Unfreeze,
 };
+#[cfg(not(before_0_2_0))]
 use holdfast_ledger::credential::SecretHash;
-use holdfast_ledger::ids::{ActorName, GatewayName, OperationId};
+use holdfast_ledger::ids::{ActorName, OperationId};
 use holdfast_ledger::plan::{Level, Plan, TenantRecord};
 use holdfast_ledger::record::{FreezeScope, Lane, LineageKey};
-use holdfast_ledger::rules::TEXT_NAMES;
+#[cfg(not(before_0_2_0))]
 use holdfast_ledger::shard::{
     CloseShard, IssueShard, RegisterGateway, SetShardKey, ShardCloser, ShardHolder, ShardKeyId, ShardSubject,
 };
-use holdfast_ledger::{
-    Adjust, Adjustment, AdjustmentId, Amounts, Answer, Book, ReservationId, ShardId, Unit,
-};
+use holdfast_ledger::{Adjust, Adjustment, AdjustmentId, Amounts, Answer, Book, ReservationId, Unit};
+#[cfg(not(before_0_2_0))]
+use holdfast_ledger::{ShardId, ids::GatewayName};
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
-use crate::epochs::{BEGIN_MS, bounds_until};
-use crate::plans::{LIMITS, Scale, VARIANTS, document, record};
-use crate::sum::Sum;
+use super::epochs::{BEGIN_MS, bounds_until};
+use super::plans::{LIMITS, Scale, VARIANTS, document, record};
+use super::sum::Sum;
 
 const TENANTS: u64 = 30;
+
+/// The rules versions that brought emergency shards and reports.
+const SHARDS: u32 = 3;
+const REPORTS: u32 = 10;
 
 /// Limits that refuse nobody.
 const WIDE: &str = "
@@ -55,16 +60,13 @@ pub struct Log {
     made: u128,
     reservations: Vec<ReservationId>,
     adjustments: Vec<AdjustmentId>,
+    #[cfg(not(before_0_2_0))]
     shards: Vec<ShardId>,
     /// What the reservations do next.
     later: VecDeque<Command>,
 }
 
 impl Log {
-    pub fn new(seed: u64) -> Log {
-        Log::under(TEXT_NAMES, seed, 300)
-    }
-
     pub fn under(rules_version: u32, seed: u64, restart_after: u32) -> Log {
         let mut random = ChaCha8Rng::seed_from_u64(seed);
         let shape = random.random_range(0..1 << 40);
@@ -79,13 +81,18 @@ impl Log {
             made: 0,
             reservations: Vec::new(),
             adjustments: Vec::new(),
+            #[cfg(not(before_0_2_0))]
             shards: Vec::new(),
             later: VecDeque::new(),
         };
-        let key = SetShardKey { id: ShardKeyId([1; 8]), public: Some([1; 32]), actor: actor() };
-        let register = RegisterGateway { name: gateway(), boot: SecretHash([1; 32]), before: 0 };
-        let publish = log.publish(0, true);
-        log.apply(vec![publish, Command::SetShardKey(key), Command::RegisterGateway(register)]);
+        let mut first = vec![log.publish(0, true)];
+        #[cfg(not(before_0_2_0))]
+        if rules_version >= SHARDS {
+            let key = SetShardKey { id: ShardKeyId([1; 8]), public: Some([1; 32]), actor: actor() };
+            let register = RegisterGateway { name: gateway(), boot: SecretHash([1; 32]), before: 0 };
+            first.extend([Command::SetShardKey(key), Command::RegisterGateway(register)]);
+        }
+        log.apply(first);
         log
     }
 
@@ -162,11 +169,19 @@ impl Log {
             epoch_bounds.extend(wanted.map(|calendar| bounds_until(&calendar, None, now_ms)));
         }
         let index = self.book.applied().0 + 1;
-        let rules_version = (index == 1).then_some(self.rules_version);
-        let header = EntryHeader { index, term: 1, stamp_ms: now_ms, epoch_bounds, rules_version };
+        let header = EntryHeader {
+            index,
+            term: 1,
+            stamp_ms: now_ms,
+            epoch_bounds,
+            #[cfg(not(before_0_2_0))]
+            rules_version: (index == 1).then_some(self.rules_version),
+        };
         let answers = self.book.apply_entry(&header, &commands);
         answers.iter().for_each(|answer| self.sum.add_answer(answer));
         self.book.drain_effects().iter().for_each(|effect| self.sum.add_effect(effect));
+        #[cfg(not(before_0_3_0))]
+        self.sum.add_rows(&self.book);
         self.sum.add_digest(&self.book);
         answers
     }
@@ -187,7 +202,8 @@ impl Log {
         let window = format!("id_window: {}ms", self.random.random_range(20_000..60_000));
         let text = text.replace("id_window: 60s", &window).replace("id_window: 20s", &window);
         let shards = "on_unavailable: shard, emergency: { ttl: 30s, per_gateway_max: { tokens: 90 }, total_max: { tokens: 99 } }, usage_deadline: 6s,";
-        let text = text.replace("usage_deadline: 6s,", shards);
+        let text =
+            if self.rules_version >= SHARDS { text.replace("usage_deadline: 6s,", shards) } else { text };
         publish_text(text, force)
     }
 
@@ -276,6 +292,8 @@ impl Log {
         let operation: OperationId = "op".parse().unwrap();
         let id = self.reservation();
         match self.random.random_range(0..100) {
+            #[cfg(not(before_0_3_0))]
+            0..8 if self.rules_version >= REPORTS => self.report_or_verdict(id),
             0..55 => {
                 let tenant = self.random.random_range(0..TENANTS);
                 let user = self.random.random_ratio(3, 4).then(|| self.random.random_range(0..9));
@@ -300,6 +318,28 @@ impl Log {
         }
     }
 
+    /// A new report, or a verdict on the usage of an earlier id.
+    #[cfg(not(before_0_3_0))]
+    fn report_or_verdict(&mut self, id: ReservationId) -> Command {
+        use holdfast_ledger::command::Report;
+        use holdfast_ledger::dispute::{ResolveDispute, Verdict};
+
+        if self.random.random_ratio(1, 3) {
+            let verdict = Verdict::Void;
+            return Command::ResolveDispute(ResolveDispute {
+                id,
+                verdict,
+                actor: actor(),
+                reason: "test".to_owned(),
+            });
+        }
+        let (tenant, user) = (self.random.random_range(0..TENANTS), self.random.random_range(0..9));
+        let Command::Reserve(Reserve { id, request, key, .. }) = self.reserve(tenant, Some(user)) else {
+            unreachable!()
+        };
+        Command::Report(Box::new(Report { id, request: Request { minimum: Amounts::NONE, ..request }, key }))
+    }
+
     fn of_operator(&mut self) -> Option<Command> {
         let tenant = self.random.random_range(0..TENANTS);
         let scope = FreezeScope::of_route(format!("t{tenant}").parse().unwrap(), None, "r0".parse().unwrap());
@@ -320,8 +360,10 @@ impl Log {
             45..50 => Command::Freeze(Freeze { scope, actor: actor(), reason: "test".to_owned() }),
             50..58 => Command::Unfreeze(Unfreeze { scope, actor: actor(), reason: "test".to_owned() }),
             58..75 => self.adjust(tenant)?,
-            75..90 => self.issue_shard(tenant),
-            90..98 => self.close_shard()?,
+            #[cfg(not(before_0_2_0))]
+            75..90 if self.rules_version >= SHARDS => self.issue_shard(tenant),
+            #[cfg(not(before_0_2_0))]
+            90..98 if self.rules_version >= SHARDS => self.close_shard()?,
             _ => {
                 let tenant = format!("t{tenant}").parse().unwrap();
                 Command::SetWebhook(SetWebhook { tenant, webhook: None, actor: actor() })
@@ -368,6 +410,7 @@ impl Log {
         })))
     }
 
+    #[cfg(not(before_0_2_0))]
     fn issue_shard(&mut self, tenant: u64) -> Command {
         let lent = self.random.random_ratio(3, 4);
         let holder = match lent {
@@ -392,6 +435,7 @@ impl Log {
         }))
     }
 
+    #[cfg(not(before_0_2_0))]
     fn close_shard(&mut self) -> Option<Command> {
         let reach = self.shards.len().min(4);
         let place = self.random.random_range(0..reach.max(1));
@@ -421,6 +465,7 @@ fn actor() -> ActorName {
     "tester".parse().unwrap()
 }
 
+#[cfg(not(before_0_2_0))]
 fn gateway() -> GatewayName {
     "g1".parse().unwrap()
 }

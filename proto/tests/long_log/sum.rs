@@ -1,0 +1,114 @@
+//! Sums over everything that a member gives out, in the bytes that it stores or sends: answers, effects, digests, snapshots and
+//! rows of the usage record. A field that an earlier release does not know has no bytes while it is empty.
+
+use holdfast_ledger::adjust::AdjustmentRow;
+use holdfast_ledger::{Answer, Book, Effect, Record, Refusal};
+use holdfast_proto::records::encode_record;
+use holdfast_proto::{Failure, v1};
+use prost::Message;
+use xxhash_rust::xxh3::xxh3_128;
+
+/// A running hash.
+#[derive(Clone, Copy, Default)]
+pub struct Sum(u128);
+
+impl Sum {
+    fn add(&mut self, bytes: &[u8]) {
+        self.0 = xxh3_128(&[&self.0.to_le_bytes(), bytes].concat());
+    }
+
+    /// An answer that consists of a few numbers.
+    fn add_numbers(&mut self, kind: &str, numbers: &[u128]) {
+        self.add(kind.as_bytes());
+        numbers.iter().for_each(|number| self.add(&number.to_le_bytes()));
+    }
+
+    fn add_record(&mut self, record: &Record) {
+        let mut bytes = Vec::new();
+        encode_record(record, &mut bytes);
+        self.add(&bytes);
+    }
+
+    /// The facts of a refusal, without its sentences, which a release may improve.
+    fn add_refusal(&mut self, refusal: &Refusal) {
+        let mut failure = Failure::from(refusal);
+        failure.message.clear();
+        failure.facts.violations.iter_mut().for_each(|violation| violation.problem.clear());
+        // A map has no fixed order in a message.
+        for (key, value) in std::mem::take(&mut failure.facts.metadata) {
+            // 0.3.0 gave this ceiling a name for people.
+            let value = if value == "BOOSTS_PER_LINEAGE_MAX" { "boosts" } else { &value };
+            self.add(format!("{key}={value}").as_bytes());
+        }
+        self.add(&v1::Failure::from(failure).encode_to_vec());
+        if let Refusal::Destructive { losses } = refusal {
+            for loss in losses {
+                let kind = format!("{} {:?}", loss.unit, loss.change);
+                self.add_numbers(&kind, &[loss.reservations.into(), loss.held, loss.debt]);
+            }
+        }
+    }
+
+    pub fn add_answer(&mut self, answer: &Answer) {
+        match answer.clone() {
+            Answer::Reservation(receipt) => self.add(&v1::Receipt::from(&*receipt).encode_to_vec()),
+            Answer::Refused(refusal) => self.add_refusal(&refusal),
+            Answer::Adjusted(receipt) => {
+                self.add_record(&Record::Adjustment(AdjustmentRow { receipt, forget_at_ms: 0 }));
+            }
+            Answer::Tombstone { id } => self.add_numbers("tombstone", &[id.0]),
+            Answer::Published { generation, changed } => {
+                self.add_numbers("published", &[generation.into(), changed.into()]);
+            }
+            Answer::Frozen { changed } => self.add_numbers("frozen", &[changed.into()]),
+            Answer::Unfrozen { changed } => self.add_numbers("unfrozen", &[changed.into()]),
+            Answer::Webhook { changed } => self.add_numbers("webhook", &[changed.into()]),
+            Answer::Ticked { expired, unknown, forgotten, more } => {
+                self.add_numbers("ticked", &[expired.into(), unknown.into(), forgotten.into(), more.into()]);
+            }
+            #[cfg(not(before_0_2_0))]
+            Answer::Gateway(row) => self.add_record(&Record::Gateway(row)),
+            #[cfg(not(before_0_2_0))]
+            Answer::Shard(shard) => self.add_record(&Record::Shard(0, Box::new((*shard).clone()))),
+            #[cfg(not(before_0_2_0))]
+            Answer::ShardKey { changed } => self.add_numbers("shard key", &[changed.into()]),
+            #[cfg(not(before_0_3_0))]
+            Answer::DisputeResolved => self.add_numbers("dispute resolved", &[]),
+            other => panic!("no command of the log has this answer: {other:?}"),
+        }
+    }
+
+    pub fn add_effect(&mut self, effect: &Effect) {
+        match effect.clone() {
+            Effect::Ended(receipt) => self.add(&v1::Receipt::from(&*receipt).encode_to_vec()),
+            Effect::Event(event) => self.add_record(&Record::Event(event)),
+            Effect::Statement(statement) => self.add_record(&Record::Statement(statement)),
+        }
+    }
+
+    /// The rows that the last entry has added to the usage record.
+    #[cfg(not(before_0_3_0))]
+    pub fn add_rows(&mut self, book: &Book) {
+        use holdfast_proto::usage::{RowContext, put_row};
+
+        let rows = book.rows();
+        let context = RowContext { record: 1, at_ms: book.clock_ms(), currency: None, legs: &rows.legs };
+        for row in &rows.rows {
+            let mut bytes = row.number.to_le_bytes().to_vec();
+            put_row(&mut bytes, row, &context);
+            self.add(&bytes);
+        }
+    }
+
+    pub fn add_digest(&mut self, book: &Book) {
+        self.add(&book.digest().to_le_bytes());
+    }
+
+    pub fn add_snapshot(&mut self, book: &mut Book) {
+        book.snapshot().records().for_each(|record| self.add_record(&record));
+    }
+
+    pub fn show(self) -> String {
+        format!("{:032x}", self.0)
+    }
+}
