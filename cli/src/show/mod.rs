@@ -20,7 +20,7 @@ pub use dispute::dispute_rows;
 pub use explanation::explanation_text;
 pub use hidden::hidden_changes_text;
 pub use holdfast_proto::json::tenant_command;
-pub use money::{Money, signed, signed_money};
+pub use money::{Money, signed, signed_amount, signed_money};
 pub use plan_diff::{changes_text, losses_text};
 pub use plan_status::{NO_PLAN_TEXT, plan_status_text};
 pub use quota::quota_text;

@@ -150,6 +150,14 @@ pub fn signed_money(micros: i128, currency: &str) -> String {
     }
 }
 
+/// A sum or a difference with its unit: `-12.50 EUR`, or `7 tokens`.
+pub fn signed_amount(of: v1::Unit, amount: i128, currency: &str) -> String {
+    match of {
+        v1::Unit::Micros => signed_money(amount, currency),
+        _ => format!("{} {}", signed(amount), unit(of as i32)),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]

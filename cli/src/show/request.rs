@@ -4,7 +4,9 @@ use holdfast_client::{usage, v1};
 use holdfast_proto::json::words::fraction;
 use holdfast_proto::usage::{Arithmetic, PRODUCT_DIGITS};
 
-use super::{amounts_text, instant, labels_text, name, one_line, signed, signed_money, unit, whose_text};
+use super::{
+    amounts_text, instant, labels_text, name, one_line, signed, signed_amount, signed_money, whose_text,
+};
 use crate::export::amount;
 use crate::output::{Rows, grouped};
 
@@ -134,10 +136,7 @@ fn legs(rows: &[v1::UsageRow]) -> String {
         let change = i128::from(leg.used) + i128::from(leg.to_shard)
             - i128::from(leg.returned)
             - i128::from(leg.from_shard);
-        let booked = match leg.unit() {
-            v1::Unit::Micros => signed_money(change, &row.currency),
-            _ => format!("{} {}", signed(change), unit(leg.unit)),
-        };
+        let booked = signed_amount(leg.unit(), change, &row.currency);
         let whose = whose_text(&subject);
         table.add([grouped(row.number), subject.limit, whose, instant(leg.epoch_start_ms), booked]);
     }

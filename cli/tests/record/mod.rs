@@ -1,6 +1,7 @@
 //! `holdfast usage`, and the older commands that read the usage record, against a real node. The exports that need DuckDB or
 //! PostgreSQL are tested by `scripts/compat exports`.
 
+mod adjustments;
 mod demo_data;
 mod export;
 mod history;

@@ -171,3 +171,19 @@ async fn case_220_the_default_limit_counts_everything_and_csv_names_the_model() 
     let csv = door.get("/api/usage?limit=by-model&format=csv", &[]).await.text;
     assert!(csv.contains(",used_up_at,model\r\n") && csv.ends_with(",\"large\"\r\n"), "{csv}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn case_306_both_apis_leave_an_adjustment_out_and_say_so() {
+    let world = World::new(&plan("", PRICED)).await;
+    let door = world.door("a", |_| {}).await;
+    for tenant in ["acme", "beta"] {
+        with(200, &door.chat(tenant, json!({"max_tokens": 40, "metadata": hundred_tokens()})).await);
+    }
+    let reset = json!({"subject": {"limit": "money", "tenant": "beta"}, "set_used": 0, "reason": "a reset"});
+    with(200, &door.post("/api/admin/adjustments", &[], &reset).await);
+    for path in ["/api/usage/report?by=tenant", "/api/admin/usage/report?by=tenant&most=1"] {
+        let report = with(200, &door.get(path, &[]).await);
+        assert_eq!(column(&report["lines"], "micros"), [490, 490], "{path}");
+        assert_has(&report["adjustments"][0], json!({"by": {"limit": "money"}, "micros": -490}));
+    }
+}

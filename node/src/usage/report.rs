@@ -102,6 +102,17 @@ impl Numbered {
     }
 }
 
+/// Where the rows with one key are added.
+#[derive(Clone, Copy)]
+enum Target {
+    /// The filters refuse them.
+    Nowhere,
+    /// To the lines with these fields.
+    Lines(usize),
+    /// To the adjustments of one limit.
+    Adjustments(usize),
+}
+
 /// A report while its rows are added up.
 pub struct Lines {
     grouping: Grouping,
@@ -109,11 +120,12 @@ pub struct Lines {
     scan: Scan,
     fields: Numbered,
     periods: Numbered,
-    /// The fields of the rows with a key; `None`: the filters refuse them.
-    by_key: HashMap<Vec<u8>, Option<usize>>,
+    by_key: HashMap<Vec<u8>, Target>,
     /// The last quarter of an hour, with its periods.
     quarter: Option<(u64, usize)>,
     sums: HashMap<(usize, usize), Sums>,
+    /// Each limit with its currency, and the sums of its adjustments.
+    adjustments: Vec<(Vec<String>, String, Sums)>,
 }
 
 impl Lines {
@@ -129,6 +141,7 @@ impl Lines {
             by_key,
             quarter: None,
             sums,
+            adjustments: Vec::new(),
         }
     }
 
@@ -193,21 +206,45 @@ impl Lines {
     }
 
     fn add(&mut self, key: &[u8], period: usize, more: &Sums) -> Result<(), RowsError> {
-        let fields = match self.by_key.get(key) {
-            Some(fields) => *fields,
+        let target = match self.by_key.get(key) {
+            Some(target) => *target,
             None => {
-                let row = read_row(key, 0, true)?;
-                // Other filters were tried on the whole row.
-                let is_admitted = !self.selector.fits_sums() || self.selector.admits(&row);
-                let fields = is_admitted.then(|| self.fields.number(self.grouping.fields(&row)));
+                let target = self.target_of(read_row(key, 0, true)?);
                 if self.by_key.len() >= USAGE_KEYS_REMEMBERED_MAX {
                     self.by_key.clear();
                 }
-                *self.by_key.entry(key.to_vec()).or_insert(fields)
+                *self.by_key.entry(key.to_vec()).or_insert(target)
             }
         };
-        fields.into_iter().for_each(|fields| add(self.sums.entry((fields, period)).or_default(), more));
+        match target {
+            Target::Nowhere => {}
+            Target::Lines(fields) => add(self.sums.entry((fields, period)).or_default(), more),
+            Target::Adjustments(place) => add(&mut self.adjustments[place].2, more),
+        }
         Ok(())
+    }
+
+    fn target_of(&mut self, row: v1::UsageRow) -> Target {
+        // Other filters were tried on the whole row.
+        if self.selector.fits_sums() && !self.selector.admits(&row) {
+            return Target::Nowhere;
+        }
+        if row.kind() != v1::UsageKind::Adjustment {
+            return Target::Lines(self.fields.number(self.grouping.fields(&row)));
+        }
+        let (limit, currency) = (vec![row.limit], row.currency);
+        let known = self.adjustments.iter().position(|known| known.0 == limit && known.1 == currency);
+        Target::Adjustments(known.unwrap_or_else(|| {
+            self.adjustments.push((limit, currency, Sums::default()));
+            self.adjustments.len() - 1
+        }))
+    }
+
+    /// What the lines leave out: the sums of adjustments, as a line for each limit.
+    pub fn adjustments(&self) -> Vec<(Vec<String>, String, Sums)> {
+        let mut lines = self.adjustments.clone();
+        lines.sort_unstable();
+        lines
     }
 
     /// The lines in order: the values of the grouping, the currency, and the sums. Lines that only count rows are left out.

@@ -539,6 +539,9 @@ pub struct UsageDetails {
     /// The W3C trace id.
     #[prost(string, tag = "10")]
     pub trace_id: ::prost::alloc::string::String,
+    /// Attempts that the provider may bill, and that the caller does not pay for.
+    #[prost(uint32, tag = "30")]
+    pub free_attempts: u32,
 }
 /// A quantity with its price.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -12466,6 +12469,9 @@ pub struct UsageReport {
     /// Set if the time range begins before the record does: the time of its first row.
     #[prost(uint64, tag = "6")]
     pub began_at_ms: u64,
+    /// The sums of the chosen adjustments, with the limit as the only value. They are no usage, so `lines` leaves them out.
+    #[prost(message, repeated, tag = "7")]
+    pub adjustments: ::prost::alloc::vec::Vec<UsageLine>,
 }
 /// Sums of rows. They are decimal text, since they have 128 bits and may be negative.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -12587,7 +12593,7 @@ pub enum UsageKind {
     Resolution = 5,
     /// An operator confirmed disputed usage.
     Confirmation = 6,
-    /// An operator's charge or correction on one limit.
+    /// An operator's charge or correction on one limit. Its `used` and `returned` are no cost: they change only that limit's account.
     Adjustment = 7,
     /// A request that an emergency shard admitted. The row of its shard has the legs.
     ShardRun = 8,

@@ -6,6 +6,7 @@ use std::fmt;
 use holdfast_ledger::labels::{KEY, check_name};
 
 use crate::field::FieldError;
+use crate::json::words::unit;
 use crate::json::{instant, lane};
 use crate::money::decimal;
 use crate::v1::{self, UsageKind, UsageRow};
@@ -128,15 +129,29 @@ fn label<'a>(row: &'a UsageRow, name: &str) -> Value<'a> {
 }
 
 /// What a row adds of a unit, less what it takes back.
-fn amount(row: &UsageRow, unit: v1::Unit) -> Value<'static> {
+fn change(row: &UsageRow, unit: v1::Unit) -> Option<i128> {
     let of = |amounts: &Option<v1::Amounts>| {
         let found = amounts.as_ref()?.amounts.iter().find(|amount| amount.unit == unit as i32)?;
         Some(i128::from(found.amount))
     };
-    match (of(&row.used), of(&row.returned)) {
-        (None, None) => Value::None,
-        (used, returned) => Value::Number(used.unwrap_or(0) - returned.unwrap_or(0)),
-    }
+    let (used, returned) = (of(&row.used), of(&row.returned));
+    used.or(returned).map(|_| used.unwrap_or(0) - returned.unwrap_or(0))
+}
+
+/// The row's usage of a unit. An adjustment has none: it changes one limit's account, not what requests have cost.
+pub(super) fn usage(row: &UsageRow, unit: v1::Unit) -> Option<i128> {
+    change(row, unit).filter(|_| row.kind() != UsageKind::Adjustment)
+}
+
+fn amount(row: &UsageRow, unit: v1::Unit) -> Value<'static> {
+    usage(row, unit).map_or(Value::None, Value::Number)
+}
+
+/// The unit and the amount of an adjustment.
+pub fn adjusted(row: &UsageRow) -> Option<(v1::Unit, i128)> {
+    let units = [v1::Unit::Micros, v1::Unit::Tokens, v1::Unit::Requests];
+    let mut units = units.into_iter().filter(|_| row.kind() == UsageKind::Adjustment);
+    units.find_map(|unit| Some((unit, change(row, unit)?)))
 }
 
 /// The correction of an estimate has the tokens of the whole request, so those of the estimate do not count.
@@ -204,7 +219,7 @@ const fn group(name: &'static str, kind: ColumnType, read: fn(&UsageRow) -> Valu
 
 use ColumnType::{Json, Money, Number, Text, Time};
 
-/// All columns, in the order of exports.
+/// All columns, in the order of exports. New ones come last, since programs may read CSV by position.
 pub const COLUMNS: &[Column] = &[
     single("record", Text, |row| Value::Text(format!("{:016x}", row.record).into())),
     single("number", Number, |row| number(row.number)),
@@ -251,6 +266,11 @@ pub const COLUMNS: &[Column] = &[
     single("refused", Number, |row| number(row.refused)),
     group("actor", Text, |row| text(&row.actor)),
     single("text", Text, note),
+    single("adjusted", Number, |row| adjusted(row).map_or(Value::None, |(_, amount)| Value::Number(amount))),
+    single("adjusted_unit", Text, |row| {
+        adjusted(row).map_or(Value::None, |(of, _)| Value::Text(unit(of as i32).into()))
+    }),
+    single("free_attempts", Number, |row| detail(row, |details| number(details.free_attempts.into()))),
 ];
 
 /// A column or a label.

@@ -28,6 +28,7 @@ fn texts(wire: &mut v1::UsageDetails) -> impl Iterator<Item = (&'static str, &mu
         price_generation: _,
         provider_id,
         trace_id,
+        free_attempts: _,
     } = wire;
     [
         ("gateway", gateway),

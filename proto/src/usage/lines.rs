@@ -11,7 +11,7 @@ use super::{ColumnType, SUMS, Sums, Value};
 use crate::csv::put_text;
 use crate::documents;
 use crate::json::{Decimal, EXACT_IN_JAVASCRIPT, Members};
-use crate::v1::UsageLine;
+use crate::v1::{UsageLine, UsageReport};
 
 /// The sum with this name in [`SUMS`].
 pub fn line_sum(line: &UsageLine, name: &str) -> i128 {
@@ -34,6 +34,13 @@ documents! {
         cost: Decimal = Decimal(cost(line).into()),
         /// The line has all values together that `most` has left out
         rest?: bool = false,
+    }
+}
+
+impl SumLine {
+    /// What a report has left out: a line by `limit` for each limit with adjustments.
+    pub fn of_adjustments(report: &UsageReport) -> Vec<SumLine> {
+        report.adjustments.iter().map(|line| SumLine::of(&["limit".to_owned()], line)).collect()
     }
 }
 

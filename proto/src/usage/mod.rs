@@ -15,7 +15,7 @@ mod sums;
 #[doc(hidden)]
 pub use crate::json::{line_json, request_document};
 pub use arithmetic::*;
-pub use columns::{BOOKINGS, COLUMNS, Column, ColumnType, Field, Value, kind_name};
+pub use columns::{BOOKINGS, COLUMNS, Column, ColumnType, Field, Value, adjusted, kind_name};
 pub use details::{CLASSES, billed, check_details, cost_of, details, priced, read_details};
 pub(crate) use details::{decode_details, optional_details};
 pub use filter::{Selector, is, parse_filter};

@@ -140,6 +140,36 @@ def test_the_table_has_the_sums_of_the_report_and_every_name_as_it_is(database: 
     assert database.export("sums")["rows"] == 0
 
 
+def as_of_0_3_0(database: Database, table: str) -> None:
+    """Leaves the table as release 0.3.0 wrote it: without view and newer columns, and with an adjustment as cost."""
+    database.export(table)
+    database.sql(f"""DROP VIEW {table}_bill; UPDATE {table} SET cost = adjusted / 1000000 WHERE adjusted_unit = 'micros';
+                     ALTER TABLE {table} DROP adjusted, DROP adjusted_unit, DROP free_attempts""")
+
+
+def test_case_307_the_view_mends_a_table_that_has_adjustments_as_cost(database: Database) -> None:
+    as_of_0_3_0(database, "earlier")
+    holdfast("adjust", "money", "--tenant", "web", "--correct", "0.50 USD", "--reason", "a refund")
+    assert database.export("earlier")["rows"] > 0
+    cost = Decimal(reported("tenant")[("web",)]["cost"])
+    assert Decimal(database.sql("SELECT sum(cost) FROM earlier WHERE tenant = 'web'")) == cost + 2
+    assert Decimal(database.sql("SELECT sum(cost) FROM earlier_bill WHERE tenant = 'web'")) == cost
+    adjusted = "SELECT adjusted, adjusted_unit FROM earlier_bill WHERE kind = 'adjustment' ORDER BY number"
+    assert database.sql(adjusted).split() == ["2000000|micros", "-500000|micros"]
+
+
+def test_a_role_that_may_only_insert_goes_on_and_is_told_what_the_owner_must_run(database: Database) -> None:
+    as_of_0_3_0(database, "foreign_owned")
+    database.sql("""ALTER TABLE foreign_owned OWNER TO postgres; GRANT SELECT, INSERT ON foreign_owned TO exporter""")
+    holdfast("report", "web", "--route", "chat", "--amount", "micros=1")
+    export = ["usage", "export", "--to", database.url(), "--table", "foreign_owned"]
+    done = run(*export, PGPASSWORD=PASSWORD)
+    assert done.returncode == 0 and database.last("foreign_owned") == last_of_the_record(), done.stderr
+    database.sql(json.loads(done.stderr)["warnings"][0]["problem"].split("owner run: ")[1])
+    assert run(*export, PGPASSWORD=PASSWORD).stderr == ""
+    assert Decimal(database.sql("SELECT sum(cost) FROM foreign_owned_bill WHERE tenant = 'web'")) == Decimal(reported("tenant")[("web",)]["cost"])
+
+
 def test_tls_checks_what_its_mode_says(database: Database) -> None:
     own, other = (f"sslrootcert={database.folder}/{name}/ca.pem" for name in ("own", "other"))
     ada = f"sslcert={database.folder}/own/observer-ada.pem&sslkey={database.folder}/own/observer-ada.key"
@@ -173,7 +203,7 @@ def test_a_cursor_is_only_for_its_rows_and_its_cluster(database: Database) -> No
     assert some + database.export("chosen")["rows"] == database.last("chosen") > some > 0
     database.sql("UPDATE chosen_cursor SET cursor = '0123456789abcdef-3'")
     assert "another cluster" in database.refusal("chosen", "--follow")
-    database.sql("DROP TABLE chosen")
+    database.sql("DROP TABLE chosen CASCADE")
     assert database.export("chosen")["rows"] == database.last("chosen")
     database.sql("CREATE DATABASE latin ENCODING 'LATIN1' TEMPLATE template0")
     assert "UTF8" in database.refusal("chosen", url=database.url(name="latin"))

@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::SinkExt;
+use holdfast_client::usage::{COLUMNS, Column};
 use holdfast_client::{Client, ErrorReason, v1};
 use tokio_postgres::{Client as Database, Error, IsolationLevel, Transaction};
 
@@ -31,6 +32,9 @@ const CONNECT_MAX: Duration = Duration::from_secs(10);
 const TRANSACTION_MAX: Duration = Duration::from_secs(60);
 /// The pauses before another attempt: each is twice the one before, from the first up to the second.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(8));
+
+/// Two exports that both find no table or no view would both make it.
+const ONE_AT_A_TIME: &str = "SELECT pg_advisory_xact_lock(hashtext('holdfast usage export'))";
 
 /// An export into one table.
 pub struct Export<'a> {
@@ -60,7 +64,7 @@ impl Export<'_> {
         let mut pause = PAUSES.0;
         loop {
             let before = exported.cursor;
-            match self.attempt(exported).await {
+            match self.attempt(exported, as_json).await {
                 Ok(()) => return Ok(()),
                 Err(Fault::Passing(failure)) if self.follow => {
                     pause = if exported.cursor == before { pause } else { PAUSES.0 };
@@ -76,10 +80,18 @@ impl Export<'_> {
     }
 
     /// Exports over one connection.
-    async fn attempt(&mut self, exported: &mut Exported) -> Result<(), Fault> {
+    async fn attempt(&mut self, exported: &mut Exported, as_json: bool) -> Result<(), Fault> {
         let mut database = self.connect().await?;
+        let mut has_warned = false;
         'seek: loop {
             let mut cursor = self.prepare(&mut database).await?;
+            let (columns, warning) = self.within(TRANSACTION_MAX, self.complete(&mut database)).await?;
+            if let Some(warning) = warning.filter(|_| !std::mem::replace(&mut has_warned, true)) {
+                exported.bar.suspend(|| match as_json {
+                    true => eprintln!("{}", serde_json::json!({"warnings": [{"problem": warning}]})),
+                    false => eprintln!("warning: {warning}"),
+                });
+            }
             let request =
                 v1::ListUsageRequest { after: cursor.map(|cursor| cursor.0), ..self.request.clone() };
             let end = request.until_number;
@@ -98,7 +110,8 @@ impl Export<'_> {
                 let added = match next == cursor {
                     true => Some(0),
                     false => {
-                        self.within(TRANSACTION_MAX, self.add(&mut database, cursor, next, &batch)).await?
+                        let adding = self.add(&mut database, &columns, cursor, next, &batch);
+                        self.within(TRANSACTION_MAX, adding).await?
                     }
                 };
                 let Some(added) = added else { continue 'seek };
@@ -150,8 +163,7 @@ impl Export<'_> {
     async fn create(&self, database: &mut Database) -> Result<(Option<String>, String), Error> {
         let (rows, cursor) = (self.table.rows(), self.table.cursor());
         let transaction = begin(database).await?;
-        // Two exports that both find no table would both make it.
-        transaction.batch_execute("SELECT pg_advisory_xact_lock(hashtext('holdfast usage export'))").await?;
+        transaction.batch_execute(ONE_AT_A_TIME).await?;
         // `IF NOT EXISTS` needs the right to create, also if the table exists.
         let lacks = "SELECT to_regclass($1) IS NULL, to_regclass($2) IS NULL";
         let lacks = transaction.query_one(lacks, &[&rows, &cursor]).await?;
@@ -171,10 +183,38 @@ impl Export<'_> {
         Ok((kept.try_get(0)?, kept.try_get(1)?))
     }
 
+    /// Adds the view, and the columns that the table lacks. Returns the columns that it has then. A role that may only insert rows
+    /// goes on without them, and gets a warning.
+    async fn complete(&self, database: &mut Database) -> Result<(Vec<Column>, Option<String>), Error> {
+        let transaction = begin(database).await?;
+        transaction.batch_execute(ONE_AT_A_TIME).await?;
+        let query = "SELECT array_agg(attname::text), to_regclass($2) IS NOT NULL FROM pg_attribute WHERE attrelid = to_regclass($1)";
+        let found = transaction.query_one(query, &[&self.table.rows(), &self.table.view()]).await?;
+        let (names, has_view): (Vec<String>, bool) = (found.try_get(0)?, found.try_get(1)?);
+        let (present, lacking): (Vec<_>, Vec<_>) =
+            COLUMNS.iter().partition(|column| names.iter().any(|name| name == column.name));
+        if lacking.is_empty() && has_view {
+            return Ok((present, None));
+        }
+        let statements = self.table.complete(&lacking);
+        match transaction.batch_execute(&statements).await {
+            Ok(()) => transaction.commit().await.map(|()| (COLUMNS.to_vec(), None)),
+            Err(error) if passes(&error) => Err(error),
+            Err(error) => {
+                let (table, why) = (self.table, one_line(&words(&error)));
+                let warning = format!(
+                    "the export goes on without the view {table}_bill or the newest columns: {why}. Let the table's owner run: {statements}"
+                );
+                Ok((present, Some(warning)))
+            }
+        }
+    }
+
     /// Adds the rows of `pages`, which lie between the two cursors. Returns how many were new; `None`: the cursor is elsewhere.
     async fn add(
         &self,
         database: &mut Database,
+        columns: &[Column],
         from: Option<Cursor>,
         to: Option<Cursor>,
         pages: &[v1::UsagePage],
@@ -189,11 +229,11 @@ impl Export<'_> {
             return Ok(None);
         }
         let present = self.present(&transaction, pages).await?;
-        let mut copy = pin!(transaction.copy_in::<_, Bytes>(&self.table.copy()).await?);
+        let mut copy = pin!(transaction.copy_in::<_, Bytes>(&self.table.copy(columns)).await?);
         for page in pages {
             let mut bytes = Vec::new();
             let new = page.rows.iter().filter(|row| !present.contains(&(row.record, row.number)));
-            new.for_each(|row| table::put_row(&mut bytes, row));
+            new.for_each(|row| table::put_row(&mut bytes, columns, row));
             copy.send(bytes.into()).await?;
         }
         let added = copy.finish().await?;

@@ -1,4 +1,4 @@
-//! The two tables of an export: their names, their definitions, and rows in the text format of COPY.
+//! The two tables and the view of an export: their names, their definitions, and rows in the text format of COPY.
 
 use std::fmt;
 use std::str::FromStr;
@@ -56,9 +56,25 @@ impl Table {
         Table(format!("{self}_cursor")).rows()
     }
 
+    /// The view that has the cost rightly also for the rows of earlier releases.
+    pub(super) fn view(&self) -> String {
+        Table(format!("{self}_bill")).rows()
+    }
+
     pub(super) fn create_rows(&self) -> String {
-        let columns = listed(|column| format!("\"{}\" {}", column.name, type_of(column)));
+        let columns = listed(usage::COLUMNS, |column| format!("\"{}\" {}", column.name, type_of(column)));
         format!("CREATE TABLE {} ({columns}, PRIMARY KEY (record, number))", self.rows())
+    }
+
+    /// Adds the columns that a table of an earlier release lacks, and makes the view.
+    pub(super) fn complete(&self, lacking: &[Column]) -> String {
+        let (rows, view) = (self.rows(), self.view());
+        let added = listed(lacking, |column| format!("ADD \"{}\" {}", column.name, type_of(column)));
+        let alter = if added.is_empty() { added } else { format!("ALTER TABLE {rows} {added}; ") };
+        format!(
+            "{alter}CREATE OR REPLACE VIEW {view} AS SELECT {} FROM {rows}",
+            listed(usage::COLUMNS, in_view)
+        )
     }
 
     pub(super) fn create_cursor(&self) -> String {
@@ -67,13 +83,29 @@ impl Table {
         format!("CREATE TABLE {} ({columns}, updated_at timestamptz NOT NULL DEFAULT now())", self.cursor())
     }
 
-    pub(super) fn copy(&self) -> String {
-        format!("COPY {} ({}) FROM STDIN", self.rows(), listed(|column| format!("\"{}\"", column.name)))
+    pub(super) fn copy(&self, columns: &[Column]) -> String {
+        let columns = listed(columns, |column| format!("\"{}\"", column.name));
+        format!("COPY {} ({columns}) FROM STDIN", self.rows())
     }
 }
 
-fn listed(text: impl Fn(&Column) -> String) -> String {
-    usage::COLUMNS.iter().map(text).collect::<Vec<_>>().join(", ")
+fn listed(columns: &[Column], text: impl Fn(&Column) -> String) -> String {
+    columns.iter().map(text).collect::<Vec<_>>().join(", ")
+}
+
+/// Release 0.3.0 wrote the amount of an adjustment into `cost`, `tokens` or `requests`. The view moves it to `adjusted`.
+fn in_view(&Column { name, .. }: &Column) -> String {
+    let earlier = match name {
+        "requests" | "tokens" | "cost" => {
+            return format!("CASE WHEN kind <> 'adjustment' THEN {name} END AS {name}");
+        }
+        "adjusted" => "coalesce(trunc(cost * 1000000), tokens, requests)",
+        "adjusted_unit" => {
+            "CASE WHEN cost IS NOT NULL THEN 'micros' WHEN tokens IS NOT NULL THEN 'tokens' WHEN requests IS NOT NULL THEN 'requests' END"
+        }
+        _ => return format!("\"{name}\""),
+    };
+    format!("CASE WHEN kind = 'adjustment' THEN coalesce({name}, {earlier}) END AS {name}")
 }
 
 /// Whatever a caller can name is `numeric`, since it may have more than 63 bits.
@@ -88,8 +120,8 @@ fn type_of(column: &Column) -> &'static str {
 }
 
 /// Writes a row as a line for [`Table::copy`].
-pub(super) fn put_row(bytes: &mut Vec<u8>, row: &v1::UsageRow) {
-    for column in usage::COLUMNS {
+pub(super) fn put_row(bytes: &mut Vec<u8>, columns: &[Column], row: &v1::UsageRow) {
+    for column in columns {
         match column.value(row) {
             Value::Text(text) => put_text(bytes, &text, matches!(column.kind, ColumnType::Json)),
             Value::Number(number) if put_number(bytes, column.kind, number) => {}
@@ -166,7 +198,11 @@ mod tests {
     #[test]
     fn a_time_outside_of_the_calendar_is_left_out() {
         let mut bytes = Vec::new();
-        put_row(&mut bytes, &v1::UsageRow { at_ms: 1, started_at_ms: u64::MAX, ..Default::default() });
+        put_row(
+            &mut bytes,
+            usage::COLUMNS,
+            &v1::UsageRow { at_ms: 1, started_at_ms: u64::MAX, ..Default::default() },
+        );
         assert!(String::from_utf8(bytes).unwrap().contains("\t1970-01-01T00:00:00.001Z\t\\N\t"));
     }
 }

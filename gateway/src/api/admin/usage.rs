@@ -143,6 +143,7 @@ async fn largest(
     rest.iter_mut().for_each(|line| line.values.insert(column.min(line.values.len()), String::new()));
     let count = rest.len();
     report.lines.append(&mut rest);
+    report.adjustments = totals.adjustments.clone();
     Ok((report, count))
 }
 

@@ -41,14 +41,19 @@ pub(in crate::api) fn document(asked: &v1::UsageReportRequest, report: &v1::Usag
     let (chosen, time) =
         (asked.selection.clone().unwrap_or_default(), |ms: u64| (ms > 0).then(|| instant(ms)));
     let lines: Vec<Value> = report.lines.iter().map(|line| line_json(&asked.by, line)).collect();
-    json!({
+    let mut document = json!({
         "by": asked.by,
         "from": time(chosen.from_ms),
         "until": time(chosen.until_ms),
         "zone": asked.zone,
         "record_began_at": time(report.began_at_ms),
         "lines": lines,
-    })
+    });
+    if !report.adjustments.is_empty() {
+        document["adjustments"] =
+            report.adjustments.iter().map(|line| line_json(&["limit".to_owned()], line)).collect();
+    }
+    document
 }
 
 pub(in crate::api) fn request(

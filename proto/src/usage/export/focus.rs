@@ -91,10 +91,10 @@ impl Focus {
         csv::header(bytes, TITLES.into_iter().chain(self.copied.iter().map(|(title, _)| *title)));
     }
 
-    /// Writes a row. False: it is no booking.
+    /// Writes a row. False: it is no charge.
     pub fn add(&mut self, bytes: &mut Vec<u8>, row: &v1::UsageRow) -> bool {
         let kind = row.kind();
-        if !usage::BOOKINGS.contains(&kind) {
+        if kind == v1::UsageKind::Adjustment || !usage::BOOKINGS.contains(&kind) {
             return false;
         }
         let booked = second(row.at_ms).unwrap_or_default();
@@ -114,22 +114,16 @@ impl Focus {
         (0..4).for_each(|_| line.plain(decimal(amount(row, v1::Unit::Micros))));
         line.text(or(&row.currency, NO_CURRENCY));
 
-        let is_usage = kind != v1::UsageKind::Adjustment;
         let corrects_earlier_month = kind == v1::UsageKind::Correction && ended < self.month.start;
-        line.plain(if is_usage { "Usage" } else { "Adjustment" });
+        line.plain("Usage");
         line.plain(if corrects_earlier_month { "Correction" } else { "" });
-        line.plain(if is_usage { "Usage-Based" } else { "One-Time" });
+        line.plain("Usage-Based");
         line.text(format!("{} {}", usage::kind_name(kind), row.id).trim_end());
         let (quantity, unit) = match amount(row, v1::Unit::Tokens) {
             0 => (amount(row, v1::Unit::Requests), "Requests"),
             tokens => (tokens, "Tokens"),
         };
-        line.plain(format_args!("{quantity}.0,{unit}"));
-        if is_usage {
-            line.plain(format_args!("{quantity}.0,{unit}"))
-        } else {
-            line.plain(",")
-        }
+        (0..2).for_each(|_| line.plain(format_args!("{quantity}.0,{unit}")));
 
         let (answered, upstream) =
             row.details.as_ref().map_or(("", ""), |known| (&known.model, &known.upstream));

@@ -53,13 +53,9 @@ impl Layout {
     }
 }
 
-/// What a row adds to the usage of a unit, or takes back.
+/// What a row adds to the usage of a unit, or takes back. 0 for an adjustment, which is no usage.
 pub fn amount(row: &v1::UsageRow, unit: v1::Unit) -> i128 {
-    let of = |amounts: &Option<v1::Amounts>| {
-        let part = amounts.as_ref().and_then(|all| all.amounts.iter().find(|part| part.unit == unit as i32));
-        part.map_or(0, |part| i128::from(part.amount))
-    };
-    of(&row.used) - of(&row.returned)
+    super::columns::usage(row, unit).unwrap_or(0)
 }
 
 fn put(bytes: &mut Vec<u8>, value: impl Display) {

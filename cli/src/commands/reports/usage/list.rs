@@ -13,7 +13,7 @@ use crate::failure::{Failure, Outcome};
 use crate::listing::Listing;
 use crate::output::{document, grouped};
 use crate::settings::Settings;
-use crate::show::{instant, name, one_line, request_text, signed, signed_money};
+use crate::show::{instant, name, one_line, request_text, signed, signed_amount, signed_money};
 
 /// Options of `usage list`.
 #[derive(Debug, clap::Args)]
@@ -93,7 +93,12 @@ fn cells(row: &v1::UsageRow) -> [String; 8] {
         (Some(event), _) => format!("{} {}", event.kind, event.text),
         (_, Some(statement)) => statement.subject.as_ref().map(|of| of.limit.clone()).unwrap_or_default(),
         _ if row.refused > 0 => format!("refused {}: {} {}", grouped(row.refused), row.reason, row.limit),
-        _ => row.id.clone(),
+        _ => match usage::adjusted(row) {
+            Some((unit, amount)) => {
+                format!("{} {} by {}", row.id, row.limit, signed_amount(unit, amount, &row.currency))
+            }
+            None => row.id.clone(),
+        },
     };
     [
         grouped(row.number),

@@ -11,7 +11,7 @@ use crate::export::failure;
 use crate::failure::{Failure, Outcome};
 use crate::output::{self, Rows, document};
 use crate::settings::Settings;
-use crate::show::{instant, name, one_line, signed, signed_money};
+use crate::show::{instant, name, one_line, signed, signed_amount, signed_money, unit};
 
 /// Options of `usage report`.
 #[derive(Debug, clap::Args)]
@@ -54,6 +54,7 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
     }
     if csv {
         output::write(&usage::lines_csv(&by, &report.lines))?;
+        eprint!("{}", left_out(&report.adjustments));
         warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
         return Ok(());
     }
@@ -63,9 +64,28 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
             from: bound(from_ms), until: bound(until_ms), zone, by, last: report.last,
             record_began_at: bound(report.began_at_ms),
             lines: Vec::from_iter(report.lines.iter().map(|line| usage::SumLine::of(&by, line))),
+            adjustments?: usage::SumLine::of_adjustments(&report),
         }
     });
-    warnings::show(settings, document, &warnings, || as_table(&by, &report.lines))
+    warnings::show(settings, document, &warnings, || {
+        as_table(&by, &report.lines) + &left_out(&report.adjustments)
+    })
+}
+
+/// The sums of adjustments by limit.
+fn left_out(adjustments: &[v1::UsageLine]) -> String {
+    if adjustments.is_empty() {
+        return String::new();
+    }
+    let mut table = Rows::new(["limit", "adjusted by"]);
+    for line in adjustments {
+        let units = [v1::Unit::Micros, v1::Unit::Tokens, v1::Unit::Requests];
+        let sums = units.map(|of| (of, usage::line_sum(line, &unit(of as i32))));
+        let sum = sums.into_iter().find(|(_, sum)| *sum != 0);
+        let sum = sum.map_or("0".to_owned(), |(of, sum)| signed_amount(of, sum, &line.currency));
+        table.add([line.values.concat(), sum]);
+    }
+    format!("\nAdjustments of limits are no cost, so the report leaves them out:\n{}", table.text())
 }
 
 fn as_table(by: &[String], lines: &[v1::UsageLine]) -> String {

@@ -122,6 +122,7 @@ impl Work for Report {
     fn finish(self, _: &Context, _: &mut Reader<'_>) -> Result<Vec<v1::UsageReport>, Failure> {
         let (empty, mut messages, mut bytes) = (self.progress(), Vec::new(), 0);
         let mut message = empty.clone();
+        let adjustments = self.lines.adjustments().into_iter().map(encode_line).collect();
         for line in self.lines.finish().into_iter().map(encode_line) {
             if bytes > PAGE_BYTES_MAX {
                 messages.push(std::mem::replace(&mut message, empty.clone()));
@@ -130,7 +131,7 @@ impl Work for Report {
             bytes += line.encoded_len();
             message.lines.push(line);
         }
-        messages.push(v1::UsageReport { done: true, ..message });
+        messages.push(v1::UsageReport { done: true, adjustments, ..message });
         Ok(messages)
     }
 }

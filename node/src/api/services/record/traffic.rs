@@ -92,7 +92,6 @@ fn add_rows(
         };
         let start_ms = hour.parse::<Timestamp>().map_or(0, |start| start.as_millisecond() as u64);
         match kind.as_str() {
-            "adjustment" => {}
             "refusals" => {
                 let names_model = reason == holdfast_proto::usage::NO_PRICE && !asked.is_empty();
                 let reason = if names_model { format!("{reason} for {asked}") } else { reason };

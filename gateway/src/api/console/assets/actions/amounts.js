@@ -118,6 +118,9 @@ export function endBoost(line, id) {
   ask({ title: `End the boost of ${titleOf(line)}`, content, confirm: "End boost", act });
 }
 
+const NO_COST =
+  "This changes only this limit, and no report’s cost. For a refund, reverse the request. For usage that happened elsewhere, use holdfast report.";
+
 /** @param {Line} line */
 export function adjust(line) {
   const kind = select([
@@ -136,7 +139,7 @@ export function adjust(line) {
   };
   ask({
     title: `Adjust ${titleOf(line)}`,
-    content: [standing(line), field("What", kind), amount.element, reason.element],
+    content: [standing(line), field("What", kind, NO_COST), amount.element, reason.element],
     confirm: "Book",
     act,
   });

@@ -122,7 +122,9 @@ export async function download(name, path, query) {
   const content = await response.blob().catch(() => {
     throw new Problem(0, { detail: "the transfer broke, so nothing was saved; try again, or with fewer days" });
   });
-  const link = Object.assign(document.createElement("a"), { download: name, href: URL.createObjectURL(content) });
+  // Without a byte order mark, Excel does not read CSV as UTF-8.
+  const file = name.endsWith(".csv") ? new Blob(["\uFEFF", content], { type: content.type }) : content;
+  const link = Object.assign(document.createElement("a"), { download: name, href: URL.createObjectURL(file) });
   link.click();
   setTimeout(() => URL.revokeObjectURL(link.href), 60_000);
 }

@@ -14,10 +14,10 @@ import { table } from "../parts/table.js";
 import { count, money, percent, shortCount } from "../text/amounts.js";
 import { capital, name } from "../text/names.js";
 import { DAY_MS } from "../text/times.js";
-import { exact } from "../text/units.js";
+import { exact, withUnit } from "../text/units.js";
 import { fitsRefusals, narrowed, selection } from "./filters.js";
 import { columnsOf, rangeParameters, rangeQuery, rangeText } from "./range.js";
-import { SERIES_MAX, grouped, isForeign, plotOf, report, total } from "./sums.js";
+import { SERIES_MAX, grouped, isForeign, plotOf, report, total, wholeReport } from "./sums.js";
 
 /** @import { Measure, Sums } from "../app/types.js" */
 /** @import { Filters } from "./filters.js" */
@@ -58,6 +58,15 @@ function spendTiles(lines, range, filters) {
           : "No limit has refused",
     },
   ]);
+}
+
+/** @param {Sums[]} [adjustments] By limit. */
+function leftOut(adjustments = []) {
+  const sums = adjustments.map((line) => {
+    const of = /** @type {Measure[]} */ (["tokens", "requests"]).find((unit) => BigInt(line[unit]) !== 0n) ?? "micros";
+    return `${line.by.limit} by ${withUnit(total([line], of), of)}`;
+  });
+  return sums.length > 0 && h("small", {}, `Adjustments of limits are no cost, and are left out: ${sums.join("; ")}.`);
 }
 
 /**
@@ -114,7 +123,8 @@ export function spendPanel({ parameters, range, filters, splits, advice, open })
   const [measure, measured] = measures.find(([id]) => id === parameters.get("measure")) ?? measures[0];
   const [column, title] = splits.find(([id]) => id === parameters.get("by")) ?? splits[0];
   const { step } = columnsOf(range);
-  const lines = report(range, filters, [step, column], SERIES_MAX);
+  const whole = wholeReport(range, filters, [step, column], SERIES_MAX);
+  const lines = whole.then((answer) => answer.lines);
   const leadTo = open ?? ((own) => addressOf("requests", { ...own, ...rangeParameters(range) }));
 
   const plotted = loaded(async () => {
@@ -122,7 +132,7 @@ export function spendPanel({ parameters, range, filters, splits, advice, open })
     const note =
       (await lines).some(isForeign) &&
       callout("warn", "Some of this usage was booked in another currency. The sums of money leave it out; the CSV file has it.");
-    return [note, plot.series.length > 0 ? columnPlot(plot) : empty("Nothing was used on these days", advice)];
+    return [note, plot.series.length > 0 ? columnPlot(plot) : empty("Nothing was used on these days", advice), leftOut((await whole).adjustments)];
   });
   const ranked = loaded(async () => {
     const { series } = plotOf(measured, range, await lines, column, measure);

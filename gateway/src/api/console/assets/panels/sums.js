@@ -20,12 +20,15 @@ export const SERIES_MAX = 6;
  * @param {Filters} filters
  * @param {string[]} by
  * @param {number} [most] Only so many values of the first column that is no time.
- * @returns {Promise<Sums[]>}
+ * @returns {Promise<{ lines: Sums[], adjustments?: Sums[] }>}
  */
-export async function report(range, filters, by, most) {
-  /** @type {{ lines: Sums[] }} */
-  const { lines } = await get("usage/report", { ...rangeQuery(range), ...selection(filters), by: by.join(",") || null, most });
-  return lines;
+export function wholeReport(range, filters, by, most) {
+  return get("usage/report", { ...rangeQuery(range), ...selection(filters), by: by.join(",") || null, most });
+}
+
+/** @param {Parameters<typeof wholeReport>} asked */
+export async function report(...asked) {
+  return (await wholeReport(...asked)).lines;
 }
 
 /**

@@ -22,7 +22,7 @@ import { withUnit } from "../text/units.js";
 /** @import { Filters } from "../panels/filters.js" */
 /** @import { Range } from "../panels/range.js" */
 
-const WITHOUT_USAGE = "kind!=event,statement,beginning,refusals,release,expiry";
+const WITHOUT_USAGE = "kind!=event,statement,beginning,refusals,release,expiry,adjustment";
 
 /** @param {Row} row */
 export function outcome({ kind, status }) {
