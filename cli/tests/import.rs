@@ -169,6 +169,45 @@ fn case_238_the_budget_of_a_member_binds_all_its_keys() {
 }
 
 #[test]
+fn what_litellm_has_spent_is_used_of_the_budgets_and_is_no_cost() {
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path();
+    let member = json!({"user_id": "ada", "spend": 0.75, "litellm_budget_table": {"max_budget": 1}});
+    let monthly = |id: &str, reset_at: &str| json!({"team_id": id, "max_budget": 9, "budget_duration": "1mo", "spend": 3, "budget_reset_at": reset_at});
+    let teams = json!([
+        {"team_id": "web", "max_budget": 5, "spend": 4.5000000001, "team_memberships": [member]},
+        monthly("running", "2999-01-01T00:00:00"),
+        monthly("stale", "2020-01-01T00:00:00Z"),
+    ]);
+    let keys =
+        json!([{"key_alias": "ci", "team_id": "web", "user_id": "ada", "max_budget": 2, "spend": 2.5e-1}]);
+    let tags = json!([{"name": "eval", "spend": 7, "litellm_budget_table": {"max_budget": 8}}]);
+    let import = save(folder, &[("teams", teams), ("keys", keys), ("tags", tags)]);
+    let node = Site::new(folder, "").start(&["--bootstrap"]);
+    let imported = enforce(&node, folder, &import);
+    let command = "holdfast adjust key-money-total --set-used '0.25 USD' --tenant web --label key=ci --reason 'spent in LiteLLM' #";
+    assert!(imported["spent_commands"][0].as_str().unwrap().starts_with(command), "{imported}");
+
+    let set = with(&import, &["--set-amounts"]);
+    assert_eq!(node.ask(&set).document()["spent"], json!({"budgets": 5, "changed": 5, "ended": 1}));
+    let used = |whose: &str, limit: &str| {
+        let quota = node.ask(&format!("quota {whose}").split(' ').collect::<Vec<_>>()).document();
+        quota["limits"].as_array().unwrap().iter().find(|line| line["id"] == limit).unwrap()["used"].clone()
+    };
+    assert_eq!(used("web", "tenant-money-total"), 4_500_001);
+    assert_eq!(used("web --user ada", "user-money-total"), 750_000);
+    assert_eq!(used("web --label key=ci", "key-money-total"), 250_000);
+    assert_eq!(used("--global", "tag-eval-money-total"), 7_000_000);
+    assert_eq!([used("running", "tenant-money-month"), used("stale", "tenant-money-month")], [3_000_000, 0]);
+    assert_eq!(node.ask(&["usage", "report"]).document()["lines"], json!([]));
+
+    // A repeated import gives nothing back.
+    node.ask(&["report", "web", "--route", "chat", "--amount", "micros=100"]).document();
+    assert_eq!(node.ask(&set).document()["spent"]["changed"], 0);
+    assert_eq!(used("web", "tenant-money-total"), 4_500_101);
+}
+
+#[test]
 fn amounts_are_set_by_the_printed_commands_or_at_once() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();

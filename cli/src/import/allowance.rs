@@ -8,6 +8,7 @@ use holdfast_yaml::{Entry, Node, Value};
 use super::budget::{self, Budget, Counted, Found, Kind};
 use super::notes::Notes;
 use super::setting::Setting;
+use super::spent;
 
 /// The limits of an organization, a team, a user, a key, an end user or a tag.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -62,7 +63,11 @@ impl Allowance {
     /// Makes each default that these limits lack unlimited, since the plan would apply it.
     pub fn lift(&mut self, defaults: &Allowance) {
         for (model, kind, found) in defaults.each() {
-            self.of(model).entry(kind.clone()).or_insert(Found { amount: None, at: found.at.clone() });
+            self.of(model).entry(kind.clone()).or_insert(Found {
+                amount: None,
+                at: found.at.clone(),
+                spent: None,
+            });
         }
     }
 }
@@ -102,6 +107,7 @@ impl<'a> Tables<'a> {
             (None, Some(id)) => own.fill(&self.by_id(id, path, notes)),
             (None, None) => {}
         }
+        spent::read(entry, self.row_of(entry), &mut own, path, notes);
         own
     }
 }

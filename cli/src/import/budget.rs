@@ -8,6 +8,7 @@ use holdfast_yaml::{At, Node};
 use super::amount;
 use super::notes::Notes;
 use super::setting::Setting;
+use super::spent::Spent;
 use crate::prices::write_money;
 
 /// What a limit counts, and when it resets. Each kind is one limit of the plan at each level.
@@ -39,6 +40,8 @@ pub struct Found {
     pub amount: Option<u64>,
     /// The location in the source file.
     pub at: At,
+    /// What the subject has used of the amount, if an export says so.
+    pub spent: Option<Spent>,
 }
 
 /// The limits of one thing.
@@ -256,7 +259,7 @@ pub fn read_amount(value: &Node, kind: &Kind, path: &str, notes: &mut Notes) -> 
     if is_rounded {
         notes.add(&value.at, path, "is rounded up to a millionth of a dollar");
     }
-    Some(Found { amount: Some(amount), at: value.at.clone() })
+    Some(Found { amount: Some(amount), at: value.at.clone(), spent: None })
 }
 
 /// Adds a limit. If the budget already has a limit of this kind, the smaller amount is kept.

@@ -12,6 +12,7 @@ use super::models::Group;
 use super::names::dashed;
 use super::notes::Notes;
 use super::rows::{Level, Row};
+use super::spent::Spent;
 
 /// A limit of the plan.
 #[derive(Clone, Debug)]
@@ -30,6 +31,8 @@ pub struct Limit {
     pub amount: Option<u64>,
     /// The location in LiteLLM's files. For an unlimited limit, this is the location of the first record that sets an amount.
     pub at: At,
+    /// What is used of it, if it has only one balance.
+    pub spent: Option<Spent>,
 }
 
 /// How the ids of limits begin that a model has for each key.
@@ -62,7 +65,7 @@ pub fn choose(facts: &mut Facts, notes: &mut Notes) -> Vec<Limit> {
 impl Limit {
     fn new(id: String, kind: &Kind, scope: &str, patterns: Option<Vec<String>>, found: &Found) -> Limit {
         let (kind, scope, at) = (kind.clone(), scope.to_owned(), found.at.clone());
-        Limit { id, kind, scope, patterns, label: None, amount: found.amount, at }
+        Limit { id, kind, scope, patterns, label: None, amount: found.amount, at, spent: None }
     }
 
     /// Whether it counts by this label, or applies only with it.
@@ -83,7 +86,8 @@ fn add_common(common: &Common, limits: &mut Vec<Limit>, notes: &mut Notes) {
         let wanted = format!("{}-{}", dashed(&common.name, 64), kind.name());
         let mut ids = std::iter::once(wanted.clone()).chain((2..).map(|number| format!("{wanted}-{number}")));
         let id = ids.find(|id| limits.iter().all(|limit| limit.id != *id)).unwrap_or_default();
-        limits.push(Limit { label: common.label.clone(), ..Limit::new(id, kind, "global", patterns, found) });
+        let (label, spent) = (common.label.clone(), found.spent.clone());
+        limits.push(Limit { label, spent, ..Limit::new(id, kind, "global", patterns, found) });
     }
 }
 
@@ -130,7 +134,7 @@ fn lifted_for_keys(limits: &[Limit], rows: &[Row]) -> Vec<Row> {
         lifted.extend(rows.iter().filter(replaces).map(|row| Row {
             limit: limit.id.clone(),
             model: row.model.clone().filter(|_| limit.uses("model")),
-            found: Found { amount: None, at: row.found.at.clone() },
+            found: Found { amount: None, at: row.found.at.clone(), spent: None },
             ..row.clone()
         }));
     }

@@ -31,6 +31,7 @@ mod notes;
 mod price_list;
 mod rows;
 mod setting;
+mod spent;
 #[cfg(test)]
 mod tests;
 mod write;
@@ -46,6 +47,7 @@ pub use holdfast_yaml::Node;
 pub use notes::Notes;
 pub use price_list::PriceList;
 pub use rows::Row;
+pub use spent::Spent;
 
 use crate::show::one_line;
 
@@ -65,6 +67,8 @@ pub struct Imported {
     pub tenants: usize,
     /// The amounts for one subject, which are set after the plan.
     pub rows: Vec<Row>,
+    /// The budgets that are partly used, each with what is spent.
+    pub spent: Vec<(Row, Spent)>,
     /// The keys that callers have.
     pub credentials: Vec<Credential>,
     /// The upstreams of a gateway, with the names of the models.
@@ -97,6 +101,7 @@ pub fn import(
         models: facts.models.len(),
         tenants: facts.tenants.len(),
         upstreams: access::upstreams::write(source, &facts.models, notes),
+        spent: spent::all(&facts, &limits),
         rows: facts.rows,
         credentials: facts.credentials,
         ignored: facts.ignored,

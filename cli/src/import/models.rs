@@ -313,7 +313,7 @@ fn together(deployments: &[Deployment], notes: &mut Notes) -> Budget {
             continue;
         }
         let sum = all.iter().filter_map(|found| found.amount).fold(0, u64::saturating_add);
-        sums.insert(kind.clone(), Found { amount: Some(sum), at: first.at.clone() });
+        sums.insert(kind.clone(), Found { amount: Some(sum), at: first.at.clone(), spent: None });
     }
     sums
 }

@@ -82,8 +82,8 @@ impl Row {
         self.name.as_deref().filter(|_| self.level != Level::User).map(|value| (self.level.name(), value))
     }
 
-    /// The command that sets it, as a line of a shell.
-    pub fn command(&self) -> String {
+    /// Its subject, as options of a command.
+    pub(super) fn flags(&self) -> String {
         let label = self.label().map(|(name, value)| format!("{name}={value}"));
         let flags = [
             ("tenant", self.tenant.as_deref()),
@@ -91,20 +91,22 @@ impl Row {
             ("model", self.model.as_deref()),
             ("label", label.as_deref()),
         ];
-        let flags: String = flags.iter().filter_map(|(name, value)| Some(flag(name, (*value)?))).collect();
+        flags.iter().filter_map(|(name, value)| Some(flag(name, (*value)?))).collect()
+    }
+
+    /// The command that sets it, as a line of a shell.
+    pub fn command(&self) -> String {
         let amount = argument(&self.kind.amount(self.found.amount));
         format!(
-            "holdfast limit set {} {amount}{flags} # {}",
+            "holdfast limit set {} {amount}{} # {}",
             self.limit,
+            self.flags(),
             one_line(&self.found.at.to_string())
         )
     }
 
-    /// The same as a command of the ledger.
-    ///
-    /// # Errors
-    /// A name is invalid.
-    pub fn to_set(&self, actor: &ActorName) -> Result<SetAmount, String> {
+    /// Its subject in the ledger. The error says which name is invalid.
+    pub fn subject(&self) -> Result<LineageId, String> {
         let named = || -> Result<LineageKey, IdError> {
             Ok(LineageKey {
                 limit: self.limit.parse()?,
@@ -118,12 +120,13 @@ impl Row {
         };
         let key = named().map_err(|error| format!("a name {error}"))?;
         let labels = Labels::new(self.label()).map_err(|error| error.to_string())?;
+        Ok(LineageId::new(&key, &labels))
+    }
+
+    /// The same as a command of the ledger. The error says which name is invalid.
+    pub fn to_set(&self, actor: &ActorName) -> Result<SetAmount, String> {
         let amount =
             self.found.amount.map_or(Override::Unlimited, |amount| Override::Amount { amount, burst: None });
-        Ok(SetAmount {
-            subject: Arc::new(LineageId::new(&key, &labels)),
-            amount: Some(amount),
-            actor: actor.clone(),
-        })
+        Ok(SetAmount { subject: Arc::new(self.subject()?), amount: Some(amount), actor: actor.clone() })
     }
 }

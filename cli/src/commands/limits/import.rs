@@ -3,14 +3,20 @@
 use std::fs::OpenOptions;
 use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
+use futures_util::future::join_all;
+use holdfast_client::Client;
 use holdfast_ledger::ids::TenantId;
+use holdfast_ledger::plan::Plan;
+use holdfast_ledger::{Adjust, Adjustment, AdjustmentId};
 use serde_json::json;
 
 use crate::calls::{self, in_force, named_actor};
+use crate::commands::limits::limit::balance;
 use crate::commands::limits::plan::{problems, read_text, wrong_document};
 use crate::failure::{Failure, Outcome};
-use crate::import::{self, Exports, Imported, Notes, PriceList, Row, Upstreams};
+use crate::import::{self, Exports, Imported, Notes, PriceList, Row, Spent, Upstreams};
 use crate::output::progress;
 use crate::settings::Settings;
 
@@ -22,6 +28,9 @@ const IGNORED_SHOWN_MAX: usize = 5;
 
 /// Amounts that are set at the same time. They share log entries, and leave room for other clients.
 const AMOUNTS_AT_ONCE: usize = 256;
+
+const AGAIN: &str =
+    "The amounts before it are set. The same command can be run again: it changes only what differs.";
 
 /// Commands that import.
 #[derive(Debug, clap::Subcommand)]
@@ -75,7 +84,7 @@ pub struct LiteLlm {
     /// A saved answer of /v1/access_group or /access_group/list, for the groups in lists of models; may be repeated
     #[arg(long, value_name = "FILE")]
     access_groups: Vec<PathBuf>,
-    /// Set the amounts in the cluster, where the imported plan must be in force; can be repeated without harm
+    /// Set the amounts, and what is spent of them, in the cluster, where the imported plan must be in force; can be repeated without harm
     #[arg(long, conflicts_with = "out")]
     set_amounts: bool,
     /// LiteLLM's price list, model_prices_and_context_window.json, for models without a price in the configuration
@@ -108,7 +117,7 @@ pub async fn run(settings: &Settings, command: Command) -> Outcome {
             .advise("Nothing was written. Change these limits in LiteLLM's files, or leave them out."));
     }
     if args.set_amounts {
-        return set_amounts(settings, &imported.rows, &notes).await;
+        return set_amounts(settings, &imported, &notes).await;
     }
     let files = [(&args.out, &imported.document), (&args.gateway_out, &imported.upstreams.document)];
     let files = files.iter().filter_map(|(path, text)| Some((path.as_deref()?, text.as_str())));
@@ -121,7 +130,8 @@ pub async fn run(settings: &Settings, command: Command) -> Outcome {
 }
 
 /// Sets the rows in the cluster. It begins only if the plan in force has all their limits.
-async fn set_amounts(settings: &Settings, rows: &[Row], notes: &Notes) -> Outcome {
+async fn set_amounts(settings: &Settings, imported: &Imported, notes: &Notes) -> Outcome {
+    let rows = &imported.rows;
     let (client, actor) = (calls::client(settings)?, named_actor()?);
     let nothing = "Nothing was set. Publish the imported plan first: `holdfast plan apply PLAN`.";
     let plan = in_force(&client).await?;
@@ -144,19 +154,71 @@ async fn set_amounts(settings: &Settings, rows: &[Row], notes: &Notes) -> Outcom
         });
         for (answer, row) in calls::at_once(calls).await?.into_iter().zip(rows) {
             let failure = |error| {
-                let again = "The amounts before it are set. The same command can be run again: it changes only what differs.";
-                calls::failure(&format!("setting {} of {}", row.limit, row.found.at), error).advise(again)
+                calls::failure(&format!("setting {} of {}", row.limit, row.found.at), error).advise(AGAIN)
             };
             changed += usize::from(answer.map_err(failure)?.changed);
             bar.inc(1);
         }
     }
     bar.finish_and_clear();
+    let ended = |(_, spent): &&(Row, Spent)| spent.until_ms.is_some_and(|ms| ms <= client.ledger_ms());
+    let (ended, running): (Vec<_>, Vec<_>) = imported.spent.iter().partition(ended);
+    let adjusted = set_spent(&client, &plan, &running).await?;
     if !settings.output.is_json() {
         eprint!("{}", notes.text());
     }
-    let document = json!({"amounts": rows.len(), "changed": changed, "notes": notes.document()});
-    settings.output.show(&document, || format!("{} amounts are set; {changed} of them changed\n", rows.len()))
+    let spent = json!({"budgets": running.len(), "changed": adjusted, "ended": ended.len()});
+    let document =
+        json!({"amounts": rows.len(), "changed": changed, "spent": spent, "notes": notes.document()});
+    settings.output.show(&document, || {
+        let mut text = format!("{} amounts are set; {changed} of them changed\n", rows.len());
+        if !running.is_empty() {
+            text += &format!(
+                "{} budgets have what LiteLLM has spent; {adjusted} of them changed\n",
+                running.len()
+            );
+        }
+        if !ended.is_empty() {
+            text += &format!(
+                "{} budgets begin full: LiteLLM has reset them since the files were saved\n",
+                ended.len()
+            );
+        }
+        text
+    })
+}
+
+/// Raises the usage of each budget to what LiteLLM has spent. It lowers none, so a repeated import gives nothing back. Returns how
+/// many budgets it has changed.
+async fn set_spent(client: &Client, plan: &Plan, budgets: &[&(Row, Spent)]) -> Outcome<usize> {
+    let (actor, bar, mut changed) = (named_actor()?, progress("budgets with spending"), 0);
+    let set = async |(row, spent): &(Row, Spent)| {
+        let what = format!("setting what {} of {} has spent", row.limit, row.found.at);
+        let subject = row.subject().map_err(|problem| Failure::failed(format!("{what}: {problem}")))?;
+        let line = balance(client, Some(plan), &subject).await;
+        let line = line.ok_or_else(|| Failure::failed(format!("{what}: its balance cannot be read")))?;
+        if line.used >= spent.micros {
+            return Ok(false);
+        }
+        let adjust = Adjust {
+            id: AdjustmentId::from_parts(client.ledger_ms(), rand::random()),
+            lineage: Arc::new(subject.key()),
+            epoch_start_ms: line.epoch_start_ms,
+            what: Adjustment::SetUsed(spent.micros),
+            actor: actor.clone(),
+            reason: Spent::REASON.to_owned(),
+        };
+        let adjusted = client.with_labels(subject.labels()).adjust(&adjust).await;
+        adjusted.map(|_| true).map_err(|error| calls::failure(&what, error))
+    };
+    for budgets in budgets.chunks(AMOUNTS_AT_ONCE) {
+        for answer in join_all(budgets.iter().map(|budget| set(budget))).await {
+            changed += usize::from(answer.map_err(|failure| failure.advise(AGAIN))?);
+            bar.inc(1);
+        }
+    }
+    bar.finish_and_clear();
+    Ok(changed)
 }
 
 fn read_exports(files: &[PathBuf]) -> Outcome<Vec<import::Node>> {
@@ -209,6 +271,7 @@ fn write_new(path: &Path, text: &str) -> Outcome {
 fn show(settings: &Settings, args: &LiteLlm, imported: &Imported, notes: &Notes) -> Outcome {
     let commands: Vec<String> = imported.credentials.iter().map(import::command).collect();
     let amounts: Vec<String> = imported.rows.iter().map(Row::command).collect();
+    let spent: Vec<String> = imported.spent.iter().map(|(row, spent)| spent.command(row)).collect();
     let missing = [("teams", &args.teams), ("keys", &args.keys), ("users", &args.users)];
     let missing = missing.into_iter().filter(|(_, files)| files.is_empty()).map(|(name, _)| name);
     let missing: Vec<&str> = missing.collect();
@@ -218,6 +281,7 @@ fn show(settings: &Settings, args: &LiteLlm, imported: &Imported, notes: &Notes)
         "tenants": imported.tenants,
         "notes": notes.document(),
         "amount_commands": amounts,
+        "spent_commands": spent,
         "key_commands": commands,
         "not_given": missing,
         "aliases": imported.upstreams.aliases,
@@ -260,6 +324,9 @@ fn show(settings: &Settings, args: &LiteLlm, imported: &Imported, notes: &Notes)
         script(
             "These commands set amounts, once the plan is in force. --set-amounts does the same faster.",
             &amounts,
+        ) + &script(
+            "These commands set what is spent. Run them once, before LiteLLM resets the budgets.",
+            &spent,
         ) + &script("These commands create the keys anew. Each prints its new secret once.", &commands);
     let Some(out) = &args.out else {
         eprint!("{about}");
@@ -272,11 +339,11 @@ fn show(settings: &Settings, args: &LiteLlm, imported: &Imported, notes: &Notes)
         imported.models,
         imported.tenants
     );
-    if !amounts.is_empty() {
+    if amounts.len() + spent.len() > 0 {
         eprintln!(
             "{} amounts are no part of the plan. After `holdfast plan apply`, run the printed commands, or this import with \
              --set-amounts in place of --out.",
-            amounts.len()
+            amounts.len() + spent.len()
         );
     }
     settings.output.show(&document, || about)

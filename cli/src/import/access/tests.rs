@@ -245,7 +245,6 @@ router_settings: { allowed_fails: 3 }
         "cost_margin_config: is not imported, so budgets last longer",
         "blocked_user_list: is not imported",
         "default_internal_user_params.models: is not imported",
-        "teams.spend: is not imported, so these budgets begin full",
         "teams.litellm_model_table: are not imported",
         "keys.aliases: are not imported",
         "keys.allowed_routes: is not imported: a plan has no counterpart (entries: 1)",
@@ -259,5 +258,8 @@ router_settings: { allowed_fails: 3 }
     ];
     assert_has(&notes, &expected);
     assert_eq!(notes.lines().count(), expected.len(), "{notes}");
+    let spent: Vec<_> =
+        imported.spent.iter().map(|(row, spent)| (row.limit.as_str(), spent.micros)).collect();
+    assert_eq!(spent, [("tenant-money-total", 4_500_000)]);
     assert_has(&imported.document, &["bucket: { amount: 7, per: 1m }", "tenant-money-total: 3 USD"]);
 }

@@ -132,22 +132,8 @@ pub fn note_entries(entries: &[&Node], list: &str, notes: &mut Notes) {
             };
             found.entry(key).or_insert((&value.at, text, 0)).2 += 1;
         }
-        let members = entry.get("team_memberships").map(Node::items).unwrap_or_default();
-        for spend in std::iter::once(*entry).chain(members).filter_map(spend_of) {
-            let text = "is not imported, so these budgets begin full: `holdfast adjust` with --set-used sets what is used";
-            found.entry("spend").or_insert((&spend.at, text, 0)).2 += 1;
-        }
     }
     for (key, (at, text, count)) in found {
         notes.add(at, format!("{list}.{key}"), format!("{text} (entries: {count})"));
     }
-}
-
-/// What an entry with a budget has spent of it.
-fn spend_of(entry: &Node) -> Option<&Node> {
-    let budgets = ["max_budget", "budget_limits", "model_max_budget", "budget_id", "litellm_budget_table"];
-    let has_budget = budgets.iter().any(|key| entry.get(key).is_some_and(is_set));
-    let is_spent =
-        |spend: &&Node| spend.text().is_some_and(|text| text.contains(|c| ('1'..='9').contains(&c)));
-    entry.get("spend").filter(is_spent).filter(|_| has_budget)
 }

@@ -11,6 +11,7 @@ use holdfast_ledger::labels::LineageId;
 use holdfast_ledger::plan::Override;
 use holdfast_ledger::record::{Lane, LineageKey};
 
+pub use self::set::balance;
 use crate::commands::labels::{LabelArgs, if_there};
 use crate::failure::Outcome;
 use crate::parse::{self, Amount};

@@ -121,7 +121,7 @@ fn nothing_to_unset(whose: &str, subject: &LineageId, money: &Money) -> String {
 }
 
 /// The balance of a subject. `None`: the subject stands for many balances, or the ledger shows none for it.
-async fn balance(client: &Client, plan: Option<&Plan>, subject: &LineageId) -> Option<v1::QuotaLine> {
+pub async fn balance(client: &Client, plan: Option<&Plan>, subject: &LineageId) -> Option<v1::QuotaLine> {
     let limit = plan?.limit(&subject.limit).filter(|limit| choices::is_whole(limit, subject))?;
     let (client, wire) = (client.with_labels(subject.labels()), v1::LimitSubject::from(subject));
     let quota = match limit.scope.level {
