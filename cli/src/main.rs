@@ -15,6 +15,7 @@ mod logs;
 mod output;
 mod parse;
 mod prices;
+mod provider_bill;
 mod roll_call;
 mod sd_notify;
 mod service;

@@ -2,6 +2,7 @@
 //! PostgreSQL are tested by `scripts/compat exports`.
 
 mod adjustments;
+mod compare;
 mod demo_data;
 mod export;
 mod history;

@@ -133,6 +133,12 @@ pub fn read_document(file: &Path) -> Outcome<String> {
 
 /// Reads a text of at most `bytes_max` bytes from a file; `-` is standard input.
 pub fn read_text(file: &Path, bytes_max: usize) -> Outcome<String> {
+    let text = holdfast_config::decode(read_bytes(file, bytes_max)?);
+    text.map_err(|e| Failure::usage(format!("cannot read {}: {e}", file.display())))
+}
+
+/// Reads a file, or standard input for `-`.
+pub fn read_bytes(file: &Path, bytes_max: usize) -> Outcome<Vec<u8>> {
     let cannot = |e: &dyn std::fmt::Display| Failure::usage(format!("cannot read {}: {e}", file.display()));
     let from: Box<dyn Read> = if file == Path::new("-") {
         Box::new(std::io::stdin())
@@ -145,7 +151,7 @@ pub fn read_text(file: &Path, bytes_max: usize) -> Outcome<String> {
     if bytes.len() > bytes_max {
         return Err(cannot(&format!("it is longer than {bytes_max} bytes")));
     }
-    holdfast_config::decode(bytes).map_err(|e| cannot(&e))
+    Ok(bytes)
 }
 
 /// Reads a plan document and refuses one that has problems.

@@ -1,5 +1,6 @@
 //! `holdfast usage`: commands on the usage record.
 
+mod compare;
 mod export;
 mod list;
 mod report;
@@ -20,6 +21,8 @@ pub enum Command {
     Report(report::Args),
     /// Write rows as JSON lines, CSV or FOCUS, or into PostgreSQL
     Export(export::Args),
+    /// Set a provider's own statement beside the record, by day and model
+    Compare(compare::Args),
     /// Check that every member has the same rows, and that they add up to the accounts
     Verify,
 }
@@ -30,6 +33,7 @@ pub async fn run(settings: &Settings, command: Command) -> Outcome {
         Command::List(args) => list::run(settings, args).await,
         Command::Report(args) => report::run(settings, args).await,
         Command::Export(args) => export::run(settings, args).await,
+        Command::Compare(args) => compare::run(settings, args).await,
         Command::Verify => verify::run(settings).await,
     }
 }

@@ -1,0 +1,112 @@
+//! Reads a provider's own statement: what it has counted and charged, by day and model.
+
+mod answers;
+mod cells;
+mod table;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
+
+use jiff::civil::Date;
+
+/// Providers state fractions of a millionth. So costs are added up in billionths, and rounded once.
+const COST_DIGITS: i64 = 9;
+
+/// One entry of a statement.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Item {
+    day: Date,
+    /// Empty: the entry names none.
+    model: String,
+    tokens: Option<i128>,
+    /// Billionths of the currency.
+    cost: Option<i128>,
+}
+
+/// The tokens and the cost of one day and model.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Figures {
+    /// Of all classes.
+    pub tokens: i128,
+    /// Millionths of the currency.
+    pub micros: i128,
+}
+
+/// What some files of one provider say together.
+#[derive(Debug, Default)]
+pub struct ProviderBill {
+    items: Vec<Item>,
+    /// The days that the files speak of, also those without usage.
+    days: BTreeSet<Date>,
+    /// The currencies that the files name, in capitals. A sign such as `$` stays a sign.
+    pub currencies: BTreeSet<String>,
+    /// Whether a file is the answer of an API, whose days are those of UTC.
+    pub is_in_utc: bool,
+    pages: answers::Pages,
+}
+
+impl ProviderBill {
+    /// Adds a file: answers of an API, or CSV. The error says where the file is wrong.
+    pub fn add(&mut self, bytes: Vec<u8>) -> Result<(), String> {
+        if bytes.starts_with(b"PK\x03\x04") {
+            return Err("it is a workbook or an archive; save the sheet as CSV".to_owned());
+        }
+        let text = holdfast_config::decode(bytes.clone()).or_else(|problem| match bytes.contains(&0) {
+            true => Err(problem),
+            // Excel saves plain CSV in the code page of Windows. Of that, only signs of currencies and spaces matter here.
+            false => {
+                Ok(bytes.iter().map(|byte| if *byte == 0x80 { '€' } else { char::from(*byte) }).collect())
+            }
+        })?;
+        if text.trim_start().starts_with(['{', '[']) {
+            answers::read(&text, self)
+        } else {
+            table::read(&text, self)
+        }
+    }
+
+    /// From the first day to the last one. `None`: the files have no day.
+    pub fn days(&self) -> Option<RangeInclusive<Date>> {
+        Some(*self.days.first()?..=*self.days.last()?)
+    }
+
+    /// Whether the files have tokens.
+    pub fn has_tokens(&self) -> bool {
+        self.items.iter().any(|item| item.tokens.is_some())
+    }
+
+    /// Whether the files have costs.
+    pub fn has_cost(&self) -> bool {
+        self.items.iter().any(|item| item.cost.is_some())
+    }
+
+    /// Whether both tokens and costs, as far as the files have them, are split by model.
+    pub fn is_by_model(&self) -> bool {
+        let named = || self.items.iter().filter(|item| !item.model.is_empty());
+        self.has_tokens() == named().any(|item| item.tokens.is_some())
+            && self.has_cost() == named().any(|item| item.cost.is_some())
+    }
+
+    /// Whether the API has more pages than the files.
+    pub fn lacks_pages(&self) -> bool {
+        self.pages.is_one_missing()
+    }
+
+    /// The sums by day and model. The model is empty unless [`ProviderBill::is_by_model`].
+    pub fn lines(&self) -> BTreeMap<(Date, String), Figures> {
+        let (mut sums, is_by_model) = (BTreeMap::<_, (i128, i128)>::new(), self.is_by_model());
+        for Item { day, model, tokens, cost } in &self.items {
+            let sum =
+                sums.entry((*day, if is_by_model { model.clone() } else { String::new() })).or_default();
+            *sum = (sum.0 + tokens.unwrap_or(0), sum.1 + cost.unwrap_or(0));
+        }
+        let figures =
+            |(tokens, cost): (i128, i128)| Figures { tokens, micros: (cost + 500).div_euclid(1_000) };
+        sums.into_iter().map(|(line, sum)| (line, figures(sum))).collect()
+    }
+}
+
+/// The model in a line item of OpenAI, such as `gpt-5, input` or `batch | gpt-5, output`.
+fn model_of_item(line_item: &str) -> &str {
+    line_item.split(',').next().and_then(|name| name.rsplit('|').next()).unwrap_or_default().trim()
+}
