@@ -13,6 +13,9 @@ const MPEG_KBITS: [[u64; 14]; 2] = [
     [8, 16, 24, 32, 40, 48, 56, 64, 80, 96, 112, 128, 144, 160],
 ];
 
+/// The tracks of an MP4 file that are measured. Each takes one pass over the fragments.
+const TRACKS_MAX: usize = 8;
+
 /// The length in whole seconds, rounded up. `None` if the format is not known, or does not say.
 pub(super) fn seconds_of(file: &[u8]) -> Option<u64> {
     let (count, per_second) = match file.get(..8)? {
@@ -51,9 +54,34 @@ fn wave(file: &[u8]) -> Option<(u64, u64)> {
     Some((if length <= there && there - length < 1_024 { length } else { there }, per_second))
 }
 
+/// An encoder that writes to a pipe leaves the number of samples open. Then the last frame has its own number.
 fn flac(file: &[u8]) -> Option<(u64, u64)> {
-    let info = big(file, 18, 8)?;
-    Some((info & ((1 << 36) - 1), info >> 44))
+    let (info, block) = (big(file, 18, 8)?, big(file, 10, 2)?);
+    let by_frames = || {
+        let heads = || memchr::memchr_iter(0xff, file).map(|at| &file[at..]);
+        // The first frame has the number 0. All frames have the same codes for rate and depth.
+        let codes = |head: &[u8]| Some(big(head, 0, 4)? & 0xffff_0f0f);
+        let first = codes(heads().find(|head| flac_frame(head) == Some(0))?)?;
+        let last = heads().rev().filter(|head| codes(head) == Some(first)).find_map(flac_frame)?;
+        // With blocks of several sizes, a frame has the number of its first sample.
+        Some(if first & 0x1_0000 == 0 { last * block } else { last } + 1)
+    };
+    Some((Some(info & ((1 << 36) - 1)).filter(|samples| *samples > 0).or_else(by_frames)?, info >> 44))
+}
+
+/// The number in the head of a frame, if the head's checksum is right.
+fn flac_frame(head: &[u8]) -> Option<u64> {
+    let &[0xff, 0xf8 | 0xf9, codes, _, first, ..] = head else { return None };
+    // The number is written as a character is in UTF-8.
+    let length = Some(first.leading_ones().max(1) as usize).filter(|length| *length < 8)?;
+    let own = u64::from(first & (0x7f >> first.leading_ones()));
+    let number =
+        head.get(5..4 + length)?.iter().fold(own, |number, byte| number << 6 | u64::from(byte & 0x3f));
+    let size_bytes = [6, 7].iter().position(|code| *code == codes >> 4).map_or(0, |at| at + 1);
+    let rate_bytes = [12, 13, 14].iter().position(|code| *code == codes & 15).map_or(0, |at| at.min(1) + 1);
+    let step = |sum: u8, _| if sum & 0x80 == 0 { sum << 1 } else { sum << 1 ^ 7 };
+    let whole = head.get(..=4 + length + size_bytes + rate_bytes)?;
+    (whole.iter().fold(0, |sum, byte| (0..8).fold(sum ^ byte, step)) == 0).then_some(number)
 }
 
 /// The last page has the number of samples up to its end.
@@ -67,25 +95,100 @@ fn ogg(file: &[u8]) -> Option<(u64, u64)> {
     Some((little(file, last + 6, 8).filter(|samples| *samples != u64::MAX)?.saturating_sub(skipped), rate))
 }
 
+/// A file that is written in fragments has no length in its head, or only that of its first part.
 fn mp4(file: &[u8]) -> Option<(u64, u64)> {
-    let head = after(file, b"mvhd")?;
-    let (at, length) = if *head.first()? == 1 { (20, 8) } else { (12, 4) };
-    let count = big(head, at + 4, length).filter(|count| *count != u64::MAX >> (64 - 8 * length))?;
-    Some((count, big(head, at, 4)?))
+    // `mvhd` and `mdhd` have the ticks of a second, and then the length.
+    let ticks = |head: &[u8]| {
+        let (at, length) = if *head.first()? == 1 { (20, 8) } else { (12, 4) };
+        let count = big(head, at + 4, length).filter(|count| *count != u64::MAX >> (64 - 8 * length));
+        Some((count.unwrap_or(0), big(head, at, 4).filter(|per_second| *per_second > 0)?))
+    };
+    let movie = boxes(file, b"moov").next().unwrap_or_default();
+    let of_track = |track: &[u8]| {
+        let head = boxes(track, b"tkhd").next()?;
+        let id = big(head, if *head.first()? == 1 { 20 } else { 12 }, 4);
+        let defaults =
+            boxes(boxes(movie, b"mvex").next()?, b"trex").find(|defaults| big(defaults, 4, 4) == id);
+        let fragments = boxes(file, b"moof").flat_map(|fragment| boxes(fragment, b"traf"));
+        let each = fragments.filter_map(|fragment| fragment_ticks(fragment, id?, big(defaults?, 12, 4)?));
+        Some((
+            each.fold(0, u64::saturating_add),
+            ticks(boxes(boxes(track, b"mdia").next()?, b"mdhd").next()?)?.1,
+        ))
+    };
+    let all = boxes(movie, b"trak")
+        .take(TRACKS_MAX)
+        .filter_map(of_track)
+        .chain(after(file, b"mvhd").and_then(ticks));
+    all.max_by_key(|(count, per_second)| count.div_ceil(*per_second))
 }
 
-/// Browsers record without a duration. Their files count as unknown.
-fn webm(file: &[u8]) -> Option<(u64, u64)> {
-    let head = &file[..file.len().min(4_096)];
-    let scale = after(head, b"\x2a\xd7\xb1")?;
-    let tick_ns = big(scale, 1, usize::from(scale.first()? & 7))?;
-    let duration = after(scale, b"\x44\x89")?;
-    let ticks = match duration.first()? {
-        0x84 => f64::from(f32::from_bits(big(duration, 1, 4)? as u32)),
-        0x88 => f64::from_bits(big(duration, 1, 8)?),
-        _ => return None,
+/// The contents of the boxes of one kind.
+fn boxes<'a>(mut rest: &'a [u8], kind: &'static [u8; 4]) -> impl Iterator<Item = &'a [u8]> {
+    let all = std::iter::from_fn(move || {
+        let (start, length) = match big(rest, 0, 4)? {
+            1 => (16, big(rest, 8, 8)?),
+            length => (8, length),
+        };
+        let (whole, later) = rest.split_at_checked(usize::try_from(length).ok()?)?;
+        rest = later;
+        Some((whole.get(4..8)?, whole.get(start..)?))
+    });
+    all.filter(move |(own, _)| own == kind).map(|(_, content)| content)
+}
+
+/// The length of a fragment, if it is of this track. Flags say which fields a box has.
+fn fragment_ticks(fragment: &[u8], track: u64, of_a_sample: u64) -> Option<u64> {
+    let head = boxes(fragment, b"tfhd").next().filter(|head| big(head, 4, 4) == Some(track))?;
+    let flags = big(head, 0, 4)? as usize;
+    let of_a_sample =
+        if flags & 8 == 0 { of_a_sample } else { big(head, 8 + 8 * (flags & 1) + 2 * (flags & 2), 4)? };
+    let of_run = |run: &[u8]| {
+        let (flags, count) = (big(run, 0, 4)? as usize, big(run, 4, 4)?);
+        if flags & 0x100 == 0 {
+            return Some(count * of_a_sample);
+        }
+        let samples =
+            run.get(8 + 4 * (flags & 1) + (flags & 4)..)?.chunks(4 * (flags & 0xf00).count_ones() as usize);
+        samples.take(count as usize).map(|sample| big(sample, 0, 4)).sum()
     };
-    Some(((ticks * tick_ns as f64) as u64, 1_000_000_000))
+    Some(boxes(fragment, b"trun").filter_map(of_run).fold(0, u64::saturating_add))
+}
+
+/// Browsers record without a duration. Then the time of the last block counts.
+fn webm(mut rest: &[u8]) -> Option<(u64, u64)> {
+    let (mut tick_ns, mut cluster, mut ticks) = (1_000_000, 0_u64, 0);
+    // The first byte of an id or a size tells its length.
+    let length_at = |bytes: &[u8], at: usize| {
+        Some(bytes.get(at)?.leading_zeros() as usize + 1).filter(|length| *length <= 8)
+    };
+    let head = |bytes: &[u8]| {
+        let id = length_at(bytes, 0)?;
+        let size = length_at(bytes, id)?;
+        Some((big(bytes, 0, id)?, id + size, big(bytes, id, size)? & ((1 << (7 * size)) - 1)))
+    };
+    while let Some((id, start, size)) = head(rest) {
+        rest = &rest[start..];
+        // The segment, its information, clusters and groups of blocks consist of further elements. Their size may be open.
+        if matches!(id, 0x1853_8067 | 0x1549_a966 | 0x1f43_b675 | 0xa0) {
+            continue;
+        }
+        let Some((content, later)) = rest.split_at_checked(size as usize) else { break };
+        let number = || big(content, 0, content.len());
+        match (id, size) {
+            (0x2a_d7b1, _) => tick_ns = number()?,
+            (0x4489, 4) => ticks = ticks.max(f32::from_bits(number()? as u32).ceil() as u64),
+            (0x4489, 8) => ticks = ticks.max(f64::from_bits(number()?).ceil() as u64),
+            (0xe7, _) => cluster = number()?,
+            (0xa1 | 0xa3, _) => {
+                let offset = big(content, length_at(content, 0)?, 2)? as i16;
+                ticks = ticks.max(cluster.saturating_add_signed(offset.into()));
+            }
+            _ => {}
+        }
+        rest = later;
+    }
+    Some((ticks.saturating_mul(tick_ns), 1_000_000_000))
 }
 
 /// Adds up the frames of MP3 or AAC. They must fill most of the file.
@@ -135,11 +238,54 @@ mod tests {
             [&b"fLaC"[..], &[0; 14], &info].concat(),
             [&b"OggS\0"[..], &[0; 23], opus, b"OggS\0\x04", &last].concat(),
             [&b"\0\0\0\x08ftyp\0\0\0\0mvhd"[..], &head].concat(),
-            [&b"\x1a\x45\xdf\xa3\x2a\xd7\xb1\x83\x0f\x42\x40\x44\x89\x88"[..], &6_500_f64.to_be_bytes()]
+            [&b"\x1a\x45\xdf\xa3\x80\x2a\xd7\xb1\x83\x0f\x42\x40\x44\x89\x88"[..], &6_500_f64.to_be_bytes()]
                 .concat(),
             [&b"ID3\x04\0\0\0\0\0\x02ab"[..], &mp3.repeat(250)].concat(),
             b"\xff\xf1\x60\x40\x01\x1f\xfc\0".repeat(100),
         ]
+    }
+
+    /// Recordings of the same length whose heads do not say it, as browsers and pipes write them.
+    fn streamed() -> Vec<Vec<u8>> {
+        let block = |ms: u16| [&b"\xa3\x86\x81"[..], &ms.to_be_bytes(), b"\x80ab"].concat();
+        let cluster = |ms: u16| {
+            [&b"\x1f\x43\xb6\x75\xff\xe7\x82"[..], &ms.to_be_bytes(), &block(0), &block(2_500)].concat()
+        };
+        let part = |kind: &[u8], content: &[&[u8]]| {
+            [&(content.concat().len() as u32 + 8).to_be_bytes()[..], kind, &content.concat()].concat()
+        };
+        let words = |kind: &[u8], words: &[u32]| {
+            part(kind, &[&words.iter().flat_map(|word| word.to_be_bytes()).collect::<Vec<_>>()])
+        };
+        let track = part(
+            b"trak",
+            &[&words(b"tkhd", &[0, 0, 0, 1]), &part(b"mdia", &[&words(b"mdhd", &[0, 0, 0, 100, 0])])],
+        );
+        let defaults = part(b"mvex", &[&words(b"trex", &[0, 1, 1, 10])]);
+        let movie = part(b"moov", &[&words(b"mvhd", &[0, 0, 0, 1_000, 0]), &track, &defaults]);
+        let fragment = |head: &[u32], run: &[u32]| {
+            part(b"moof", &[&part(b"traf", &[&words(b"tfhd", head), &words(b"trun", run)])])
+        };
+        // The length of a sample is that of the track, that of the fragment, and its own.
+        let fragments = [
+            fragment(&[0, 1], &[0, 20]),
+            fragment(&[8, 1, 100], &[0, 2]),
+            fragment(&[0, 1], &[0x301, 2, 0, 125, 9, 125, 9]),
+        ];
+        let info =
+            [&b"fLaC\x80\0\0\x22\x10\0\x10\0"[..], &[0; 6], &(16_000_u64 << 44).to_be_bytes()].concat();
+        vec![
+            [&b"\x1a\x45\xdf\xa3\x80\x18\x53\x80\x67\xff"[..], &cluster(0), &cluster(4_000)].concat(),
+            [part(b"ftyp", &[b"iso5"]), movie, fragments.concat()].concat(),
+            // Frames 0 and 25, and bytes of sound that look like a later one.
+            [&info[..], b"\xff\xf8\xc5\x08\x00\x6f", b"\xff\xf8\xc5\x08\x19\x20", b"\xff\xf8\xc5\x08\x70\0"]
+                .concat(),
+        ]
+    }
+
+    #[test]
+    fn case_316_a_recording_without_a_length_in_its_head_is_measured() {
+        assert_eq!(streamed().iter().map(|file| seconds_of(file)).collect::<Vec<_>>(), [Some(7); 3]);
     }
 
     #[test]
@@ -153,11 +299,11 @@ mod tests {
     #[test]
     fn a_damaged_recording_has_a_length_or_none() {
         let mut random = ChaCha8Rng::seed_from_u64(36);
-        for whole in recordings() {
+        for whole in recordings().into_iter().chain(streamed()) {
             for _ in 0..2_000 {
                 let mut file = whole[..random.random_range(1..=whole.len().min(900))].to_vec();
                 for _ in 0..random.random_range(0..12) {
-                    let at = random.random_range(0..file.len().min(50));
+                    let at = random.random_range(0..file.len().min(300));
                     file[at] = if random.random_bool(0.5) { 0xff } else { random.random() };
                 }
                 assert_ne!(seconds_of(&file), Some(0));
