@@ -91,6 +91,7 @@ impl Job {
             };
             let next = next.and_then(|next| Some((next, last.take_caller()?)));
             let Some((next, waiting)) = next else { return self.without_answer(ending, last) };
+            self.tally.facts.free_attempts += u32::from(ending.estimated);
             tracing::debug!(
                 failed = upstream.label(),
                 next = next.upstream.label(),
@@ -157,10 +158,12 @@ impl Job {
     }
 
     /// The end of a request that no upstream has answered.
-    fn without_answer(&self, ending: OperationEnd, last: Last) -> (OperationEnd, Last) {
+    fn without_answer(&mut self, ending: OperationEnd, last: Last) -> (OperationEnd, Last) {
         if !self.may_run {
             return (ending, last);
         }
+        // The hold pays for one attempt: the last one, or else an earlier one that may still run.
+        self.tally.facts.free_attempts -= u32::from(!ending.estimated);
         let last = match last {
             Last::Problem(caller, problem) => Last::Problem(caller, problem.with_should_retry(false)),
             last => last,

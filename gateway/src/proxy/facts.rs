@@ -23,6 +23,13 @@ pub(super) struct Facts {
     pub(super) trace_id: String,
     /// The generation of the plan that the price is from.
     pub(super) price_generation: u64,
+    /// Attempts that a provider may bill, and that the caller does not pay for.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub(super) free_attempts: u32,
+}
+
+fn is_zero(count: &u32) -> bool {
+    *count == 0
 }
 
 impl Facts {

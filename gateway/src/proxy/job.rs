@@ -86,6 +86,8 @@ impl Job {
         if !last.is_unanswered() {
             proxy.replays.has_answer(self.fingerprint);
         } else if ending.estimated
+            // The provider bills each attempt that its caller abandons, so only the upstream's failures can be free.
+            && !matches!(last, Last::Nobody)
             && proxy.replays.left_unanswered(
                 &self.tenant,
                 self.fingerprint,
@@ -95,6 +97,7 @@ impl Job {
         {
             // This request was already charged with the amounts that an earlier attempt held.
             ending = OperationEnd::guessed(self.tally.zero_tokens());
+            self.tally.facts.free_attempts += 1;
         }
         if let (Last::Problem(_, problem), 0) = (&last, self.tally.facts.status) {
             self.tally.facts.status = problem.status().as_u16();

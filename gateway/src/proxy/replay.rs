@@ -61,7 +61,8 @@ impl Replays {
         }
     }
 
-    /// Records that an attempt got no answer and may still run upstream. `fingerprint` is the digest of the request, and `began` is
+    /// Records that an upstream has failed to answer, and may still run the request.
+    /// `fingerprint` is the digest of the request, and `began` is
     /// the start of the attempt. Returns whether the attempt repeats an earlier one that was already charged.
     ///
     /// An attempt is a repetition only if it began after the earlier attempt ended, or if its SDK marks it as a retry. Other

@@ -208,7 +208,8 @@ impl UsageTally {
     }
 
     fn details(&self, end: &OperationEnd) -> v1::UsageDetails {
-        let Facts { upstream, status, provider_id, model, trace_id, price_generation } = self.facts.clone();
+        let Facts { upstream, status, provider_id, model, trace_id, price_generation, free_attempts } =
+            self.facts.clone();
         let items = match self.bill_of(end) {
             Some((_, bill)) => v1::UsageDetails {
                 price_generation: if self.price.is_some() { price_generation } else { 0 },
@@ -218,7 +219,15 @@ impl UsageTally {
         };
         let asked = self.model.as_ref().filter(|_| model.is_empty());
         let model = asked.map_or(model, ToString::to_string);
-        v1::UsageDetails { model, upstream, status: status.into(), provider_id, trace_id, ..items }
+        v1::UsageDetails {
+            model,
+            upstream,
+            status: status.into(),
+            provider_id,
+            trace_id,
+            free_attempts,
+            ..items
+        }
     }
 
     fn count(&self, proxy: &Proxy, end: &OperationEnd) {

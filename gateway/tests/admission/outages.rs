@@ -115,12 +115,13 @@ async fn case_134_a_question_without_an_answer_is_charged_once() {
     }
     assert_eq!(world.used("acme", "requests").await, 27, "each attempt is a request");
     assert!(ask(501).await > charged + 500, "another question");
+    crate::record::rows(&door, "where=free_attempts=1", 26).await;
     world.audit().await;
 }
 
 /// The caller hangs up before the answer begins, and repeats the request, as official SDKs do after their timeout.
 #[tokio::test(flavor = "multi_thread")]
-async fn case_113_who_stops_waiting_and_asks_again_pays_once() {
+async fn case_113_who_stops_waiting_and_asks_again_pays_for_each_attempt() {
     let world = World::new(&plan("", TOKENS_AND_REQUESTS)).await;
     let door = world.door("a", |_| {}).await;
     let slow = chat(json!({"max_tokens": 500, "metadata": {"stand_in_stall_after": 0}}));
@@ -135,7 +136,7 @@ async fn case_113_who_stops_waiting_and_asks_again_pays_once() {
         }
         charged.push(world.used("acme", "tokens").await);
     }
-    assert!(charged[0] >= 500 && charged.iter().all(|used| *used == charged[0]), "{charged:?}");
+    assert!(charged[0] >= 500 && charged == [1, 2, 3].map(|attempts| attempts * charged[0]), "{charged:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

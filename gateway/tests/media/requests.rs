@@ -87,10 +87,38 @@ async fn uploads_are_booked_in_every_format() {
     let fields = [("model", "painter"), ("prompt", "a cat..."), ("n", "2")];
     let edited = upload(&door, "edit", "/v1/images/edits", &fields, ("image[]", b"\x89PNG")).await;
     assert_eq!(paid(&world, "edit", &edited).await, 90_010);
-    let varied =
-        upload(&door, "vary", "/v1/images/variations", &[("size", "500x500")], ("image", b"\x89PNG")).await;
+    let fields = [("model", "dall-e-2"), ("size", "500x500")];
+    let varied = upload(&door, "vary", "/v1/images/variations", &fields, ("image", b"\x89PNG")).await;
     assert_eq!(paid(&world, "vary", &varied).await, 5_000);
-    assert_eq!(world.seen.requests().last().unwrap().model, "dall-e-2");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn case_317_a_picture_without_a_model_gets_none() {
+    let world = world().await;
+    let door = world.door("a", |_| {}).await;
+    assert_refused(&post(&door, "acme", IMAGES, json!({"prompt": "a"})).await, 400, "model is missing");
+    let varied = upload(&door, "acme", "/v1/images/variations", &[], ("image", b"\x89PNG")).await;
+    assert_refused(&varied, 400, "model is missing");
+    assert_eq!(world.seen.count(), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn case_314_each_abandoned_picture_is_booked_until_the_budget_refuses() {
+    let world = world().await;
+    let doors = [world.door("a", |_| {}).await, world.door("b", |_| {}).await];
+    // 2 EUR each, of 10.
+    let body = json!({"model": "dall-e-3", "prompt": "a", "n": 50, "metadata": {"stand_in_stall_after": 0}});
+    for (attempt, door) in (1..=5).zip(doors.iter().cycle()) {
+        let arrived = eventually("the upstream has the request", async || {
+            (world.seen.count() == attempt).then_some(())
+        });
+        tokio::select! {
+            answer = post(door, "acme", IMAGES, body.clone()) => panic!("{}", answer.text),
+            () = arrived => {}
+        }
+        assert_eq!(world.used("acme", "money").await, attempt * 2_000_000);
+    }
+    assert_refused(&post(&doors[0], "acme", IMAGES, body).await, 429, "money");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -61,9 +61,8 @@ impl Medium {
     /// The model that providers take if a request names none.
     pub(crate) fn default_model(self) -> Option<&'static str> {
         match self {
-            Medium::Images => Some("dall-e-2"),
             Medium::Moderation => Some("omni-moderation-latest"),
-            Medium::Speech | Medium::Transcript | Medium::Rerank => None,
+            Medium::Images | Medium::Speech | Medium::Transcript | Medium::Rerank => None,
         }
     }
 }
