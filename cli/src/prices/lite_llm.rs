@@ -47,6 +47,8 @@ pub fn read(entries: &Fields<'_>, reader: &mut Reader) -> Vec<Model> {
         draft.model.is_plain = name == key;
         draft.is_text = TEXT_MODES.contains(&mode.as_str());
         draft.mode = mode;
+        draft.model.price.input_max =
+            fields.get("max_input_tokens").filter(|_| draft.is_text).and_then(|tokens| whole(tokens));
         read_fields(&mut draft, &fields, variant.as_ref(), reader);
         add_defaults(&mut draft);
         let price = draft.model.price.base.cost(IMAGES);

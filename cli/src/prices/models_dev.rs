@@ -40,6 +40,8 @@ pub fn read(entries: &Fields<'_>, reader: &mut Reader) -> Vec<Model> {
 fn read_model(provider: &str, name: &str, model: &Fields<'_>, reader: &mut Reader) -> Option<Model> {
     let mut draft = Draft::new(&format!("{provider}/{name}"), name, provider);
     draft.is_text = true;
+    let limit = inner(model, "limit").unwrap_or_default();
+    draft.model.price.input_max = ["input", "context"].iter().find_map(|name| whole(limit.get(*name)?));
     read_cost(&mut draft, &inner(model, "cost").unwrap_or_default(), &Conditions::new(), reader);
     let modes = inner(model, "experimental").and_then(|more| inner(&more, "modes")).unwrap_or_default();
     for (mode, entry) in &modes {

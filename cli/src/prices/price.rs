@@ -67,6 +67,8 @@ pub struct Price {
     pub tables: BTreeMap<Conditions, Table>,
     /// What requests with options cost, in percent.
     pub factors: BTreeMap<Conditions, u32>,
+    /// The longest prompt that the model takes, tokens.
+    pub input_max: Option<u64>,
 }
 
 /// The condition that an option has a value.

@@ -59,6 +59,8 @@ pub fn write_price(price: &Price, currency: &str) -> String {
     parts.extend(
         [("discount", discounts), ("surcharge", surcharges), ("when", when)].iter().filter_map(under),
     );
+    let input_max = price.input_max.filter(|tokens| (1..=u32::MAX.into()).contains(tokens));
+    parts.extend(input_max.map(|tokens| format!("input_max: {tokens}")));
     in_braces(&parts)
 }
 

@@ -112,6 +112,8 @@ pub struct Requests {
     /// Whether a request is refused if it asks for a tier, a speed, a region or a tool that its price does not name. Otherwise it runs,
     /// and what has no price is counted and marked.
     pub refuse_unpriced: bool,
+    /// The providers' ids of files that any tenant may name in a request. `*` stands for any text.
+    pub shared_files: Vec<String>,
 }
 
 impl Default for Ledger {
@@ -149,6 +151,7 @@ impl Default for Requests {
             tenant_share_percent: SHARE_PERCENT,
             user_header: "x-holdfast-user".into(),
             refuse_unpriced: false,
+            shared_files: Vec::new(),
         }
     }
 }

@@ -1,6 +1,141 @@
 //! Where bodies name objects that a provider has stored for an earlier request.
 
-use super::body::Place;
+use memchr::memmem;
+use serde_json::Value;
+
+use super::Api;
+use super::body::{Body, Place, elements, members};
+
+/// The keys of the ids of files. Providers keep adding places for them, so they count at any place.
+const FILE_IDS: [&str; 2] = ["file_id", "file_ids"];
+
+/// Keys whose values only the caller reads, or that repeat what an earlier answer has cited. A provider opens no file for them.
+const UNREAD: [&str; 10] = [
+    "parameters",
+    "input_schema",
+    "output_schema",
+    "schema",
+    "input_examples",
+    "arguments",
+    "metadata",
+    "annotations",
+    "citations",
+    "results",
+];
+
+/// Fields of a request that let the provider put stored content into the prompt.
+const STORED_PROMPTS: [&str; 2] = ["previous_response_id", "conversation"];
+
+/// An item of the input with an id and with none of these is one that the provider looks up.
+const ITEM_CONTENTS: [&str; 5] = ["content", "encrypted_content", "output", "arguments", "input"];
+
+/// Levels of objects and lists that are searched. No API has a file below the eighth.
+const DEPTH_MAX: usize = 16;
+
+/// One member of an object in a request.
+struct Member<'a, 'b> {
+    key: &'b str,
+    value: &'a str,
+    /// The key under which its object stands.
+    parent: &'b str,
+    is_in_picture: bool,
+}
+
+impl<'a> Member<'a, '_> {
+    /// Calls `visit` with this member and with all below it that a provider reads, in the order of the text.
+    fn walk(&self, depth: usize, visit: &mut impl FnMut(&Member<'a, '_>)) {
+        // The variables of a stored prompt may have any name. Below the top, `input` has the arguments of a tool.
+        let is_unread = UNREAD.contains(&self.key) || (self.key == "input" && !self.parent.is_empty());
+        if depth > DEPTH_MAX || (is_unread && self.parent != "variables") {
+            return;
+        }
+        visit(self);
+        elements(self.value).into_iter().for_each(|value| Member { value, ..*self }.walk(depth + 1, visit));
+        let members = members(self.value);
+        let kinds =
+            || members.iter().filter(|(key, _)| key == "type").map(|(_, kind)| kind.trim_matches('"'));
+        let is = |test: fn(&str) -> bool| kinds().next().is_some() && kinds().all(test);
+        // This only names a file that the provider's own tool has made.
+        if is(|kind| kind.ends_with("code_execution_output")) {
+            return;
+        }
+        let is_in_picture = self.is_in_picture
+            || matches!(self.key, "images" | "mask" | "input_image_mask")
+            || is(|kind| matches!(kind, "image" | "input_image" | "computer_screenshot"));
+        for (key, value) in &members {
+            Member { key, value, parent: self.key, is_in_picture }.walk(depth + 1, visit);
+        }
+    }
+
+    /// Whether it names content that the provider fetches, other than a picture.
+    fn names_unseen_content(&self) -> bool {
+        let is_text = self.value.starts_with('"');
+        match (self.parent, self.key) {
+            (_, "file_id" | "file_ids" | "vector_store_ids" | "file_url") => is_text && !self.is_in_picture,
+            ("source" | "video_url" | "audio_url", "url") | (_, "file_data") => {
+                let address = serde_json::from_str::<String>(self.value).unwrap_or_default();
+                address.contains("://") && !address.starts_with("data:") && !self.is_in_picture
+            }
+            ("prompt", "id") => true,
+            ("", "input") => {
+                let members = members(self.value);
+                let has = |keys: &[&str]| {
+                    members.iter().any(|(key, value)| keys.contains(&key.as_str()) && *value != "null")
+                };
+                has(&["id"]) && !has(&ITEM_CONTENTS)
+            }
+            _ => false,
+        }
+    }
+}
+
+impl Body {
+    fn walk<'a>(&'a self, field: &str, mut visit: impl FnMut(&Member<'a, '_>)) {
+        let value = self.raw(field).unwrap_or_default();
+        Member { key: field, value, parent: "", is_in_picture: false }.walk(0, &mut visit);
+    }
+
+    /// Replaces each id of a file for which `change` gives a value. Returns whether there was one.
+    ///
+    /// # Errors
+    /// The first error of `change`.
+    pub(crate) fn replace_files<E>(
+        &mut self,
+        mut change: impl FnMut(&str) -> Result<Option<Value>, E>,
+    ) -> Result<bool, E> {
+        // Few prompts have such a key, also with an escape for one of its letters. The others are not parsed again.
+        let may_have = |text: &str| {
+            ["file_id", "\\u005", "\\u006"]
+                .iter()
+                .any(|part| memmem::find(text.as_bytes(), part.as_bytes()).is_some())
+        };
+        let mut changed = Vec::new();
+        for field in
+            self.fields().filter(|field| FILE_IDS.contains(field) || self.raw(field).is_some_and(may_have))
+        {
+            let mut ids = Vec::new();
+            self.walk(field, |member| {
+                ids.extend(
+                    (FILE_IDS.contains(&member.key) && member.value.starts_with('"')).then_some(member.value),
+                )
+            });
+            changed.extend(self.with_replaced(field, ids, &mut change)?.map(|text| (field.to_owned(), text)));
+        }
+        Ok(changed.into_iter().filter(|(field, text)| self.set_raw(field, text.clone())).count() > 0)
+    }
+
+    /// Whether the provider adds something to the prompt that the gateway cannot measure: stored content, or a document by id or URL.
+    pub(crate) fn names_unseen_content(&self, api: &Api) -> bool {
+        let is_id = |written: &&str| written.starts_with('"') && *written != "\"auto\"";
+        let mut references = api.references.iter().filter(|reference| !reference.is_hint);
+        let mut is_named = STORED_PROMPTS.iter().any(|field| self.raw(field).is_some())
+            || references.any(|reference| self.written_at(reference.place).iter().any(is_id));
+        for field in self.fields() {
+            self.walk(field, |member| is_named |= member.names_unseen_content());
+        }
+        is_named
+    }
+}
 
 /// A place in a request for the id of a stored object.
 pub(crate) struct Reference {

@@ -86,6 +86,9 @@ fn no_model(model: Option<&str>) -> ErrorAnswer {
 }
 
 pub(super) fn no_price(what: &str) -> ErrorAnswer {
-    let detail = format!("the plan limits money, but has no price for {what}");
+    unknown(format!("the plan limits money, but has no price for {what}"))
+}
+
+pub(super) fn unknown(detail: String) -> ErrorAnswer {
     ErrorAnswer::new(StatusCode::BAD_REQUEST, "unknown_price", detail)
 }

@@ -146,7 +146,7 @@ impl Arrived {
         };
         let models = Models::of(&policy, &request, &labels, &parsed);
         let note = |problem: &ErrorAnswer| proxy.notices.refused(&tenant, models.said(), problem);
-        models.choose(&head.uri, &mut parsed, &mut request, &mut upstreams).inspect_err(note)?;
+        models.choose(&mut head.uri, &mut parsed, &mut request, &mut upstreams).inspect_err(note)?;
         Ok(Read { head, parsed, request, upstreams, models, labels, policy, key, fingerprint, ids, memory })
     }
 }

@@ -102,7 +102,7 @@ impl Proxy {
             metrics: Arc::clone(&accounting.metrics),
             readers: Scheduler::new(std::thread::available_parallelism().map_or(1, usize::from), usize::MAX),
             tasks: accounting.tasks.clone(),
-            stored_ids: Arc::new(StoredIds::new(upstreams.keepers.clone())),
+            stored_ids: Arc::new(StoredIds::new(upstreams.keepers.clone()).sharing_files_of(&config)),
             upstreams: Arc::new(upstreams),
             aliases: Arc::new(Aliases::of(&config)),
             background: Arc::new(Background::new(ceilings)),
@@ -125,7 +125,7 @@ impl Proxy {
         }
         let upstreams = self.upstreams.reopen(&config).map_err(|problem| vec![problem])?;
         Ok(Proxy {
-            stored_ids: Arc::new(StoredIds::new(upstreams.keepers.clone())),
+            stored_ids: Arc::new(StoredIds::new(upstreams.keepers.clone()).sharing_files_of(&config)),
             upstreams: Arc::new(upstreams),
             aliases: Arc::new(Aliases::of(&config)),
             config: Arc::new(config),

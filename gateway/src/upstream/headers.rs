@@ -82,10 +82,21 @@ fn may_choose_account(name: &str) -> bool {
     known.any(|(prefix, kept)| name.strip_prefix(prefix).is_some_and(|rest| !kept.contains(&rest)))
 }
 
-/// The headers of a request that go upstream: without the caller's secrets, and without a say in the platform's account.
+/// Whether a header or a query parameter may choose the model at some upstream: `model`, `models[]`, `azureml-model-deployment`.
+pub(crate) fn names_model(name: &str) -> bool {
+    let is_one =
+        |word: &str| ["model", "models", "deployment"].iter().any(|known| word.eq_ignore_ascii_case(known));
+    let mut words = name.rsplit(|char: char| !char.is_ascii_alphabetic()).filter(|word| !word.is_empty());
+    words
+        .find(|word| !word.eq_ignore_ascii_case("id") && !word.eq_ignore_ascii_case("name"))
+        .is_some_and(is_one)
+}
+
+/// The headers of a request that go upstream: without the caller's secrets, and without a say in the model or the platform's account.
 pub(crate) fn for_upstream(headers: &HeaderMap) -> HeaderMap {
-    let public = passed_on(headers)
-        .filter(|(name, _)| !names_secret(name.as_str()) && !may_choose_account(name.as_str()));
+    let public = passed_on(headers).filter(|(name, _)| {
+        !names_secret(name.as_str()) && !may_choose_account(name.as_str()) && !names_model(name.as_str())
+    });
     public.map(|(name, value)| (name.clone(), value.clone())).collect()
 }
 

@@ -2,6 +2,7 @@
 
 mod batches;
 mod requests;
+mod unseen;
 
 use bytes::Bytes;
 use http_body_util::Full;
@@ -44,7 +45,7 @@ async fn world() -> World {
 }
 
 /// Sends fields and one file as `multipart/form-data`.
-async fn upload(
+pub async fn upload(
     door: &Door,
     tenant: &str,
     path: &str,

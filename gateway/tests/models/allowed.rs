@@ -22,6 +22,34 @@ async fn world() -> World {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn case_318_a_model_counts_also_in_the_query_and_in_headers() {
+    let (world, provider) = (world().await, Provider::answering(json!({})).await);
+    let door = door(&world, "a", vec![provider.named("a", &[("smart", "big")])]).await;
+    let ask = async |tenant: &str, query: &str, model: &str| {
+        let headers = [("x-tenant", tenant), ("azureml-model-deployment", "big"), ("x-model-hint", "a")];
+        door.post(&format!("/v1/chat/completions?{query}"), &headers, &chat(json!({"model": model}))).await
+    };
+    for query in
+        ["model=big", "a=1&%4Dodel=bi%67", "a=1;model=big", "model=tiny&models[]=big", "deployment_id=big"]
+    {
+        refusal(&ask("acme", query, "tiny").await, 403, "model_not_allowed");
+        // Without a list, the caller would pay for the cheaper model.
+        assert!(ask("beta", query, "tiny").await.text.contains("name it only in the body"), "{query}");
+    }
+    let counted = door.post("/v1/messages/count_tokens?model=big", &ACME, &json!({"model": "tiny"})).await;
+    refusal(&counted, 403, "model_not_allowed");
+    assert_eq!(provider.count(), 0);
+
+    answered(&ask("acme", "a=1&model=smart", "smart").await);
+    let arrived = provider.last();
+    assert_eq!((arrived.query.as_deref(), &arrived.body["model"]), (Some("a=1"), &json!("big")));
+    assert_eq!(
+        ["azureml-model-deployment", "x-model-hint"].map(|name| arrived.headers.contains_key(name)),
+        [false, true]
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_caller_uses_only_what_all_its_lists_have() {
     let (world, provider) = (world().await, Provider::answering(json!({})).await);
     let key = world.key("ci", "acme").await;

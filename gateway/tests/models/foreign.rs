@@ -1,7 +1,7 @@
 //! Headers and fields that name the platform's account, or what the provider has stored for another tenant.
 
 use holdfast_gateway::llm::Form;
-use holdfast_gateway::{Method, PathRule};
+use holdfast_gateway::{GatewayConfig, Method, PathRule};
 use serde_json::{Value, json};
 
 use super::{ACME, Provider, answered, door, message, refusal};
@@ -30,6 +30,32 @@ async fn case_236_a_caller_has_no_say_in_the_platforms_account() {
     let arrived = provider.last().headers;
     assert_eq!(private.map(|name| arrived.contains_key(name)), [false; 7]);
     assert_eq!(public.map(|name| arrived.contains_key(name)), [true; 4]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn case_318_the_provider_gets_its_own_id_of_a_file() {
+    let (world, provider) =
+        (World::new(&plan("", CALLS)).await, Provider::answering(json!({"id": "file-1"})).await);
+    let adjust = |config: &mut GatewayConfig| {
+        config.upstream = provider.named("", &[]);
+        config.requests.shared_files = vec!["file-handbook*".to_owned()];
+    };
+    let door = world.door("a", adjust).await;
+    let line = json!({"custom_id": "r", "url": "/v1/chat/completions", "body": chat(json!({}))}).to_string();
+    let file =
+        crate::media::upload(&door, "acme", "/v1/files", &[("purpose", "batch")], ("file", line.as_bytes()))
+            .await;
+    let tagged = answered(&file)["id"].as_str().unwrap().to_owned();
+    // The arguments of a tool are the caller's own, and so is its text.
+    let messages = |id: &str| {
+        let call = json!({"type": "tool_use", "id": "t", "input": {"file_id": "7"}});
+        let made = json!({"type": "bash_code_execution_output", "file_id": "file-made"});
+        let [own, shared] =
+            [id, "file-handbook-2"].map(|id| json!({"type": "document", "source": {"file_id": id}}));
+        json!([{"role": "user", "content": [call, made, {"type": "text", "text": "\"file_id\":\"8\""}, own, shared]}])
+    };
+    answered(&message(&door, &ACME, json!({"messages": messages(&tagged)})).await);
+    assert_eq!(provider.last().body["messages"], messages("file-1"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -21,6 +21,7 @@ const ACME: [(&str, &str); 1] = [("x-tenant", "acme")];
 #[derive(Clone)]
 struct Arrived {
     path: String,
+    query: Option<String>,
     headers: HeaderMap,
     body: Value,
 }
@@ -47,7 +48,12 @@ impl Provider {
         let arrived = Arc::clone(&provider.arrived);
         let respond = move |uri: Uri, headers: HeaderMap, body: String| async move {
             let body = serde_json::from_str(&body).unwrap_or_default();
-            arrived.lock().unwrap().push(Arrived { path: uri.path().to_owned(), headers, body });
+            arrived.lock().unwrap().push(Arrived {
+                path: uri.path().to_owned(),
+                query: uri.query().map(str::to_owned),
+                headers,
+                body,
+            });
             (status, axum::Json(answer))
         };
         tokio::spawn(axum::serve(listener, axum::Router::new().fallback(respond)).into_future());

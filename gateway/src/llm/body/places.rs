@@ -37,24 +37,28 @@ impl Body {
         place: Place,
         mut change: impl FnMut(&str) -> Result<Option<Value>, E>,
     ) -> Result<bool, E> {
-        let Some((field, whole)) = place.first().and_then(|field| Some((*field, self.raw(field)?))) else {
-            return Ok(false);
-        };
-        let (mut changed, mut copied) = (String::new(), 0);
-        for written in self.written_at(place) {
+        let Some(field) = place.first() else { return Ok(false) };
+        let changed = self.with_replaced(field, self.written_at(place), &mut change)?;
+        Ok(changed.is_some_and(|changed| self.set_raw(field, changed)))
+    }
+
+    /// The text of a field with some of its texts replaced. `parts` are parts of it, in their order. `None`: nothing has changed.
+    pub(in crate::llm) fn with_replaced<E>(
+        &self,
+        field: &str,
+        parts: Vec<&str>,
+        mut change: impl FnMut(&str) -> Result<Option<Value>, E>,
+    ) -> Result<Option<String>, E> {
+        let (whole, mut changed, mut copied) = (self.raw(field).unwrap_or_default(), String::new(), 0);
+        for written in parts {
             let Ok(text) = serde_json::from_str::<String>(written) else { continue };
             let Some(value) = change(&text)? else { continue };
-            // `written` is a part of `whole`.
             let start = written.as_ptr().addr() - whole.as_ptr().addr();
             changed.push_str(&whole[copied..start]);
             changed.push_str(&value.to_string());
             copied = start + written.len();
         }
-        if copied == 0 {
-            return Ok(false);
-        }
-        changed.push_str(&whole[copied..]);
-        Ok(self.set_raw(field, changed))
+        Ok((copied > 0).then(|| changed + &whole[copied..]))
     }
 
     /// All models that the body names. An empty name stands for those that it lets the provider choose.
@@ -124,36 +128,43 @@ impl Body {
 /// in which one they read.
 fn find<'a>(text: &'a str, keys: &[&str], found: &mut Vec<&'a str>) {
     let Some((key, inner)) = keys.split_first() else { return found.push(text) };
-    // serde_json would copy a string into its error.
-    if !text.starts_with(if *key == "*" { '[' } else { '{' }) {
-        return;
-    }
     let values = match *key {
-        "*" => serde_json::from_str::<Vec<&RawValue>>(text),
-        key => serde_json::Deserializer::from_str(text).deserialize_map(ValuesOf(key)),
+        "*" => elements(text),
+        key => members(text).into_iter().filter(|(name, _)| name == key).map(|(_, value)| value).collect(),
     };
-    values.into_iter().flatten().for_each(|value| find(value.get(), inner, found));
+    values.into_iter().for_each(|value| find(value, inner, found));
 }
 
-/// Reads the values of one key of an object.
-struct ValuesOf<'a>(&'a str);
+/// The elements of a list, as parts of its text. Other values have none.
+pub(in crate::llm) fn elements(text: &str) -> Vec<&str> {
+    // serde_json would copy a string into its error.
+    let list = text.starts_with('[').then(|| serde_json::from_str::<Vec<&RawValue>>(text).ok());
+    list.flatten().into_iter().flatten().map(RawValue::get).collect()
+}
 
-impl<'de> Visitor<'de> for ValuesOf<'_> {
-    type Value = Vec<&'de RawValue>;
+/// The keys of an object, each with its value as a part of the text. Other values have none.
+pub(in crate::llm) fn members(text: &str) -> Vec<(String, &str)> {
+    let members =
+        text.starts_with('{').then(|| serde_json::Deserializer::from_str(text).deserialize_map(Members).ok());
+    members.flatten().unwrap_or_default()
+}
+
+struct Members;
+
+impl<'de> Visitor<'de> for Members {
+    type Value = Vec<(String, &'de str)>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("an object")
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<Self::Value, A::Error> {
-        let mut values = Vec::new();
+        let mut members = Vec::new();
         // As raw text, since a key that is no valid Unicode must not hide the keys after it.
         while let Some((key, value)) = entries.next_entry::<&RawValue, &RawValue>()? {
-            if serde_json::from_str::<String>(key.get()).is_ok_and(|key| key == self.0) {
-                values.push(value);
-            }
+            members.extend(serde_json::from_str(key.get()).ok().map(|key| (key, value.get())));
         }
-        Ok(values)
+        Ok(members)
     }
 }
 

@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use super::Asking;
 use super::lines::{Lines, in_line};
-use crate::answer::ErrorAnswer;
+use crate::admission::policy::Policy;
+use crate::answer::{ErrorAnswer, shown};
 use crate::llm::{APIS, BATCH_TIER, BatchApi, BatchRequests, Estimate, Form, Medium, PathKind};
 use crate::proxy::request::ParsedRequest;
 use crate::proxy::{media, prices};
@@ -61,6 +62,12 @@ impl BatchHold {
             line.other_models = line.other_models.iter().map(real).collect();
             let price = prices::find(policy, request, &mut line, proxy.config.requests.refuse_unpriced);
             let price = price.map_err(in_line(at))?;
+            if line.media.is_none()
+                && line.body.as_ref().is_some_and(|body| body.names_unseen_content(lines.batches.api))
+            {
+                line.estimate.prompt =
+                    input_max(&line, policy).map_err(in_line(at))?.max(line.estimate.prompt);
+            }
             micros = micros.saturating_add(price.as_ref().map_or(0, |price| most(&mut line, price)));
             estimate.prompt = estimate.prompt.saturating_add(line.estimate.prompt);
             estimate.completion = estimate.completion.saturating_add(line.estimate.completion);
@@ -95,6 +102,23 @@ fn check_allowed(lines: &Lines<'_>, upstream: &Upstream, asking: &Asking<'_>) ->
         }
     }
     Ok(())
+}
+
+/// The longest prompt that the models of a line take. A single request may overrun its hold, and the next one is then refused. A
+/// batch would overrun once for each line.
+fn input_max(line: &ParsedRequest, policy: &Policy) -> Result<u64, ErrorAnswer> {
+    let mut models =
+        line.model.iter().map(|model| model.as_str()).chain(line.other_models.iter().map(String::as_str));
+    models.try_fold(0, |longest: u64, model| {
+        let known = policy.price(model).and_then(|price| price.input_max());
+        known.map(|tokens| tokens.max(longest)).ok_or_else(|| {
+            prices::unknown(format!(
+                "the request names stored content or a document by id or URL, and the plan's price of {:?} has no input_max to hold for it; \
+                 put the content into the request, or send it outside a batch",
+                shown(model)
+            ))
+        })
+    })
 }
 
 /// The most that a line may cost.

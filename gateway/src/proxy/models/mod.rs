@@ -6,6 +6,7 @@
 mod degrade;
 mod list;
 mod notices;
+mod query;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -64,11 +65,16 @@ impl Models {
     /// No upstream is left.
     pub(super) fn choose(
         &self,
-        address: &Uri,
+        address: &mut Uri,
         parsed: &mut ParsedRequest,
         request: &mut Request,
         upstreams: &mut Vec<Arc<Upstream>>,
     ) -> Result<(), ErrorAnswer> {
+        let in_query = query::models(address);
+        self.keep_allowed(upstreams, in_query.iter().map(String::as_str))?;
+        if parsed.form != Form::Plain && !in_query.is_empty() {
+            *address = query::without_models(address, &in_query, self.said())?;
+        }
         if self.allowed.is_all() && !self.policy.looks_at_models() {
             return Ok(());
         }

@@ -16,6 +16,7 @@ use std::borrow::Cow;
 use axum::http::{StatusCode, Uri};
 use bytes::Bytes;
 use holdfast_proto::ledger::ids::TenantId;
+use holdfast_proto::ledger::plan::pattern_matches;
 use percent_encoding::percent_decode_str;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -24,7 +25,7 @@ use self::scan_ids::{NEW_CONTAINER, RESPONSES, with_ids};
 use self::tags::Tags;
 use super::request::ParsedRequest;
 use crate::answer::ErrorAnswer;
-use crate::config::is_version;
+use crate::config::{GatewayConfig, PathRule, is_version};
 use crate::llm::{Api, Body, Form, IdFields};
 use crate::upstream::{Home, Keeper};
 
@@ -39,6 +40,8 @@ pub(super) const OPERATIONS: [&str; 2] = ["input_tokens", "compact"];
 /// Knows what each tenant has stored.
 pub(crate) struct StoredIds {
     tags: Tags,
+    /// The patterns of the ids of files that any tenant may name.
+    shared_files: Vec<String>,
 }
 
 /// The ids of what one tenant has stored.
@@ -53,7 +56,14 @@ pub(super) struct TenantIds {
 
 impl StoredIds {
     pub(crate) fn new(keepers: Vec<Keeper>) -> Self {
-        StoredIds { tags: Tags::new(keepers) }
+        StoredIds { tags: Tags::new(keepers), shared_files: Vec::new() }
+    }
+
+    /// If the configuration forwards uploads unread, no file has a tag, so all are shared.
+    pub(crate) fn sharing_files_of(self, config: &GatewayConfig) -> Self {
+        let is_unread = |rule: &PathRule| rule.covers("/v1/files") && rule.kind().is_none();
+        let all = config.forwarded().iter().any(is_unread).then(|| "*".to_owned());
+        StoredIds { shared_files: config.requests.shared_files.iter().cloned().chain(all).collect(), ..self }
     }
 
     /// The ids for a request. `None` if its path has nothing to do with stored objects.
@@ -84,6 +94,8 @@ impl StoredIds {
     ) -> Result<(), ErrorAnswer> {
         let has_items = ids.as_ref().is_some_and(|ids| ids.has_items);
         let mut unread = match &asked.body {
+            // A new container may get files. Other bodies of its paths need not be JSON.
+            None if !has_items && ids.is_some() => Body::of(asked.bytes.clone()).ok(),
             None if (has_items || counts_tokens) && !asked.bytes.is_empty() => {
                 Some(Body::of(asked.bytes.clone())?)
             }
@@ -108,6 +120,19 @@ impl StoredIds {
                 own.map(|own| Some(own.into()))
             })?;
         }
+        is_changed |= body.replace_files(|id| {
+            if tags::split(id).is_none() && self.shared_files.iter().any(|shared| pattern_matches(shared, id))
+            {
+                return Ok(None);
+            }
+            let home = &mut ids.get_or_insert_with(|| self.tagging(tenant, None)).home;
+            let own = self
+                .of_batches(tenant)
+                .find(id)
+                .ok()
+                .filter(|(_, index)| home.stored_at.get_or_insert(*index) == index);
+            own.map(|(own, _)| Some(own.into())).ok_or_else(|| absent("File", id, "not_found"))
+        })?;
         if let Some(ids) = ids.as_mut().filter(|_| has_items) {
             ids.claim_body(body)?;
         }
