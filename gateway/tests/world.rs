@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use holdfast_client::{Client, v1};
@@ -39,6 +40,20 @@ pub struct Door {
     task: JoinHandle<Result<(), ServeError>>,
     /// A runtime of its own, so that it can end as a process does.
     runtime: Option<Runtime>,
+}
+
+/// Gateways behind a load balancer. Each use as a [`Door`] goes to the next one, beginning with the first.
+pub struct Doors {
+    doors: Vec<Door>,
+    turn: AtomicUsize,
+}
+
+impl std::ops::Deref for Doors {
+    type Target = Door;
+
+    fn deref(&self) -> &Door {
+        &self.doors[self.turn.fetch_add(1, Ordering::Relaxed) % self.doors.len()]
+    }
 }
 
 /// A plan with one route for all requests, further keys of the route, and limits.
@@ -103,6 +118,14 @@ impl World {
     /// Starts a gateway with this name and its own journal.
     pub async fn door(&self, name: &str, adjust: impl FnOnce(&mut GatewayConfig)) -> Door {
         self.serve(self.config(name, adjust), None).await.unwrap()
+    }
+
+    /// Starts the gateways `a` and `b`, which take requests in turn.
+    pub async fn doors(&self, adjust: impl Fn(&mut GatewayConfig)) -> Doors {
+        Doors {
+            doors: vec![self.door("a", &adjust).await, self.door("b", &adjust).await],
+            turn: AtomicUsize::new(0),
+        }
     }
 
     /// The configuration of a gateway between this cluster and this provider.

@@ -273,6 +273,14 @@ impl Batch {
         if self.provider == Provider::OpenAi {
             object["status"] = status.into();
             object["request_counts"] = json!({"total": total, "completed": good, "failed": failed});
+            let sum = |names: [&str; 2]| -> u64 {
+                let tokens = |answer: &Value| names.iter().find_map(|name| answer["usage"][name].as_u64());
+                outcomes().flatten().filter_map(tokens).sum()
+            };
+            let (input, output) =
+                (sum(["prompt_tokens", "input_tokens"]), sum(["completion_tokens", "output_tokens"]));
+            object["usage"] =
+                json!({"input_tokens": input, "output_tokens": output, "total_tokens": input + output});
             return object;
         }
         let left_if = |wanted| if status == wanted { left } else { 0 };

@@ -9,37 +9,37 @@ use crate::cluster::eventually;
 use crate::world::{Door, World};
 
 const CHATS: &str = "/v1/chat/completions";
-const BATCHES: &str = "/v1/batches";
-const MESSAGE_BATCHES: &str = "/v1/messages/batches";
+pub(super) const BATCHES: &str = "/v1/batches";
+pub(super) const MESSAGE_BATCHES: &str = "/v1/messages/batches";
 
 /// What [`request`] costs in a batch.
-const LARGE: u64 = 7_000;
+pub(super) const LARGE: u64 = 7_000;
 const SMALL: u64 = 700;
 
 /// The gateway asks for batches all the time.
-fn asks(config: &mut GatewayConfig) {
+pub(super) fn asks(config: &mut GatewayConfig) {
     (config.upstream.dialect, config.response_pause_ms) = (Dialect::Both, 20);
     // Any long variable can stand for a secret.
     config.upstream.ids_secret_env = "PATH".into();
     config.upstream.aliases.insert("smart".into(), "large".into());
 }
 
-fn never_asks(config: &mut GatewayConfig) {
+pub(super) fn never_asks(config: &mut GatewayConfig) {
     asks(config);
     config.response_pause_ms = 3_600_000;
 }
 
 /// A request that uses 1 000 + 100 tokens, with further orders for the stand-in.
-fn request(model: &str, mut orders: Value) -> Value {
+pub(super) fn request(model: &str, mut orders: Value) -> Value {
     (orders["stand_in_prompt_tokens"], orders["stand_in_tokens"]) = (1_000.into(), 100.into());
     json!({"model": model, "max_tokens": 2_000, "messages": [{"role": "user", "content": "a"}], "metadata": orders})
 }
 
-fn plain(model: &str) -> Value {
+pub(super) fn plain(model: &str) -> Value {
     request(model, json!({}))
 }
 
-async fn send(door: &Door, tenant: &str, method: &str, path: &str) -> Answer {
+pub(super) async fn send(door: &Door, tenant: &str, method: &str, path: &str) -> Answer {
     read(door.send(method, path, &[("x-tenant", tenant)], String::new()).await).await
 }
 
@@ -57,7 +57,7 @@ async fn from_file(door: &Door, tenant: &str, url: &str, file: &str) -> Answer {
 }
 
 /// Makes a batch of chats or of messages.
-async fn create(door: &Door, tenant: &str, path: &str, requests: &[Value]) -> Answer {
+pub(super) async fn create(door: &Door, tenant: &str, path: &str, requests: &[Value]) -> Answer {
     if path == BATCHES {
         let file = id_of(&upload_lines(door, tenant, CHATS, requests).await);
         return from_file(door, tenant, CHATS, &file).await;
@@ -68,12 +68,12 @@ async fn create(door: &Door, tenant: &str, path: &str, requests: &[Value]) -> An
 }
 
 #[track_caller]
-fn id_of(answer: &Answer) -> String {
+pub(super) fn id_of(answer: &Answer) -> String {
     assert_eq!(answer.status, 200, "{}", answer.text);
     answer.document()["id"].as_str().unwrap().to_owned()
 }
 
-async fn held(world: &World, tenant: &str) -> u64 {
+pub(super) async fn held(world: &World, tenant: &str) -> u64 {
     world.line(tenant, None, "money").await.held
 }
 

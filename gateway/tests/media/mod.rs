@@ -2,6 +2,7 @@
 
 mod batches;
 mod requests;
+pub mod two_gateways;
 mod unseen;
 
 use bytes::Bytes;
@@ -37,6 +38,7 @@ prices:
     omni-moderation-latest: { input: 0 EUR, output: 0 EUR }
     large: { input: 10 EUR, output: 40 EUR, discount: { batch: 50% } }
     small: { input: 1 EUR, output: 4 EUR, discount: { batch: 50% } }
+    long: { input: 10 EUR, output: 40 EUR, above: { 1500: { input: 20 EUR, output: 80 EUR } }, discount: { batch: 50% } }
     rare: { input: 1 EUR, output: 4 EUR }
 "#;
 

@@ -1,11 +1,12 @@
 //! Adds up what the requests of an ended batch have used.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_client::Unit;
 use holdfast_client::core::OperationEnd;
 use holdfast_https::{PooledBody, with_causes};
-use holdfast_proto::ledger::plan::{Bill, BillItem, Metered, TOKENS_PER_PRICE};
+use holdfast_proto::ledger::plan::{Bill, BillItem, Metered, Price, TOKENS_PER_PRICE};
 use http_body_util::BodyExt;
 use serde_json::json;
 use tokio::time::timeout;
@@ -27,6 +28,13 @@ pub(in crate::proxy) struct BatchUsage {
     tokens: Usage,
     bill: Option<Bill>,
     is_estimate: bool,
+}
+
+/// The price for the summed tokens of so many requests. A price for long prompts applies only if their average is that long.
+fn for_sum(price: &Price, requests: u64) -> Price {
+    let above = price.above.iter().map(|(tokens, long)| (tokens.saturating_mul(requests), long.clone()));
+    let tables = price.tables.iter().map(|(when, table)| (when.clone(), for_sum(table, requests)));
+    Price { above: above.collect(), tables: tables.collect(), ..price.clone() }
 }
 
 impl BatchUsage {
@@ -65,7 +73,12 @@ impl BatchUsage {
         state: &BatchState,
     ) -> BatchUsage {
         let (mut usage, answered) = (BatchUsage::default(), state.answered().unwrap_or(hold.requests));
-        if answered > 0 && usage.add_answer(json!({"usage": state.usage}).to_string().as_bytes(), tally, hold)
+        let mut tally = tally.clone();
+        for price in tally.price.iter_mut().chain(tally.prices.others.iter_mut().map(|(_, price)| price)) {
+            *price = Arc::new(for_sum(price, answered));
+        }
+        if answered > 0
+            && usage.add_answer(json!({"usage": state.usage}).to_string().as_bytes(), &tally, hold)
         {
             return BatchUsage { reported: answered, is_estimate: true, ..usage };
         }

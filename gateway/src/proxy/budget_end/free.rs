@@ -2,6 +2,7 @@
 //!
 //! The ledger admits nothing for a caller that owes tokens or money. But an agent needs these paths to start, and a caller must be
 //! able to cancel what adds to its debt. So the gateway books such a request as a report, if its limits on requests have room.
+//! A cancel passes any limit and any freeze. If the ledger has refused it, it is not counted.
 
 use axum::http::Method;
 use axum::http::request::Parts;
@@ -32,19 +33,26 @@ fn is_free(proxy: &Proxy, head: &Parts) -> bool {
         || maker_of(path, &proxy.config.forwarded()).is_some_and(|(_, method)| method == head.method)
 }
 
-/// Admits a free request that was refused only for a debt in tokens or money. Any other refusal stays.
+/// Admits a cancel, and a free request that was refused only for a debt in tokens or money. Any other refusal stays.
 pub(in crate::proxy) async fn despite_debt(
     proxy: &Proxy,
     (head, form): (&Parts, Form),
     (request, labels): (&Request, &SentLabels),
     refusal: Refusal,
 ) -> Result<Admitted, Refusal> {
-    let (Refusal::Limit(failure), Some(policy)) = (&refusal, proxy.admission.policy()) else {
+    let Some(policy) = proxy.admission.policy().filter(|_| form == Form::Plain && is_free(proxy, head))
+    else {
         return Err(refusal);
+    };
+    let is_cancel = head.method == Method::POST && head.uri.path().ends_with("/cancel");
+    let failure = match &refusal {
+        Refusal::Limit(_) | Refusal::Busy(_) if is_cancel => return Ok(Admitted::booked(policy)),
+        Refusal::Limit(failure) => failure,
+        _ => return Err(refusal),
     };
     let is_debt = (failure.facts.rejection.as_ref())
         .is_some_and(|no| no.reason == Reason::Debt && matches!(no.unit, Unit::Tokens | Unit::Micros));
-    if !is_debt || form != Form::Plain || !is_free(proxy, head) {
+    if !is_debt {
         return Err(refusal);
     }
     let own =
