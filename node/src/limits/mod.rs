@@ -79,8 +79,9 @@ pub const QUOTA_ACCOUNTS_PER_LOOK: usize = 256;
 /// The most that the lines of these accounts take in a message: each has five names of up to 256 bytes, numbers and 16 boosts.
 pub const QUOTA_LOOK_BYTES_MAX: usize = QUOTA_ACCOUNTS_PER_LOOK * 2_560;
 
-/// Most accounts in an answer with quotas if the caller asks for no page, as programs of earlier releases do.
-pub const QUOTA_ACCOUNTS_MAX: usize = 65_536;
+/// The maximum number of accounts in an answer with quotas if the caller asks for no page, as programs of earlier releases do. At 32
+/// bytes a line, they fill a message.
+pub const QUOTA_ACCOUNTS_MAX: usize = 131_072;
 
 /// Most bytes of the quota lines that come with the answer to a command. Only a plan with thousands of limits has more.
 pub const ANSWER_QUOTA_BYTES_MAX: usize = 1 << 20;

@@ -9,6 +9,7 @@ use holdfast_ledger::query::QuerySubject;
 use holdfast_ledger::record::Lane;
 use holdfast_proto::convert::labels::decode_labels;
 use holdfast_proto::figures::compare_lines;
+use holdfast_proto::limits::MESSAGE_BYTES_MAX;
 use holdfast_proto::{Failure, FieldError, v1};
 use prost::Message;
 use tonic::{Request, Response, Status};
@@ -16,11 +17,14 @@ use tonic::{Request, Response, Status};
 use super::events::watch_events;
 use super::places::StatementPlace;
 use super::record::statements::Statements;
-use crate::api::pages::ENTRIES_BYTES_MAX;
 use crate::api::{Context, deadline, fields};
 use crate::limits::{
     PAGE_BYTES_MAX, QUOTA_ACCOUNTS_MAX, QUOTA_ACCOUNTS_PER_LOOK, QUOTA_FREEZES_MAX, QUOTA_LOOK_BYTES_MAX,
 };
+
+/// An answer with quotas, but for its `next`. The first look always fits, also beside the freezes.
+const LINES_BYTES_MAX: usize = MESSAGE_BYTES_MAX - 256;
+const _: () = assert!(QUOTA_LOOK_BYTES_MAX < LINES_BYTES_MAX / 2);
 
 pub(crate) struct QuotasService {
     pub(crate) cx: Arc<Context>,
@@ -122,7 +126,8 @@ impl QuotasService {
         let now_ms = self.cx.now_ms();
         let (mut accounts_left, bytes_max) = match &wire.page {
             Some(page) => (self.cx.entries_max(page.entries_max), PAGE_BYTES_MAX),
-            None => (QUOTA_ACCOUNTS_MAX, ENTRIES_BYTES_MAX - QUOTA_LOOK_BYTES_MAX),
+            // Programs of 0.2.0 know no pages, so they get all lines whenever these fit in a message.
+            None => (QUOTA_ACCOUNTS_MAX, LINES_BYTES_MAX),
         };
         let mut most = accounts_left.min(QUOTA_ACCOUNTS_PER_LOOK);
         let (mut answer, (mut lines, mut next)) = self.cx.replica().read(|book| {
@@ -146,15 +151,21 @@ impl QuotasService {
             };
             (answer, part)
         });
-        let mut bytes = answer.encoded_len();
+        let (mut bytes, mut began) = (answer.encoded_len(), None);
         loop {
             let known = answer.lines.len();
             answer.lines.extend(lines.iter().map(v1::QuotaLine::from));
-            // The key and the length of a line take up to three bytes.
-            bytes += answer.lines[known..].iter().map(|line| line.encoded_len() + 3).sum::<usize>();
+            let lengths = answer.lines[known..].iter().map(|line| line.encoded_len());
+            bytes += lengths.map(|length| 1 + prost::length_delimiter_len(length) + length).sum::<usize>();
+            if began.is_some() && bytes > LINES_BYTES_MAX {
+                answer.lines.truncate(known);
+                next = began;
+                break;
+            }
             accounts_left -= most;
             most = accounts_left.min(QUOTA_ACCOUNTS_PER_LOOK);
             let Some(from) = next.as_ref().filter(|_| most > 0 && bytes < bytes_max) else { break };
+            began = Some(from.clone());
             // Entries are applied meanwhile, and other calls get the thread.
             tokio::task::yield_now().await;
             (lines, next) =

@@ -111,5 +111,11 @@ limits:
     // A program of an earlier release asks for no page. It gets what fits in a message.
     let ask = v1::GetQuotaRequest { tenant: "acme".into(), ..Default::default() };
     let mut quotas = v1::quotas_client::QuotasClient::new(cluster.channel(leader));
-    assert!(quotas.get_quota(ask).await.unwrap().into_inner().lines.len() > 8_000);
+    let part = quotas.get_quota(ask).await.unwrap().into_inner();
+    let room = holdfast_proto::limits::MESSAGE_BYTES_MAX - prost::Message::encoded_len(&part);
+    assert!(room < 100_000, "case 303: lines are left out although {room} bytes are free");
+    let rest = plain.quota_page("acme", None, &part.next).await.unwrap();
+    let sent: std::collections::HashSet<_> =
+        part.lines.iter().map(|line| (&line.limit_id, &line.model)).collect();
+    assert!(!rest.lines.iter().any(|line| sent.contains(&(&line.limit_id, &line.model))));
 }
