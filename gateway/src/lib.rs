@@ -55,6 +55,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 pub use admission::journal::JournalError;
 pub use admission::operations::{NoReceipts, OperationReceipts};
+#[doc(hidden)]
+pub use api::openapi;
 pub use config::{
     Access, AccessMode, CompletionBound, ConfigProblem, Envoy, EnvoyCount, EnvoyUnit, GatewayConfig, Ledger,
     Method, PathRule, Problem, Requests, Upstream,

@@ -176,7 +176,7 @@ async fn a_flood_through_envoy_does_not_make_requests_of_an_open_route_free() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_206_the_quota_of_a_tenant_with_many_models_comes_in_pages() {
+async fn cases_206_and_303_a_long_quota_comes_whole_or_in_pages_as_asked() {
     let by_model = "  by-model: { scope: tenant+model, unit: tokens, period: { limit: 99, every: day } }\n";
     let world = World::new(&plan("    hold_ttl: 1h\n", &format!("{by_model}{TOKENS}"))).await;
     let door = world.door("a", |_| {}).await;
@@ -191,7 +191,14 @@ async fn case_206_the_quota_of_a_tenant_with_many_models_comes_in_pages() {
     let ids: Vec<_> = stream::iter(0..1_200).map(reserve).buffered(100).collect().await;
     let acme = [("x-tenant", "acme")];
 
-    let first = door.get("/api/quota/acme", &acme).await.document();
+    let whole = door.get("/api/quota/acme", &acme).await.document();
+    let set = json!({"tenantId": "acme", "limitId": "tokens", "used": 5});
+    let after_set = door.post("/admin/quota/set", &[], &set).await.document();
+    let lengths =
+        [&whole, &after_set].map(|quota| (quota["limits"].as_array().unwrap().len(), quota.get("next")));
+    assert_eq!(lengths, [(1_201, None); 2]);
+
+    let first = door.get("/api/quota/acme?after=", &acme).await.document();
     let next = first["next"].as_str().expect("all lines are in one answer");
     let second = door.get(&format!("/api/quota/acme?after={next}"), &acme).await.document();
     assert!(second.get("next").is_none());

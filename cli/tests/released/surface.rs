@@ -132,8 +132,7 @@ fn last(name: &str) -> String {
 }
 
 fn routes() -> Rows {
-    let described = include_str!("../../../gateway/src/api/openapi.json");
-    let described: Value = serde_json::from_str(described).unwrap();
+    let described = holdfast_gateway::openapi();
     let methods = |path: &Value| path.as_object().unwrap().keys().cloned().collect();
     let paths = described["paths"].as_object().unwrap().iter();
     paths.map(|(path, of)| (path.clone(), methods(of))).collect()

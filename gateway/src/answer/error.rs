@@ -7,12 +7,13 @@ use axum::http::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, RETRY
 use axum::response::{IntoResponse, Response};
 use holdfast_ceiling::Full;
 use holdfast_client::{ErrorReason, Failure, ReservationId};
-use holdfast_proto::json::{instant, refusal_members};
+use holdfast_proto::json::{RefusedBy, object};
 use holdfast_proto::ledger::answer::{Reason, Rejection};
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::{Amounts, Unit};
 use serde_json::{Map, Value};
 
+use super::problem::{Facts, Problem, RefusingLimit, WhyRefused};
 use super::{Standing, Style};
 use crate::admission::Refusal;
 use crate::admission::outage::Outage;
@@ -58,8 +59,8 @@ struct LimitRefusal {
     rejection: Option<Rejection>,
     /// What is left of the caller's quotas.
     standing: Standing,
-    /// If the limit is keyed by labels: their values, and the command that raises it.
-    of_labels: Map<String, Value>,
+    /// `None` for a freeze.
+    limit: Option<RefusingLimit>,
 }
 
 impl ErrorAnswer {
@@ -263,11 +264,7 @@ impl ErrorAnswer {
 
     /// The refusal of a limit. Totals and rates have different codes.
     fn of_limit(failure: Failure, request: &Request, policy: Option<Arc<Policy>>) -> Self {
-        let mut of_labels = Map::new();
-        if !failure.facts.metadata.is_empty() {
-            of_labels = refusal_members(&failure, None, None);
-            of_labels.retain(|name, _| name == "labels" || name == "raise");
-        }
+        let RefusedBy { labels, raise, .. } = RefusedBy::of(&failure, None);
         let Failure { mut message, facts, .. } = failure;
         let refused_by = facts.rejection.as_ref().filter(|no| !is_freeze(no));
         if refused_by.is_none() && facts.rejection.is_some() {
@@ -281,7 +278,8 @@ impl ErrorAnswer {
         let is_held = refused_by.is_some_and(|no| no.reason == Reason::Held);
         problem.should_retry = facts.retry_after_ms.is_none().then_some(is_held);
         let standing = Standing::of_refusal(&facts.quota, refused_by, request, policy);
-        problem.refusal = Some(Box::new(LimitRefusal { rejection: facts.rejection, standing, of_labels }));
+        let limit = refused_by.map(|no| RefusingLimit::of(no, labels, raise));
+        problem.refusal = Some(Box::new(LimitRefusal { rejection: facts.rejection, standing, limit }));
         problem
     }
 
@@ -353,37 +351,21 @@ impl ErrorAnswer {
             is_refusal: self.refusal.is_some(),
             unit: self.refused_by().map(|no| no.unit),
         });
-        self.facts(&mut error);
+        error.extend(object(self.facts()));
         error
     }
 
     fn problem(&self) -> Map<String, Value> {
-        let mut problem = Map::new();
-        problem.insert("title".into(), self.status.canonical_reason().unwrap_or("Error").into());
-        problem.insert("status".into(), self.status.as_u16().into());
-        problem.insert("detail".into(), self.detail.clone().into());
-        problem.insert("code".into(), self.code.into());
-        self.facts(&mut problem);
+        let (title, status) = (self.status.canonical_reason().unwrap_or("Error"), self.status.as_u16());
+        let mut problem =
+            object(Problem { title, status, detail: &self.detail, code: self.code, facts: self.facts() });
         problem.extend(self.members.iter().flat_map(|members| (**members).clone()));
         problem
     }
 
-    /// Adds the reservation, the limit that refused, and when that limit has capacity again. Never adds an amount, since it may
-    /// be another tenant's.
-    fn facts(&self, members: &mut Map<String, Value>) {
-        if let Some(id) = &self.reservation {
-            members.insert("reservation".into(), Value::from(&**id));
-        }
-        let Some(no) = self.rejection() else { return };
-        if !is_freeze(no) {
-            members.insert("limit".into(), no.limit.as_str().into());
-            members.insert("level".into(), no.level.as_str().into());
-            members.insert("unit".into(), no.unit.as_str().into());
-            members.extend(self.refusal.iter().flat_map(|refusal| refusal.of_labels.clone()));
-        }
-        members.insert("reason".into(), no.reason.as_str().into());
-        members.insert("resetAt".into(), no.reset_at_ms.map(instant).into());
-        members.insert("policyGeneration".into(), no.generation.into());
+    fn facts(&self) -> Facts<'_> {
+        let limit = self.refusal.as_ref().and_then(|refusal| refusal.limit.as_ref());
+        Facts { reservation: self.reservation.as_deref(), limit, why: self.rejection().map(WhyRefused::of) }
     }
 }
 
@@ -397,6 +379,13 @@ fn is_freeze(no: &Rejection) -> bool {
 impl IntoResponse for ErrorAnswer {
     fn into_response(self) -> Response {
         self.respond(Style::Problem)
+    }
+}
+
+/// A text that says what is wrong with a request.
+impl From<String> for ErrorAnswer {
+    fn from(detail: String) -> Self {
+        ErrorAnswer::invalid(&detail)
     }
 }
 

@@ -4,12 +4,14 @@ mod agents;
 mod error;
 mod headers;
 mod models;
+mod problem;
 mod quota;
 mod style;
 
 pub(crate) use agents::Agent;
 pub use error::ErrorAnswer;
 pub(crate) use models::check_model;
+pub(crate) use problem::{Facts, Problem};
 pub(crate) use quota::Standing;
 pub(crate) use style::Style;
 

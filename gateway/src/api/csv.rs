@@ -1,12 +1,12 @@
 //! Writes tables as CSV (RFC 4180).
 
-use serde_json::{Map, Value};
+use serde_json::Value;
 
 /// The type of the text that [`table`] writes.
 pub(super) const CONTENT_TYPE: &str = "text/csv; charset=utf-8";
 
 /// A table with these columns. Each line has its cells under the columns' names.
-pub(super) fn table(columns: &[&str], lines: &[Map<String, Value>]) -> String {
+pub(super) fn table(columns: &[&str], lines: &[Value]) -> String {
     let mut table = format!("{}\r\n", columns.join(","));
     for line in lines {
         let cells: Vec<String> =
@@ -42,8 +42,8 @@ mod tests {
 
     use super::*;
 
-    fn line(tenant: &str, used: u64) -> Map<String, Value> {
-        json!({"tenant": tenant, "used": used, "left": null}).as_object().unwrap().clone()
+    fn line(tenant: &str, used: u64) -> Value {
+        json!({"tenant": tenant, "used": used, "left": null})
     }
 
     /// The cells of a table, as a program reads them by RFC 4180.

@@ -6,7 +6,6 @@ mod console;
 mod csv;
 mod description;
 mod labels;
-mod page;
 mod probes;
 mod quota;
 mod reservations;
@@ -26,22 +25,21 @@ use holdfast_proto::ledger::ReservationId;
 
 use crate::config::PathRule;
 
+pub use description::document as openapi;
 pub(crate) use reservations::{hand_over, of_identity};
 pub(crate) use state::JsonApi;
 
 static DESCRIBED: LazyLock<String> = LazyLock::new(|| description::document().to_string());
 
-/// The ids of reservations in its examples.
-const EXAMPLE_IDS: [&str; 2] = ["01ARZ3NDEKTSV4RRFFQ69G5FAV", "01ARZ3NDEKTSV4RRFFQ69G5FAW"];
-
 /// The routes whose callers need a role. `forwarded`: the paths of the proxy.
 pub(crate) fn routes(forwarded: &[PathRule]) -> Router<Arc<JsonApi>> {
+    let has_console = !forwarded.iter().any(takes_console);
     let mut own = admin::routes()
         .route("/api/quota/{tenant}", get(quota::get))
         .route("/api/usage", get(usage::get))
         .route("/api/usage/rows", get(usage::rows))
         .route("/api/usage/report", get(usage::report))
-        .route("/usage", get(page::get))
+        .route("/usage", get(async move || console::lead(has_console)))
         .route("/admin/quota/set", post(set_quota::post))
         .route("/metrics", get(probes::metrics))
         .route("/openapi.json", get(describe));
@@ -62,7 +60,7 @@ pub(crate) fn probes() -> Router<Arc<JsonApi>> {
 
 /// The console's files and its sign-in, which need no credential. Forwarded paths take precedence, as in releases without a console.
 pub(crate) fn console(forwarded: &[PathRule]) -> Router<Arc<JsonApi>> {
-    if let Some(rule) = forwarded.iter().find(|rule| rule.path.split('/').nth(1) == Some("console")) {
+    if let Some(rule) = forwarded.iter().find(|rule| takes_console(rule)) {
         tracing::warn!(
             path = rule.path,
             "the configuration forwards a path of the console, so this gateway has no console"
@@ -72,9 +70,13 @@ pub(crate) fn console(forwarded: &[PathRule]) -> Router<Arc<JsonApi>> {
     console::routes().merge(session::routes())
 }
 
+fn takes_console(rule: &PathRule) -> bool {
+    rule.path.split('/').nth(1) == Some("console")
+}
+
 /// The ledger refuses old ids, so the examples get new ones: they work as they are.
 async fn describe(State(api): State<Arc<JsonApi>>) -> Response {
-    let described = EXAMPLE_IDS.iter().fold(DESCRIBED.clone(), |text, example| {
+    let described = description::EXAMPLE_IDS.iter().fold(DESCRIBED.clone(), |text, example| {
         text.replace(*example, &ReservationId::from_parts(api.client.ledger_ms(), rand::random()).to_string())
     });
     ([(CONTENT_TYPE, "application/json")], described).into_response()

@@ -6,15 +6,42 @@ use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
 use axum::{Extension, Json};
 use holdfast_client::{CallError, ErrorReason, Labels, Tier, v1};
+use holdfast_proto::documents;
 use holdfast_proto::figures::main_line;
-use holdfast_proto::json::{instant, put_u64, quota_document};
+use holdfast_proto::json::{Instant, SubjectQuota, TierName};
 use holdfast_proto::ledger::ids::{TenantId, UserId};
 use holdfast_proto::words::Word;
-use serde_json::{Map, Value};
+use schemars::JsonSchema;
+use serde::Serialize;
 
 use super::{JsonApi, labels};
 use crate::answer::{ErrorAnswer, shown};
 use crate::identity::Caller;
+
+/// The limits of a subject, and the figures of the tenant's main limit
+#[derive(Serialize, JsonSchema)]
+pub(super) struct Quota {
+    #[serde(flatten)]
+    all: SubjectQuota,
+    #[serde(flatten)]
+    main: Option<MainLimit>,
+    /// The worst tier of these limits
+    tier: TierName,
+    /// Set if `after` has asked for a page, and limits by route, model or region have more lines
+    #[serde(skip_serializing_if = "String::is_empty")]
+    next: String,
+}
+
+documents! {
+    struct MainLimit::of(line: &v1::QuotaLine) {
+        used: u64 = line.used,
+        held: u64 = line.held,
+        limit: Option<u64> = line.limit,
+        remaining: Option<u64> = line.remaining,
+        ratio: f64 = line.ratio_ppm as f64 / 1e6,
+        resetAt: Option<Instant> = line.reset_at_ms.map(Instant),
+    }
+}
 
 /// The query parameters.
 struct Options<'a> {
@@ -22,8 +49,8 @@ struct Options<'a> {
     user: Option<&'a str>,
     /// Adds the limits that are keyed by these labels.
     labels: Labels,
-    /// `next` of the page before.
-    after: &'a str,
+    /// `next` of the page before, or empty for the first page. `None`: all lines.
+    after: Option<&'a str>,
 }
 
 impl Options<'_> {
@@ -49,7 +76,7 @@ impl Options<'_> {
             }
         }
         let labels = Labels::new(labels).map_err(|error| error.to_string())?;
-        Ok(Options { user, labels, after: after.unwrap_or_default() })
+        Ok(Options { user, labels, after })
     }
 }
 
@@ -60,9 +87,9 @@ pub(super) async fn get(
     tenant: Result<Path<String>, PathRejection>,
     query: Result<Query<Vec<(String, String)>>, QueryRejection>,
     Extension(caller): Extension<Arc<Caller>>,
-) -> Result<Json<Value>, ErrorAnswer> {
-    let Query(query) = query.map_err(|error| ErrorAnswer::invalid(&error.body_text()))?;
-    let options = Options::read(&query).map_err(|problem| ErrorAnswer::invalid(&problem))?;
+) -> Result<Json<Quota>, ErrorAnswer> {
+    let Query(query) = query.map_err(|error| error.body_text())?;
+    let options = Options::read(&query)?;
     let tenant = tenant.ok().and_then(|Path(tenant)| tenant.parse::<TenantId>().ok());
     let tenant = tenant.ok_or_else(ErrorAnswer::not_found)?;
     let user = options.user.map(str::parse::<UserId>);
@@ -72,7 +99,7 @@ pub(super) async fn get(
     }
     let _permit = api.quota_reads.take(caller.tenant(), 1).map_err(ErrorAnswer::gateway_busy)?;
     let labels = labels_to_read(&api, &caller, options.labels).await?;
-    Ok(Json(document(&api, &caller, &tenant, user.as_ref(), labels, options.after).await?.into()))
+    Ok(Json(document(&api, &caller, &tenant, user.as_ref(), labels, options.after).await?))
 }
 
 /// The labels that a caller asks for, and those of its key.
@@ -106,45 +133,29 @@ fn may_see(caller: &Caller, tenant: &TenantId, user: Option<&UserId>) -> bool {
     }
 }
 
-/// A page of the limits, and before them the figures of the tenant's main limit.
+/// A page of the limits. Without `after` all of them, since programs of 0.2.0 know no pages.
 pub(super) async fn document(
     api: &JsonApi,
     caller: &Caller,
     tenant: &TenantId,
     user: Option<&UserId>,
     labels: Labels,
-    after: &str,
-) -> Result<Map<String, Value>, ErrorAnswer> {
+    after: Option<&str>,
+) -> Result<Quota, ErrorAnswer> {
     let user = user.map(UserId::as_str);
     let client = api.client.with_fast_failure().with_labels(labels);
-    let mut quota = client.quota_page(tenant.as_str(), user, after).await.map_err(of_call)?;
+    let quota = match after {
+        Some(after) => client.quota_page(tenant.as_str(), user, after).await,
+        None => client.quota(tenant.as_str(), user).await,
+    };
+    let mut quota = quota.map_err(of_call)?;
     let policy = api.admission.policy();
     quota.freezes.retain(|freeze| {
         freeze.scope.iter().all(|scope| labels::may_see_all(caller, &scope.labels, policy.as_deref()))
     });
-    let mut document = quota_document(tenant.as_str(), user, &quota);
-    if !quota.next.is_empty() {
-        document.insert("next".into(), quota.next.as_str().into());
-    }
     let worst = quota.lines.iter().filter_map(|line| Tier::of_number(line.tier)).max().unwrap_or_default();
-    document.insert("tier".into(), worst.as_str().into());
-    if let Some(line) = main_line(quota.lines.iter()) {
-        put_main(&mut document, line);
-    }
-    Ok(document)
-}
-
-fn put_main(document: &mut Map<String, Value>, line: &v1::QuotaLine) {
-    put_u64(document, "used", line.used);
-    put_u64(document, "held", line.held);
-    document.insert("ratio".into(), (line.ratio_ppm as f64 / 1e6).into());
-    document.insert("resetAt".into(), line.reset_at_ms.map(instant).into());
-    for (name, amount) in [("limit", line.limit), ("remaining", line.remaining)] {
-        match amount {
-            Some(amount) => put_u64(document, name, amount),
-            None => drop(document.insert(name.into(), Value::Null)),
-        }
-    }
+    let (all, main) = (SubjectQuota::of(tenant.as_str(), user, &quota), main_line(quota.lines.iter()));
+    Ok(Quota { all, main: main.map(MainLimit::of), tier: TierName(worst.number()), next: quota.next })
 }
 
 /// The answer to the caller when a call to the ledger has failed. If the ledger refuses the gateway itself, the caller can only wait.

@@ -16,32 +16,41 @@ use holdfast_proto::ledger::labels::{LineageId, SetAmount};
 use holdfast_proto::ledger::plan::Override;
 use holdfast_proto::ledger::record::{Lane, LineageKey};
 use holdfast_proto::ledger::{Adjust, Adjustment};
-use serde_json::Value;
+use schemars::JsonSchema;
 
-use super::quota::{document, labels_to_read, of_call, outcome_unknown};
+use super::quota::{Quota, document, labels_to_read, of_call, outcome_unknown};
+use super::reservations::{Id, Name};
 use super::{JsonApi, labels};
 use crate::answer::ErrorAnswer;
 use crate::identity::{Caller, Visitor};
 use crate::llm::Body;
 
-/// The body of the request.
-struct Set {
+#[derive(JsonSchema)]
+#[schemars(deny_unknown_fields, extend("anyOf" = [
+    {"required": ["used"], "properties": {"used": {"type": "integer"}}},
+    {"required": ["limit"], "properties": {"limit": {"type": "integer"}}}
+]))]
+pub(super) struct SetQuota {
+    #[schemars(rename = "tenantId", with = "Name<TenantId>")]
     tenant: TenantId,
-    /// All labels by which the limit is keyed.
+    /// For a limit below the tenant: all labels by which it is keyed
+    #[schemars(with = "Option<holdfast_proto::json::Labels>")]
     labels: Labels,
-    /// The new usage in the current epoch.
+    /// The amount that counts as used in the running period
     used: Option<u64>,
-    /// The new amount of the limit for this tenant.
+    /// The limit of this tenant from now on
     limit: Option<u64>,
-    /// The limit to change. `None`: the tenant's only total in tokens.
+    /// The id of the limit. Default: the tenant's total in tokens, or the only limit that is keyed by `labels`
+    #[schemars(rename = "limitId", with = "Option<Id<LimitId>>")]
     limit_id: Option<String>,
-    /// The reason that the event records.
+    /// The reason that the event records
+    #[schemars(with = "Option<String>", length(min = 1, max = 256))]
     reason: String,
 }
 
-impl Set {
+impl SetQuota {
     /// Reads a body. Ignores the content type, since `curl -d` always sends the content type of a form.
-    fn read(text: &[u8]) -> Result<Set, ErrorAnswer> {
+    fn read(text: &[u8]) -> Result<SetQuota, ErrorAnswer> {
         const FIELDS: [&str; 6] = ["tenantId", "labels", "used", "limit", "limitId", "reason"];
         let body = Body::parse(text)?;
         if let Some(unknown) = body.fields().find(|field| !FIELDS.contains(field)) {
@@ -55,8 +64,8 @@ impl Set {
         let reason: Option<String> = body.read("reason")?;
         let reason = reason.as_deref().unwrap_or("set by POST /admin/quota/set");
         let labels = body.raw("labels").map_or(Ok(Labels::NONE), labels::of_json);
-        let set = Set {
-            labels: labels.map_err(|problem| ErrorAnswer::invalid(&problem))?,
+        let set = SetQuota {
+            labels: labels?,
             tenant: tenant.parse().map_err(|error| ErrorAnswer::invalid(&format!("tenantId {error}")))?,
             used: body.read_whole("used")?,
             limit: body.read_whole("limit")?,
@@ -80,11 +89,11 @@ pub(super) async fn post(
     Extension(caller): Extension<Arc<Caller>>,
     Extension(visitor): Extension<Arc<Visitor>>,
     body: Result<Bytes, BytesRejection>,
-) -> Result<Json<Value>, ErrorAnswer> {
+) -> Result<Json<Quota>, ErrorAnswer> {
     // The table of routes lets only operators through.
     let Caller::Operator(actor) = caller.as_ref() else { return Err(ErrorAnswer::not_found()) };
     let client = visitor.client(&api.client)?;
-    let set = Set::read(&body.map_err(|error| ErrorAnswer::invalid(&error.body_text()))?)?;
+    let set = SetQuota::read(&body.map_err(|error| ErrorAnswer::invalid(&error.body_text()))?)?;
     let tenant = set.tenant;
     let labels = labels_to_read(&api, &caller, set.labels).await?;
     let quota = api.client.with_labels(labels.clone()).quota(tenant.as_str(), None).await.map_err(of_call)?;
@@ -116,11 +125,11 @@ pub(super) async fn post(
     }
     let has_changed = new_limit.is_some() || set.used.is_some();
     let quota =
-        document(&api, &caller, &tenant, None, labels, "").await.map_err(|problem| match has_changed {
+        document(&api, &caller, &tenant, None, labels, None).await.map_err(|problem| match has_changed {
             true => outcome_unknown("everything is set, but the new figures cannot be read".to_owned()),
             false => problem,
         })?;
-    Ok(Json(quota.into()))
+    Ok(Json(quota))
 }
 
 /// The key other than the tenant by which a limit counts, if the ledger has such accounts for the limit.

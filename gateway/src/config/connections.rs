@@ -45,7 +45,7 @@ pub struct Access {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum AccessMode {
-    /// `/metrics`, `/openapi.json`, the page `/usage` and Envoy's port need no credential.
+    /// `/metrics`, `/openapi.json`, `/usage` and Envoy's port need no credential.
     #[default]
     Open,
     /// Only `/livez`, `/readyz` and health checks need no credential.

@@ -117,13 +117,11 @@ fn denied(role: &str, rule: Rule) -> ErrorAnswer {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use serde_json::Value;
-
     use super::*;
 
     #[test]
     fn every_described_path_has_a_role() {
-        let described: Value = serde_json::from_str(include_str!("../api/openapi.json")).unwrap();
+        let described = crate::api::openapi();
         let paths = described["paths"].as_object().unwrap();
         assert!(paths.len() > 10);
         let without: Vec<_> = paths.keys().filter(|path| of_gateway_route(path).is_none()).collect();

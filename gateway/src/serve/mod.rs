@@ -292,7 +292,7 @@ fn log_start(config: &GatewayConfig, listener: &TcpListener, tls: bool) {
     tracing::info!(%listen, ledger, upstream, tls, "the gateway is serving");
     if config.access.mode == AccessMode::Open {
         tracing::warn!(
-            "access is open: /metrics, /openapi.json, the page /usage and Envoy's port need no credential; docs/operate/access.md says how \
+            "access is open: /metrics, /openapi.json, /usage and Envoy's port need no credential; docs/operate/access.md says how \
              to close it (access.mode)"
         );
     }

@@ -172,16 +172,22 @@ async fn only_operators_see_the_usage() {
             assert!(status == 200 || answer.document()["code"] == code, "{}", answer.text);
         }
     }
+}
 
-    // The page asks for the credential, so it needs none itself.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_address_of_the_earlier_page_leads_to_the_console_if_there_is_one() {
+    let world = World::new(&plan("", LIMITS)).await;
+    let door = world.door("a", |config| config.dev_identity = false).await;
+    for path in ["/usage", "/usage?next=//elsewhere"] {
+        let led = door.get(path, &[]).await;
+        assert_eq!((led.status.as_u16(), led.headers["location"].to_str().unwrap()), (307, "console/"));
+    }
+    assert_eq!(door.get("/console/", &[]).await.status, 200);
+
+    let forwarded = toml::from_str("path = '/console/*'\nroute = 'chat'").unwrap();
+    let door = world.door("b", |config| config.paths.push(forwarded)).await;
     let page = door.get("/usage", &[]).await;
-    assert_eq!(
-        (page.status.as_u16(), &page.headers["content-type"]),
-        (200, &"text/html; charset=utf-8".parse().unwrap())
-    );
-    let policy = page.headers["content-security-policy"].to_str().unwrap();
-    assert!(policy.starts_with("default-src 'none'; script-src 'sha256-"), "{policy}");
-    assert!(!policy.contains("unsafe"), "{policy}");
+    assert!(page.status == 200 && page.text.contains("has no console"), "{}", page.text);
 }
 
 /// A trace goes on at the provider, whatever else the gateway removes.

@@ -4,7 +4,7 @@ use holdfast_client::ErrorReason;
 use holdfast_gateway::AccessMode;
 use holdfast_proto::ledger::command::RemoveCredential;
 use holdfast_proto::ledger::credential::Holder;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::client::{chat, read};
 use crate::cluster::eventually;
@@ -18,7 +18,7 @@ async fn without_a_credential_a_closed_gateway_answers_only_probes() {
     let door = world
         .door("a", |config| (config.dev_identity, config.access.mode) = (false, AccessMode::Closed))
         .await;
-    let described: Value = serde_json::from_str(include_str!("../../src/api/openapi.json")).unwrap();
+    let described = holdfast_gateway::openapi();
     let mut asked = vec![("get".to_owned(), "/openapi.json".to_owned())];
     for (path, methods) in described["paths"].as_object().unwrap() {
         let path = path.replace("{tenant}", "acme").replace("{id}", "01ARZ3NDEKTSV4RRFFQ69G5FAV");
@@ -33,9 +33,10 @@ async fn without_a_credential_a_closed_gateway_answers_only_probes() {
     world.set_key("eyes", "hf_eyes_secret", Holder::Observer).await;
     let tenant = world.key("k1", "acme").await;
     let observer = [("authorization", "Bearer hf_eyes_secret")];
-    for path in ["/metrics", "/usage", "/api/usage", "/api/quota/beta", "/openapi.json"] {
+    for path in ["/metrics", "/api/usage", "/api/quota/beta", "/openapi.json"] {
         assert_eq!(door.get(path, &observer).await.status, 200, "{path}");
     }
+    assert_eq!(door.get("/usage", &observer).await.status, 307);
     let set = door.post("/admin/quota/set", &observer, &json!({"tenantId": "acme", "limit": 1})).await;
     assert_eq!((set.status.as_u16(), &set.document()["code"]), (403, &json!("operators_only")));
     assert_eq!(door.get("/metrics", &[("authorization", tenant.as_str())]).await.status, 403);

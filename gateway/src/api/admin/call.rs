@@ -5,11 +5,9 @@ use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Json;
 use axum::extract::{FromRequestParts, Path, Query, Request};
 use axum::http::header::{IF_MATCH, IF_NONE_MATCH};
 use axum::http::{HeaderMap, Method, StatusCode};
-use axum::response::IntoResponse;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
@@ -21,11 +19,10 @@ use holdfast_proto::ledger::ids::{ActorName, TenantId};
 use holdfast_proto::ledger::plan::Plan;
 use holdfast_proto::ledger::rules::NEIGHBOURS;
 use serde::de::DeserializeOwned;
-use serde_json::Value;
 
 use super::fields::{name, optional_name};
 use super::operations::Operation;
-use super::problem::{Answer, Problem, if_there};
+use super::problem::{Problem, if_there};
 use crate::answer::{ErrorAnswer, shown};
 use crate::api::JsonApi;
 use crate::api::quota::of_call;
@@ -235,10 +232,6 @@ async fn check_rules(api: &JsonApi) -> Result<(), Problem> {
 
 pub(super) fn unsupported(detail: &str) -> Problem {
     Problem::new(StatusCode::NOT_IMPLEMENTED, "unsupported", detail)
-}
-
-pub(super) fn ok(document: impl Into<Value>) -> Answer {
-    Ok(Json(document.into()).into_response())
 }
 
 /// The member `next` of a page. An empty place: this was the last page.

@@ -23,7 +23,6 @@ mod operations;
 mod plans;
 mod problem;
 mod reply;
-mod samples;
 mod tenants;
 mod usage;
 mod webhooks;

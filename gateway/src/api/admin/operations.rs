@@ -3,7 +3,7 @@
 //! A row has the operation's id, its route, `? "PARAMETERS"`, `(TYPE OF THE BODY)`, `if "match"` if it takes a condition, its handler
 //! and its summary. The handler's result, `Answer<T>` with a [`Reply`], says what it answers.
 //!
-//! A handler with a body gets it as its second argument. `-> "Name"` names a schema of `openapi.json`.
+//! A handler with a body gets it as its second argument.
 
 use futures_util::future::BoxFuture;
 use holdfast_proto::access::{Rule, rule_of_gateway_route};
@@ -11,11 +11,9 @@ use holdfast_proto::access::{Rule, rule_of_gateway_route};
 use super::call::Call;
 use super::problem::{Answer, Problem};
 use super::reply::Reply;
-use super::{
-    balances, changes, cluster, decisions, explain, keys, me, plans, samples, tenants, usage, webhooks,
-};
-use crate::answer::shown;
-use crate::api::description::{Description, Entry, PROBLEM, Shape};
+use super::{balances, changes, cluster, decisions, explain, keys, me, plans, tenants, usage, webhooks};
+use crate::answer::{self, shown};
+use crate::api::description::{Description, Entry, PROBLEM, Shape, of};
 
 pub(super) struct Operation {
     pub(super) id: &'static str,
@@ -38,25 +36,23 @@ fn describe_answer<T: Reply>(entry: &mut Entry<'_>, _handler: impl AsyncFn(&Call
 }
 
 macro_rules! operations {
-    ($($id:ident $route:literal $(? $query:literal)? $(($body:ty))? $(if $condition:literal)? $(-> $sample:literal)? = $handler:path, $summary:literal;)*) => {
+    ($($id:ident $route:literal $(? $query:literal)? $(($body:ty))? $(if $condition:literal)? = $handler:path, $summary:literal;)*) => {
         pub(super) static OPERATIONS: &[Operation] = &[$(Operation {
             id: stringify!($id),
             route: $route,
             summary: $summary,
             query: concat!($($query)?),
             body: operations!(@body $($body)?),
-            describe_answer: operations!(@answer $handler $(, -> $sample)? $(, $body)?),
+            describe_answer: operations!(@answer $handler $(, $body)?),
             is_conditional: !concat!($($condition)?).is_empty(),
-            handler: operations!(@handler $handler $(, -> $sample)? $(, $body)?),
+            handler: operations!(@handler $handler $(, $body)?),
         }),*];
     };
     (@body) => { None };
-    (@body $body:ty) => { Some(crate::api::description::of::<$body>) };
-    (@answer $handler:path, -> $sample:literal) => { |entry| samples::answer(entry, $sample, |_| samples::reference($sample)) };
+    (@body $body:ty) => { Some(of::<$body>) };
     (@answer $handler:path $(, $body:ty)?) => {
         |entry| describe_answer(entry, async |call: &Call| $handler(call $(, call.body::<$body>()?)?).await)
     };
-    (@handler $handler:path, -> $sample:literal) => { |call| Box::pin($handler(call)) };
     (@handler $handler:path $(, $body:ty)?) => {
         |call| Box::pin(async move { $handler(call $(, call.body::<$body>()?)?).await.map(Reply::respond) })
     };
@@ -102,10 +98,10 @@ operations! {
     rotateKey "POST /api/admin/keys/{id}/rotate" (keys::Rotation) = keys::rotate, "Gives a key a new secret. The old one stops working";
     removeKey "DELETE /api/admin/keys/{id}" = keys::remove, "Removes a key";
 
-    sumUsage "GET /api/admin/usage/report" ? "by most:largest format:sums selection" -> "UsageSums" = usage::sum, "Sums of the usage record";
-    listUsage "GET /api/admin/usage/rows" ? "search:request order legs after most selection" -> "UsageRows" = usage::list, "Rows of the usage record";
+    sumUsage "GET /api/admin/usage/report" ? "by most:largest format:sums selection" = usage::sum, "Sums of the usage record";
+    listUsage "GET /api/admin/usage/rows" ? "search:request order legs after most selection" = usage::list, "Rows of the usage record";
     getRequest "GET /api/admin/usage/requests/{id}" = usage::request, "The rows of one request, with the arithmetic of its price";
-    exportUsage "GET /api/admin/usage/export" ? "format selection" -> "File" = usage::export, "All chosen rows as a file";
+    exportUsage "GET /api/admin/usage/export" ? "format selection" = usage::export, "All chosen rows as a file";
     listEvents "GET /api/admin/events" ? "tenant after most" = usage::events, "The events that the ledger keeps, newest first";
 
     listDisputes "GET /api/admin/disputes" ? "after most" = decisions::disputes, "Disputed usage that waits for an operator";
@@ -147,7 +143,7 @@ pub(in crate::api) fn describe(all: &mut Description) {
         (operation.describe_answer)(&mut entry);
         for status in ["4XX", "5XX"] {
             let meaning = "A problem. Unless its `code` is `outcome_unknown`, nothing was changed";
-            entry.answer(status, meaning, PROBLEM, |_| samples::reference("Problem"));
+            entry.answer(status, meaning, PROBLEM, of::<answer::Problem<'_>>);
         }
     }
 }

@@ -8,6 +8,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::api::description::{Entry, JSON, of};
+use crate::api::usage::Table;
 
 pub(in crate::api) trait Reply {
     fn describe(entry: &mut Entry<'_>);
@@ -47,5 +48,15 @@ impl<T: Reply> Reply for Tagged<T> {
 
     fn respond(self) -> Response {
         ([(ETAG, self.0)], self.1.respond()).into_response()
+    }
+}
+
+impl<T: Serialize + JsonSchema> Reply for Table<T> {
+    fn describe(entry: &mut Entry<'_>) {
+        entry.table("Done", of::<T>);
+    }
+
+    fn respond(self) -> Response {
+        self.into_response()
     }
 }

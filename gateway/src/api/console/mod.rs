@@ -12,7 +12,7 @@ use axum::extract::Path;
 use axum::extract::rejection::PathRejection;
 use axum::http::header::{self, HeaderMap};
 use axum::http::{HeaderName, StatusCode};
-use axum::response::{IntoResponse, Redirect, Response};
+use axum::response::{Html, IntoResponse, Redirect, Response};
 use axum::routing::get;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -88,6 +88,17 @@ pub(super) fn routes<S: Clone + Send + Sync + 'static>() -> Router<S> {
         .route("/console", get(async || Redirect::permanent("console/")))
         .route("/console/", get(async |asked: HeaderMap| PAGE.respond(&asked)))
         .route("/console/assets/{*name}", get(asset))
+}
+
+/// `GET /usage`. The address is relative, for a proxy that serves the gateway below a path. Browsers must not remember it, since the
+/// configuration may change.
+pub(super) fn lead(has_console: bool) -> Response {
+    const NO_CONSOLE: &str = "<!doctype html><title>Holdfast</title><p>This gateway has no console, since its configuration forwards \
+                              a path below /console. For the figures, run <code>holdfast top</code> or ask <code>/api/usage</code>.\n";
+    match has_console {
+        true => Redirect::temporary("console/").into_response(),
+        false => (STRICT, Html(NO_CONSOLE)).into_response(),
+    }
 }
 
 async fn asset(name: Result<Path<String>, PathRejection>, asked: HeaderMap) -> Response {

@@ -2,6 +2,8 @@
 //!
 //! The doc comment of such a type or field is its description. A schema has the name of its type.
 
+mod forwarded;
+mod own;
 mod parameters;
 
 use schemars::generate::SchemaSettings;
@@ -11,6 +13,9 @@ use serde_json::{Value, json};
 
 /// Gives the schema of a type, such as `SchemaGenerator::subschema_for::<T>`.
 pub(super) type Shape = fn(&mut SchemaGenerator) -> Schema;
+
+/// The ids of reservations in the examples.
+pub(super) const EXAMPLE_IDS: [&str; 2] = ["01ARZ3NDEKTSV4RRFFQ69G5FAV", "01ARZ3NDEKTSV4RRFFQ69G5FAW"];
 
 pub(super) const JSON: &str = "application/json";
 pub(super) const PROBLEM: &str = "application/problem+json";
@@ -31,23 +36,34 @@ pub(super) struct Entry<'a> {
 }
 
 /// The OpenAPI description of all paths.
-pub(crate) fn document() -> Value {
+pub fn document() -> Value {
     let mut settings = SchemaSettings::draft2020_12().with_transform(RecursiveTransform(bound_numbers));
     settings.definitions_path = "/components/schemas".into();
     let (bodies, answers) = (settings.clone().for_deserialize().into(), settings.for_serialize().into());
-    let mut document: Value = serde_json::from_str(include_str!("../openapi.json")).unwrap_or_default();
-    let mut all = Description { paths: document["paths"].take(), bodies, answers };
-    super::admin::describe(&mut all);
+    let mut all = Description { paths: Value::Null, bodies, answers };
+    for describe in
+        [own::describe, super::reservations::describe, forwarded::describe, super::admin::describe]
+    {
+        describe(&mut all);
+    }
     let mut schemas = all.answers.take_definitions(true);
     for (name, of_body) in all.bodies.take_definitions(true) {
         debug_assert!(schemas.get(&name).is_none_or(|other| *other == of_body), "{name} names two schemas");
         schemas.insert(name, of_body);
     }
-    for (name, schema) in schemas {
-        document["components"]["schemas"][name] = schema;
-    }
-    document["paths"] = all.paths;
-    document
+    json!({
+        "openapi": "3.1.0",
+        "info": {
+            "title": "Holdfast gateway",
+            "version": "1",
+            "description": "The gateway's own paths, the API for reservations, and the paths of OpenAI's and Anthropic's interfaces that it \
+                            forwards. Errors are `application/problem+json`, or the provider's error object on forwarded paths.",
+            "license": {"name": "Apache-2.0", "identifier": "Apache-2.0"},
+        },
+        "security": [{"key": []}],
+        "paths": all.paths,
+        "components": {"schemas": schemas, "securitySchemes": {"key": {"type": "http", "scheme": "bearer"}}},
+    })
 }
 
 /// OpenAPI has no formats for Rust's numbers, so validators would accept a number that is too large.
@@ -73,7 +89,14 @@ impl Description {
 impl Entry<'_> {
     /// Sets a member of OpenAPI's operation object.
     pub(super) fn set(&mut self, member: &str, value: impl Into<Value>) -> &mut Self {
-        self.operation[member] = value.into();
+        self.set_at("", member, value)
+    }
+
+    /// Sets a member of an object in it, which a JSON pointer names.
+    pub(super) fn set_at(&mut self, pointer: &str, member: &str, value: impl Into<Value>) -> &mut Self {
+        if let Some(object) = self.operation.pointer_mut(pointer) {
+            object[member] = value.into();
+        }
         self
     }
 
@@ -94,7 +117,24 @@ impl Entry<'_> {
     pub(super) fn answer(&mut self, status: &str, meaning: &str, media: &str, shape: Shape) -> &mut Self {
         let answer = &mut self.operation["responses"][status];
         answer["description"] = meaning.into();
-        answer["content"][media] = json!({"schema": shape(self.answers)});
+        let schema = shape(self.answers);
+        answer["content"][media] = if schema == true { json!({}) } else { json!({"schema": schema}) };
+        self
+    }
+
+    /// Adds answers of one type, each with its status and its meaning.
+    pub(super) fn answers(&mut self, all: &[(&str, &str)], media: &str, shape: Shape) -> &mut Self {
+        all.iter().fold(self, |entry, (status, meaning)| entry.answer(status, meaning, media, shape))
+    }
+
+    /// Adds the answer 200 as JSON and as CSV.
+    pub(super) fn table(&mut self, meaning: &str, shape: Shape) -> &mut Self {
+        self.answer("200", meaning, JSON, shape).answer("200", meaning, "text/csv", of::<String>)
+    }
+
+    pub(super) fn header(&mut self, status: &str, name: &str, schema: &Value, meaning: &str) -> &mut Self {
+        self.operation["responses"][status]["headers"][name] =
+            json!({"description": meaning, "schema": schema});
         self
     }
 }

@@ -3,9 +3,10 @@
 //! An operation names its parameters with spaces between them. `NAME:KIND` is a parameter whose meaning is under `KIND`.
 //! `selection` stands for all that choose rows of the usage record.
 
+use holdfast_proto::json::{ID_PATTERN, NAME_PATTERN};
 use serde_json::{Value, json};
 
-use crate::limits::USAGE_LINES_MAX;
+use crate::limits::{USAGE_HOURS_MAX, USAGE_LINES_MAX};
 
 pub(super) fn describe(place: &str, words: &str) -> Vec<Value> {
     let words = words.replace("selection", "from until month zone where tenant:column");
@@ -30,6 +31,9 @@ fn meaning(kind: &str) -> (Value, &'static str) {
     let first_of = |words: &[&str]| json!({"type": "string", "enum": words, "default": words[0]});
     let count =
         |usual: u64, max: u64| json!({"type": "integer", "minimum": 1, "maximum": max, "default": usual});
+    let like = |pattern: &str| json!({"type": "string", "pattern": pattern});
+    let exact = |pattern: &str, max: u64| json!({"type": "string", "minLength": 1, "maxLength": max, "pattern": pattern});
+    let flag = json!({"type": "boolean", "default": false});
     match kind {
         "tenant" | "user" | "route" | "model" | "region" | "gateway" | "id" => (name, ""),
         "generation" => (json!({"type": "integer", "minimum": 0, "maximum": u64::MAX}), ""),
@@ -60,6 +64,38 @@ fn meaning(kind: &str) -> (Value, &'static str) {
         ),
         "sums" => (one_of(&["json", "csv"]), "By default as the header `Accept` says"),
         "format" => (first_of(&["csv", "jsonl", "focus"]), ""),
+        "withLegs" => (flag, "Adds what each row changes on each total"),
+
+        "exactName" => (exact(NAME_PATTERN, 256), ""),
+        "addedUser" => (exact(NAME_PATTERN, 256), "Adds the limits of this user"),
+        "addedLabel" => (
+            json!({"type": "array", "items": like("^[A-Za-z][A-Za-z0-9._-]*=.+$")}),
+            "`NAME=VALUE`. Adds the limits that are keyed by these labels. A tenant's key gets those of its own labels without asking",
+        ),
+        "ofQuota" => (
+            like(r"^([0-9]{1,9}\.[A-Za-z0-9][A-Za-z0-9._:@/+-]{0,127})?$"),
+            "Asks for a page. Empty for the first one, then `next` of the page before. Without it, the answer has all lines",
+        ),
+        "about" => {
+            (first_of(&["tenants", "users", "global", "models", "refusals"]), "What the lines are about")
+        }
+        "usedLimit" => (exact(ID_PATTERN, 128), "For tenants and users. By default the plan's main total"),
+        "onlyTenant" => (exact(NAME_PATTERN, 256), "Only this tenant. Not for `by=global`"),
+        "hours" => {
+            (count(24, USAGE_HOURS_MAX), "For models and refusals: so many hours, with the running one")
+        }
+        "lines" => (count(20, USAGE_LINES_MAX), "The maximum number of lines"),
+
+        "reservation" => (json!({"$ref": "#/components/schemas/ReservationId"}), ""),
+        "quota" => (flag, "Adds the quota lines of the subject"),
+        "Idempotency-Key" => (
+            json!({"type": "string", "minLength": 1, "maxLength": 255}),
+            "Requests with the same key and body are admitted only once",
+        ),
+        "X-Holdfast-Labels" => (
+            text,
+            "`NAME=VALUE, NAME=VALUE`: labels that the plan declares with `from: caller`. Values are percent-encoded where needed",
+        ),
         _ => {
             debug_assert!(false, "the parameter {kind} has no meaning");
             (text, "")

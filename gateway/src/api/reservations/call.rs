@@ -12,14 +12,14 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use holdfast_client::{CallError, Client, Decided, Done, ErrorReason, Failure, v1};
-use holdfast_proto::json::{quota_line_document, receipt_document, tombstone_document};
+use holdfast_proto::json::{Limit, Tombstone};
 use holdfast_proto::ledger::ReservationId;
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use hyper::body::Body as _;
-use serde_json::Value;
 use tokio::time::timeout;
 
 use super::problem;
+use super::receipt::Answered;
 use crate::admission::details::trace_id;
 use crate::admission::reach::NotAsked;
 use crate::answer::ErrorAnswer;
@@ -28,15 +28,15 @@ use crate::identity::Caller;
 use crate::limits::RESERVATION_BODY_BYTES_MAX;
 
 /// The id of the reservation in the path.
-pub(super) struct Id(pub(super) ReservationId);
+pub(super) struct InPath(pub(super) ReservationId);
 
-impl<S: Send + Sync> FromRequestParts<S> for Id {
+impl<S: Send + Sync> FromRequestParts<S> for InPath {
     type Rejection = ErrorAnswer;
 
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Id, ErrorAnswer> {
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<InPath, ErrorAnswer> {
         // /v1/reservations/{id}, and perhaps more.
         let id = parts.uri.path().split('/').nth(3).unwrap_or_default();
-        id.parse().map(Id).map_err(|error| problem::invalid(format!("the id in the path {error}")))
+        id.parse().map(InPath).map_err(|error| problem::invalid(format!("the id in the path {error}")))
     }
 }
 
@@ -154,21 +154,23 @@ impl Call {
     pub(super) fn answer(&self, decided: &Decided) -> Response {
         self.api.shards.heard(decided);
         let document = match &decided.done {
-            Done::Receipt(receipt) => receipt_document(decided.revision, &v1::Receipt::from(&**receipt)),
-            Done::Tombstone(id) => tombstone_document(decided.revision, *id),
+            Done::Receipt(receipt) => Answered::of(decided.revision, &v1::Receipt::from(&**receipt)),
+            Done::Tombstone(id) => {
+                Answered { tombstone: Some(Tombstone::of(decided.revision, *id)), ..Answered::default() }
+            }
         };
         self.answer_with(document, &decided.quota)
     }
 
     /// Answers with a document, and with quota lines if the caller wants them.
-    pub(super) fn answer_with(&self, mut document: Value, quota: &[v1::QuotaLine]) -> Response {
+    pub(super) fn answer_with(&self, mut document: Answered, quota: &[v1::QuotaLine]) -> Response {
         if self.wants_quota {
             // The reservation may have been made with another key of the tenant.
             let policy = self.api.admission.policy();
             let seen = quota
                 .iter()
                 .filter(|line| labels::may_see_all(&self.caller, &line.labels, policy.as_deref()));
-            document["quota"] = seen.map(quota_line_document).collect();
+            document.quota = Some(seen.map(Limit::of).collect());
         }
         Json(document).into_response()
     }

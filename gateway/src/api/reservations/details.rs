@@ -1,26 +1,65 @@
 //! The member `details` of a settlement, a correction or a report: what the caller knows of its request, for the usage record.
 
-use holdfast_client::usage::{Details, check_details};
+use holdfast_client::usage::{self, CLASSES, check_details};
 use holdfast_client::{Amounts, FieldError, Unit, v1};
+use schemars::JsonSchema;
+use serde::de::Error;
+use serde::{Deserialize, Deserializer};
 
 use super::call::Call;
-use super::fields::Fields;
 use super::problem::invalid;
+use super::values::Numbers;
 use crate::admission::details::is_trace_id;
 use crate::answer::{ErrorAnswer, shown};
 
-/// `gateway` and the generation of the prices are not for a caller to say.
-const FIELDS: [&str; 9] =
-    ["model", "upstream", "status", "provider_id", "trace_id", "tokens", "fees", "prices", "factors"];
+const NO_CONTROLS: &str = r"^[^\u0000-\u001f\u007f-\u009f]*$";
+
+// `gateway` and the generation of the prices are not for a caller to say.
+/// What the caller knows of its request, for the usage record. It changes nothing that is booked. Never send a prompt or an answer
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Details {
+    /// The model that answered
+    #[schemars(length(max = 256), pattern(NO_CONTROLS))]
+    model: Option<String>,
+    /// Who served the request
+    #[schemars(length(max = 256), pattern(NO_CONTROLS))]
+    upstream: Option<String>,
+    /// The HTTP status of the answer
+    #[schemars(range(min = 100, max = 599))]
+    status: Option<u64>,
+    /// The provider's id of the request
+    #[schemars(length(max = 256), pattern(NO_CONTROLS))]
+    provider_id: Option<String>,
+    /// By default that of the header `traceparent`
+    #[schemars(pattern("^([0-9a-f]{32})?$"))]
+    trace_id: Option<String>,
+    /// Tokens by class, each token in one class. Together at most `used.tokens`
+    #[schemars(extend("propertyNames" = {"enum": CLASSES}))]
+    tokens: Option<Numbers>,
+    /// The number of each other thing that has a price
+    fees: Option<Numbers>,
+    /// For names in `tokens` and `fees`: what a million cost, in millionths of the plan's currency
+    prices: Option<Numbers>,
+    /// Factors of the whole cost, in percent
+    factors: Option<Numbers>,
+}
+
+/// Says where a wrong field is, since the body has fields of the same names.
+pub(super) fn in_details<'de, D: Deserializer<'de>>(value: D) -> Result<Option<Details>, D::Error> {
+    Option::deserialize(value).map_err(|error| Error::custom(format_args!("details: {error}")))
+}
 
 impl Call {
-    /// The details in these fields, with what the gateway knows itself. `used`: the usage that they are about.
-    pub(super) fn details(&self, fields: &Fields<'_>, used: &Amounts) -> Result<Details, ErrorAnswer> {
-        let stated = fields.object_of("details", &FIELDS).and_then(|stated| match stated {
-            Some(stated) => read(&stated, used),
-            None => Ok(v1::UsageDetails::default()),
-        });
-        let mut stated = stated.map_err(|problem| invalid(format!("details: {}", problem.detail())))?;
+    /// The stated details, with what the gateway knows itself. `used`: the usage that they are about.
+    pub(super) fn details(
+        &self,
+        stated: Option<Details>,
+        used: &Amounts,
+    ) -> Result<usage::Details, ErrorAnswer> {
+        let stated = stated.map(|stated| checked(stated, used)).transpose();
+        let mut stated =
+            stated.map_err(|problem| invalid(format!("details: {problem}")))?.unwrap_or_default();
         if stated.trace_id.is_empty() {
             stated.trace_id = self.trace_id.clone().unwrap_or_default();
         }
@@ -28,54 +67,50 @@ impl Call {
     }
 }
 
-fn read(fields: &Fields<'_>, used: &Amounts) -> Result<v1::UsageDetails, ErrorAnswer> {
-    let text = |field| fields.get::<String>(field).map(Option::unwrap_or_default);
-    let prices = fields.numbers("prices")?;
-    let items = |field| -> Result<Vec<v1::UsageItem>, ErrorAnswer> {
-        let item = |(name, quantity): (String, u64)| {
-            let price = prices.iter().find(|(of, _)| *of == name).map(|(_, price)| *price);
-            v1::UsageItem { name, quantity, price }
-        };
-        Ok(fields.numbers(field)?.into_iter().map(item).collect())
+fn checked(stated: Details, used: &Amounts) -> Result<v1::UsageDetails, String> {
+    let prices = stated.prices.unwrap_or_default().0;
+    let item = |(name, quantity): (String, u64)| {
+        let price = prices.iter().find(|(of, _)| *of == name).map(|(_, price)| *price);
+        v1::UsageItem { name, quantity, price }
     };
     let factor = |(name, percent): (String, u64)| match u32::try_from(percent) {
         Ok(percent) => Ok(v1::UsageFactor { name, percent }),
-        Err(_) => Err(invalid(format!("a factor must be at most {} percent", u32::MAX))),
+        Err(_) => Err(format!("a factor must be at most {} percent", u32::MAX)),
     };
-    let status = match fields.number("status")? {
+    let status = match stated.status {
         Some(status @ 100..=599) => status as u32,
-        Some(_) => return Err(invalid("status must be from 100 to 599")),
+        Some(_) => return Err("status must be from 100 to 599".into()),
         None => 0,
     };
     let details = v1::UsageDetails {
-        model: text("model")?,
-        upstream: text("upstream")?,
+        model: stated.model.unwrap_or_default(),
+        upstream: stated.upstream.unwrap_or_default(),
         status,
-        provider_id: text("provider_id")?,
-        trace_id: text("trace_id")?,
-        tokens: items("tokens")?,
-        fees: items("fees")?,
-        factors: fields.numbers("factors")?.into_iter().map(factor).collect::<Result<_, _>>()?,
+        provider_id: stated.provider_id.unwrap_or_default(),
+        trace_id: stated.trace_id.unwrap_or_default(),
+        tokens: stated.tokens.unwrap_or_default().0.into_iter().map(item).collect(),
+        fees: stated.fees.unwrap_or_default().0.into_iter().map(item).collect(),
+        factors: stated.factors.unwrap_or_default().0.into_iter().map(factor).collect::<Result<_, _>>()?,
         ..v1::UsageDetails::default()
     };
     if !details.trace_id.is_empty() && !is_trace_id(&details.trace_id) {
-        return Err(invalid("trace_id must have 32 hexadecimal digits in lower case, not all of them 0"));
+        return Err("trace_id must have 32 hexadecimal digits in lower case, not all of them 0".into());
     }
     let has_item = |name: &str| details.tokens.iter().chain(&details.fees).any(|item| item.name == name);
     if let Some((name, _)) = prices.iter().find(|(name, _)| !has_item(name)) {
-        return Err(invalid(format!("prices has {:?}, which is neither in tokens nor in fees", shown(name))));
+        return Err(format!("prices has {:?}, which is neither in tokens nor in fees", shown(name)));
     }
     // Reports add the classes up, so they must not say more than was booked.
     let classified: u128 = details.tokens.iter().map(|item| u128::from(item.quantity)).sum();
     if let Some(all) = used.get(Unit::Tokens).filter(|all| classified > u128::from(*all)) {
-        return Err(invalid(format!(
+        return Err(format!(
             "tokens add up to {classified}, but used.tokens is {all}; count each token in one class"
-        )));
+        ));
     }
     check_details(&details).map_err(|FieldError { field, problem }| {
-        invalid(
-            format!("{} {problem}", field.trim_start_matches("details").trim_start_matches('.')).trim_start(),
-        )
+        format!("{} {problem}", field.trim_start_matches("details").trim_start_matches('.'))
+            .trim_start()
+            .to_owned()
     })?;
     Ok(details)
 }

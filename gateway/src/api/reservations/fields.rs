@@ -1,25 +1,23 @@
 //! Reads the JSON objects of this API strictly. A field that is unknown, comes twice or has another type is refused by name, so
 //! that a mistake never reserves or settles something else.
 
-use std::fmt;
-use std::str::FromStr;
+use std::fmt::{self, Display};
 
-use holdfast_client::{Amounts, Labels, Unit};
-use holdfast_proto::ledger::ids::IdError;
-use serde::de::{Deserialize, DeserializeOwned, Deserializer, Error, MapAccess, Visitor};
+use serde::de::{Deserialize, DeserializeSeed, Deserializer, Error, IntoDeserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
 use super::problem::invalid;
 use crate::answer::ErrorAnswer;
-use crate::api::labels;
 use crate::limits::RESERVATION_FIELDS_MAX;
+
+/// In the message of a type that does not know its field, this stands for the field's name.
+pub(super) const FIELD: &str = "\0";
 
 /// JavaScript rounds numbers from this value on. So such numbers may also be sent as strings.
 const TEXT_MIN: u64 = 1 << 53;
 
 /// The fields of an object. Their values are still text.
-#[derive(Debug)]
-pub(super) struct Fields<'a>(Vec<(String, &'a RawValue)>);
+pub(super) struct Fields<'a>(pub(super) Vec<(String, &'a RawValue)>);
 
 impl<'de> Deserialize<'de> for Fields<'de> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
@@ -54,93 +52,103 @@ impl<'de> Visitor<'de> for Object {
 }
 
 impl<'a> Fields<'a> {
-    /// Reads a body that has no other fields than `known`. An empty body is an object without fields.
-    pub(super) fn read(body: &'a [u8], known: &[&str]) -> Result<Fields<'a>, ErrorAnswer> {
-        if body.is_empty() {
-            return Ok(Fields(Vec::new()));
+    pub(super) fn of<E: Error>(name: &str, text: &'a [u8]) -> Result<Fields<'a>, E> {
+        serde_json::from_slice(text)
+            .map_err(|error| E::custom(format_args!("{name} cannot be read: {error}")))
+    }
+}
+
+/// Reads a body. An empty body is an object without fields, and a field that is `null` is absent.
+pub(super) fn read<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, ErrorAnswer> {
+    let text = if body.is_empty() { b"{}" } else { body };
+    T::deserialize(Field { name: "the body", text }).map_err(|Wrong(detail)| invalid(detail))
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct Wrong(String);
+
+impl Error for Wrong {
+    fn custom<T: Display>(detail: T) -> Wrong {
+        Wrong(detail.to_string())
+    }
+
+    fn missing_field(field: &'static str) -> Wrong {
+        Wrong(format!("{field} is missing"))
+    }
+}
+
+/// A value with its name. Serde's own messages would not say which field is wrong.
+struct Field<'a> {
+    name: &'static str,
+    text: &'a [u8],
+}
+
+macro_rules! as_json {
+    ($($method:ident($($input:ident)?))*) => {$(
+        fn $method<V: Visitor<'de>>(self, $($input: &'static str,)? visitor: V) -> Result<V::Value, Wrong> {
+            let value = serde_json::Deserializer::from_slice(self.text).$method($($input,)? visitor);
+            value.map_err(|error| Wrong(format!("{} has the wrong type: {error}", self.name)))
         }
-        let fields: Fields<'a> = serde_json::from_slice(body)
-            .map_err(|error| invalid(format!("the body cannot be read: {error}")))?;
-        fields.only(known)
+    )*};
+}
+
+impl<'de> Deserializer<'de> for Field<'de> {
+    type Error = Wrong;
+
+    as_json! { deserialize_any() deserialize_bool() deserialize_string() deserialize_newtype_struct(name) }
+    serde::forward_to_deserialize_any! {
+        i8 i16 i32 i64 u8 u16 u32 f32 f64 char str bytes byte_buf unit unit_struct seq tuple tuple_struct map enum identifier ignored_any
     }
 
-    fn only(self, known: &[&str]) -> Result<Fields<'a>, ErrorAnswer> {
-        let is_unknown = |name: &&String| !known.contains(&name.as_str());
-        let unknown = self.0.iter().map(|(name, _)| name).find(is_unknown).cloned();
-        match unknown {
-            None => Ok(self),
-            Some(name) if known.is_empty() => {
-                Err(invalid(format!("{name:?} is an unknown field; remove it")))
-            }
-            Some(name) => Err(invalid(format!(
-                "{name:?} is an unknown field; the allowed fields are {}",
-                known.join(", ")
-            ))),
+    fn deserialize_u64<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Wrong> {
+        visitor.visit_u64(whole::<Wrong>(self.name, self.text)?)
+    }
+
+    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Wrong> {
+        visitor.visit_some(self)
+    }
+
+    fn deserialize_struct<V: Visitor<'de>>(
+        self,
+        _: &'static str,
+        known: &'static [&'static str],
+        visitor: V,
+    ) -> Result<V::Value, Wrong> {
+        let mut fields = Vec::new();
+        for (name, value) in Fields::of::<Wrong>(self.name, self.text)?.0 {
+            let name = known.iter().find(|known| **known == name).ok_or_else(|| match known {
+                [] => Wrong(format!("{name:?} is an unknown field; remove it")),
+                _ => Wrong(format!(
+                    "{name:?} is an unknown field; the allowed fields are {}",
+                    known.join(", ")
+                )),
+            })?;
+            fields.extend((value.get() != "null").then_some(Field { name, text: value.get().as_bytes() }));
         }
+        visitor.visit_map(Unread(fields.into_iter()))
+    }
+}
+
+/// The fields of a struct that are not read yet.
+struct Unread<'a>(std::vec::IntoIter<Field<'a>>);
+
+impl<'de> MapAccess<'de> for Unread<'de> {
+    type Error = Wrong;
+
+    fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, Wrong> {
+        self.0.as_slice().first().map(|field| seed.deserialize(field.name.into_deserializer())).transpose()
     }
 
-    /// The text of a value; `None` if the field is absent or `null`.
-    fn raw(&self, field: &str) -> Option<&'a str> {
-        let (_, value) = self.0.iter().find(|(name, _)| name == field)?;
-        Some(value.get()).filter(|text| *text != "null")
-    }
-
-    /// A value of a simple type.
-    pub(super) fn get<T: DeserializeOwned>(&self, field: &str) -> Result<Option<T>, ErrorAnswer> {
-        let wrong = |error: serde_json::Error| invalid(format!("{field} has the wrong type: {error}"));
-        self.raw(field).map(|text| serde_json::from_str(text).map_err(wrong)).transpose()
-    }
-
-    /// A name or an id.
-    pub(super) fn name<T: FromStr<Err = IdError>>(&self, field: &str) -> Result<Option<T>, ErrorAnswer> {
-        let text: Option<String> = self.get(field)?;
-        let name = text.map(|text| text.parse::<T>()).transpose();
-        name.map_err(|error| invalid(format!("{field} {error}")))
-    }
-
-    /// A whole number.
-    pub(super) fn number(&self, field: &str) -> Result<Option<u64>, ErrorAnswer> {
-        self.raw(field).map(|text| whole(field, text)).transpose()
-    }
-
-    /// Amounts by unit.
-    pub(super) fn amounts(&self, field: &str) -> Result<Option<Amounts>, ErrorAnswer> {
-        let Some(fields) = self.object(field)? else { return Ok(None) };
-        let mut amounts = Amounts::NONE;
-        for (name, value) in &fields.0 {
-            let unit = name.parse::<Unit>();
-            let unit = unit.map_err(|error| invalid(format!("a unit in {field} {error}")))?;
-            amounts.set(unit, Some(whole(&format!("{field}.{unit}"), value.get())?));
-        }
-        Ok(Some(amounts))
-    }
-
-    /// Whole numbers by name.
-    pub(super) fn numbers(&self, field: &str) -> Result<Vec<(String, u64)>, ErrorAnswer> {
-        let members = self.object(field)?.into_iter().flat_map(|fields| fields.0);
-        members
-            .map(|(name, value)| whole(&format!("{field}.{name}"), value.get()).map(|number| (name, number)))
-            .collect()
-    }
-
-    /// Labels by name.
-    pub(super) fn labels(&self, field: &str) -> Result<Labels, ErrorAnswer> {
-        self.raw(field).map_or(Ok(Labels::NONE), |text| labels::of_json(text).map_err(invalid))
-    }
-
-    /// An object that has no other fields than `known`.
-    pub(super) fn object_of(&self, field: &str, known: &[&str]) -> Result<Option<Fields<'a>>, ErrorAnswer> {
-        self.object(field)?.map(|fields| fields.only(known)).transpose()
-    }
-
-    fn object(&self, field: &str) -> Result<Option<Fields<'a>>, ErrorAnswer> {
-        let wrong = |error: serde_json::Error| invalid(format!("{field} cannot be read: {error}"));
-        self.raw(field).map(|text| serde_json::from_str(text).map_err(wrong)).transpose()
+    fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, Wrong> {
+        let field @ Field { name, .. } = self.0.next().ok_or_else(|| Wrong::missing_field("a value"))?;
+        seed.deserialize(field).map_err(|Wrong(detail)| Wrong(detail.replacen(FIELD, name, 1)))
     }
 }
 
 /// Reads a whole number.
-fn whole(field: &str, text: &str) -> Result<u64, ErrorAnswer> {
+pub(super) fn whole<E: Error>(field: impl Display, text: &[u8]) -> Result<u64, E> {
+    let text = str::from_utf8(text).unwrap_or_default();
     let quoted = text.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
     let digits = quoted.unwrap_or(text);
     let is_whole =
@@ -148,19 +156,31 @@ fn whole(field: &str, text: &str) -> Result<u64, ErrorAnswer> {
     let number = digits.parse::<u64>().ok().filter(|_| is_whole);
     match number {
         Some(number) if quoted.is_none() || number >= TEXT_MIN => Ok(number),
-        Some(_) => Err(invalid(format!("{field} is text; write a number without quotes"))),
-        None => Err(invalid(format!("{field} must be a whole number from 0 to {}", u64::MAX))),
+        Some(_) => Err(E::custom(format_args!("{field} is text; write a number without quotes"))),
+        None => Err(E::custom(format_args!("{field} must be a whole number from 0 to {}", u64::MAX))),
     }
 }
 
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use holdfast_client::{Amounts, Unit};
     use rand::{RngExt, SeedableRng};
     use rand_chacha::ChaCha8Rng;
     use serde_json::Value;
 
     use super::*;
+
+    #[derive(Debug, PartialEq, serde::Deserialize)]
+    struct Two {
+        a: Option<u64>,
+        b: Option<u64>,
+    }
+
+    #[derive(Debug, serde::Deserialize)]
+    struct Used {
+        used: Option<super::super::values::Amounts>,
+    }
 
     fn refused<T: fmt::Debug>(read: Result<T, ErrorAnswer>) -> String {
         format!("{:?}", read.unwrap_err())
@@ -168,22 +188,22 @@ mod tests {
 
     #[test]
     fn what_is_not_expected_is_refused_by_name() {
-        let read = |text: &'static str| Fields::read(text.as_bytes(), &["a", "b"]);
-        assert!(read("").unwrap().0.is_empty());
+        let read = |text: &str| read::<Two>(text.as_bytes());
+        assert_eq!(read("").unwrap(), Two { a: None, b: None });
         assert!(refused(read(r#"{"a":1,"tokenz":2}"#)).contains("tokenz"));
         assert!(refused(read(r#"{"a":1,"a":1}"#)).contains("comes twice"));
         for text in ["null", "[]", "1", "{", r#"{"a":1"#, r#"{"a":1} {}"#, r#"{'a':1}"#, "\u{feff}{}"] {
             assert!(refused(read(text)).contains("the body cannot be read"), "{text}");
         }
         let many: String = (0..=RESERVATION_FIELDS_MAX).map(|at| format!("\"{at}\":1,")).collect();
-        assert!(refused(Fields::read(format!("{{{many}\"a\":1}}").as_bytes(), &["a"])).contains("more than"));
+        assert!(refused(read(&format!("{{{many}\"a\":1}}"))).contains("more than"));
     }
 
     #[test]
     fn amounts_have_units_and_whole_numbers() {
         let read = |text: &str| {
             let body = format!(r#"{{"used":{text}}}"#);
-            Fields::read(body.as_bytes(), &["used"]).unwrap().amounts("used")
+            read::<Used>(body.as_bytes()).map(|body| body.used.map(|used| used.0))
         };
         let most = r#"{"tokens":18446744073709551615,"micros":"18446744073709551615","requests":0}"#;
         let amounts = Amounts::NONE.with(Unit::Tokens, u64::MAX).with(Unit::Micros, u64::MAX);
@@ -214,10 +234,9 @@ mod tests {
             let mut any = |parts: &[&'static str]| parts[random.random_range(0..parts.len())];
             let fields = [(); 2].map(|()| format!("{}{}{}", any(&NAMES), any(&COLONS), any(&VALUES)));
             let body = format!("{{{}}}", fields.join(any(&[",", ",", ", ", ";"])));
-            let Ok(fields) = Fields::read(body.as_bytes(), &["a", "b"]) else { continue };
+            let Ok(Two { a, b }) = read(body.as_bytes()) else { continue };
             let value: Value = serde_json::from_str(&body).unwrap();
-            for name in ["a", "b"] {
-                let Ok(number) = fields.number(name) else { continue };
+            for (name, number) in [("a", a), ("b", b)] {
                 let same = value.get(name).filter(|value| !value.is_null()).map(|value| match value {
                     Value::String(text) => text.parse().unwrap(),
                     number => number.as_u64().unwrap(),

@@ -4,49 +4,41 @@
 //! gateway. So nothing is undone when a caller hangs up, and nothing here depends on what this gateway remembers. The exception are
 //! reservations that an [emergency shard](on_shard) has admitted. docs/reference/http-api.md is the contract.
 
+mod bodies;
 mod call;
 mod details;
 mod fields;
 mod on_shard;
+mod operations;
 mod owners;
 mod problem;
+mod receipt;
 mod reports;
 mod reserving;
+mod values;
 
 use std::sync::Arc;
 
-use axum::Router;
 use axum::response::Response;
-use axum::routing::{post, put};
 use holdfast_client::{CallError, Client, Command, Decided, Done, State, Unknown, operation_of, v1};
 use holdfast_proto::convert::operators::checked_reason;
 use holdfast_proto::ledger::command::{Renew, Settle, Start};
 use holdfast_proto::ledger::ids::{ModelName, OperationId, TenantId, UserId};
 use holdfast_proto::ledger::plan::Route;
 
+use self::bodies::{Begin, Correction, Nothing, Renewal, Settlement};
 pub(super) use self::call::arrive;
-use self::call::{Call, Id};
-use self::fields::Fields;
+use self::call::{Call, InPath};
+use self::fields::read;
 pub(crate) use self::on_shard::{OnShards, hand_over};
+pub(super) use self::operations::{describe, routes};
 pub(crate) use self::owners::Owners;
 pub(crate) use self::problem::of_identity;
-use self::problem::{invalid, missing, of_call};
-use super::JsonApi;
+use self::problem::{invalid, of_call};
+pub(super) use self::values::{Id, Name};
 use crate::admission::policy::Policy;
 use crate::answer::ErrorAnswer;
 use crate::config::{Method, PathRule};
-
-/// The paths of this API.
-pub(super) fn routes() -> Router<Arc<JsonApi>> {
-    Router::new()
-        .route("/v1/reservations/{id}", put(reserving::reserve).get(show))
-        .route("/v1/reservations/{id}/start", post(start))
-        .route("/v1/reservations/{id}/settle", post(settle))
-        .route("/v1/reservations/{id}/release", post(release))
-        .route("/v1/reservations/{id}/renew", post(renew))
-        .route("/v1/reservations/{id}/correct", post(correct))
-        .route("/v1/usage", post(reports::report))
-}
 
 /// Whether this rule forwards a path of this API. The gateway then forwards that path, as earlier releases did.
 pub(super) fn is_taken_by(rule: &PathRule) -> bool {
@@ -55,20 +47,10 @@ pub(super) fn is_taken_by(rule: &PathRule) -> bool {
         || (rule.covers("/v1/usage") && rule.allowed().contains(&Method::Post))
 }
 
-/// How a reservation is started.
-struct Begin {
-    /// The operation id. By default it is derived from the reservation id.
-    operation: Option<OperationId>,
-    /// How long the operation may run before it is renewed or settled. By default the route decides.
-    usage_deadline_ms: Option<u64>,
-}
-
 impl Begin {
-    const FIELDS: [&'static str; 2] = ["operation", "usage_deadline_ms"];
-
-    fn read(fields: &Fields<'_>) -> Result<Begin, ErrorAnswer> {
-        let (operation, usage_deadline_ms) = (fields.name("operation")?, fields.number("usage_deadline_ms")?);
-        Ok(Begin { operation, usage_deadline_ms })
+    fn operation(&self, id: holdfast_client::ReservationId) -> Result<OperationId, ErrorAnswer> {
+        let operation = self.operation.as_ref().map_or_else(|| operation_of(id), |named| Ok(named.0.clone()));
+        operation.map_err(|error| invalid(error.to_string()))
     }
 
     /// Refuses a deadline that the route does not allow, before anything is started.
@@ -108,7 +90,7 @@ impl Begin {
 }
 
 /// `GET /v1/reservations/{id}`
-async fn show(Id(id): Id, call: Call) -> Result<Response, ErrorAnswer> {
+async fn show(InPath(id): InPath, call: Call) -> Result<Response, ErrorAnswer> {
     if let Some(found) = call.on_shard(id).await {
         return Ok(found.answer());
     }
@@ -123,10 +105,9 @@ async fn show(Id(id): Id, call: Call) -> Result<Response, ErrorAnswer> {
 }
 
 /// `POST /v1/reservations/{id}/start`
-async fn start(Id(id): Id, call: Call) -> Result<Response, ErrorAnswer> {
-    let begin = Begin::read(&Fields::read(&call.body, &Begin::FIELDS)?)?;
-    let operation = begin.operation.clone().map_or_else(|| operation_of(id), Ok);
-    let operation = operation.map_err(|error| invalid(error.to_string()))?;
+async fn start(InPath(id): InPath, call: Call) -> Result<Response, ErrorAnswer> {
+    let begin: Begin = read(&call.body)?;
+    let operation = begin.operation(id)?;
     if let Some(mut found) = call.on_shard(id).await {
         found.start(&operation, begin.usage_deadline_ms, call.now_ms()).await.map_err(of_call)?;
         return Ok(found.answer());
@@ -147,11 +128,9 @@ async fn start(Id(id): Id, call: Call) -> Result<Response, ErrorAnswer> {
 }
 
 /// `POST /v1/reservations/{id}/settle`
-async fn settle(Id(id): Id, call: Call) -> Result<Response, ErrorAnswer> {
-    let fields = Fields::read(&call.body, &["used", "estimated", "details"])?;
-    let actual = fields.amounts("used")?.ok_or_else(|| missing("used"))?;
-    let estimated = fields.get::<bool>("estimated")?.unwrap_or(false);
-    let details = call.details(&fields, &actual)?;
+async fn settle(InPath(id): InPath, call: Call) -> Result<Response, ErrorAnswer> {
+    let Settlement { used, estimated, details } = read(&call.body)?;
+    let (actual, estimated, details) = (used.0, estimated.unwrap_or(false), call.details(details, &used.0)?);
     if let Some(mut found) = call.on_shard(id).await {
         // It goes on if the caller hangs up.
         let settled = call.api.tasks.clone().spawn(async move {
@@ -177,8 +156,8 @@ async fn settle(Id(id): Id, call: Call) -> Result<Response, ErrorAnswer> {
 }
 
 /// `POST /v1/reservations/{id}/release`
-async fn release(Id(id): Id, call: Call) -> Result<Response, ErrorAnswer> {
-    Fields::read(&call.body, &[])?;
+async fn release(InPath(id): InPath, call: Call) -> Result<Response, ErrorAnswer> {
+    read::<Nothing>(&call.body)?;
     if let Some(mut found) = call.on_shard(id).await {
         found.release(call.now_ms()).map_err(of_call)?;
         return Ok(found.answer());
@@ -200,8 +179,8 @@ async fn release(Id(id): Id, call: Call) -> Result<Response, ErrorAnswer> {
 }
 
 /// `POST /v1/reservations/{id}/renew`
-async fn renew(Id(id): Id, call: Call) -> Result<Response, ErrorAnswer> {
-    let asked_ms = Fields::read(&call.body, &["hold_ttl_ms"])?.number("hold_ttl_ms")?;
+async fn renew(InPath(id): InPath, call: Call) -> Result<Response, ErrorAnswer> {
+    let asked_ms = read::<Renewal>(&call.body)?.hold_ttl_ms;
     if let Some(mut found) = call.on_shard(id).await {
         found.renew(asked_ms, call.now_ms()).map_err(of_call)?;
         return Ok(found.answer());
@@ -228,18 +207,16 @@ async fn renew(Id(id): Id, call: Call) -> Result<Response, ErrorAnswer> {
 }
 
 /// `POST /v1/reservations/{id}/correct`
-async fn correct(Id(id): Id, call: Call) -> Result<Response, ErrorAnswer> {
-    let fields = Fields::read(&call.body, &["used", "reason", "details"])?;
-    let actual = fields.amounts("used")?.ok_or_else(|| missing("used"))?;
-    let client = call.client().with_details(call.details(&fields, &actual)?);
-    let reason = fields.get::<String>("reason")?;
+async fn correct(InPath(id): InPath, call: Call) -> Result<Response, ErrorAnswer> {
+    let Correction { used, reason, details } = read(&call.body)?;
+    let client = call.client().with_details(call.details(details, &used.0)?);
     let reason = reason.as_deref().map(checked_reason).transpose();
     let reason = reason.map_err(|error| invalid(error.to_string()))?;
     if let Some(found) = call.on_shard(id).await {
         return Err(of_call(found.not_correctable()));
     }
     call.own(id).await?;
-    let decided = call.ask(client.correct_by_id(id, actual)).await.map_err(of_call)?;
+    let decided = call.ask(client.correct_by_id(id, used.0)).await.map_err(of_call)?;
     tracing::debug!(%id, reason, "a caller has corrected its settlement");
     Ok(call.answer(&decided))
 }

@@ -90,7 +90,7 @@ impl Call {
         user: Option<UserId>,
     ) -> Result<(TenantId, Option<UserId>), ErrorAnswer> {
         let Caller::Tenant { tenant: own, user: own_user, .. } = self.caller.as_ref() else {
-            return Ok((tenant.ok_or_else(|| problem::missing("tenant"))?, user));
+            return Ok((tenant.ok_or_else(|| problem::invalid("tenant is missing"))?, user));
         };
         if tenant.is_some_and(|named| named != *own) {
             return Err(problem::denied("tenant"));

@@ -4,19 +4,54 @@
 
 use axum::http::StatusCode;
 use holdfast_client::{CallError, ErrorReason, Failure, FieldError};
-use serde_json::{Map, Value};
+use holdfast_proto::documents;
+use holdfast_proto::json::{Bare, Refusal, object};
+use schemars::JsonSchema;
 
 use crate::admission::outage::Outage;
-use crate::answer::ErrorAnswer;
+use crate::answer::{ErrorAnswer, Problem};
+
+/// An error of the API for reservations
+#[derive(JsonSchema)]
+#[expect(dead_code, reason = "`ErrorAnswer` joins the parts")]
+pub(super) struct ReservationProblem {
+    #[schemars(flatten)]
+    problem: Problem<'static>,
+    #[schemars(flatten)]
+    refusal: Option<Refusal>,
+    #[schemars(flatten)]
+    cause: Cause,
+    /// What is full, or what the tenant has its share of
+    #[schemars(skip_serializing_if = "String::is_empty")]
+    ceiling: String,
+}
+
+documents! {
+    struct Cause::of(reason: ErrorReason) {
+        /// A reason of docs/reference/errors.md, or `REJECTED`
+        reason: &'static str = reason.as_str(),
+        /// `none`: nothing was done. `unknown`: repeat the request with the same id
+        #[schemars(extend("enum" = ["none", "unknown"]))]
+        effect?: Option<&'static str> = None,
+        state?: Option<&'static str> = None,
+        floor_ms?: Option<Bare> = None,
+        latest_ms?: Option<Bare> = None,
+    }
+}
+
+impl Cause {
+    fn without_effect(reason: ErrorReason) -> Cause {
+        Cause { effect: Some("none"), ..Cause::of(reason) }
+    }
+
+    fn add_to(self, answer: ErrorAnswer) -> ErrorAnswer {
+        answer.with_members(object(self))
+    }
+}
 
 /// A request that is refused before the ledger is asked.
 pub(super) fn invalid(detail: impl Into<String>) -> ErrorAnswer {
     refused(StatusCode::BAD_REQUEST, "invalid_request", ErrorReason::Invalid, detail)
-}
-
-/// A field that the request must have.
-pub(super) fn missing(field: &str) -> ErrorAnswer {
-    invalid(format!("{field} is missing"))
 }
 
 /// Nobody has this id, or the reservation is not the caller's. The answer is the same for both.
@@ -47,7 +82,7 @@ pub(super) fn forward_only() -> ErrorAnswer {
 /// The plan does not let the request use its model.
 pub(super) fn of_model(problem: ErrorAnswer) -> ErrorAnswer {
     let is_denied = problem.status() == StatusCode::FORBIDDEN;
-    problem.with_members(named(if is_denied { ErrorReason::Denied } else { ErrorReason::Invalid }))
+    Cause::of(if is_denied { ErrorReason::Denied } else { ErrorReason::Invalid }).add_to(problem)
 }
 
 /// The request was refused or is invalid. Nothing was changed.
@@ -57,43 +92,34 @@ pub(super) fn refused(
     reason: ErrorReason,
     detail: impl Into<String>,
 ) -> ErrorAnswer {
-    ErrorAnswer::new(status, code, detail).with_members(named(reason))
-}
-
-fn named(reason: ErrorReason) -> Map<String, Value> {
-    Map::from_iter([("reason".to_owned(), reason.as_str().into())])
+    Cause::of(reason).add_to(ErrorAnswer::new(status, code, detail))
 }
 
 /// Nothing was done, and a later call may succeed. `why` goes only into the log, since it may name nodes.
 pub(super) fn unavailable(reason: ErrorReason, why: &str) -> ErrorAnswer {
-    let mut members = named(reason);
-    members.insert("effect".into(), "none".into());
-    ErrorAnswer::ledger_unavailable(why).with_members(members)
+    Cause::without_effect(reason).add_to(ErrorAnswer::ledger_unavailable(why))
 }
 
 /// The call may have taken effect, or may take effect later.
 pub(super) fn unknown(why: &str) -> ErrorAnswer {
     tracing::debug!(why, "the outcome of a caller's request is unknown");
-    let mut members = named(ErrorReason::OutcomeUnknown);
-    members.insert("effect".into(), "unknown".into());
+    let cause = Cause { effect: Some("unknown"), ..Cause::of(ErrorReason::OutcomeUnknown) };
     let detail =
         "the ledger did not answer in time, so this may have been done; repeat the request with the same id";
-    ErrorAnswer::new(StatusCode::GATEWAY_TIMEOUT, "outcome_unknown", detail).with_members(members)
+    cause.add_to(ErrorAnswer::new(StatusCode::GATEWAY_TIMEOUT, "outcome_unknown", detail))
 }
 
 /// The answer to a caller whose credential was not accepted.
 pub(crate) fn of_identity(problem: ErrorAnswer) -> ErrorAnswer {
-    let members = match problem.code() {
-        "invalid_api_key" => named(ErrorReason::Unauthenticated),
+    let cause = match problem.code() {
+        "invalid_api_key" => Cause::of(ErrorReason::Unauthenticated),
         "limiter_unavailable" | "identity_provider_unavailable" => {
             let outage = Outage::ALL.into_iter().find(|outage| outage.detail() == problem.detail());
-            let mut members = named(outage.unwrap_or_default().reason());
-            members.insert("effect".into(), "none".into());
-            members
+            Cause::without_effect(outage.unwrap_or_default().reason())
         }
-        _ => named(ErrorReason::Invalid),
+        _ => Cause::of(ErrorReason::Invalid),
     };
-    problem.with_members(members)
+    cause.add_to(problem)
 }
 
 /// The answer to a call of the ledger that failed.
@@ -125,16 +151,11 @@ fn of_failure(failure: &Failure) -> ErrorAnswer {
         // The ledger refuses this gateway, not its caller.
         _ => return unavailable(failure.reason, &failure.to_string()),
     };
-    let mut members = Map::new();
-    if let Some(state) = failure.facts.state {
-        members.insert("state".into(), state.as_str().into());
-    }
-    for name in ["floor_ms", "latest_ms"] {
-        if let Some(ms) = failure.facts.metadata.get(name).and_then(|text| text.parse::<u64>().ok()) {
-            members.insert(name.into(), ms.into());
-        }
-    }
-    refused(status, code, failure.reason, failure.message.as_str()).with_members(members)
+    let ms = |name: &str| failure.facts.metadata.get(name)?.parse().ok().map(Bare);
+    let state = failure.facts.state.map(|state| state.as_str());
+    let cause =
+        Cause { state, floor_ms: ms("floor_ms"), latest_ms: ms("latest_ms"), ..Cause::of(failure.reason) };
+    cause.add_to(ErrorAnswer::new(status, code, failure.message.as_str()))
 }
 
 /// The problems of all wrong fields, with the names that this API gives them.

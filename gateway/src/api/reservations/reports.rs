@@ -5,27 +5,23 @@ use std::sync::Arc;
 use axum::response::Response;
 use bytes::Bytes;
 use holdfast_client::{CallError, ErrorReason, State, Tier, v1};
-use holdfast_proto::json::receipt_document;
 use holdfast_proto::ledger::command::Report;
 use holdfast_proto::words::Word;
-use serde_json::Value;
 
+use super::bodies::UsageReport;
 use super::call::Call;
-use super::fields::Fields;
-use super::problem::{self, missing, of_call};
+use super::fields::read;
+use super::problem::{self, of_call};
+use super::receipt::Answered;
 use crate::admission::reports::{Booked, Origin, Usage};
 use crate::answer::{ErrorAnswer, check_model};
 
 /// Books a report, also if the caller hangs up. Repeating it books nothing twice.
 pub(super) async fn report(call: Call) -> Result<Response, ErrorAnswer> {
-    let fields = Fields::read(
-        &call.body,
-        &["id", "route", "used", "tenant", "user", "model", "region", "labels", "optional_labels", "details"],
-    )?;
-    let id = fields.name("id")?.ok_or_else(|| missing("id"))?;
-    let mut request = call.request(&fields, fields.amounts("used")?.ok_or_else(|| missing("used"))?)?;
-    let details = call.details(&fields, &request.amounts)?;
-    let labels = call.labels(&fields).await?;
+    let body: UsageReport = read(&call.body)?;
+    let (id, details) = (body.id.0, call.details(body.details, &body.used.0)?);
+    let mut request = call.request(body.tenant, body.user, body.route, body.model, body.region, body.used)?;
+    let labels = call.labels(body.labels, body.optional_labels).await?;
     if let Some(policy) = call.api.admission.awaited_policy().await {
         // What was used is booked, also with a model that is not allowed.
         let _ = check_model(&policy, &mut request, &labels);
@@ -58,7 +54,7 @@ async fn book(call: &Call, usage: Usage) -> Result<Response, ErrorAnswer> {
 }
 
 /// The answer to a report that has no receipt under its id: as if a reservation had been settled.
-fn charged(Report { id, request, .. }: &Report, revision: u64) -> Value {
+fn charged(Report { id, request, .. }: &Report, revision: u64) -> Answered {
     let at_ms = id.time_ms();
     let receipt = v1::Receipt {
         id: id.to_string(),
@@ -76,7 +72,5 @@ fn charged(Report { id, request, .. }: &Report, revision: u64) -> Value {
         ended_at_ms: Some(at_ms),
         ..v1::Receipt::default()
     };
-    let mut document = receipt_document(revision, &receipt);
-    document["charged"] = true.into();
-    document
+    Answered { charged: true, ..Answered::of(revision, &receipt) }
 }

@@ -3,52 +3,35 @@
 use std::time::Instant;
 
 use axum::response::Response;
-use holdfast_client::{Amounts, CallError, ErrorReason, Failure, SentLabels, operation_of};
-use holdfast_proto::json::refusal_members;
+use holdfast_client::{CallError, ErrorReason, Failure, SentLabels};
+use holdfast_proto::json::{self, object};
 use holdfast_proto::ledger::answer::Reason;
 use holdfast_proto::ledger::command::{Request, Reserve};
-use holdfast_proto::ledger::ids::IdempotencyKey;
+use holdfast_proto::ledger::ids::{ModelName, RegionName, RouteName, TenantId, UserId};
 
-use super::Begin;
-use super::call::{Call, Id};
-use super::fields::Fields;
+use super::bodies::NewReservation;
+use super::call::{Call, InPath};
+use super::fields::read;
 use super::on_shard::ReserveRequest;
-use super::problem::{invalid, missing, of_call, of_model, taken};
+use super::problem::{invalid, of_call, of_model, taken};
+use super::values::{Amounts, Name, Stated};
 use crate::admission::Refusal;
 use crate::answer::{ErrorAnswer, check_model};
 use crate::api::labels;
 
-const FIELDS: [&str; 12] = [
-    "route",
-    "amounts",
-    "tenant",
-    "user",
-    "model",
-    "region",
-    "labels",
-    "optional_labels",
-    "minimum",
-    "hold_ttl_ms",
-    "key",
-    "start",
-];
-
 /// Reserves under the id in the path.
-pub(super) async fn reserve(Id(id): Id, call: Call) -> Result<Response, ErrorAnswer> {
-    let fields = Fields::read(&call.body, &FIELDS)?;
-    let amounts = fields.amounts("amounts")?.ok_or_else(|| missing("amounts"))?;
-    let mut request = call.request(&fields, amounts)?;
-    request.minimum = fields.amounts("minimum")?.unwrap_or_default();
-    request.hold_ttl_ms = fields.number("hold_ttl_ms")?;
-    let key: Option<IdempotencyKey> = fields.name("key")?;
-    let begin = fields.object_of("start", &Begin::FIELDS)?.map(|fields| Begin::read(&fields)).transpose()?;
+pub(super) async fn reserve(InPath(id): InPath, call: Call) -> Result<Response, ErrorAnswer> {
+    let body: NewReservation = read(&call.body)?;
+    let mut request =
+        call.request(body.tenant, body.user, body.route, body.model, body.region, body.amounts)?;
+    (request.minimum, request.hold_ttl_ms) = (body.minimum.unwrap_or_default().0, body.hold_ttl_ms);
+    let (key, begin) = (body.key.map(|key| key.0), body.start);
     if let Some(begin) = begin.as_ref().filter(|begin| begin.usage_deadline_ms.is_some()) {
         begin.check(call.policy().await?.route_for(&request))?;
     }
-    let operation = begin.as_ref().map(|begin| begin.operation.clone().map_or_else(|| operation_of(id), Ok));
-    let operation = operation.transpose().map_err(|error| invalid(error.to_string()))?;
+    let operation = begin.as_ref().map(|begin| begin.operation(id)).transpose()?;
     let usage_deadline_ms = begin.as_ref().and_then(|begin| begin.usage_deadline_ms);
-    let labels = call.labels(&fields).await?;
+    let labels = call.labels(body.labels, body.optional_labels).await?;
     if request.model.is_some() {
         check_model(&*call.policy().await?, &mut request, &labels).map_err(of_model)?;
     }
@@ -107,24 +90,28 @@ fn is_out_of_reach(error: &CallError) -> bool {
 
 impl Call {
     /// The request that these fields describe.
-    pub(super) fn request(&self, fields: &Fields<'_>, amounts: Amounts) -> Result<Request, ErrorAnswer> {
-        let (tenant, user) = self.charged(fields.name("tenant")?, fields.name("user")?)?;
-        Ok(Request {
-            tenant,
-            user,
-            route: fields.name("route")?.ok_or_else(|| missing("route"))?,
-            model: fields.name("model")?,
-            region: fields.name("region")?,
-            amounts,
-            minimum: Amounts::NONE,
-            hold_ttl_ms: None,
-        })
+    pub(super) fn request(
+        &self,
+        tenant: Option<Name<TenantId>>,
+        user: Option<Name<UserId>>,
+        Name(route): Name<RouteName>,
+        model: Option<Name<ModelName>>,
+        region: Option<Name<RegionName>>,
+        Amounts(amounts): Amounts,
+    ) -> Result<Request, ErrorAnswer> {
+        let (tenant, user) = self.charged(tenant.map(|name| name.0), user.map(|name| name.0))?;
+        let (model, region, minimum) =
+            (model.map(|name| name.0), region.map(|name| name.0), Amounts::default().0);
+        Ok(Request { tenant, user, route, model, region, amounts, minimum, hold_ttl_ms: None })
     }
 
     /// The labels in these fields, and those of the caller's key.
-    pub(super) async fn labels(&self, fields: &Fields<'_>) -> Result<SentLabels, ErrorAnswer> {
-        let stated = fields.labels("labels")?;
-        let optional = fields.labels("optional_labels")?;
+    pub(super) async fn labels(
+        &self,
+        stated: Option<Stated>,
+        optional: Option<Stated>,
+    ) -> Result<SentLabels, ErrorAnswer> {
+        let (stated, optional) = (stated.unwrap_or_default().0, optional.unwrap_or_default().0);
         let needs_plan = !optional.is_empty() || (!stated.is_empty() && self.caller.tenant().is_none());
         let policy = if needs_plan { Some(self.policy().await?) } else { None };
         let stated = match &policy {
@@ -154,7 +141,7 @@ impl Call {
             let mut counting = policy.counting(request, &failure.facts.quota);
             counting.find(|counted| counted.limit.id == no.limit)?.line.remaining
         });
-        let members = refusal_members(&failure, retry_after_ms, remaining);
+        let members = object(json::Refusal::of(&failure, retry_after_ms, remaining));
         ErrorAnswer::of_refusal(Refusal::Limit(failure), request, policy)
             .with_longest_wait(most_ms)
             .with_members(members)

@@ -1,8 +1,9 @@
 //! `GET /api/usage`: who uses most, what each model costs, and who was refused by what. For operators. Below it are the
 //! [rows](mod@rows) of the usage record and their [sums](mod@report).
 
-pub(super) mod report;
-pub(super) mod rows;
+mod reader;
+mod report;
+mod rows;
 pub(super) mod selection;
 mod subjects;
 mod traffic;
@@ -16,13 +17,15 @@ use axum::http::StatusCode;
 use axum::http::header::{ACCEPT, CONTENT_TYPE, HeaderMap};
 use axum::response::{IntoResponse, Response};
 use holdfast_client::{CallError, ErrorReason};
+use holdfast_proto::json::value;
 use holdfast_proto::ledger::ids::{LimitId, TenantId};
 use holdfast_proto::ledger::plan::Level;
-use serde::Deserialize;
-use serde_json::{Map, Value};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 
-pub(super) use self::report::report;
-pub(super) use self::rows::rows;
+pub(super) use self::reader::Reader;
+pub(super) use self::report::{UsageSums, report};
+pub(super) use self::rows::{UsageRows, rows};
 use super::JsonApi;
 use super::csv;
 use crate::answer::ErrorAnswer;
@@ -70,12 +73,31 @@ pub(super) enum Format {
     Csv,
 }
 
-/// An answer: its lines, and the other members of the document.
-struct Usage {
-    about: Map<String, Value>,
-    lines: Vec<Map<String, Value>>,
-    /// The columns of the lines as CSV.
-    columns: Vec<&'static str>,
+#[derive(Serialize, JsonSchema)]
+#[serde(untagged)]
+pub(super) enum Usage {
+    Subjects(subjects::SubjectUsage),
+    Global(subjects::GlobalUsage),
+    Models(traffic::ModelUsage),
+    Refusals(traffic::Refusals),
+}
+
+/// An answer, and the columns of its lines as CSV.
+type Figures = Result<(Usage, Vec<&'static str>), ErrorAnswer>;
+
+/// An answer in the format that the caller wants.
+pub(super) enum Table<T> {
+    Json(T),
+    Csv(Vec<u8>),
+}
+
+impl<T: Serialize> IntoResponse for Table<T> {
+    fn into_response(self) -> Response {
+        match self {
+            Table::Json(document) => Json(document).into_response(),
+            Table::Csv(text) => ([(CONTENT_TYPE, csv::CONTENT_TYPE)], text).into_response(),
+        }
+    }
 }
 
 /// The parameters that were checked.
@@ -122,22 +144,22 @@ pub(super) async fn get(
     State(api): State<Arc<JsonApi>>,
     options: Result<Query<Options>, QueryRejection>,
     headers: HeaderMap,
-) -> Result<Response, ErrorAnswer> {
+) -> Result<Table<Usage>, ErrorAnswer> {
     let Query(options) = options.map_err(|error| ErrorAnswer::invalid(&error.body_text()))?;
     let asked = options.check()?;
-    let usage = match options.by {
+    let (usage, columns) = match options.by {
         By::Tenants => subjects::top(&api, &asked, Level::Tenant).await?,
         By::Users => subjects::top(&api, &asked, Level::User).await?,
         By::Global => subjects::global(&api, &asked).await?,
         By::Models => traffic::models(&api, &asked).await?,
         By::Refusals => traffic::refusals(&api, &asked).await?,
     };
-    let Usage { mut about, lines, columns } = usage;
-    if options.format.unwrap_or_else(|| accepted(&headers)) == Format::Csv {
-        return Ok(([(CONTENT_TYPE, csv::CONTENT_TYPE)], csv::table(&columns, &lines)).into_response());
-    }
-    about.insert("lines".into(), lines.into_iter().map(Value::Object).collect());
-    Ok(Json(Value::Object(about)).into_response())
+    Ok(match options.format.unwrap_or_else(|| accepted(&headers)) {
+        Format::Csv => Table::Csv(
+            csv::table(&columns, value(usage)["lines"].as_array().map_or(&[], Vec::as_slice)).into(),
+        ),
+        Format::Json => Table::Json(usage),
+    })
 }
 
 /// The format that the client names first.

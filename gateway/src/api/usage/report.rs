@@ -1,72 +1,119 @@
-//! `GET /api/usage/report`: sums of the usage record, as JSON or CSV.
+//! `GET /api/usage/report` and `GET /api/admin/usage/report`: sums of the usage record, as JSON or CSV.
 
-use std::sync::Arc;
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
 
-use axum::extract::rejection::QueryRejection;
-use axum::extract::{Query, State};
-use axum::http::header::{CONTENT_TYPE, HeaderMap};
-use axum::response::{IntoResponse, Response};
-use axum::{Extension, Json};
-use holdfast_client::usage::{line_json, lines_csv};
+use holdfast_client::usage::{is, line_sum, lines_csv};
 use holdfast_client::v1;
-use holdfast_proto::json::instant;
-use serde_json::{Value, json};
+use holdfast_proto::json::Instant;
+use holdfast_proto::usage::SumLine;
+use schemars::JsonSchema;
+use serde::Serialize;
 
-use super::selection::{Parameters, of_record};
-use super::{Format, accepted};
+use super::{Format, Reader, Table};
 use crate::answer::ErrorAnswer;
-use crate::api::{JsonApi, csv};
-use crate::identity::Caller;
 
-/// Adds up the rows that the caller may read.
-pub(in crate::api) async fn report(
-    State(api): State<Arc<JsonApi>>,
-    query: Result<Query<Vec<(String, String)>>, QueryRejection>,
-    Extension(caller): Extension<Arc<Caller>>,
-    headers: HeaderMap,
-) -> Result<Response, ErrorAnswer> {
-    let Query(query) = query.map_err(|error| ErrorAnswer::invalid(&error.body_text()))?;
-    let asked = Parameters::new(query, &["by", "format"])
-        .and_then(|parameters| request(&parameters, parameters.selection(&caller)?));
-    let (asked, format) = asked.map_err(|problem| ErrorAnswer::invalid(&problem))?;
-    let _permit = api.record_reads.take(caller.tenant(), 1).map_err(ErrorAnswer::gateway_busy)?;
-    let report = api.client.usage_report(asked.clone(), |_, _| ()).await.map_err(of_record)?;
-    if format.unwrap_or_else(|| accepted(&headers)) == Format::Csv {
-        return Ok(([(CONTENT_TYPE, csv::CONTENT_TYPE)], lines_csv(&asked.by, &report.lines)).into_response());
-    }
-    Ok(Json(document(&asked, &report)).into_response())
+/// The maximum number of values that a report can keep apart from the rest.
+const LARGEST_MAX: usize = 100;
+
+#[derive(Serialize, JsonSchema)]
+pub(in crate::api) struct UsageSums {
+    by: Vec<String>,
+    from: Option<Instant>,
+    until: Option<Instant>,
+    zone: String,
+    /// Set if the time range begins before the record does
+    record_began_at: Option<Instant>,
+    lines: Vec<SumLine>,
+    /// What adjustments have booked on each limit. Absent if there are none
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    adjustments: Vec<SumLine>,
 }
 
-pub(in crate::api) fn document(asked: &v1::UsageReportRequest, report: &v1::UsageReport) -> Value {
-    let (chosen, time) =
-        (asked.selection.clone().unwrap_or_default(), |ms: u64| (ms > 0).then(|| instant(ms)));
-    let lines: Vec<Value> = report.lines.iter().map(|line| line_json(&asked.by, line)).collect();
-    let mut document = json!({
-        "by": asked.by,
-        "from": time(chosen.from_ms),
-        "until": time(chosen.until_ms),
-        "zone": asked.zone,
-        "record_began_at": time(report.began_at_ms),
-        "lines": lines,
-    });
-    if !report.adjustments.is_empty() {
-        document["adjustments"] =
-            report.adjustments.iter().map(|line| line_json(&["limit".to_owned()], line)).collect();
-    }
-    document
+pub(in crate::api) async fn report(reader: Reader) -> Result<Table<UsageSums>, ErrorAnswer> {
+    reader.sums(&["by", "format"], None).await
 }
 
-pub(in crate::api) fn request(
-    parameters: &Parameters,
-    selection: v1::UsageSelection,
-) -> Result<(v1::UsageReportRequest, Option<Format>), String> {
-    let by = parameters.get("by").into_iter().flat_map(|by| by.split(',')).filter(|name| !name.is_empty());
-    let asked = v1::UsageReportRequest {
-        selection: Some(selection),
-        by: by.map(str::to_owned).collect(),
-        zone: parameters.get("zone").unwrap_or("UTC").to_owned(),
-        stale: false,
+impl Reader {
+    /// Adds up the chosen rows. `own`: as for [`Reader::choose`]. `most`: as for [`largest`].
+    pub(in crate::api) async fn sums(
+        &self,
+        own: &[&str],
+        most: Option<usize>,
+    ) -> Result<Table<UsageSums>, ErrorAnswer> {
+        let (parameters, selection) = self.choose(own)?;
+        let format = parameters.word("format", &["json", "csv"])?;
+        let is_csv = format.map_or(self.accepted == Format::Csv, |word| word == "csv");
+        if most.is_some_and(|most| is_csv || !(1..=LARGEST_MAX).contains(&most)) {
+            return Err(format!("most must be from 1 to {LARGEST_MAX}, and is only for JSON").into());
+        }
+        let time = |ms: u64| (ms > 0).then_some(Instant(ms));
+        let (from, until) = (time(selection.from_ms), time(selection.until_ms));
+        let by =
+            parameters.get("by").into_iter().flat_map(|by| by.split(',')).filter(|name| !name.is_empty());
+        let asked = v1::UsageReportRequest {
+            selection: Some(selection),
+            by: by.map(str::to_owned).collect(),
+            zone: parameters.get("zone").unwrap_or("UTC").to_owned(),
+            stale: false,
+        };
+        let _permit = self.permit()?;
+        let column = asked.by.iter().position(|by| !matches!(by.as_str(), "hour" | "day" | "month"));
+        let (report, rest) = match most.zip(column) {
+            Some((most, column)) => largest(self, &asked, column, most).await?,
+            None => (self.add_up(asked.clone()).await?, 0),
+        };
+        if is_csv {
+            return Ok(Table::Csv(lines_csv(&asked.by, &report.lines)));
+        }
+        let mut lines: Vec<_> = report.lines.iter().map(|line| SumLine::of(&asked.by, line)).collect();
+        lines.iter_mut().rev().take(rest).for_each(|line| line.rest = true);
+        let record_began_at = time(report.began_at_ms);
+        let of_limit = |line| SumLine::of(&["limit".to_owned()], line);
+        let adjustments = report.adjustments.iter().map(of_limit).collect();
+        let v1::UsageReportRequest { by, zone, .. } = asked;
+        Ok(Table::Json(UsageSums { by, from, until, zone, record_began_at, lines, adjustments }))
+    }
+
+    async fn add_up(&self, asked: v1::UsageReportRequest) -> Result<v1::UsageReport, ErrorAnswer> {
+        self.client.usage_report(asked, |_, _| ()).await.map_err(self.of_error)
+    }
+}
+
+/// A report with only the `most` largest values of one of its columns, and after their lines those of all other values together.
+/// Also returns how many lines these are. The member adds up the rest, so that no line for each tenant and day is ever made.
+async fn largest(
+    reader: &Reader,
+    asked: &v1::UsageReportRequest,
+    column: usize,
+    most: usize,
+) -> Result<(v1::UsageReport, usize), ErrorAnswer> {
+    let by = &asked.by[column];
+    let totals = reader.add_up(v1::UsageReportRequest { by: vec![by.clone()], ..asked.clone() }).await?;
+    let mut sizes = BTreeMap::<&str, [i128; 4]>::new();
+    for line in &totals.lines {
+        let size = sizes.entry(line.values.first().map_or("", String::as_str)).or_default();
+        for (size, sum) in size.iter_mut().zip(["micros", "tokens", "requests", "refused"]) {
+            *size = size.saturating_add(line_sum(line, sum));
+        }
+    }
+    if sizes.len() <= most {
+        return Ok((reader.add_up(asked.clone()).await?, 0));
+    }
+    let mut sizes: Vec<_> = sizes.into_iter().collect();
+    sizes.sort_by_key(|(_, size)| Reverse(*size));
+    let only = |test: v1::usage_filter::Test| {
+        let (mut part, filter) = (asked.clone(), is(by, sizes.iter().take(most).map(|(value, _)| *value)));
+        part.selection.get_or_insert_default().filters.push(v1::UsageFilter { test: test.into(), ..filter });
+        part
     };
-    let format = parameters.word("format", &["json", "csv"])?;
-    Ok((asked, format.map(|word| if word == "csv" { Format::Csv } else { Format::Json })))
+    let mut report = reader.add_up(only(v1::usage_filter::Test::Is)).await?;
+    let mut others = only(v1::usage_filter::Test::IsNot);
+    others.by.remove(column);
+    let mut rest = reader.add_up(others).await?.lines;
+    rest.iter_mut().for_each(|line| line.values.insert(column.min(line.values.len()), String::new()));
+    let count = rest.len();
+    report.lines.append(&mut rest);
+    report.adjustments = totals.adjustments.clone();
+    Ok((report, count))
 }

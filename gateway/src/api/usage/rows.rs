@@ -1,78 +1,87 @@
-//! `GET /api/usage/rows`: a page of the usage record.
+//! `GET /api/usage/rows` and `GET /api/admin/usage/rows`: a page of the usage record.
 
-use std::sync::Arc;
 use std::time::Instant;
 
-use axum::extract::rejection::QueryRejection;
-use axum::extract::{Query, State};
-use axum::{Extension, Json};
+use axum::Json;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use holdfast_client::usage::row_json;
-use holdfast_client::{CallError, Client, v1};
-use serde_json::{Value, json};
+use holdfast_client::usage::is;
+use holdfast_client::{ReservationId, v1};
+use holdfast_proto::usage::UsageRow;
+use schemars::JsonSchema;
+use serde::Serialize;
 
-use super::selection::{Parameters, of_record};
+use super::Reader;
 use crate::answer::{ErrorAnswer, shown};
-use crate::api::JsonApi;
-use crate::identity::Caller;
 use crate::limits::{RECORD_PAGE_TIME, USAGE_LINES_MAX};
 
 const ROWS_DEFAULT: u32 = 100;
 
-const PARAMETERS: [&str; 4] = ["order", "most", "after", "legs"];
-
-/// Answers with the rows that the caller may read.
-pub(in crate::api) async fn rows(
-    State(api): State<Arc<JsonApi>>,
-    query: Result<Query<Vec<(String, String)>>, QueryRejection>,
-    Extension(caller): Extension<Arc<Caller>>,
-) -> Result<Json<Value>, ErrorAnswer> {
-    let Query(query) = query.map_err(|error| ErrorAnswer::invalid(&error.body_text()))?;
-    let asked = Parameters::new(query, &PARAMETERS)
-        .and_then(|parameters| request(&parameters, parameters.selection(&caller)?));
-    let asked = asked.map_err(|problem| ErrorAnswer::invalid(&problem))?;
-    let _permit = api.record_reads.take(caller.tenant(), 1).map_err(ErrorAnswer::gateway_busy)?;
-    Ok(Json(page(&api.client, asked).await.map_err(of_record)?))
+#[derive(Serialize, JsonSchema)]
+pub(in crate::api) struct UsageRows {
+    rows: Vec<UsageRow>,
+    /// There may be further rows, also if this page is empty
+    more: bool,
+    /// `after` for the next page
+    next: Option<String>,
 }
 
-/// Reads one page.
-pub(in crate::api) async fn page(
-    client: &Client,
-    mut asked: v1::ListUsageRequest,
-) -> Result<Value, CallError> {
-    let (mut rows, began) = (Vec::new(), Instant::now());
-    // A member looks at a bounded number of rows for a page, so its page may be short.
-    let more = loop {
-        let page = client.usage_page(asked.clone()).await?;
-        rows.extend(page.rows.iter().map(row_json));
-        asked.after = page.next.or(asked.after);
-        asked.rows_max = asked.rows_max.saturating_sub(page.rows.len() as u32);
-        if !page.more || asked.rows_max == 0 || began.elapsed() >= RECORD_PAGE_TIME {
-            break page.more;
+pub(in crate::api) async fn rows(reader: Reader) -> Result<Json<UsageRows>, ErrorAnswer> {
+    reader.rows(&["order", "most", "after", "legs"]).await.map(Json)
+}
+
+impl Reader {
+    /// Reads one page. `own`: as for [`Reader::choose`].
+    pub(in crate::api) async fn rows(&self, own: &[&str]) -> Result<UsageRows, ErrorAnswer> {
+        let (mut asked, _permit) = (self.page_request(own)?, self.permit()?);
+        let (mut rows, began) = (Vec::new(), Instant::now());
+        // A member looks at a bounded number of rows for a page, so its page may be short.
+        let more = loop {
+            let page = self.client.usage_page(asked.clone()).await.map_err(self.of_error)?;
+            rows.extend(page.rows.iter().map(UsageRow::of));
+            asked.after = page.next.or(asked.after);
+            asked.rows_max = asked.rows_max.saturating_sub(page.rows.len() as u32);
+            if !page.more || asked.rows_max == 0 || began.elapsed() >= RECORD_PAGE_TIME {
+                break page.more;
+            }
+        };
+        Ok(UsageRows {
+            rows,
+            more,
+            next: asked.after.map(|cursor| encode_cursor(cursor, asked.newest_first)),
+        })
+    }
+
+    fn page_request(&self, own: &[&str]) -> Result<v1::ListUsageRequest, String> {
+        let (parameters, mut selection) = self.choose(own)?;
+        let search = parameters.get("search").map(str::trim).filter(|text| !text.is_empty());
+        selection.filters.extend(search.map(with_id));
+        let newest_first = parameters.word("order", &["newest", "oldest"])? != Some("oldest");
+        let most = |text: &str| {
+            let most =
+                text.parse::<u32>().ok().filter(|most| (1..=USAGE_LINES_MAX).contains(&u64::from(*most)));
+            most.ok_or_else(|| format!("most is {:?}; must be from 1 to {USAGE_LINES_MAX}", shown(text)))
+        };
+        Ok(v1::ListUsageRequest {
+            selection: Some(selection),
+            after: parameters.get("after").map(|text| decode_cursor(text, newest_first)).transpose()?,
+            newest_first,
+            rows_max: parameters.get("most").map_or(Ok(ROWS_DEFAULT), most)?,
+            whole: parameters.word("legs", &["true", "false"])? == Some("true"),
+            ..v1::ListUsageRequest::default()
+        })
+    }
+}
+
+/// The form of an id tells its column.
+fn with_id(text: &str) -> v1::UsageFilter {
+    match text.parse::<ReservationId>() {
+        Ok(id) => is("id", [id.to_string()]),
+        Err(_) if text.len() == 32 && text.bytes().all(|byte| byte.is_ascii_hexdigit()) => {
+            is("trace_id", [text])
         }
-    };
-    let next = asked.after.map(|cursor| encode_cursor(cursor, asked.newest_first));
-    Ok(json!({ "rows": rows, "more": more, "next": next }))
-}
-
-pub(in crate::api) fn request(
-    parameters: &Parameters,
-    selection: v1::UsageSelection,
-) -> Result<v1::ListUsageRequest, String> {
-    let newest_first = parameters.word("order", &["newest", "oldest"])? != Some("oldest");
-    let most = |text: &str| {
-        let most = text.parse::<u32>().ok().filter(|most| (1..=USAGE_LINES_MAX).contains(&u64::from(*most)));
-        most.ok_or_else(|| format!("most is {:?}; must be from 1 to {USAGE_LINES_MAX}", shown(text)))
-    };
-    Ok(v1::ListUsageRequest {
-        selection: Some(selection),
-        after: parameters.get("after").map(|text| decode_cursor(text, newest_first)).transpose()?,
-        newest_first,
-        rows_max: parameters.get("most").map_or(Ok(ROWS_DEFAULT), most)?,
-        whole: parameters.word("legs", &["true", "false"])? == Some("true"),
-        ..v1::ListUsageRequest::default()
-    })
+        Err(_) => is("provider_id", [text]),
+    }
 }
 
 /// The cursor has the order, since in the other order it would give the same rows again.

@@ -3,13 +3,12 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use holdfast_client::v1::{ListTrafficResponse, TrafficHour};
+use holdfast_client::v1::TrafficHour;
+use holdfast_proto::documents;
 use holdfast_proto::figures::why_no_traffic;
-use holdfast_proto::json::{instant, put_u64};
-use serde_json::{Map, Value};
+use holdfast_proto::json::{Counts, Instant};
 
-use super::subjects::heading;
-use super::{Usage, UsageQuery, of_read};
+use super::{Figures, Usage, UsageQuery, of_read};
 use crate::answer::ErrorAnswer;
 use crate::api::JsonApi;
 
@@ -17,138 +16,139 @@ const HOUR_MS: u64 = 3_600_000;
 const MODELS: [&str; 7] = ["model", "requests", "tokens", "output_tokens", "micros", "cost", "currency"];
 const REFUSALS: [&str; 4] = ["tenant", "limit", "reason", "requests"];
 
-/// Sums of answered requests.
-#[derive(Clone, Copy, Debug, Default)]
-struct TrafficSums {
-    requests: u64,
-    tokens: u64,
-    output_tokens: u64,
-    micros: u64,
-}
-
-impl TrafficSums {
-    fn add(&mut self, other: TrafficSums) {
-        self.requests = self.requests.saturating_add(other.requests);
-        self.tokens = self.tokens.saturating_add(other.tokens);
-        self.output_tokens = self.output_tokens.saturating_add(other.output_tokens);
-        self.micros = self.micros.saturating_add(other.micros);
+documents! {
+    pub(in crate::api) struct Hours {
+        at: Instant,
+        revision: u64,
+        from: Instant,
+        hours: u64,
+        /// Why there are no lines, if the ledger has no such figures yet
+        note?: Option<String>,
     }
 
-    fn put(self, object: &mut Map<String, Value>) {
-        put_u64(object, "requests", self.requests);
-        put_u64(object, "tokens", self.tokens);
-        put_u64(object, "output_tokens", self.output_tokens);
-        put_u64(object, "micros", self.micros);
+    #[derive(Copy, Default)]
+    pub(in crate::api) struct TrafficSums {
+        requests: u64,
+        tokens: u64,
+        /// The part of the tokens that models have written
+        output_tokens: u64,
+        /// The cost in millionths of the currency
+        micros: u64,
+    }
+
+    pub(in crate::api) struct ModelUsage {
+        ..hours: Hours,
+        ..all: TrafficSums,
+        #[schemars(extend("enum" = ["models"]))]
+        by: &'static str,
+        currency: Option<String>,
+        lines: Vec<ModelLine>,
+    }
+
+    pub(in crate::api) struct ModelLine {
+        ..sums: TrafficSums,
+        /// `null`: requests without a model, and models without a row of their own
+        model: Option<String>,
+        #[schemars(range(min = 0))]
+        cost?: Option<f64>,
+        currency?: Option<String>,
+    }
+
+    pub(in crate::api) struct Refusals {
+        ..hours: Hours,
+        #[schemars(extend("enum" = ["refusals"]))]
+        by: &'static str,
+        requests: u64,
+        lines: Vec<RefusalLine>,
+        /// Hours with traffic, the oldest first
+        per_hour: Vec<RefusalHour>,
+    }
+
+    pub(in crate::api) struct RefusalLine {
+        /// `null`: tenants without a row of their own
+        tenant: Option<String>,
+        /// `null`: a freeze, or limits without a row of their own
+        limit: Option<String>,
+        #[schemars(extend("enum" = ["frozen", "never fits", "debt", "held", "spent"]))]
+        reason: String,
+        requests: u64,
+    }
+
+    pub(in crate::api) struct RefusalHour {
+        from: Instant,
+        /// Refused requests by reason
+        reasons: Counts,
     }
 }
 
-/// Reads the traffic of the last hours. Also returns the start of the first one.
-async fn read(api: &JsonApi, asked: &UsageQuery) -> Result<(ListTrafficResponse, u64), ErrorAnswer> {
+/// Reads the traffic of the last hours, the newest first.
+async fn read(api: &JsonApi, asked: &UsageQuery) -> Result<(Vec<TrafficHour>, Hours), ErrorAnswer> {
     let running_ms = api.client.ledger_ms() / HOUR_MS * HOUR_MS;
     let from_ms = running_ms.saturating_sub((asked.hours - 1) * HOUR_MS);
     let tenant = asked.tenant.as_ref().map(|tenant| tenant.as_str());
     let traffic = api.client.traffic(from_ms, tenant).await.map_err(of_read)?;
-    Ok((traffic, from_ms))
-}
-
-async fn about(
-    api: &JsonApi,
-    by: &str,
-    asked: &UsageQuery,
-    traffic: &ListTrafficResponse,
-    from_ms: u64,
-) -> Map<String, Value> {
-    let mut about = heading(by, traffic.revision, traffic.at_ms);
-    about.insert("from".into(), instant(from_ms).into());
-    if traffic.hours.is_empty()
-        && let Ok(status) = api.client.upgrade_status().await
-        && let Some(why) = why_no_traffic(&status)
-    {
-        about.insert("note".into(), why.into());
-    }
-    put_u64(&mut about, "hours", asked.hours);
-    about
+    let status = if traffic.hours.is_empty() { api.client.upgrade_status().await.ok() } else { None };
+    let note = status.and_then(|status| why_no_traffic(&status));
+    let (at, from) = (Instant(traffic.at_ms), Instant(from_ms));
+    Ok((traffic.hours, Hours { at, revision: traffic.revision, from, hours: asked.hours, note }))
 }
 
 /// The models that have cost most.
-pub(super) async fn models(api: &JsonApi, asked: &UsageQuery) -> Result<Usage, ErrorAnswer> {
-    let (traffic, from_ms) = read(api, asked).await?;
+pub(super) async fn models(api: &JsonApi, asked: &UsageQuery) -> Figures {
+    let (traffic, hours) = read(api, asked).await?;
     let (mut by_model, mut all) = (BTreeMap::<&str, TrafficSums>::new(), TrafficSums::default());
-    for row in traffic.hours.iter().flat_map(|hour| &hour.answered) {
-        let sums = TrafficSums {
-            requests: row.requests,
-            tokens: row.tokens,
-            output_tokens: row.output_tokens,
-            micros: row.micros,
-        };
-        by_model.entry(&row.model).or_default().add(sums);
-        all.add(sums);
+    for row in traffic.iter().flat_map(|hour| &hour.answered) {
+        for sums in [by_model.entry(&row.model).or_default(), &mut all] {
+            sums.requests = sums.requests.saturating_add(row.requests);
+            sums.tokens = sums.tokens.saturating_add(row.tokens);
+            sums.output_tokens = sums.output_tokens.saturating_add(row.output_tokens);
+            sums.micros = sums.micros.saturating_add(row.micros);
+        }
     }
     let mut rows: Vec<_> = by_model.into_iter().collect();
     rows.sort_by_key(|(_, sums)| Reverse((sums.micros, sums.tokens, sums.requests)));
     let currency = api.admission.policy().and_then(|policy| policy.plan().currency.clone());
     let line = |(model, sums): (&str, TrafficSums)| {
-        let mut line = Map::new();
-        line.insert("model".into(), named(model));
-        sums.put(&mut line);
-        if let Some(currency) = &currency {
-            line.insert("cost".into(), (sums.micros as f64 / 1e6).into());
-            line.insert("currency".into(), currency.as_str().into());
-        }
-        line
+        let cost = currency.is_some().then_some(sums.micros as f64 / 1e6);
+        ModelLine { sums, model: named(model), cost, currency: currency.clone() }
     };
     let lines = rows.into_iter().take(asked.most as usize).map(line).collect();
-    let mut about = about(api, "models", asked, &traffic, from_ms).await;
-    about.insert("currency".into(), currency.into());
-    all.put(&mut about);
-    Ok(Usage { lines, about, columns: MODELS.into() })
+    Ok((Usage::Models(ModelUsage { hours, all, by: "models", currency, lines }), MODELS.into()))
 }
 
 /// Who was refused most often, by what, and why.
-pub(super) async fn refusals(api: &JsonApi, asked: &UsageQuery) -> Result<Usage, ErrorAnswer> {
-    let (traffic, from_ms) = read(api, asked).await?;
-    let mut rows = BTreeMap::<[&str; 3], u64>::new();
-    for row in traffic.hours.iter().flat_map(|hour| &hour.refused) {
-        let sum = rows.entry([&row.tenant, &row.limit, &row.reason]).or_default();
-        *sum = sum.saturating_add(row.requests);
-    }
-    let mut rows: Vec<_> = rows.into_iter().collect();
+pub(super) async fn refusals(api: &JsonApi, asked: &UsageQuery) -> Figures {
+    let (traffic, hours) = read(api, asked).await?;
+    let refused = traffic.iter().flat_map(|hour| &hour.refused);
+    let mut rows = added(refused.map(|row| ([&row.tenant, &row.limit, &row.reason], row.requests)));
     rows.sort_by_key(|(_, requests)| Reverse(*requests));
-    let line = |([tenant, limit, reason], requests): ([&str; 3], u64)| {
-        let mut line = Map::new();
-        line.insert("tenant".into(), named(tenant));
-        line.insert("limit".into(), named(limit));
-        line.insert("reason".into(), reason.into());
-        put_u64(&mut line, "requests", requests);
-        line
+    let requests = rows.iter().fold(0_u64, |sum, (_, requests)| sum.saturating_add(*requests));
+    let line = |([tenant, limit, reason], requests): ([&String; 3], u64)| RefusalLine {
+        tenant: named(tenant),
+        limit: named(limit),
+        reason: reason.clone(),
+        requests,
     };
-    let all = rows.iter().fold(0_u64, |sum, (_, requests)| sum.saturating_add(*requests));
+    let hour = |hour: &TrafficHour| RefusalHour {
+        from: Instant(hour.start_ms),
+        reasons: added(hour.refused.iter().map(|row| (&row.reason, row.requests))).into_iter().collect(),
+    };
     let lines = rows.into_iter().take(asked.most as usize).map(line).collect();
-    let mut about = about(api, "refusals", asked, &traffic, from_ms).await;
-    put_u64(&mut about, "requests", all);
-    // The newest hour comes first.
-    about.insert("per_hour".into(), traffic.hours.iter().rev().map(hour).collect());
-    Ok(Usage { lines, about, columns: REFUSALS.into() })
+    let per_hour = traffic.iter().rev().map(hour).collect();
+    Ok((Usage::Refusals(Refusals { hours, by: "refusals", requests, lines, per_hour }), REFUSALS.into()))
 }
 
-/// The refusals of one hour, by reason.
-fn hour(hour: &TrafficHour) -> Value {
-    let mut reasons = BTreeMap::<&str, u64>::new();
-    for row in &hour.refused {
-        let sum = reasons.entry(&row.reason).or_default();
-        *sum = sum.saturating_add(row.requests);
+/// The sum for each key, in the order of the keys.
+fn added<K: Ord>(counts: impl Iterator<Item = (K, u64)>) -> Vec<(K, u64)> {
+    let mut sums = BTreeMap::<K, u64>::new();
+    for (key, count) in counts {
+        let sum = sums.entry(key).or_default();
+        *sum = sum.saturating_add(count);
     }
-    let mut document = Map::new();
-    document.insert("from".into(), instant(hour.start_ms).into());
-    let mut counts = Map::new();
-    for (reason, requests) in reasons {
-        put_u64(&mut counts, reason, requests);
-    }
-    document.insert("reasons".into(), counts.into());
-    document.into()
+    sums.into_iter().collect()
 }
 
 /// An empty name from the ledger means either no name, or all names for which the ledger had no separate row.
-fn named(name: &str) -> Value {
-    if name.is_empty() { Value::Null } else { name.into() }
+fn named(name: &str) -> Option<String> {
+    (!name.is_empty()).then(|| name.to_owned())
 }

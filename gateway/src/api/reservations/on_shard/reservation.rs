@@ -12,18 +12,17 @@ use holdfast_client::{
     Amounts, CallError, ErrorReason, Failure, FieldError, Labels, ReservationId, SentLabels, State, Tier, v1,
 };
 use holdfast_proto::convert::labels::encode_labels;
-use holdfast_proto::json::receipt_document;
 use holdfast_proto::ledger::answer::Refusal;
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::{IdempotencyKey, OperationId, ShardId};
 use holdfast_proto::ledger::plan::{Plan, Route};
 use holdfast_proto::ledger::record::Subject;
 use holdfast_proto::words::Word;
-use serde_json::json;
 
 use super::ReserveRequest;
 use crate::admission::reports::{Origin, Reports};
 use crate::admission::shards::{NotStarted, ShardRun};
+use crate::api::reservations::receipt::{Answered, OfShard};
 use crate::limits::REPLAY_TTL;
 
 /// A reservation that an emergency shard has admitted.
@@ -299,9 +298,9 @@ impl OnShard {
             ..v1::Receipt::default()
         };
         let shard = self.shard.to_string();
-        let mut document = receipt_document(self.changes, &receipt);
-        document["holdfast"] = json!({ "shard": shard });
-        let mut response = Json(document).into_response();
+        let holdfast = Some(OfShard { shard: shard.clone() });
+        let mut response =
+            Json(Answered { holdfast, ..Answered::of(self.changes, &receipt) }).into_response();
         if let Ok(shard) = HeaderValue::try_from(shard) {
             response.headers_mut().insert("x-holdfast-shard", shard);
         }

@@ -1,0 +1,50 @@
+//! The members of errors.
+
+use holdfast_proto::documents;
+use holdfast_proto::json::{Bare, Instant, Labels};
+use holdfast_proto::ledger::answer::Rejection;
+use schemars::JsonSchema;
+use serde::Serialize;
+
+/// An error of the gateway's own paths. Some codes come with further members
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct Problem<'a> {
+    pub(super) title: &'a str,
+    #[schemars(with = "i64")]
+    pub(super) status: u16,
+    pub(super) detail: &'a str,
+    pub(super) code: &'a str,
+    #[serde(flatten)]
+    pub(super) facts: Facts<'a>,
+}
+
+// What an error has in every format. Never an amount, since it may be another tenant's.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct Facts<'a> {
+    /// The reservation of the request, if it ran upstream
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "String")]
+    pub(super) reservation: Option<&'a str>,
+    #[serde(flatten)]
+    pub(super) limit: Option<&'a RefusingLimit>,
+    #[serde(flatten)]
+    pub(super) why: Option<WhyRefused>,
+}
+
+documents! {
+    pub(super) struct RefusingLimit::of(no: &Rejection, labels: Labels, raise: Option<String>) {
+        limit: String = no.limit.to_string(),
+        level: &'static str = no.level.as_str(),
+        unit: &'static str = no.unit.as_str(),
+        /// The labels by which the limit that refused is keyed
+        labels?: Labels = labels,
+        /// The command with which an operator raises that limit for these labels
+        raise?: Option<String> = raise,
+    }
+
+    pub(super) struct WhyRefused::of(no: &Rejection) {
+        reason: &'static str = no.reason.as_str(),
+        resetAt: Option<Instant> = no.reset_at_ms.map(Instant),
+        policyGeneration: Bare = Bare(no.generation),
+    }
+}

@@ -1,0 +1,61 @@
+//! Who reads the usage record. `/api/usage/…` and `/api/admin/usage/…` differ only in this.
+
+use std::sync::Arc;
+
+use axum::extract::{FromRequestParts, Query};
+use axum::http::request::Parts;
+use holdfast_ceiling::Permit;
+use holdfast_client::{CallError, Client, v1};
+use holdfast_proto::ledger::ids::TenantId;
+
+use super::selection::{Parameters, of_record};
+use super::{Format, accepted};
+use crate::answer::ErrorAnswer;
+use crate::api::JsonApi;
+use crate::identity::Caller;
+
+pub(in crate::api) struct Reader {
+    pub(in crate::api) api: Arc<JsonApi>,
+    pub(in crate::api) client: Client,
+    /// Whose rows the gateway asks for. `None`: `client` has the caller's credential, so the node limits the rows.
+    pub(in crate::api) caller: Option<Arc<Caller>>,
+    /// Whose share of the ceiling a read uses.
+    pub(in crate::api) share: Option<TenantId>,
+    pub(in crate::api) query: Vec<(String, String)>,
+    pub(in crate::api) accepted: Format,
+    pub(in crate::api) of_error: fn(CallError) -> ErrorAnswer,
+}
+
+/// Reads with the gateway's credential.
+impl FromRequestParts<Arc<JsonApi>> for Reader {
+    type Rejection = ErrorAnswer;
+
+    async fn from_request_parts(head: &mut Parts, api: &Arc<JsonApi>) -> Result<Reader, ErrorAnswer> {
+        let caller = head.extensions.get::<Arc<Caller>>().ok_or_else(ErrorAnswer::not_found)?;
+        Ok(Reader {
+            api: Arc::clone(api),
+            client: api.client.clone(),
+            caller: Some(Arc::clone(caller)),
+            share: caller.tenant().cloned(),
+            query: Query::try_from_uri(&head.uri).map_err(|error| error.body_text())?.0,
+            accepted: accepted(&head.headers),
+            of_error: of_record,
+        })
+    }
+}
+
+impl Reader {
+    /// The parameters, and the rows that they choose. `own`: the parameters of the route, besides those that choose rows.
+    pub(in crate::api) fn choose(&self, own: &[&str]) -> Result<(Parameters, v1::UsageSelection), String> {
+        let parameters = Parameters::new(self.query.clone(), own)?;
+        let selection = self
+            .caller
+            .as_ref()
+            .map_or_else(|| parameters.chosen(), |caller| parameters.selection(caller))?;
+        Ok((parameters, selection))
+    }
+
+    pub(in crate::api) fn permit(&self) -> Result<Permit, ErrorAnswer> {
+        self.api.record_reads.take(self.share.as_ref(), 1).map_err(ErrorAnswer::gateway_busy)
+    }
+}

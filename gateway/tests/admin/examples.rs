@@ -1,0 +1,32 @@
+//! The examples in the tables and lists of docs/reference/admin-api.md. scripts/compat.d/admin-api runs its commands.
+
+use serde_json::Value;
+
+use super::{Company, OPERATOR};
+
+/// The code spans of a section that begin with this text.
+fn examples(section: &str, beginning: &str) -> Vec<&'static str> {
+    let page = include_str!("../../../docs/reference/admin-api.md");
+    let text = page.split("\n## ").find(|text| text.starts_with(section)).unwrap();
+    let found: Vec<_> =
+        text.split('`').skip(1).step_by(2).filter(|span| span.starts_with(beginning)).collect();
+    assert!(found.len() >= 3, "{section}: {found:?}");
+    found
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn case_305_the_examples_of_keys_and_of_usage_work() {
+    let company = Company::new().await;
+    let ada = company.member("acme", "ada");
+    for body in examples("Keys", "{\"") {
+        let body: Value = serde_json::from_str(body).unwrap();
+        let is_own = body.as_object().unwrap().len() == 1;
+        company.ask(201, if is_own { &ada } else { OPERATOR }, "POST /keys", body).await;
+    }
+    let id = company.spend("acme", "ada", 100, 500).await;
+    for path in examples("Usage", "/usage/") {
+        let answer =
+            company.send(OPERATOR, &format!("GET {}", path.replace("ID", &id)), &[], &Value::Null).await;
+        assert_eq!(answer.status, 200, "{path}: {}", answer.text);
+    }
+}
