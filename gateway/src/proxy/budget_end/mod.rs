@@ -77,6 +77,9 @@ fn money_help(request: &Request, remaining: Amounts, policy: &Policy) -> Option<
 mod tests {
     #[test]
     fn money_is_shown_exactly() {
-        assert_eq!([0, 10, 2_620_000, 1_500_000].map(super::decimal), ["0.00", "0.00001", "2.62", "1.50"]);
+        assert_eq!(
+            [0, 10, 2_620_000, 1_500_000].map(super::short_decimal),
+            ["0.00", "0.00001", "2.62", "1.50"]
+        );
     }
 }
