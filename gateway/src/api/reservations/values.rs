@@ -47,7 +47,7 @@ fn parsed<'de, D: Deserializer<'de>, T: FromStr<Err = IdError>>(value: D) -> Res
 }
 
 #[derive(Default, JsonSchema)]
-#[schemars(transparent)]
+#[schemars(inline)]
 pub(super) struct Stated(#[schemars(with = "json::Labels")] pub(super) Labels);
 
 impl<'de> Deserialize<'de> for Stated {
@@ -72,7 +72,7 @@ fn members<'de, D: Deserializer<'de>>(value: D) -> Result<Vec<(String, &'de RawV
 
 // Whole numbers by name.
 #[derive(Default, JsonSchema)]
-#[schemars(transparent)]
+#[schemars(inline)]
 pub(super) struct Numbers(#[schemars(with = "BTreeMap<String, Amount>")] pub(super) Vec<(String, u64)>);
 
 impl<'de> Deserialize<'de> for Numbers {
