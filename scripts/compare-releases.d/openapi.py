@@ -102,9 +102,20 @@ def either(choices: list[Object]) -> Object:
     return {"type": types, "anyOf": others}
 
 
+def with_shared_fields(schema: Object) -> Object:
+    """The schema with the fields that all of its choices have, for the comparison with a schema without choices."""
+    choices = schema.get("anyOf", [])
+    names = [name for name in choices[0].get("properties", {}) if all(name in one.get("properties", {}) for one in choices)] if choices else []
+    properties = {name: {"anyOf": [one["properties"][name] for one in choices]} for name in names}
+    required = [name for name in names if all(name in one.get("required", []) for one in choices)]
+    return both(schema, {"properties": properties, "required": required})
+
+
 def schemas(place: str, old: Any, new: Any, is_request: bool) -> Iterator[Difference]:
     """A request may allow more than before, and an answer less."""
     old, new = plain(old), plain(new)
+    if ("anyOf" in old) != ("anyOf" in new):
+        old, new = with_shared_fields(old), with_shared_fields(new)
 
     def changed(name: str, is_wider: bool, is_narrower: bool) -> Iterator[Difference]:
         if is_wider or is_narrower:

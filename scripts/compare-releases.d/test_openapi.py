@@ -87,6 +87,12 @@ class Comparison(unittest.TestCase):
         words = {"oneOf": [{"const": "m", "description": "medium"}, {"type": "string", "enum": ["s"]}]}
         self.assertEqual(compare(SIZE, {"anyOf": [{"allOf": [words]}, {"type": "null"}]}, "--exact")[0], 0)
 
+    def test_an_answer_may_be_split_into_choices_that_all_keep_its_fields(self):
+        thing = OLD["components"]["schemas"]["Thing"]
+        answer = [*POST, "responses", "200", "content", "application/json", "schema"]
+        self.assertEqual(compare(answer, {"anyOf": [thing, thing | {"required": ["id", "size"]}]})[0], 0)
+        self.assertEqual(compare(answer, {"anyOf": [thing, thing | {"required": []}]})[0], 1)
+
     def test_a_reference_without_a_target_is_an_error(self):
         status, said = compare(SCHEMA, None)
         self.assertEqual(status, 2)
