@@ -30,7 +30,7 @@ fn has_the_recorded_company(folder: &Path, ask: impl Fn(&[&str]) -> Answer) {
     same(&ask(&["limit", "list"]).document()["amounts"], &said("amounts")["amounts"]);
     same(&ask(&["shard", "list", "--all"]).document(), &said("shards"));
     let webhooks = ask(&["tenant", "webhook", "list"]).document();
-    for field in ["tenant", "url", "format", "secret_fingerprint", "cursor"] {
+    for field in ["tenant", "url", "format", "secret_fingerprint"] {
         same(&webhooks["webhooks"][0][field], &said("webhooks")["webhooks"][0][field]);
     }
     for (tenant, quota) in said("quota").as_object().unwrap() {
@@ -40,8 +40,13 @@ fn has_the_recorded_company(folder: &Path, ask: impl Fn(&[&str]) -> Answer) {
         let quota = ask(&["quota", row[0].as_str().unwrap(), "--user", row[1].as_str().unwrap()]);
         same(&for_life(&quota.document()), &for_life(&row[2]));
     }
-    let frozen = ask(&["reserve", "gamma", "--route", "chat.generate"]);
-    assert!(format!("{}{}", frozen.stdout, frozen.stderr).contains("FROZEN"), "{}", frozen.stdout);
+    // A restored ledger refuses all ids for a few seconds.
+    eventually("the frozen tenant is refused", || {
+        let answer = ask(&["reserve", "gamma", "--route", "chat.generate"]);
+        assert_ne!(answer.code, 0, "{}", answer.stdout);
+        let said = answer.stdout + &answer.stderr;
+        if said.contains("FROZEN") { Ok(()) } else { Err(said) }
+    });
 
     let exported = ask(&["usage", "export"]).stdout;
     let rows = exported.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
@@ -76,6 +81,12 @@ fn the_data_and_the_backup_of_a_company_open_whole() {
     let folder = folder.path();
     let dev = Dev::start_with(&folder.join("data"), &["--plan", folder.join("plan.yaml").to_str().unwrap()]);
     has_the_recorded_company(folder, |args| dev.ask(args));
+    // A restore skips numbers of events, and moves the cursor with them.
+    let cursor = |list: Value| list["webhooks"][0]["cursor"].as_u64().unwrap();
+    assert_eq!(
+        cursor(dev.ask(&["tenant", "webhook", "list"]).document()),
+        cursor(expected(folder, "webhooks"))
+    );
     let upgrade = dev.ask(&["upgrade", "status"]).document();
     let behind = upgrade["rules_version"] != upgrade["newest"];
     assert_eq!(dev.ask(&["upgrade", "finish"]).document()["raised"], behind);
