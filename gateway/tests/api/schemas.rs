@@ -70,12 +70,20 @@ impl Schemas {
                     true
                 }
                 "additionalProperties" if rule.is_object() => {
-                    for (name, member) in value.as_object().into_iter().flatten() {
+                    let is_twin =
+                        |name: &str| name.ends_with("_str") && schema["patternProperties"].is_object();
+                    for (name, member) in
+                        value.as_object().into_iter().flatten().filter(|one| !is_twin(one.0))
+                    {
                         found.extend(self.problems(rule, member, &format!("{at}.{name}")));
                     }
                     true
                 }
                 "additionalProperties" if rule == true => true,
+                "patternProperties" => {
+                    let mut members = value.as_object().into_iter().flatten();
+                    members.all(|(name, text)| !name.ends_with("_str") || is_of(text, &rule["_str$"]["type"]))
+                }
                 "items" => {
                     for item in value.as_array().into_iter().flatten() {
                         found.extend(self.problems(rule, item, &format!("{at}[]")));
