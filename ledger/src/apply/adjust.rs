@@ -36,7 +36,7 @@ impl Book {
         let before = lineage.standing(held_before);
         let mut sink = Sink::default();
         let (debt_before, used_before) = (lineage.debt, lineage.current.columns.used());
-        lineage.adjust(adjust.id, &adjust.what, held_before, self.header.clock_ms, &mut sink)?;
+        lineage.adjust(adjust.id, &adjust.what, held_before, &self.header, &mut sink)?;
         lineage.note_debt(debt_before, self.header.generation);
         let receipt = Arc::new(AdjustmentReceipt {
             command: adjust.clone(),

@@ -115,8 +115,7 @@ impl Balance {
                 }
                 Fact::Boost(id, amount, until) => balance.boost(*id, i128::from(*amount), *until),
                 Fact::EndBoost(id) => {
-                    balance.boosts.retain(|(known, ..)| known != id);
-                    balance.cut();
+                    balance.end_boosts(|(known, ..)| known == id);
                 }
             }
         }
@@ -220,15 +219,19 @@ impl Balance {
         while let Some(end) = self.boosts.iter().map(|(.., until)| *until).filter(|until| *until <= to).min()
         {
             self.pass_evenly(from, end);
-            self.boosts.retain(|(.., until)| *until > end);
-            self.cut();
+            self.end_boosts(|(.., until)| *until <= end);
             from = end;
         }
         self.pass_evenly(from, to);
     }
 
-    /// Cuts a bucket to its burst. For totals, what is free follows from the other figures.
-    fn cut(&mut self) {
+    /// A period keeps the part of the boosts that is no longer free, as a grant. A bucket is cut to its burst.
+    fn end_boosts(&mut self, ends: impl Fn(&(AdjustmentId, i128, u64)) -> bool) {
+        let free = self.free();
+        let ended: i128 = self.boosts.extract_if(.., |boost| ends(boost)).map(|(_, amount, _)| amount).sum();
+        if matches!(self.rule, Some(Rule::Period { .. })) {
+            *self.given.entry(self.key()).or_default() += (ended - free).max(0);
+        }
         if let Some((_, per_ms, burst)) = self.pace() {
             self.level = self.level.min(burst * per_ms);
         }

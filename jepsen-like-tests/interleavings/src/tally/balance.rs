@@ -144,8 +144,9 @@ impl Balance {
     pub fn advance(&mut self, until_ms: u64) {
         while let Some(end_ms) = self.next_boost_end_ms().filter(|end_ms| *end_ms <= until_ms) {
             self.pass(end_ms);
+            let before = self.before_boosts_end();
             self.end_boosts(end_ms);
-            self.shed();
+            self.shed(before);
         }
         self.pass(until_ms);
     }
@@ -159,8 +160,16 @@ impl Balance {
         self.passed.extend(ended.map(|boost| Passed::BoostEnded(boost.id)));
     }
 
-    /// Reduces a bucket's level to its current size.
-    pub(super) fn shed(&mut self) {
+    /// The sum of the active boosts, and the available amount.
+    pub(super) fn before_boosts_end(&self) -> (i128, i128) {
+        (self.boosts.iter().map(|boost| i128::from(boost.amount)).sum(), self.available())
+    }
+
+    /// After the end of boosts, reduces a bucket's level to its size. A total keeps their used part as a grant.
+    pub(super) fn shed(&mut self, (boosted, available): (i128, i128)) {
+        if let Some(Rule::Period { .. }) = self.rule {
+            self.net += (boosted - self.before_boosts_end().0 - available).max(0);
+        }
         if let Some(Rule::Bucket { burst, .. }) = self.given() {
             self.fill(0, burst);
         }

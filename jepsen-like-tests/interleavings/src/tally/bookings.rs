@@ -201,9 +201,9 @@ impl Balance {
         if self.rule.is_none() {
             return false;
         }
-        let running = self.boosts.len();
+        let (running, before) = (self.boosts.len(), self.before_boosts_end());
         self.boosts.retain(|boost| boost.id != id);
-        self.shed();
+        self.shed(before);
         self.boosts.len() < running
     }
 

@@ -10,7 +10,7 @@ use crate::book::plans::calendars::{Calendars, Uncovered};
 use crate::book::plans::generations::Generations;
 use crate::labels::LineageId;
 use crate::plan::Rule;
-use crate::record::Lineage;
+use crate::record::{Header, Lineage};
 use crate::rules::BOUNDED_WORK;
 use crate::unit::Unit;
 
@@ -27,7 +27,7 @@ impl Lineage {
     pub(crate) fn replay(
         &mut self,
         now_ms: u64,
-        generation: u64,
+        &Header { generation, rules_version, .. }: &Header,
         generations: &Generations,
         calendars: &Calendars,
         sink: &mut Sink,
@@ -35,14 +35,14 @@ impl Lineage {
         if self.seen_generation != generation {
             let key = Arc::clone(&self.key);
             generations.each_change(&key, self.seen_generation, |change| {
-                self.advance(change.at_ms, calendars, sink)?;
+                self.advance(change.at_ms, rules_version, calendars, sink)?;
                 self.change(change, calendars, sink)?;
                 debug_assert!(self.has_terms(generations.terms_at(&key, change.generation).as_ref()));
                 Ok(())
             })?;
             self.seen_generation = generation;
         }
-        self.advance(now_ms, calendars, sink)
+        self.advance(now_ms, rules_version, calendars, sink)
     }
 
     /// Whether the lineage is under these terms.
@@ -76,7 +76,7 @@ impl Book {
         let mut opened: Result<Option<Lineage>, Uncovered> = Ok(None);
         generations.each_change(key, 0, |change| {
             if let Ok(Some(lineage)) = &mut opened {
-                let advanced = lineage.advance(change.at_ms, calendars, &mut sink);
+                let advanced = lineage.advance(change.at_ms, header.rules_version, calendars, &mut sink);
                 let changed = advanced.and_then(|()| lineage.change(change, calendars, &mut sink));
                 if changed.is_ok() {
                     debug_assert!(lineage.has_terms(generations.terms_at(key, change.generation).as_ref()));
@@ -105,7 +105,7 @@ impl Book {
         })?;
         let Some(mut lineage) = opened? else { return Ok(None) };
         lineage.seen_generation = header.generation;
-        lineage.advance(now_ms, calendars, &mut sink)?;
+        lineage.advance(now_ms, header.rules_version, calendars, &mut sink)?;
         Ok(Some(lineage))
     }
 }

@@ -213,9 +213,8 @@ impl Book {
         let closed = self.derived.closed_slots(slot, 0).rev().take(CLOSED_LOOKED_AT_MAX as usize);
         closed.for_each(|closed| take(&self.closed.get(closed).account));
         let (mut copy, mut sink) = (row.clone(), Sink::default());
-        let generation = self.header.generation;
         // If epoch bounds are missing, the answer has only what is known.
-        let _ = copy.replay(now_ms, generation, &self.generations, &self.calendars, &mut sink);
+        let _ = copy.replay(now_ms, &self.header, &self.generations, &self.calendars, &mut sink);
         sink.closed.iter().for_each(|(account, _)| take(account));
         if is_over(&copy, now_ms) {
             take(&copy.current);

@@ -28,12 +28,12 @@ impl Book {
         let (sink, kept_values) = (&mut self.derived.sink, row.keeps_its_values());
         if row.replays_simply(now_ms, generation) {
             let row = self.lineages.get_mut(slot);
-            row.replay(now_ms, generation, &self.generations, &self.calendars, sink)?;
+            row.replay(now_ms, &self.header, &self.generations, &self.calendars, sink)?;
         } else {
             let seen = row.seen_generation;
             let mut copy = row.clone();
             let mut fresh = Sink::default();
-            copy.replay(now_ms, generation, &self.generations, &self.calendars, &mut fresh)?;
+            copy.replay(now_ms, &self.header, &self.generations, &self.calendars, &mut fresh)?;
             *self.lineages.get_mut(slot) = copy;
             *sink = fresh;
             if seen != generation {

@@ -219,7 +219,8 @@ pub(crate) fn accrued_at(lineage: &Lineage, wanted: u128, now_ms: u64) -> Option
 /// Projects a lineage to `at_ms`, assuming that no command changes it before then. `None`: past the known epoch bounds.
 fn passed(lineage: &Lineage, at_ms: u64, calendars: &Calendars) -> Option<Lineage> {
     let mut passed = lineage.clone();
-    passed.advance(at_ms, calendars, &mut Sink::default()).ok()?;
+    // What is available after a boost does not depend on the rules version.
+    passed.advance(at_ms, crate::rules::RULES_VERSION_FIRST, calendars, &mut Sink::default()).ok()?;
     Some(passed)
 }
 

@@ -9,7 +9,7 @@ use crate::book::accounts::lineage::credit::Source;
 use crate::exact::Exact;
 use crate::ids::AdjustmentId;
 use crate::limits::{BOOST_MS_MAX, BOOSTS_PER_LINEAGE_MAX};
-use crate::record::{LimitKind, Lineage};
+use crate::record::{Header, LimitKind, Lineage};
 use crate::unit::{Unit, saturate};
 
 impl Lineage {
@@ -20,7 +20,7 @@ impl Lineage {
         id: AdjustmentId,
         what: &Adjustment,
         held_before: u128,
-        now_ms: u64,
+        header: &Header,
         sink: &mut Sink,
     ) -> Result<(), Refusal> {
         self.check_adjustment(what)?;
@@ -37,9 +37,9 @@ impl Lineage {
                 }
             }
             Adjustment::Boost { amount, until_ms } => {
-                self.begin_boost(Boost { id, amount, until_ms }, now_ms, sink)?;
+                self.begin_boost(Boost { id, amount, until_ms }, header.clock_ms, sink)?;
             }
-            Adjustment::EndBoost { boost } => self.end_boost(boost)?,
+            Adjustment::EndBoost { boost } => self.end_boost(boost, header.rules_version)?,
         }
         Ok(())
     }
@@ -149,12 +149,14 @@ impl Lineage {
         Ok(())
     }
 
-    fn end_boost(&mut self, boost: AdjustmentId) -> Result<(), Refusal> {
+    fn end_boost(&mut self, boost: AdjustmentId, rules_version: u32) -> Result<(), Refusal> {
         let runs = |known: &Boost| known.id == boost;
         if !self.operated.as_ref().is_some_and(|operated| operated.boosts.iter().any(runs)) {
             return Err(invalid("end_boost", "no boost with this id is active on this limit and subject"));
         }
+        let boost_before = self.boost();
         self.operate(|operated| operated.boosts.retain(|known| !runs(known)));
+        self.keep_used_boost(boost_before, rules_version);
         self.shed();
         Ok(())
     }

@@ -202,8 +202,13 @@ impl Lineage {
     /// What `available` of the current account must be by C7.
     #[inline]
     pub(crate) fn target(&self) -> Option<u128> {
-        let target = self.allowance_signed()?.minus(self.used()).plus(self.epoch_debt());
-        Some(u128::try_from(target).unwrap_or(0))
+        Some(u128::try_from(self.target_signed()?).unwrap_or(0))
+    }
+
+    /// As [`Lineage::target`]. Negative if the epoch has used more than its allowance and its debt cover.
+    #[inline]
+    fn target_signed(&self) -> Option<i128> {
+        Some(self.allowance_signed()?.minus(self.used()).plus(self.epoch_debt()))
     }
 
     /// How much may still be added to `available` of the current account.

@@ -11,7 +11,8 @@ use crate::book::store::bytes::RowBytes;
 use crate::event::EventKind;
 use crate::exact::{Exact, ExactSum};
 use crate::plan::Rule;
-use crate::record::Lineage;
+use crate::record::{LimitKind, Lineage};
+use crate::rules::ONE_BILL;
 use crate::unit::saturate;
 
 /// A bucket's figures, boosts included.
@@ -67,9 +68,20 @@ impl Lineage {
 
     /// Ends the boosts that are due by `at_ms` and forfeits what is available beyond the rule. What was used of a boost stays
     /// used and makes no debt.
-    pub(crate) fn end_boosts(&mut self, at_ms: u64, sink: &mut Sink) {
+    pub(crate) fn end_boosts(&mut self, at_ms: u64, rules_version: u32, sink: &mut Sink) {
+        let boost_before = self.boost();
         self.forget_boosts(at_ms, sink);
+        self.keep_used_boost(boost_before, rules_version);
         self.shed();
+    }
+
+    /// Makes a grant of what a total has used or holds of the boosts that have just ended. Otherwise the next grant would first
+    /// have to cover that usage again. `boost_before`: the sum of the boosts with those.
+    pub(crate) fn keep_used_boost(&mut self, boost_before: u128, rules_version: u32) {
+        if let (LimitKind::Total, Some(room), ONE_BILL..) = (self.kind, self.target_signed(), rules_version) {
+            let used = 0.minus(room).clamp(0, boost_before.minus(self.boost()) as i128);
+            self.operate(|operated| operated.net.increase(used));
+        }
     }
 
     /// Removes the boosts that are due by `at_ms` and leaves the account as it is. This is enough at a roll, because the roll

@@ -17,12 +17,13 @@ impl Lineage {
     pub(crate) fn advance(
         &mut self,
         until_ms: u64,
+        rules_version: u32,
         calendars: &Calendars,
         sink: &mut Sink,
     ) -> Result<(), Uncovered> {
         while let Some(end_ms) = self.next_boost_end_ms().filter(|end_ms| *end_ms <= until_ms) {
             self.pass(end_ms, calendars, sink)?;
-            self.end_boosts(end_ms, sink);
+            self.end_boosts(end_ms, rules_version, sink);
         }
         self.pass(until_ms, calendars, sink)
     }
