@@ -32,6 +32,11 @@ fn ask(node: &Node, command: &str) -> Value {
     node.ask(&words(command)).document()
 }
 
+/// The option for a tenant's key. Without one, a report is an operator's, which is never disputed.
+pub fn caller(node: &Node) -> String {
+    format!("--token {}", ask(node, "key create caller --tenant beta")["secret"].as_str().unwrap())
+}
+
 fn id_of(node: &Node, command: &str) -> String {
     ask(node, command)["id"].as_str().unwrap().to_owned()
 }
@@ -57,9 +62,10 @@ fn disputes_metric(node: &Node) -> String {
 #[test]
 fn case_202_a_wrong_number_closes_no_shared_limit_of_the_sample_on_any_route() {
     let (_folder, node) = start(SAMPLE);
+    let caller = caller(&node);
     for route in ["chat.generate", "embeddings", "anything"] {
-        ask(&node, &format!("report beta --user kim --route {route} --amount tokens=1798261032"));
-        ask(&node, &format!("report acme --user kim --route {route} --amount micros=90000CNY"));
+        ask(&node, &format!("report beta --user kim --route {route} --amount tokens=1798261032 {caller}"));
+        ask(&node, &format!("report acme --user kim --route {route} --amount micros=90000000000 {caller}"));
         for tenant in ["acme", "beta"] {
             ask(
                 &node,
@@ -74,8 +80,9 @@ fn case_202_a_wrong_number_closes_no_shared_limit_of_the_sample_on_any_route() {
 fn disputed_usage_is_shown_everywhere_until_it_is_voided() {
     let (_folder, node) = start(PLAN);
     assert_shows(&node, "disputed list", &["no usage is disputed"]);
-    let id = id_of(&node, "report beta --route chat --amount tokens=5000000");
-    let other = id_of(&node, "report acme --route chat --amount tokens=1001");
+    let caller = caller(&node);
+    let id = id_of(&node, &format!("report beta --route chat --amount tokens=5000000 {caller}"));
+    let other = id_of(&node, &format!("report acme --route chat --amount tokens=1001 {caller}"));
     let listed = ask(&node, "disputed list --tenant beta")["disputes"].clone();
     assert_eq!((listed.as_array().unwrap().len(), &listed[0]["id"]), (1, &json!(id)));
     assert_eq!(listed[0]["amounts"][0]["amount"], 4_999_000);
@@ -88,12 +95,12 @@ fn disputed_usage_is_shown_everywhere_until_it_is_voided() {
     assert_eq!(disputes_metric(&node), "2");
 
     // The commands that it prints work.
-    let said = node.ask_text(&["disputed", "void", &id, "--reason", "a timestamp"]);
-    assert!(said.contains("stays spent on these shared limits: all."), "{said}");
+    let mut said = node.ask_text(&["disputed", "void", &id, "--reason", "a timestamp"]);
     let reserve = "reserve beta --route chat --amount tokens=1";
-    for command in said.lines().filter_map(|line| line.strip_prefix("  holdfast ")) {
+    for _ in ["reverse", "unfreeze"] {
+        let command = said.lines().find_map(|line| line.strip_prefix("  holdfast ")).unwrap();
         assert_eq!(node.ask(&words(reserve)).code, 3, "before {command}");
-        ask(&node, &command.replace("LIMIT", "each").replace("AMOUNT", "5000000"));
+        said = node.ask_text(&words(command));
     }
     ask(&node, reserve);
     assert_eq!((figure(&node, "--global", "all", "disputed"), disputes_metric(&node)), (1, "1".to_owned()));
@@ -103,14 +110,15 @@ fn disputed_usage_is_shown_everywhere_until_it_is_voided() {
     assert_eq!((again.code, &error["reason"]), (1, &json!("NOT_FOUND")));
 
     ask(&node, &format!("disputed confirm {other} --reason real"));
-    assert_eq!((figure(&node, "--global", "all", "used"), disputes_metric(&node)), (2_001, "0".to_owned()));
+    assert_eq!((figure(&node, "--global", "all", "used"), disputes_metric(&node)), (1_001, "0".to_owned()));
     assert!(!node.ask_text(&["audit"]).contains("disputed"));
 }
 
 #[test]
 fn many_disputes_of_a_tenant_are_confirmed_by_their_number_or_voided_at_once() {
     let (_folder, node) = start(PLAN);
-    let report = "report beta --route chat --amount tokens=2000";
+    let caller = caller(&node);
+    let report = &format!("report beta --route chat --amount tokens=2000 {caller}");
     let sum = (0..20).find_map(|_| {
         (0..8).for_each(|_| drop(ask(&node, report)));
         let disputes = ask(&node, "disputed list")["disputes"].clone();
@@ -126,10 +134,10 @@ fn many_disputes_of_a_tenant_are_confirmed_by_their_number_or_voided_at_once() {
     );
     ask(&node, &format!("{confirm} --bookings {bookings}"));
 
-    let other = id_of(&node, "report acme --route chat --amount tokens=2000");
+    let other = id_of(&node, &format!("report acme --route chat --amount tokens=2000 {caller}"));
     let voided = ask(&node, "disputed void --tenant beta --reason wrong");
     assert!(voided["voided"].as_array().unwrap().len() > 1, "{voided}");
-    assert!(voided["advice"].as_str().unwrap().contains("route unfreeze chat --tenant beta"), "{voided}");
+    assert!(voided["advice"].as_str().unwrap().contains("usage reverse ID"), "{voided}");
     let left = ask(&node, "disputed list")["disputes"].clone();
     assert_eq!((left.as_array().unwrap().len(), &left[0]["id"]), (1, &json!(other)));
     assert_eq!(node.ask(&words("disputed void --reason all")).code, 2);

@@ -16,6 +16,7 @@ use crate::shadow::ShadowDecision;
 use crate::shard::{GatewayRow, Shard, ShardState};
 use crate::unit::{Amounts, Unit};
 use crate::usage::Named;
+use crate::usage::reversal::{Obstacle, Reversed};
 
 /// The answer to one command. The book's revision after it is [`crate::Book::revision`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,6 +47,8 @@ pub enum Answer {
     },
     /// An adjustment was booked, now or when its id was first used.
     Adjusted(Arc<AdjustmentReceipt>),
+    /// A booking was taken back, now or when the id of the reversal was first used.
+    Reversed(Box<Reversed>),
     /// Disputed usage was confirmed or voided.
     DisputeResolved,
     /// A webhook was set, removed or advanced (or was so already).
@@ -159,7 +162,7 @@ pub struct Extras {
     pub key: Option<IdempotencyKey>,
     /// Its estimated settlement; `None`: its settlement was exact, or it has none.
     pub estimate: Option<Estimate>,
-    /// The operator who reported the usage; `None`: the executor reported it.
+    /// The operator who stated the usage, in a report or in place of unknown usage; `None`: the executor reported it.
     pub resolved_by: Option<ActorName>,
     /// A gateway runs or has measured it itself. No caller can change it.
     pub by_gateway: bool,
@@ -396,6 +399,8 @@ pub enum Refusal {
     },
     /// The same adjustment id with other content.
     AdjustmentConflict,
+    /// The rules of reversals do not allow it.
+    Reversal(Obstacle),
     /// The command names an accounting epoch that is not running. A closed epoch is final.
     EpochClosed {
         /// Start of the running epoch, ms; `None` = `continuous`.

@@ -54,6 +54,7 @@ impl Command {
         let makes_a_row = matches!(self.plain(), Command::Reserve(_) | Command::Report(_));
         let matters = |sender: &&Sender| match sender {
             Sender::Gateway => makes_a_row,
+            Sender::Operator(_) => matches!(self.plain(), Command::Report(_)),
             Sender::Caller(_) => !makes_a_row && self.reservation().is_some(),
         };
         match (sender.filter(matters).cloned(), self) {
@@ -127,6 +128,8 @@ pub enum Sender {
     Gateway,
     /// A caller of this tenant, directly or through a gateway's JSON API.
     Caller(TenantId),
+    /// An operator who reports usage. Since [`crate::rules::ONE_BILL`], such a report neither freezes nor is disputed.
+    Operator(ActorName),
 }
 
 /// What a reservation is for. Its canonical bytes give the request digest.

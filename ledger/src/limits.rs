@@ -124,6 +124,12 @@ pub const CLOSED_LOOKED_AT_MAX: u32 = 4_096;
 /// default id window.
 pub const ADJUSTMENTS_KEPT_MAX: usize = 65_536;
 
+/// The maximum of bookings with reversals that the book remembers: 650 a day, if each can be taken back for 100 days.
+pub const REVERSED_BOOKINGS_MAX: usize = 65_536;
+
+/// The maximum of reversals of one booking that leave something of it. The book remembers each of them.
+pub const REVERSALS_IN_PART_MAX: usize = 16;
+
 /// Most boosts that run on one lineage at the same time.
 pub const BOOSTS_PER_LINEAGE_MAX: usize = 16;
 

@@ -15,6 +15,7 @@ use crate::credential::CredentialRow;
 use crate::dispute::Dispute;
 use crate::event::{Event, Statement};
 use crate::labels::{AmountVersion, Labels, LineageId, LiveValue, TenantLabels};
+use crate::usage::reversal::ReversedBooking;
 use crate::usage::{LastRun, Named};
 
 use crate::ids::{
@@ -79,6 +80,8 @@ pub enum Record {
     TrafficReporter(TrafficReporter),
     /// The last run that a gateway has sent of a boot epoch.
     LastRun(LastRun),
+    /// A booking that was taken back, whole or in part.
+    ReversedBooking(ReversedBooking),
     /// A member that was removed.
     RetiredMember(RetiredMember),
     /// The statement of an archived account.

@@ -24,7 +24,7 @@
 //! |   | the plan key `notify`; amounts in the events of a ladder; the platform's webhook; webhooks in Slack's form;
 //! |   | events of acts on the cluster |
 //! | 11 | the plan key `input_max` |
-//! |   | the used part of an ended boost becomes a grant |
+//! |   | reversals; an operator's report neither freezes nor is disputed; the used part of an ended boost becomes a grant |
 
 use std::borrow::Cow;
 use std::fmt;

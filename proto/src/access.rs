@@ -312,6 +312,7 @@ const RPCS: &[(&str, &[(&str, Rule)])] = &[
             ("Report", ANYBODY),
             ("Verify", only(&[Observer])),
             ("AddRuns", only(&[Gateway])),
+            ("Reverse", only(&[Operator])),
         ],
     ),
     (

@@ -178,7 +178,7 @@ impl ErrorReason {
             }
             NotFound => "Nothing has this name or id, or it ended and is no longer stored.",
             IdTooOld => {
-                "The reservation id is unknown and too old. The facts contain the oldest accepted time."
+                "The reservation id is unknown and too old. The facts contain the oldest accepted time. Or a booking is too old to be taken back."
             }
             IdInFuture => "The time of the reservation id is too far ahead of the ledger's clock.",
             GenerationMismatch => "Another generation than the expected one is in force.",

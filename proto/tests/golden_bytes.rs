@@ -417,6 +417,22 @@ fn resolve_dispute() {
 }
 
 #[test]
+fn reverse() {
+    use holdfast_proto::v1;
+    let used = Some(Amounts::NONE.with(Unit::Tokens, 9).into());
+    let subject = Some(v1::LimitSubject { limit: "all".into(), ..Default::default() });
+    let legs = vec![v1::UsageLeg { subject, unit: v1::Unit::Tokens.into(), used: 9, ..Default::default() }];
+    let (id, kind) = (ID.to_string(), v1::UsageKind::Report.into());
+    let row = v1::UsageRow { kind, id: id.clone(), tenant: "acme".into(), used, legs, ..Default::default() };
+    let request = v1::ReverseRequest { id, actor: "ops".into(), reason: "why".into(), ..Default::default() };
+    let reverse = holdfast_proto::usage::reversal_of(&request, &[row], 7, Default::default());
+    check(
+        Command::Reverse(Box::new(reverse.unwrap().unwrap())),
+        "08011a66da05630a260a1a3031344432504632444253515147303439323644323541534b5122036f70732a0377687912370a1a3031344432504632444253515147303439323644323541534b51120461636d6562060a04080210096a0b0a050a03616c6c100228092807",
+    );
+}
+
+#[test]
 fn labels_and_amounts() {
     let label = |name, value| Labels::new([(name, value)]).unwrap();
     let actor = || "ops".parse().unwrap();

@@ -11,7 +11,7 @@ use crate::export::amount;
 use crate::output::{Rows, grouped};
 
 /// The columns that are the same in all rows of a request, or that a later row knows better.
-const FACTS: [&str; 17] = [
+const FACTS: [&str; 18] = [
     "id",
     "tenant",
     "user",
@@ -29,6 +29,7 @@ const FACTS: [&str; 17] = [
     "lane",
     "generation",
     "actor",
+    "reason",
 ];
 
 /// `booked` is the cost of the request after this row.
@@ -115,7 +116,7 @@ fn bookings(rows: &[v1::UsageRow]) -> String {
         ]));
     };
     for row in rows {
-        let kind = usage::kind_name(row.kind()).to_owned();
+        let kind = usage::kind_of_row(row).to_owned();
         add([grouped(row.number), instant(row.at_ms), kind], std::slice::from_ref(row));
     }
     if rows.len() > 1 {

@@ -7,6 +7,7 @@ mod demo_data;
 mod export;
 mod history;
 mod reading;
+mod reversals;
 
 use holdfast_client::{Amounts, Request, ReservationId, Unit, usage, v1};
 use holdfast_ledger::command::{self, Report};

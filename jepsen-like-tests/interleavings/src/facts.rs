@@ -62,12 +62,20 @@ pub const DAY_MS: u64 = 86_400_000;
 impl Every {
     /// The end of the epoch that contains an instant.
     pub fn end_after(self, at_ms: u64) -> Option<u64> {
-        let length_ms = match self {
-            Every::Window(length_ms) => length_ms,
-            Every::Day => DAY_MS,
-            Every::Lifetime => return None,
-        };
-        Some((at_ms / length_ms + 1) * length_ms)
+        Some(self.start_of(at_ms) + self.length_ms()?)
+    }
+
+    /// The start of that epoch.
+    pub fn start_of(self, at_ms: u64) -> u64 {
+        self.length_ms().map_or(0, |length_ms| at_ms - at_ms % length_ms)
+    }
+
+    fn length_ms(self) -> Option<u64> {
+        match self {
+            Every::Window(length_ms) => Some(length_ms),
+            Every::Day => Some(DAY_MS),
+            Every::Lifetime => None,
+        }
     }
 }
 

@@ -11,6 +11,7 @@ use crate::dispute::Excess;
 use crate::exact::Exact;
 use crate::record::Leg;
 use crate::unit::{Amounts, Unit};
+use crate::usage::reversal::Obstacle;
 
 impl Book {
     pub(super) fn apply_correct(&mut self, correct: &Correct) -> Result<Applied, Refusal> {
@@ -41,6 +42,9 @@ impl Book {
             Some(known) if known == actual => return Ok(Applied::Reservation(slot)),
             Some(_) => return Err(Refusal::Conflict { state }),
             None => {}
+        }
+        if self.reversals.contains_key(&row.id) {
+            return Err(Refusal::Reversal(Obstacle::Final(state)));
         }
         let legs = self.touch_legs(&row)?;
         let (breach, disputed) = (self.find_breach(&row, &actual, Some(&before)), row.excess());

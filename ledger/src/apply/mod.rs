@@ -18,11 +18,12 @@ use crate::labels::{Labels, SentLabels, SetAmount, SetTenantLabels};
 use crate::limits::{ID_AHEAD_MS, LABEL_BYTES_PER_COST};
 use crate::member::RetireMember;
 use crate::rules::{
-    LABELS_NEED, MEMBER_CHANGES, NEIGHBOURS, Need, RECORD_NEED, TRAFFIC_REPORTS, need_of_holder,
+    LABELS_NEED, MEMBER_CHANGES, NEIGHBOURS, Need, ONE_BILL, RECORD_NEED, TRAFFIC_REPORTS, need_of_holder,
     need_of_shards, need_of_webhook, since,
 };
 use crate::shard::{CloseShard, IssueShard, RegisterGateway, SetShardKey, ShardCloser, ShardHolder};
 use crate::traffic::ReportTraffic;
+use crate::usage::reversal::Reverse;
 use crate::usage::{AddRuns, Details};
 
 mod add_runs;
@@ -45,6 +46,7 @@ pub(crate) mod reserve;
 mod resolve_dispute;
 mod resolve_unknown;
 mod retire_member;
+mod reverse;
 mod roll_back;
 mod sent;
 mod set_amount;
@@ -92,7 +94,7 @@ table::commands! {
     }
     /// Book usage that happened without a hold, whatever is left.
     Report(Box<Report>) {
-        apply: book.apply_report(it, SentLabels::none(), false),
+        apply: book.apply_report(it, SentLabels::none(), None),
         needs: since(NEIGHBOURS, "a report of usage"),
         actor: None,
         reservation: it.id,
@@ -135,6 +137,10 @@ table::commands! {
     /// Book an operator's adjustment.
     Adjust(Box<Adjust>) {
         apply: book.apply_adjust(it, Labels::none()), needs: None, actor: Some(&mut it.actor),
+    }
+    /// Take back a booking, whole or in part.
+    Reverse(Box<Reverse>) {
+        apply: book.apply_reverse(it), needs: since(ONE_BILL, "a reversal"), actor: Some(&mut it.actor), cost: 3,
     }
     /// Set or remove the webhook of a tenant.
     SetWebhook(SetWebhook) {

@@ -9,20 +9,20 @@ use crate::answer::{Refusal, Tier};
 use crate::apply::reserve::Admission;
 use crate::apply::{Applied, invalid};
 use crate::book::{Book, Ceiling, Legs, Path};
-use crate::command::{Report, Reserve};
+use crate::command::{Report, Reserve, Sender};
 use crate::ids::OperationId;
 use crate::labels::SentLabels;
 use crate::record::Lane;
+use crate::rules::ONE_BILL;
 use crate::shadow::{ShadowDecision, Undecided};
 use crate::unit::Amounts;
 
 impl Book {
-    /// `by_gateway`: a gateway has measured the usage itself.
     pub(super) fn apply_report(
         &mut self,
         report: &Report,
         labels: &SentLabels,
-        by_gateway: bool,
+        by: Option<&Sender>,
     ) -> Result<Applied, Refusal> {
         let (id, request, key) = (report.id, report.request.clone(), report.key.clone());
         let reserve = Reserve {
@@ -37,13 +37,13 @@ impl Book {
         }
         self.check_fresh(id)?;
         self.check_ceiling(Ceiling::Reservations, Some(&report.request.tenant))?;
-        if !by_gateway {
+        if by != Some(&Sender::Gateway) {
             // No rate limit bounds a caller's reports, and each can make events.
             self.check_events(&report.request.tenant)?;
         }
         let operation = id.to_string().parse().map_err(|error| invalid("id", format!("{error}")))?;
         let (place, mut path) = self.derived.paths.lend(&self.generations, &report.request, labels)?;
-        let answer = self.report_on(&mut path, &reserve, report.used(), operation, by_gateway);
+        let answer = self.report_on(&mut path, &reserve, report.used(), operation, by);
         self.derived.paths.give_back(place, path);
         answer
     }
@@ -54,7 +54,7 @@ impl Book {
         reserve: &Reserve,
         used: Amounts,
         operation: OperationId,
-        by_gateway: bool,
+        by: Option<&Sender>,
     ) -> Result<Applied, Refusal> {
         if path.lane == Lane::Enforced {
             path.check_labels()?;
@@ -79,10 +79,13 @@ impl Book {
             shadow,
             hold_ttl_ms: 0,
             grace_ms: 0,
-            by_gateway,
+            by_gateway: by == Some(&Sender::Gateway),
         };
         let mut row = self.new_reservation(path, reserve, admission);
         row.extras_mut().reported = true;
+        if let Some(Sender::Operator(actor)) = by.filter(|_| self.header.rules_version >= ONE_BILL) {
+            row.extras_mut().resolved_by = Some(actor.clone());
+        }
         (row.operation, row.started_at_ms) = (Some(operation), self.header.clock_ms);
         let slot = self.store_new(&row);
         Ok(self.book_usage(slot, &mut row, &legs, used))

@@ -22,7 +22,7 @@ impl Book {
         let by_gateway = by == Some(&Sender::Gateway);
         match (by, command) {
             (_, Command::Reserve(reserve)) => self.apply_reserve(reserve, labels, by_gateway),
-            (_, Command::Report(report)) => self.apply_report(report, labels, by_gateway),
+            (_, Command::Report(report)) => self.apply_report(report, labels, by),
             (Some(Sender::Caller(_)), _) if self.names_a_gateways(command) => Err(Refusal::RunByGateway),
             (Some(Sender::Caller(tenant)), Command::Release(release)) => {
                 self.apply_release(release, Some(tenant))

@@ -80,6 +80,7 @@ use crate::record::{ClosedAccount, Freeze, FreezeScope, Header, Lineage, Tombsto
 use crate::rules::RULES_VERSION_FIRST;
 use crate::shard::{Fence, GatewayRow, Shard, ShardKeyId, ShardKeyRow};
 use crate::usage::LastRun;
+use crate::usage::reversal::ReversedBooking;
 use crate::webhook::WebhookRow;
 use store::prefetch::{LineagesAhead, PREFETCH_COMMANDS};
 pub(crate) use store::shared_map::SharedMap;
@@ -152,6 +153,8 @@ pub struct Book {
     pub(crate) shadows: Arc<reservations::shadow::Shadows>,
     /// Adjustments that are remembered.
     pub(crate) adjustments: SharedMap<AdjustmentId, AdjustmentRow>,
+    /// Bookings that were taken back, whole or in part.
+    pub(crate) reversals: SharedMap<ReservationId, ReversedBooking>,
     /// Webhooks by tenant.
     pub(crate) webhooks: SharedMap<TenantId, WebhookRow>,
     pub(crate) credentials: SharedMap<CredentialId, CredentialRow>,
@@ -171,7 +174,7 @@ pub struct Book {
     pub(crate) statements: accounts::statement_rows::Statements,
     /// The part of the digest that covers everything outside the tables: plans, tenants, amounts, calendars,
     /// freezes, disputes, shadow counts,
-    /// adjustments, webhooks, credentials, gateways, shard keys, traffic, last runs, removed members, statements and events.
+    /// adjustments, reversals, webhooks, credentials, gateways, shard keys, traffic, last runs, removed members, statements and events.
     pub(crate) small_sum: u128,
     pub(crate) derived: store::derived::Derived,
 }
@@ -191,6 +194,7 @@ impl Default for Book {
             disputes: SharedMap::default(),
             shadows: Arc::default(),
             adjustments: SharedMap::default(),
+            reversals: SharedMap::default(),
             webhooks: SharedMap::default(),
             credentials: SharedMap::default(),
             gateways: SharedMap::default(),

@@ -16,11 +16,13 @@ use holdfast_ledger::ids::TenantId;
 use holdfast_ledger::plan::{Calendar, Period, Plan, TenantRecord};
 use holdfast_ledger::query::QuerySubject;
 use holdfast_ledger::record::{FreezeScope, Lane};
+use holdfast_ledger::usage::reversal::{Recorded, Reverse};
 use holdfast_ledger::webhook::{Webhook, WebhookSecret, WebhookUrl};
 use holdfast_ledger::{
     Adjust, Adjustment, AdjustmentId, Book, Effect, ReservationId, SentLabels, ShardId, UnknownUsage,
 };
 
+use super::recorded::Bookings;
 use super::script::{Line, Words, read};
 use super::{labels, shards, show, time, traffic};
 
@@ -48,6 +50,9 @@ pub struct Run {
     bounds: Vec<EpochBounds>,
     /// The statements in the rows of the usage record.
     statements: Vec<std::sync::Arc<holdfast_ledger::event::Statement>>,
+    bookings: Bookings,
+    /// The booking that `read` has read, for the next `reverse`.
+    read: Option<Recorded>,
     states: BTreeMap<ReservationId, String>,
     pub transitions: BTreeSet<Transition>,
 }
@@ -65,6 +70,8 @@ impl Run {
             shard_ids: shards::Ids::default(),
             bounds: Vec::new(),
             statements: Vec::new(),
+            bookings: Bookings::default(),
+            read: None,
             states: BTreeMap::new(),
             transitions: BTreeSet::new(),
         }
@@ -228,6 +235,10 @@ impl Run {
                 let plan = Plan::parse(&document.join("\n")).unwrap();
                 labels::hidden(&self.book.set_by_commands().hide(&self.book.plan().unwrap().plan, &plan))
             }
+            "read" => {
+                self.read = Some(self.booking(&words));
+                Vec::new()
+            }
             "repeat" => self.repeat(&words, text),
             _ => {
                 let command = self.command(&words, document);
@@ -284,6 +295,7 @@ impl Run {
         };
         let answers = self.book.apply_entry(&header, std::slice::from_ref(command));
         let twins = self.twin.apply_entry(&header, std::slice::from_ref(command));
+        self.bookings.take(&self.book);
         let place = format!("{} revision {}", self.name, self.book.revision());
         assert_eq!(answers, twins, "{place}: the replicas answer differently");
         assert_eq!(self.book.digest(), self.twin.digest(), "{place}: the replicas' digests differ");
@@ -349,6 +361,11 @@ impl Run {
         *self.ids.entry(name.clone()).or_insert_with(|| ReservationId::from_parts(time_ms, random))
     }
 
+    fn booking(&mut self, words: &Words) -> Recorded {
+        let id = self.id(words);
+        self.bookings.read(&self.book, id, time::duration(words.option("window").unwrap_or("100d"))).unwrap()
+    }
+
     fn adjustment_id(&mut self, name: &str, words: &Words) -> AdjustmentId {
         let time_ms = words.option("id_time").map_or(self.now_ms, |text| time::parse(text, self.now_ms));
         let random = self.adjustment_ids.len() as u128 + 1;
@@ -384,10 +401,11 @@ impl Run {
         }
     }
 
-    /// `from=gateway`, or `from=TENANT` for a caller, names the sender.
+    /// `from=gateway`, `from=operator`, or `from=TENANT` for a caller, names the sender.
     fn command(&mut self, words: &Words, document: &[String]) -> Command {
         let sender = words.option("from").map(|name| match name {
             "gateway" => Sender::Gateway,
+            "operator" => Sender::Operator("ops".parse().unwrap()),
             tenant => Sender::Caller(tenant.parse().unwrap()),
         });
         labels::command(words).unwrap_or_else(|| {
@@ -493,6 +511,13 @@ impl Run {
                 reason: words.option("reason").unwrap_or("checked").to_owned(),
             }),
             "adjust" => Command::Adjust(Box::new(self.adjust(words))),
+            "reverse" => Command::Reverse(Box::new(Reverse {
+                id: self.adjustment_id(words.option("as").unwrap(), words),
+                amounts: words.amounts(),
+                actor: actor(),
+                reason: "wrong".to_owned(),
+                booking: self.read.take().unwrap_or_else(|| self.booking(words)),
+            })),
             "webhook" => {
                 let webhook = words.option("url").map(|url| Webhook {
                     url: WebhookUrl::new(url).unwrap(),

@@ -46,6 +46,15 @@ pub fn answer(answer: &Answer) -> String {
             format!("expired {expired}, unknown {unknown}, forgotten {forgotten}{more}")
         }
         Answer::Rules { rules_version } => format!("rules version {rules_version}"),
+        Answer::Reversed(done) => {
+            let ended = done
+                .ended
+                .iter()
+                .map(|leg| format!("; epoch of {} ended, {} repaid since", leg.lineage, leg.amount));
+            let (returned, left) = (amounts(&done.part.returned), amounts(&done.part.left));
+            let when = if done.is_new { "" } else { " before" };
+            format!("reversed{when}: {returned}; left: {left}{}", ended.collect::<String>())
+        }
         Answer::DisputeResolved => "decided".to_owned(),
         Answer::Done { changed } => if *changed { "done" } else { "unchanged" }.to_owned(),
         Answer::ActRecorded => "recorded".to_owned(),
@@ -178,6 +187,7 @@ pub fn refusal(refusal: &Refusal) -> String {
             let running = running_start_ms.map_or("continuous".to_owned(), time::show);
             format!("epoch closed: {running} runs")
         }
+        Refusal::Reversal(obstacle) => format!("refused: {obstacle:?}"),
         Refusal::NeedsRules { need, in_force } => format!("unsupported: {need}; {in_force} is in force"),
         Refusal::NotRegistered => "not registered".to_owned(),
         Refusal::Fenced { boot_epoch } => format!("fenced: boot epoch {boot_epoch}"),

@@ -19,6 +19,7 @@ use crate::compare::{
 };
 use crate::epochs::{BEGIN_MS, bounds_until};
 use crate::naive::Model;
+use crate::reverse::recorded::Bookings;
 use crate::script::{Act, Script, Step};
 use crate::subject::Key;
 use crate::traffic::compare_traffic;
@@ -90,6 +91,7 @@ struct Run<'s> {
     /// All effects for a history index, each with its revision.
     told: Vec<(u64, Effect)>,
     record: UsageRecord,
+    bookings: Bookings,
     index: u64,
     stamp_ms: u64,
 }
@@ -110,6 +112,7 @@ impl<'s> Run<'s> {
             answers,
             told,
             record: UsageRecord::default(),
+            bookings: Bookings::default(),
             index,
             stamp_ms,
         }
@@ -121,11 +124,12 @@ impl<'s> Run<'s> {
         let plan = self.model.plan().cloned();
         let about = |command: &Command| match command {
             Command::ResolveDispute(resolve) => Some(resolve.id),
+            Command::Reverse(reverse) => Some(reverse.booking.id),
             other => other.reservation(),
         };
         let wanted = |command: Command| match about(&command) {
             Some(id) if self.left_out.contains(&id) => Command::Tick,
-            _ => command,
+            _ => self.with_booking(command),
         };
         let command = |step: &Step| self.script.command(&step.act, plan.as_deref()).map(wanted);
         let commands: Vec<Option<Command>> = steps.iter().map(command).collect();
@@ -177,12 +181,23 @@ impl<'s> Run<'s> {
             return Err(difference(0, "a follower or a restored book has other rows".to_owned()));
         }
         self.record.take(&mut self.book).map_err(|text| difference(0, text))?;
+        self.bookings.take(&self.book);
         self.told.extend(effects.into_iter().filter_map(with_revision));
         self.check_retained().map_err(|text| difference(0, text))?;
         if steps.iter().any(|step| step.restores) {
             self.restore().map_err(|text| difference(0, text))?;
         }
         self.check(steps).map_err(|text| difference(steps.len() - 1, text))
+    }
+
+    /// Gives a reversal its booking, as it is before the entry. So the commands before it in the entry overtake it.
+    fn with_booking(&self, command: Command) -> Command {
+        let Command::Reverse(mut reverse) = command else { return command };
+        let Some(booking) = self.bookings.read(&self.book, reverse.booking.id, 200_000) else {
+            return Command::Tick;
+        };
+        reverse.booking = booking;
+        Command::Reverse(reverse)
     }
 
     /// The preview of a reserve, if it must agree with the answer: that is, if no timer is due before the entry.
@@ -408,6 +423,7 @@ fn enforced_events(book: &Book, left_out: &BTreeSet<ReservationId>) -> Vec<(u64,
         | EventKind::Forgiven { lineage, .. } => Key::from(&**lineage).lane == Lane::Enforced,
         EventKind::Breached { lane, .. } => *lane == Lane::Enforced,
         EventKind::UnknownResolved { reservation, .. } => !left_out.contains(reservation),
+        EventKind::SubjectActed(acted) => acted.reservation.is_none_or(|id| !left_out.contains(&id)),
         _ => true,
     };
     let enforced = book.events_from(0).filter(|event| is_enforced(&event.kind));

@@ -25,6 +25,7 @@ impl Model {
     /// replaces. Returns the debt after it.
     pub fn book(&mut self, at: usize, used: Amounts, before: Option<Amounts>) -> Amounts {
         let (now, known) = (self.clock_ms, self.reservations[at].clone());
+        self.booked.insert(known.id, (known.clone(), used));
         let breached = self.is_breach(&known, used, before);
         let is_for_money = breached && !self.is_breach(&known, used.with(Unit::Micros, 0), before);
         self.meet([("money: breach", is_for_money)]);

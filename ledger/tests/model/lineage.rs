@@ -24,6 +24,8 @@ pub enum Fact {
     /// The usage of an ended reservation is corrected. With the estimated usage, the real usage, and the generation that
     /// admitted it.
     Correct(ReservationId, u64, u64, u64),
+    /// An operator takes back usage of the epoch with this start.
+    Reverse(u64, u64),
     /// An operator grants capacity, or takes it (negative).
     Capacity(i128),
     /// An operator charges usage, or corrects it (negative). With the generation in force.
@@ -107,6 +109,7 @@ impl Balance {
                     balance.correct(*id, i128::from(*said), i128::from(*used));
                     balance.date_debt(before, *generation);
                 }
+                Fact::Reverse(epoch, amount) => balance.reverse(*epoch, i128::from(*amount), now),
                 Fact::Capacity(amount) => balance.give(*amount),
                 Fact::Usage(amount, generation) => {
                     let before = balance.owed();
@@ -261,6 +264,19 @@ impl Balance {
                 *self.overdraft.entry(self.key()).or_default() += (amount - free).max(0);
             }
             _ => {}
+        }
+    }
+
+    /// The usage of an ended epoch stays, and only debt is repaid.
+    fn reverse(&mut self, epoch: u64, amount: i128, now: u64) {
+        let owed = self.owed();
+        if self.epoch.is_some_and(|(start, end)| start == epoch && now < end) {
+            let spent = &mut self.usage.entry(epoch).or_default().1;
+            let back = amount.min(*spent);
+            *spent -= back;
+            self.repay(owed.min(back));
+        } else {
+            *self.overdraft.entry(epoch).or_default() -= owed.min(amount);
         }
     }
 

@@ -19,6 +19,7 @@ mod met;
 mod naive;
 mod plans;
 mod publish;
+mod reverse;
 mod rows;
 mod script;
 mod shrink;
@@ -123,6 +124,15 @@ fn book_and_model_agree() {
         "published",
         "released",
         "resolved",
+        "reversal: corrected afterwards",
+        "reversal: debt after the epoch",
+        "reversal: disputed",
+        "reversal: forgotten",
+        "reversal: in part",
+        "reversal: more than is left",
+        "reversal: repeated",
+        "reversal: the rest",
+        "reversal: too old",
         "rolled back",
         "shadow admitted",
         "shadow debt",

@@ -13,6 +13,7 @@ use holdfast_ledger::limits::{ID_AHEAD_MS, ID_WINDOW_MS};
 use holdfast_ledger::plan::{Level, Plan, Route, Rule};
 use holdfast_ledger::record::Lane;
 use holdfast_ledger::traffic::ReportTraffic;
+use holdfast_ledger::usage::reversal::{Obstacle, Part};
 use holdfast_ledger::webhook::Webhook;
 use holdfast_ledger::{Adjust, Amounts, ReservationId, SentLabels, Unit};
 
@@ -36,6 +37,10 @@ pub struct Model {
     tombstones: Vec<(ReservationId, u64)>,
     /// The command, its lineage, its answer, and when it is forgotten.
     pub adjustments: Vec<(Adjust, Key, Verdict, u64)>,
+    /// Every reservation that was ever settled, with its usage.
+    pub booked: BTreeMap<ReservationId, (Reservation, Amounts)>,
+    /// All reversals, each with its booking.
+    pub reversals: Vec<(ReservationId, Part)>,
     pub frozen: BTreeSet<Subject>,
     pub disputed: Vec<Disputed>,
     pub webhooks: BTreeMap<TenantId, Webhook>,
@@ -212,6 +217,7 @@ impl Model {
             Command::ResolveUnknown(resolve) => self.resolve(resolve),
             Command::Unfreeze(unfreeze) => self.unfreeze(unfreeze),
             Command::Adjust(adjust) => self.adjust(adjust),
+            Command::Reverse(reverse) => self.reverse(reverse),
             Command::SetWebhook(set) => self.set_webhook(set),
             Command::AdvanceWebhook(_) => unreachable!("nothing is sent here"),
             Command::SetCredential(set) => self.set_credential(set),
@@ -636,6 +642,10 @@ impl Model {
             Some(known_used) if known_used == used => return known.sketch(now),
             Some(_) => return Verdict::Conflict(state),
             None => {}
+        }
+        if self.reversals.iter().any(|(id, _)| *id == known.id) {
+            self.seen.insert("reversal: corrected afterwards");
+            return Verdict::Obstacle(Obstacle::Final(state));
         }
         let debt = self.book(at, used, Some(said));
         let known = &mut self.reservations[at];

@@ -4,6 +4,7 @@ use holdfast_ledger::answer::{Reason, State, Tier};
 use holdfast_ledger::ids::{LimitId, OperationId, RouteName};
 use holdfast_ledger::loss::LossyChange;
 use holdfast_ledger::plan::{Level, Rule};
+use holdfast_ledger::usage::reversal::{Obstacle, Part};
 use holdfast_ledger::{Amounts, Unit};
 
 use crate::lineage::Balance;
@@ -31,6 +32,9 @@ pub enum Verdict {
         changed: bool,
     },
     Adjusted(Box<Booked>),
+    /// With whether it is new.
+    Reversed(Box<Part>, bool),
+    Obstacle(Obstacle),
     AdjustmentConflict,
     EpochClosed(Option<u64>),
     Done,
@@ -209,7 +213,7 @@ pub fn words_for(verdict: &Verdict) -> Vec<&'static str> {
         Verdict::Adjusted(_) => vec!["adjusted"],
         Verdict::AdjustmentConflict => vec!["adjustment conflict"],
         Verdict::EpochClosed(_) => vec!["epoch closed"],
-        Verdict::Done | Verdict::TooManyValues => vec![],
+        Verdict::Done | Verdict::TooManyValues | Verdict::Reversed(..) | Verdict::Obstacle(_) => vec![],
         Verdict::Invalid => vec!["invalid"],
         Verdict::Conflict(_) => vec!["conflict"],
         Verdict::WrongState(State::Expiring) => vec!["wrong state", "expiring"],

@@ -74,6 +74,8 @@ pub(crate) struct Context {
     /// The history index, if this node keeps one.
     pub(crate) history: Option<HistoryReader>,
     pub(crate) readers: Readers,
+    /// How long a booking can be taken back, ms.
+    pub(crate) reversal_window_ms: u64,
     /// Creates receivers that watch the number of the last event.
     pub(crate) events: EventEar,
     pub(crate) shares: Shares,

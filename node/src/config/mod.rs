@@ -188,12 +188,14 @@ pub struct UsagePolicy {
     pub retention_ms: u64,
     /// By the size of all segments. 0: a quarter of the disk.
     pub bytes_max: u64,
+    /// How long a booking can be taken back, ms.
+    pub reversal_window_ms: u64,
 }
 
 impl Default for UsagePolicy {
     fn default() -> Self {
         let Retention { age_ms, bytes_max } = Retention::default();
-        UsagePolicy { retention_ms: age_ms, bytes_max }
+        UsagePolicy { retention_ms: age_ms, bytes_max, reversal_window_ms: 100 * 24 * 3_600_000 }
     }
 }
 

@@ -235,6 +235,12 @@ impl Check<'_> {
         );
         self.within("queue.deadline_ms", queue.deadline_ms, 1, 600_000);
         self.within("queue.tenant_share_percent", queue.tenant_share_percent, 1, 100);
+        self.within(
+            "usage.reversal_window_ms",
+            config.usage.reversal_window_ms,
+            1,
+            10 * 366 * 24 * 3_600_000,
+        );
         self.within("usage.retention_ms", config.usage.retention_ms, 60_000, 100 * 366 * 24 * 3_600_000);
         if config.usage.bytes_max > 0 {
             self.within("usage.bytes_max", config.usage.bytes_max, 1 << 20, 1 << 50);

@@ -175,6 +175,7 @@ impl Running {
             page_entries_max: config.page_entries_max.max(1),
             history: history.reader.clone(),
             readers: Readers::new(Arc::clone(&index)),
+            reversal_window_ms: config.usage.reversal_window_ms,
             events,
             shares: Shares::new(&config.queue),
             gateways: Arc::default(),

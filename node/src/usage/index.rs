@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use holdfast_proto::usage::{RowSummary, Selector, kind_name};
+use holdfast_proto::usage::{REVERSAL, RowSummary, Selector, kind_name};
 use holdfast_proto::v1::UsageKind;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
@@ -62,6 +62,14 @@ impl Needle {
             let hashes = selector
                 .demands(column)?
                 .iter()
+                // Filters know the stored kind of a row.
+                .map(|text| {
+                    if (column, *text) == ("kind", REVERSAL) {
+                        kind_name(UsageKind::Correction)
+                    } else {
+                        *text
+                    }
+                })
                 .map(|text| xxh3_64_with_seed(text.as_bytes(), seed))
                 .collect();
             Some(Needle { tree, hashes })

@@ -11,7 +11,7 @@ use holdfast_ledger::labels::LineageId;
 use holdfast_ledger::record::Lane;
 use holdfast_ledger::usage::Booked;
 use holdfast_proto::json::instant;
-use holdfast_proto::usage::{read_row, read_statement};
+use holdfast_proto::usage::{is_reversal, read_row, read_statement};
 use holdfast_proto::v1::{self, UsageKind};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -148,7 +148,10 @@ impl Verifier {
         // A shard's row lacks what its runs have, and an amount beyond 64 bits is cut.
         let is_tenants =
             account.0.tenant.is_some() && account.0.user.is_none() && row.kind() != UsageKind::Shard;
+        // A reversal takes no more from an account than it has used.
+        let is_cut = is_reversal(row) && leg.used == 0 && leg.returned < of(&row.returned);
         if is_tenants
+            && !is_cut
             && (of(&row.used), of(&row.returned)) != (leg.used, leg.returned)
             && of(&row.used).max(of(&row.returned)) < u64::MAX
         {

@@ -23,7 +23,7 @@ convert! {
     ReportUnknown <=> ReportUnknownRequest { id, operation }
     Report <=> ReportRequest {
         id, request by reported, key as idempotency_key;
-        encode { by_gateway: false, labels: Vec::new(), credential_labels: Vec::new(), details: None }
+        encode { by_gateway: false, operator: None, labels: Vec::new(), credential_labels: Vec::new(), details: None }
     }
 }
 
@@ -91,7 +91,7 @@ pub fn encode_sender(sender: Option<&Sender>) -> (bool, Option<&str>) {
     match sender {
         Some(Sender::Gateway) => (true, None),
         Some(Sender::Caller(tenant)) => (false, Some(tenant.as_str())),
-        None => (false, None),
+        Some(Sender::Operator(_)) | None => (false, None),
     }
 }
 

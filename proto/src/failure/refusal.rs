@@ -3,8 +3,10 @@
 use holdfast_ledger::answer::{Reason, Refusal, Rejection};
 use holdfast_ledger::labels::LineageId;
 use holdfast_ledger::loss::LimitLoss;
+use holdfast_ledger::usage::reversal::Obstacle;
 
 use super::Failure;
+use crate::convert::events::told;
 use crate::convert::labels::subject_flags;
 use crate::field::FieldError;
 use crate::json::instant;
@@ -56,6 +58,7 @@ impl From<&Refusal> for Failure {
             Refusal::AdjustmentConflict => {
                 Failure::new(ErrorReason::Conflict, "the id was used before for another adjustment")
             }
+            Refusal::Reversal(obstacle) => of_reversal(*obstacle),
             Refusal::EpochClosed { running_start_ms } => {
                 let running =
                     |shown: fn(u64) -> String| running_start_ms.map_or("continuous".to_owned(), shown);
@@ -116,6 +119,28 @@ that it has, or try again when one has ended"
             }
             Refusal::Rejected(rejection) => rejection.into(),
             Refusal::RejectedFor { rejection, lineage } => rejected_for(rejection, lineage),
+        }
+    }
+}
+
+fn of_reversal(obstacle: Obstacle) -> Failure {
+    let conflict = |message: &str| Failure::new(ErrorReason::Conflict, message);
+    match obstacle {
+        Obstacle::TooOld => Failure::new(
+            ErrorReason::IdTooOld,
+            "the booking is too old to be taken back; `usage.reversal_window_ms` of the nodes sets that time",
+        ),
+        Obstacle::Changed => conflict("the booking has just been changed; look at its rows, and try again"),
+        Obstacle::Left(left) if left.is_empty() => conflict("nothing is left of the booking"),
+        Obstacle::Left(left) => conflict(&format!("the booking has only {} left", told(&left))),
+        Obstacle::TooManyParts => {
+            conflict("the booking has too many reversals in part; only all the rest can be taken back")
+        }
+        Obstacle::Final(state) => {
+            let mut failure =
+                conflict("an operator has taken back usage of this reservation, so it cannot be corrected");
+            failure.facts.state = Some(state);
+            failure
         }
     }
 }

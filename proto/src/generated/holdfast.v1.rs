@@ -1803,6 +1803,10 @@ pub struct ReportRequest {
     /// As in `SettleRequest`.
     #[prost(message, optional, tag = "7")]
     pub details: ::core::option::Option<UsageDetails>,
+    /// The name of the operator who states the usage. From rules version 11 on, such a report neither freezes nor is disputed.
+    /// Ignored if the caller lacks the role of an operator.
+    #[prost(string, optional, tag = "8")]
+    pub operator: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StartRequest {
@@ -12222,7 +12226,7 @@ pub struct UsageRow {
     /// ADJUSTMENT: its limit. REFUSALS: the limit that refused.
     #[prost(string, tag = "26")]
     pub limit: ::prost::alloc::string::String,
-    /// REFUSALS: why, for example `spent` or `no price`.
+    /// REFUSALS: why, for example `spent` or `no price`. CORRECTION: the operator's reason for a reversal.
     #[prost(string, tag = "27")]
     pub reason: ::prost::alloc::string::String,
     /// REFUSALS: their number.
@@ -12577,6 +12581,60 @@ pub struct AddRunsResponse {
     #[prost(uint32, tag = "1")]
     pub added: u32,
 }
+#[derive(Eq, Hash)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReverseRequest {
+    /// A ULID that the operator chooses for this reversal.
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    /// The `id` of the booking's rows.
+    #[prost(string, tag = "2")]
+    pub booking: ::prost::alloc::string::String,
+    /// What to take back. Other units stay. Absent: all that is left.
+    #[prost(message, optional, tag = "3")]
+    pub amounts: ::core::option::Option<Amounts>,
+    #[prost(string, tag = "4")]
+    pub actor: ::prost::alloc::string::String,
+    #[prost(string, tag = "5")]
+    pub reason: ::prost::alloc::string::String,
+}
+#[derive(Eq, Hash)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReverseResponse {
+    #[prost(uint64, tag = "1")]
+    pub revision: u64,
+    /// Whose booking it is.
+    #[prost(string, tag = "2")]
+    pub tenant: ::prost::alloc::string::String,
+    #[prost(string, optional, tag = "3")]
+    pub user: ::core::option::Option<::prost::alloc::string::String>,
+    /// Of `micros`.
+    #[prost(string, optional, tag = "4")]
+    pub currency: ::core::option::Option<::prost::alloc::string::String>,
+    /// What the reversal has taken back, and what was left of the booking afterwards.
+    #[prost(message, optional, tag = "5")]
+    pub returned: ::core::option::Option<Amounts>,
+    #[prost(message, optional, tag = "6")]
+    pub left: ::core::option::Option<Amounts>,
+    /// False: an earlier call with this id has booked it.
+    #[prost(bool, tag = "7")]
+    pub changed: bool,
+    /// What the reversal leaves as it is.
+    #[prost(message, repeated, tag = "8")]
+    pub stays: ::prost::alloc::vec::Vec<ReversalNote>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReversalNote {
+    /// `freeze`, `bucket`, `summed_dispute`, `ended_epoch`, `repaid_debt` or `shard`.
+    #[prost(string, tag = "1")]
+    pub kind: ::prost::alloc::string::String,
+    /// For people.
+    #[prost(string, tag = "2")]
+    pub text: ::prost::alloc::string::String,
+    /// The command that changes it, or shows it.
+    #[prost(string, optional, tag = "3")]
+    pub command: ::core::option::Option<::prost::alloc::string::String>,
+}
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum UsageKind {
@@ -12586,6 +12644,7 @@ pub enum UsageKind {
     /// A reservation was settled with an estimate.
     Estimate = 2,
     /// The difference between an estimate and the real usage. It has the id of the estimate.
+    /// With a `reason`, it is an operator's reversal of the booking with this id, and its column `kind` is `reversal`.
     Correction = 3,
     /// Usage without a reservation.
     Report = 4,
@@ -12901,6 +12960,32 @@ pub mod usage_record_client {
                 .insert(GrpcMethod::new("holdfast.v1.UsageRecord", "AddRuns"));
             self.inner.unary(req, path, codec).await
         }
+        /// Takes back a booking, whole or in part. A repeated call with the same id and amounts changes nothing. It needs rules version 11.
+        /// NOT_FOUND: the record has no such booking. ID_TOO_OLD: the time for it has passed. CONFLICT: less of it is left.
+        pub async fn reverse(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReverseRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReverseResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.UsageRecord/Reverse",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.UsageRecord", "Reverse"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -12978,6 +13063,17 @@ pub mod usage_record_server {
             request: tonic::Request<super::AddRunsRequest>,
         ) -> std::result::Result<
             tonic::Response<super::AddRunsResponse>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        /// Takes back a booking, whole or in part. A repeated call with the same id and amounts changes nothing. It needs rules version 11.
+        /// NOT_FOUND: the record has no such booking. ID_TOO_OLD: the time for it has passed. CONFLICT: less of it is left.
+        async fn reverse(
+            &self,
+            request: tonic::Request<super::ReverseRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReverseResponse>,
             tonic::Status,
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
@@ -13322,6 +13418,51 @@ pub mod usage_record_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = AddRunsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.v1.UsageRecord/Reverse" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReverseSvc<T: UsageRecord>(pub Arc<T>);
+                    impl<
+                        T: UsageRecord,
+                    > tonic::server::UnaryService<super::ReverseRequest>
+                    for ReverseSvc<T> {
+                        type Response = super::ReverseResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReverseRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as UsageRecord>::reverse(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReverseSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -15513,9 +15654,12 @@ pub struct LogCommand {
     /// An encoded `UsageDetails`. Without effect before rules version 10.
     #[prost(bytes = "bytes", tag = "21")]
     pub details: ::prost::bytes::Bytes,
+    /// The operator who sends a report. Without effect before rules version 11.
+    #[prost(string, optional, tag = "22")]
+    pub operator: ::core::option::Option<::prost::alloc::string::String>,
     #[prost(
         oneof = "log_command::Command",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 20, 25, 26, 30, 31, 40, 41, 42, 43, 50, 55, 60, 61, 63, 70, 71, 80, 90"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 20, 25, 26, 30, 31, 40, 41, 42, 43, 50, 55, 60, 61, 63, 70, 71, 80, 90, 91"
     )]
     pub command: ::core::option::Option<log_command::Command>,
 }
@@ -15594,6 +15738,9 @@ pub mod log_command {
         AddRuns(super::AddRunsRequest),
         #[prost(message, tag = "90")]
         RecordAct(super::StoredAct),
+        /// Since rules version 11.
+        #[prost(message, tag = "91")]
+        Reverse(super::LogReverse),
     }
 }
 #[derive(Eq, Hash)]
@@ -15741,6 +15888,60 @@ pub struct LogAdjust {
     pub actor: ::prost::alloc::string::String,
     #[prost(string, tag = "6")]
     pub reason: ::prost::alloc::string::String,
+}
+#[derive(Eq, Hash)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LogReverse {
+    #[prost(message, optional, tag = "1")]
+    pub request: ::core::option::Option<ReverseRequest>,
+    #[prost(message, optional, tag = "2")]
+    pub booking: ::core::option::Option<LogBooking>,
+    /// Each is an encoded `UsageDetails`: for a reversal that leaves something, and for one that leaves nothing.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub details_of_part: ::prost::bytes::Bytes,
+    #[prost(bytes = "bytes", tag = "4")]
+    pub details_of_rest: ::prost::bytes::Bytes,
+    /// From this time on, the booking is too old.
+    #[prost(uint64, tag = "5")]
+    pub until_ms: u64,
+    /// What the leader has seen: a reversal in the record; in the book, an estimate without a correction, and a dispute.
+    #[prost(bool, tag = "6")]
+    pub is_reversed: bool,
+    #[prost(bool, tag = "7")]
+    pub is_estimate: bool,
+    #[prost(bool, tag = "8")]
+    pub is_disputed: bool,
+}
+/// The sum of a booking's rows, without its reversals. The fields are as in `UsageRow`.
+#[derive(Eq, Hash)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LogBooking {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub tenant: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub user: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "4")]
+    pub labels: ::prost::alloc::vec::Vec<Label>,
+    #[prost(string, tag = "5")]
+    pub route: ::prost::alloc::string::String,
+    #[prost(string, tag = "6")]
+    pub model: ::prost::alloc::string::String,
+    #[prost(string, tag = "7")]
+    pub region: ::prost::alloc::string::String,
+    #[prost(string, tag = "8")]
+    pub currency: ::prost::alloc::string::String,
+    #[prost(bool, tag = "9")]
+    pub shadow: bool,
+    #[prost(uint64, tag = "10")]
+    pub generation: u64,
+    #[prost(uint64, tag = "11")]
+    pub ended_at_ms: u64,
+    #[prost(message, optional, tag = "12")]
+    pub used: ::core::option::Option<Amounts>,
+    #[prost(message, repeated, tag = "13")]
+    pub legs: ::prost::alloc::vec::Vec<UsageLeg>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LogSetWebhook {
@@ -15956,7 +16157,7 @@ pub struct LogSetTenantLabels {
 pub struct SnapshotRecord {
     #[prost(
         oneof = "snapshot_record::Record",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 20, 25, 30, 40, 41, 42, 50, 51, 55, 60, 70, 71, 72, 80"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 20, 25, 30, 40, 41, 42, 50, 51, 55, 60, 70, 71, 72, 80, 81"
     )]
     pub record: ::core::option::Option<snapshot_record::Record>,
 }
@@ -16022,6 +16223,9 @@ pub mod snapshot_record {
         Value(super::StoredValue),
         #[prost(message, tag = "80")]
         LastRun(super::StoredLastRun),
+        /// Since rules version 11.
+        #[prost(message, tag = "81")]
+        ReversedBooking(super::StoredReversedBooking),
     }
 }
 /// A 128-bit number: high · 2^64 + low. Absent: 0.
@@ -17186,6 +17390,31 @@ pub struct StoredLastRun {
     #[prost(uint64, tag = "4")]
     pub at_ms: u64,
 }
+/// A booking that was taken back, whole or in part.
+#[derive(Eq, Hash)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct StoredReversedBooking {
+    /// 16 bytes, big endian.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub id: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "2")]
+    pub until_ms: u64,
+    #[prost(message, repeated, tag = "3")]
+    pub parts: ::prost::alloc::vec::Vec<StoredReversal>,
+}
+#[derive(Eq, Hash)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct StoredReversal {
+    /// 16 bytes, big endian.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub id: ::prost::bytes::Bytes,
+    #[prost(message, optional, tag = "2")]
+    pub asked: ::core::option::Option<Amounts>,
+    #[prost(message, optional, tag = "3")]
+    pub returned: ::core::option::Option<Amounts>,
+    #[prost(message, optional, tag = "4")]
+    pub left: ::core::option::Option<Amounts>,
+}
 /// The kind of a lineage's limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -17358,6 +17587,8 @@ pub mod methods {
         Method::new("/holdfast.v1.UsageRecord/List");
     pub const USAGE_RECORD_ADD_RUNS: Method<super::AddRunsRequest, super::AddRunsResponse> =
         Method::new("/holdfast.v1.UsageRecord/AddRuns");
+    pub const USAGE_RECORD_REVERSE: Method<super::ReverseRequest, super::ReverseResponse> =
+        Method::new("/holdfast.v1.UsageRecord/Reverse");
     pub const SEARCH_TENANTS: Method<super::SearchTenantsRequest, super::SearchTenantsResponse> =
         Method::new("/holdfast.v1.Search/Tenants");
     pub const SEARCH_KEYS: Method<super::SearchKeysRequest, super::ListCredentialsResponse> =
@@ -17487,6 +17718,8 @@ crate::unary::messages! {
     ResolveDisputeRequest
     ResolveDisputeResponse
     ResolveUnknownRequest
+    ReverseRequest
+    ReverseResponse
     RollbackRequest
     SearchBalancesRequest
     SearchBalancesResponse

@@ -47,6 +47,32 @@ documents! {
         debt: u64 = standing.debt,
     }
 
+    /// The receipt of a reversal
+    pub struct Reversal::of(request: &v1::ReverseRequest, answer: &v1::ReverseResponse) {
+        id: String = request.id.clone(),
+        booking: String = request.booking.clone(),
+        tenant: String = answer.tenant.clone(),
+        user: Option<String> = answer.user.clone(),
+        currency: Option<String> = answer.currency.clone(),
+        /// What it has taken back
+        returned: UnitAmounts = UnitAmounts::of(answer.returned.as_ref()),
+        /// What was left of the booking afterwards
+        left: UnitAmounts = UnitAmounts::of(answer.left.as_ref()),
+        /// False: an earlier call with this id has booked it
+        changed: bool = answer.changed,
+        /// What it leaves as it is
+        stays: Vec<ReversalNote> = answer.stays.iter().map(ReversalNote::of).collect(),
+        revision: u64 = answer.revision,
+    }
+
+    pub struct ReversalNote::of(note: &v1::ReversalNote) {
+        /// `freeze`, `bucket`, `summed_dispute`, `ended_epoch`, `repaid_debt` or `shard`
+        kind: String = note.kind.clone(),
+        text: String = note.text.clone(),
+        /// The command that changes it, or shows it
+        command: Option<String> = note.command.clone(),
+    }
+
     /// Disputed usage that waits for an operator
     pub struct Dispute::of(dispute: &v1::Dispute) {
         id: String = dispute.id.clone(),

@@ -5,8 +5,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use holdfast_ledger::Command;
 use holdfast_ledger::command::{
-    Correct, PublishPlan, Release, Renew, Report, ReportUnknown, Reserve, Settle, Start, UnreadablePlan,
+    Correct, PublishPlan, Release, Renew, Report, ReportUnknown, Reserve, Sender, Settle, Start,
+    UnreadablePlan,
 };
+use holdfast_ledger::ids::ActorName;
 use holdfast_ledger::plan::{Plan, PlanError};
 use holdfast_ledger::rules::RULES_VERSION_MAX;
 use holdfast_ledger::usage::AddRuns;
@@ -25,7 +27,7 @@ variants! {
     wrapped {
         Reserve, Start, Settle, Correct, Release, Renew, ReportUnknown, ResolveUnknown, Report,
         ResolveDispute,
-        RollBack, SetTenant, SetTenantLabels, SetAmount, Freeze, Unfreeze, Adjust,
+        RollBack, SetTenant, SetTenantLabels, SetAmount, Freeze, Unfreeze, Adjust, Reverse,
         SetWebhook, AdvanceWebhook, SetCredential, SetKey, RemoveCredential,
         RegisterGateway, IssueShard, CloseShard, SetShardKey, ReportTraffic, AddRuns, RetireMember, RecordAct,
     }
@@ -75,6 +77,7 @@ impl From<&Command> for v1::LogCommand {
             command: Some(encode_variant(command)),
             by_gateway,
             caller_tenant: caller_tenant.map(str::to_owned),
+            operator: if let Some(Sender::Operator(name)) = by { Some(name.to_string()) } else { None },
             labels: encode_labels(&command.labels().named),
             credential_labels: encode_labels(&command.labels().of_credential),
             details: Bytes::copy_from_slice(command.details()),
@@ -88,6 +91,7 @@ impl TryFrom<&v1::LogCommand> for Command {
     fn try_from(wire: &v1::LogCommand) -> Result<Self, FieldError> {
         let command = decode_variant(required("command", wire.command.as_ref())?)?;
         let by = decode_sender(wire.by_gateway, wire.caller_tenant.as_deref())?;
+        let by = by.or(Option::<ActorName>::from_wire("operator", &wire.operator)?.map(Sender::Operator));
         let labels = decode_sent(&wire.labels, &wire.credential_labels)?;
         let details = decode_details(&wire.details)?;
         Ok(if by.is_none() && labels.is_empty() && details.is_empty() {

@@ -5,6 +5,7 @@ use std::fmt;
 
 use holdfast_ledger::labels::{KEY, check_name};
 
+use super::{REVERSAL, is_reversal};
 use crate::field::FieldError;
 use crate::json::words::unit;
 use crate::json::{instant, lane};
@@ -46,6 +47,11 @@ pub fn kind_name(kind: UsageKind) -> &'static str {
         UsageKind::Statement => "statement",
         UsageKind::Beginning => "beginning",
     }
+}
+
+/// A row's text in the column `kind`.
+pub fn kind_of_row(row: &UsageRow) -> &'static str {
+    if is_reversal(row) { REVERSAL } else { kind_name(row.kind()) }
 }
 
 /// What a column holds.
@@ -158,7 +164,9 @@ pub fn adjusted(row: &UsageRow) -> Option<(v1::Unit, i128)> {
 fn class(row: &UsageRow, name: &str) -> Value<'static> {
     let details = row.details.as_ref().filter(|_| row.kind() != UsageKind::Estimate);
     let item = details.and_then(|details| details.tokens.iter().find(|item| item.name == name));
-    item.map_or(Value::None, |item| number(item.quantity))
+    let sign = if is_reversal(row) { -1 } else { 1 };
+    item.filter(|item| item.quantity > 0)
+        .map_or(Value::None, |item| Value::Number(sign * i128::from(item.quantity)))
 }
 
 fn object<'a>(members: impl Iterator<Item = (&'a String, serde_json::Value)>) -> Value<'static> {
@@ -224,7 +232,7 @@ pub const COLUMNS: &[Column] = &[
     single("record", Text, |row| Value::Text(format!("{:016x}", row.record).into())),
     single("number", Number, |row| number(row.number)),
     single("revision", Number, |row| Value::Number(row.revision.into())),
-    group("kind", Text, |row| text(kind_name(row.kind()))),
+    group("kind", Text, |row| text(kind_of_row(row))),
     single("at", Time, |row| Value::Number(row.at_ms.into())),
     single("started_at", Time, |row| number(row.started_at_ms)),
     single("ended_at", Time, |row| number(row.ended_at_ms)),

@@ -88,8 +88,11 @@ fn read_value(column: &str, kind: ColumnType, text: &str) -> Result<Value<'stati
     let (number, expected) = match kind {
         _ if text.is_empty() => return Ok(Value::None),
         ColumnType::Text if column == "kind" => {
-            let kinds: Vec<_> =
-                (1..).map_while(|kind| UsageKind::try_from(kind).ok()).map(kind_name).collect();
+            let kinds: Vec<_> = (1..)
+                .map_while(|kind| UsageKind::try_from(kind).ok())
+                .map(kind_name)
+                .chain([super::REVERSAL])
+                .collect();
             let known = kinds.iter().find(|kind| **kind == text).map(|kind| Value::Text((*kind).into()));
             return known.ok_or_else(|| format!("one of {}", kinds.join(", ")));
         }

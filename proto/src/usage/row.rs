@@ -177,6 +177,7 @@ fn put_ending(out: &mut Vec<u8>, receipt: &Receipt, of: &RowContext<'_>) {
 fn put_booking(out: &mut Vec<u8>, booking: &Booking, of: &RowContext<'_>) {
     let Booking { kind, id, who: Who { tenant, user, labels, route, model, region }, gateway, generation } =
         booking;
+    let mut currency = of.currency;
     let kind = match kind {
         BookingKind::Confirmation(actor) => {
             put_text(out, field::ACTOR, Some(actor.as_str()));
@@ -186,6 +187,14 @@ fn put_booking(out: &mut Vec<u8>, booking: &Booking, of: &RowContext<'_>) {
             put_text(out, field::ACTOR, Some(actor.as_str()));
             put_text(out, field::LIMIT, Some(limit.as_str()));
             UsageKind::Adjustment
+        }
+        BookingKind::Reversal(reverse) => {
+            put_text(out, field::ACTOR, Some(reverse.actor.as_str()));
+            put_text(out, field::REASON, Some(&reverse.reason));
+            put_number(out, field::SHADOW, (reverse.booking.lane == Lane::Shadow).into());
+            put_number(out, field::ENDED_AT_MS, reverse.booking.ended_at_ms);
+            currency = reverse.booking.currency.as_deref();
+            UsageKind::Correction
         }
         BookingKind::Run { shard, started_at_ms, ended_at_ms } => {
             put_number(out, field::STARTED_AT_MS, *started_at_ms);
@@ -211,7 +220,7 @@ fn put_booking(out: &mut Vec<u8>, booking: &Booking, of: &RowContext<'_>) {
     put_text(out, field::ROUTE, route.as_ref().map(|name| name.as_str()));
     put_text(out, field::MODEL, model.as_ref().map(|name| name.as_str()));
     put_text(out, field::REGION, region.as_ref().map(|name| name.as_str()));
-    put_text(out, field::CURRENCY, of.currency);
+    put_text(out, field::CURRENCY, currency);
     put_text(out, field::GATEWAY, gateway.as_ref().map(|name| name.as_str()));
     put_number(out, field::GENERATION, *generation);
     id.iter().for_each(|id| put_bytes(out, field::ID, &id.text()));

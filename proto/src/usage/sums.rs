@@ -52,6 +52,7 @@ impl<'a> RowSummary<'a> {
     /// Reads a row. `key` becomes an encoded `UsageRow` with only the columns that sums are kept by.
     pub fn of(row: &'a [u8], key: &mut Vec<u8>) -> Result<RowSummary<'a>, FieldError> {
         let (mut found, mut fields, mut details) = (RowSummary::default(), Fields(row), &[][..]);
+        let mut has_reason = false;
         key.clear();
         loop {
             let rest = fields.0;
@@ -64,6 +65,7 @@ impl<'a> RowSummary<'a> {
                 (field::USER, Value::Bytes(user)) => found.user = user,
                 (field::ID, Value::Bytes(id)) => found.ids[0] = id,
                 (field::DETAILS, Value::Bytes(bytes)) => details = bytes,
+                (field::REASON, _) => has_reason = true,
                 (field::REFUSED, Value::Number(refused)) => found.sums[4] = refused.into(),
                 (field::USED | field::RETURNED, Value::Bytes(bytes)) => {
                     let (amounts, sign) = (read_amounts(bytes)?, if number == field::USED { 1 } else { -1 });
@@ -84,6 +86,10 @@ impl<'a> RowSummary<'a> {
             let mut read = Ok(());
             put_message(key, field::DETAILS, |key| read = found.add_details(details, key));
             read?;
+        }
+        // As `is_reversal`.
+        if has_reason && found.kind == UsageKind::Correction as i32 {
+            found.sums[FIRST_CLASS..].iter_mut().for_each(|sum| *sum = -*sum);
         }
         Ok(found)
     }

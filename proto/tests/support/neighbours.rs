@@ -5,7 +5,13 @@ use holdfast_ledger::dispute::{
     Dispute, DisputeEvent, DisputeStep, DisputedLeg, Excess, ResolveDispute, Verdict,
 };
 use holdfast_ledger::event::{Act, EventKind, SubjectAct};
-use holdfast_ledger::{Amounts, Command, Unit};
+use holdfast_ledger::labels::LineageId;
+use holdfast_ledger::record::{Lane, LineageKey};
+use holdfast_ledger::usage::Who;
+use holdfast_ledger::usage::reversal::{OpenEnds, Part, Recorded, RecordedLeg, Reverse, ReversedBooking};
+use holdfast_ledger::{AdjustmentId, Amounts, Command, Details, Unit};
+use holdfast_proto::usage::details;
+use holdfast_proto::v1;
 use rand::RngExt;
 
 use super::Random;
@@ -27,7 +33,9 @@ impl Random {
     }
 
     pub fn neighbours_command(&mut self) -> Command {
-        match self.0.random_range(0..5) {
+        match self.0.random_range(0..7) {
+            5 => self.report().sent_by(Some(&Sender::Operator(self.name()))),
+            6 => Command::Reverse(Box::new(self.reverse())),
             0 => self.report().sent_by(self.maybe(Random::sender).as_ref()),
             1 => self.batched().sent_by(Some(&self.sender())),
             2 => self.labels_command(),
@@ -41,6 +49,49 @@ impl Random {
                 reason: format!("because {}", self.text()),
             }),
         }
+    }
+
+    fn reverse(&mut self) -> Reverse {
+        let lane = self.one_of(&[Lane::Enforced, Lane::Shadow]);
+        let (tenant, user) = (self.maybe(Random::name), self.maybe(Random::name));
+        let (route, model, region) =
+            (self.maybe(Random::name), self.maybe(Random::name), self.maybe(Random::name));
+        let leg = |random: &mut Random| {
+            let (limit, tenant) = (random.name(), Some(random.name()));
+            let key = LineageKey { limit, tenant, user: None, route: None, model: None, region: None, lane };
+            let lineage = LineageId::new(&key, &random.labels()).into();
+            RecordedLeg {
+                lineage,
+                unit: random.unit(),
+                epoch_start_ms: random.number(),
+                amount: random.number(),
+            }
+        };
+        let booking = Recorded {
+            id: self.id(),
+            who: Who { tenant, user, labels: self.labels(), route, model, region },
+            lane,
+            currency: self.flip().then(|| "USD".to_owned()),
+            generation: self.number(),
+            ended_at_ms: self.number(),
+            cost: self.amounts(),
+            legs: self.list(3, leg),
+            details_of_part: Details::NONE,
+            details_of_rest: details(v1::UsageDetails { status: 200, ..Default::default() }),
+            until_ms: self.number(),
+            is_reversed: self.flip(),
+            open_ends: OpenEnds { is_estimate: self.flip(), is_disputed: self.flip() },
+        };
+        let (id, reason) = (AdjustmentId(self.id().0), format!("because {}", self.text()));
+        Reverse { id, amounts: self.amounts(), actor: self.name(), reason, booking }
+    }
+
+    pub fn reversed_booking(&mut self) -> ReversedBooking {
+        let part = |random: &mut Random| {
+            let [asked, returned, left] = [(); 3].map(|()| random.amounts());
+            Part { id: AdjustmentId(random.id().0), asked, returned, left }
+        };
+        ReversedBooking { id: self.id(), until_ms: self.number(), parts: self.list(3, part) }
     }
 
     /// Never empty.

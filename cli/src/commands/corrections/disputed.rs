@@ -1,7 +1,5 @@
 //! `holdfast disputed`: usage that shared limits have not booked, and an operator's decision on it.
 
-use std::collections::BTreeSet;
-
 use holdfast_client::{CallError, Client, ErrorReason};
 use holdfast_ledger::dispute::{ResolveDispute, Verdict};
 use holdfast_ledger::ids::{ReservationId, TenantId};
@@ -216,29 +214,16 @@ fn show_voided(settings: &Settings, voided: &[v1::Dispute]) -> Outcome {
     })
 }
 
-/// The commands that end the subject's own debt and freeze. A name in which the disputes differ is left open.
+/// The command that takes back the rest of the usage.
 fn what_stays(voided: &[v1::Dispute]) -> Option<String> {
-    let first = voided.first()?;
-    let tenant = argument(&first.tenant);
-    let user = match (voided.iter().all(|other| other.user == first.user), &first.user) {
-        (true, Some(user)) => format!(" --user {}", argument(user)),
-        (true, None) => String::new(),
-        (false, _) => " --user USER".to_owned(),
+    let id = match voided {
+        [] => return None,
+        [only] if only.bookings == 1 => &only.id,
+        _ => "ID",
     };
-    let route = first.route.as_deref().filter(|_| voided.iter().all(|other| other.route == first.route));
-    let route = route.map_or_else(|| "ROUTE".to_owned(), argument);
-    let accounts = voided.iter().flat_map(|dispute| &dispute.amounts);
-    let shared: BTreeSet<&str> =
-        accounts.filter_map(|of| Some(of.subject.as_ref()?.limit.as_str())).collect();
-    let shared = Vec::from_iter(shared).join(", ");
     Some(format!(
-        "The subject's own debt and its freeze stay. These commands show the debt, end it, and lift the freeze:\n  \
-         holdfast quota {tenant}{user}\n  \
-         holdfast adjust LIMIT --tenant {tenant}{user} --correct AMOUNT --reason TEXT\n  \
-         holdfast route unfreeze {route} --tenant {tenant}{user} --reason TEXT\n\
-         The part of the usage that was not disputed stays spent on these shared limits: {shared}.\n\
-         `holdfast get ID` shows the usage and the disputed part. Take back the difference with the same `adjust` command,\n\
-         without --user. For a global limit, also leave out --tenant.\n\
-         For a limit or a freeze that is shown with a label, add it with --label. A group has no --tenant.\n"
+        "The subject's own debt and its freeze stay, and so does the usage that was not disputed.\n\
+         This command takes back a whole booking, and says how to lift the freeze:\n  \
+         holdfast usage reverse {id} --reason TEXT\n"
     ))
 }

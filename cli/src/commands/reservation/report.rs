@@ -7,7 +7,7 @@ use holdfast_ledger::ids::{
 };
 use holdfast_ledger::unit::Amounts;
 
-use crate::calls;
+use crate::calls::{self, named_actor};
 use crate::commands::labels::LabelArgs;
 use crate::commands::{money, reservation};
 use crate::failure::Outcome;
@@ -53,7 +53,7 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
     let amounts = money::typed(&client, &amounts).await?;
     let request =
         Request { tenant, user, route, model, region, amounts, minimum: Amounts::NONE, hold_ttl_ms: None };
-    let labelled = client.with_labels(labels.of_request(&client).await?);
+    let labelled = client.with_labels(labels.of_request(&client).await?).as_operator(&named_actor()?);
     let decided = labelled.report(&Report { id, request, key }).await.map_err(|error| {
         let is_unknown = matches!(error, CallError::Unknown(_));
         let failure = calls::failure(&format!("report {id}"), error);

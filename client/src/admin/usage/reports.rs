@@ -1,8 +1,9 @@
-//! Reports of usage that happened without a reservation.
+//! Reports of usage that happened without a reservation, and reversals of usage that did not happen.
 
 use holdfast_proto::convert::answers::Decided;
 use holdfast_proto::convert::labels::encode_labels;
 use holdfast_proto::ledger::command::{Report, Sender};
+use holdfast_proto::ledger::ids::ActorName;
 use holdfast_proto::v1::{self, methods};
 
 use crate::client::Client;
@@ -10,6 +11,24 @@ use crate::core::Kind;
 use crate::error::{CallError, Unknown};
 
 impl Client {
+    /// Returns a handle whose [reports](Client::report) are an operator's: from rules version 11 on, they neither freeze nor are
+    /// disputed. If the credential lacks the role of an operator, they are ordinary reports.
+    #[must_use]
+    pub fn as_operator(&self, actor: &ActorName) -> Client {
+        let mut client = self.clone();
+        client.sender = Some(Sender::Operator(actor.clone()));
+        client
+    }
+
+    /// Takes back a booking of the usage record, whole or in part. After an *unknown* outcome, repeat the call with the same request.
+    ///
+    /// # Errors
+    /// - *Invalid* with UNSUPPORTED before rules version 11, and if the leader lacks rows since the booking.
+    /// - *Rejected* with NOT_FOUND if there is no such booking, with ID_TOO_OLD if it is too old, and with CONFLICT if less of it is left.
+    pub async fn reverse(&self, request: v1::ReverseRequest) -> Result<v1::ReverseResponse, CallError> {
+        self.later_unary(Kind::Repeatable, request, methods::USAGE_RECORD_REVERSE).await
+    }
+
     /// Books usage that has happened already, on every limit that applies and whatever is left. The receipt is that of a
     /// settled reservation. Take the time of the id from [`Client::ledger_ms`].
     ///
@@ -22,6 +41,11 @@ impl Client {
     pub async fn report(&self, report: &Report) -> Result<Decided, CallError> {
         let request = v1::ReportRequest {
             by_gateway: self.sender == Some(Sender::Gateway),
+            operator: if let Some(Sender::Operator(name)) = &self.sender {
+                Some(name.to_string())
+            } else {
+                None
+            },
             labels: encode_labels(&self.labels.named),
             credential_labels: encode_labels(&self.labels.of_credential),
             details: v1::UsageDetails::of(&self.details),

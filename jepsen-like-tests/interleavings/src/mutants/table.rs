@@ -60,6 +60,7 @@ pub const MUTANTS: &[Mutant] = &[
     mutant("estimate-is-nothing", "in an estimated settlement, units without a report count as unused"),
     mutant("corrected-twice", "an estimate can be corrected more than once"),
     mutant("adjusted-twice", "a repeated adjustment is booked again"),
+    mutant("reversed-twice", "a second reversal takes back the whole booking again"),
     mutant("resolve-what-runs", "an operator can resolve an operation whose usage is not unknown"),
     mutant("freeze-by-word-only", "an operator's freeze is confirmed but not stored"),
     mutant("grants-outlive-their-epoch", "an operator's grant is repeated in every epoch"),

@@ -63,6 +63,7 @@ pub struct Balance {
     pub(super) stretch: u32,
     /// The first stretch of the current epoch.
     pub(super) epoch_first: u32,
+    pub(super) epoch_start_ms: u64,
     pub(super) epoch_end_ms: Option<u64>,
     at_ms: u64,
     /// Changes by time since the last check.
@@ -88,6 +89,7 @@ impl Balance {
             earlier_repaid: 0,
             stretch: 0,
             epoch_first: 0,
+            epoch_start_ms: 0,
             epoch_end_ms: None,
             at_ms,
             passed: Vec::new(),
@@ -228,6 +230,7 @@ impl Balance {
         }
         let carried = self.available().min(carry_over);
         self.begin_epoch(carried, every.end_after(end_ms));
+        self.epoch_start_ms = end_ms;
         // A boost that ends at the start of the epoch does not count for it.
         self.end_boosts(end_ms);
         if let Some(Rule::Period { limit, .. }) = self.given() {
@@ -241,7 +244,7 @@ impl Balance {
         if let Rule::Period { every, .. } | Rule::Unlimited { every: Some(every) } = rule
             && self.epoch_end_ms.is_some_and(|end_ms| end_ms <= until_ms)
         {
-            self.epoch_end_ms = every.end_after(until_ms);
+            (self.epoch_start_ms, self.epoch_end_ms) = (every.start_of(until_ms), every.end_after(until_ms));
             self.stretch += 1;
             self.epoch_first = self.stretch;
         }
@@ -273,6 +276,7 @@ impl Balance {
         self.level = 0;
         self.parts = 0;
         self.begin_epoch(0, every.and_then(|every| every.end_after(at_ms)));
+        self.epoch_start_ms = every.map_or(0, |every| every.start_of(at_ms));
         self.grant();
     }
 

@@ -172,6 +172,21 @@ impl Balance {
         true
     }
 
+    /// An operator takes back usage of the epoch with this start. After the epoch, it only repays debt. False: nothing changes.
+    pub(super) fn reverse(&mut self, epoch_start_ms: u64, amount: u64, now_ms: u64) -> bool {
+        let runs =
+            self.epoch_start_ms == epoch_start_ms && self.epoch_end_ms.is_none_or(|end_ms| now_ms < end_ms);
+        let is_running = runs && self.shape == Shape::Total;
+        let amount = i128::from(amount).min(if is_running { self.settled().max(0) } else { self.debt });
+        if is_running {
+            self.used -= amount;
+            self.credit(amount);
+        } else {
+            self.debt -= amount;
+        }
+        amount > 0
+    }
+
     /// An operator sets the usage of the current epoch. Returns the amount that was charged for it; `None`: the limit is not a total.
     pub fn set_used(&mut self, used: u64) -> Option<u64> {
         if self.rule.is_none() || self.shape != Shape::Total {

@@ -32,6 +32,7 @@ use holdfast_ledger::event::{Effect, Event};
 use holdfast_ledger::ids::{AdjustmentId, IdempotencyKey};
 use holdfast_ledger::labels::SentLabels;
 use holdfast_ledger::record::Lane;
+use holdfast_ledger::usage::reversal::Part;
 use holdfast_ledger::{Amounts, ReservationId, Unit};
 
 pub use balance::Balance;
@@ -87,6 +88,7 @@ struct Life {
     by_gateway: bool,
     unknown_since_ms: Option<u64>,
     settled_as_held: bool,
+    reversals: Vec<Part>,
 }
 
 impl Life {
@@ -122,6 +124,7 @@ impl Life {
             by_gateway: false,
             unknown_since_ms: None,
             settled_as_held: false,
+            reversals: Vec::new(),
         }
     }
 }
@@ -147,11 +150,13 @@ struct Leg {
     spent: u64,
     /// The part of the usage that is disputed or voided here.
     unbooked: u64,
+    /// The part of the usage that reversals have taken back here.
+    reversed: u64,
 }
 
 impl Leg {
     fn new(place: Place, unit: Unit, amount: u64, stretch: u32) -> Leg {
-        Leg { place, unit, amount, stretch, has_returned: false, spent: 0, unbooked: 0 }
+        Leg { place, unit, amount, stretch, has_returned: false, spent: 0, unbooked: 0, reversed: 0 }
     }
 }
 
@@ -310,6 +315,7 @@ impl Tally {
             Command::SetTenantLabels(set) => self.on_set_tenant_labels(set, answer),
             Command::Report(report) => self.on_report(report, false, answer, revision),
             Command::ResolveDispute(resolve) => self.on_resolve_dispute(resolve, answer),
+            Command::Reverse(reverse) => self.on_reverse(reverse, answer),
             // These commands do not change balances.
             Command::SetKey(_)
             | Command::SetWebhook(_)

@@ -27,6 +27,7 @@ pub(super) enum News {
     Unfrozen(Subject),
     Resolved(ReservationId),
     Adjusted(AdjustmentId),
+    Reversed(ReservationId, Amounts),
     Published(u64),
     /// The new generation, and the one that is in force again.
     RolledBack(u64, u64),
@@ -203,6 +204,9 @@ impl Tally {
             EventKind::Unfrozen { scope, labels, .. } => News::Unfrozen(Subject::of_freeze(scope, labels)?),
             EventKind::UnknownResolved { reservation, .. } => News::Resolved(*reservation),
             EventKind::Adjusted(receipt) => News::Adjusted(receipt.command.id),
+            EventKind::SubjectActed(acted) if acted.act.kind == "REVERSED" => {
+                News::Reversed(acted.reservation?, acted.amounts)
+            }
             EventKind::PlanPublished { generation, .. } => News::Published(*generation),
             EventKind::RolledBack { generation, restored, .. } => News::RolledBack(*generation, *restored),
             EventKind::TenantSet { generation, .. } => News::TenantSet(*generation),

@@ -2,6 +2,7 @@
 
 use holdfast_ledger::answer::{Answer, Refusal, State};
 use holdfast_ledger::command::{Correct, ResolveUnknown, Settle};
+use holdfast_ledger::usage::reversal::Obstacle;
 use holdfast_ledger::{Amounts, ReservationId, Unit};
 
 use super::news::News;
@@ -113,6 +114,18 @@ impl Tally {
         let Some(life) = self.life(id) else { return };
         let (state, before) = (life.state, life.actual);
         let known = match life.estimate {
+            Estimate::Open if !life.reversals.is_empty() => {
+                if refusal(answer) != Some(&Refusal::Reversal(Obstacle::Final(state))) {
+                    self.unexpected(
+                        Kind::DoubleSettle,
+                        "correct",
+                        id,
+                        answer,
+                        "a refusal, since it has a reversal",
+                    );
+                }
+                return;
+            }
             Estimate::Open => return self.correct_estimate(id, before, actual, answer),
             Estimate::Corrected(known) => known,
             Estimate::No => before,

@@ -199,6 +199,10 @@ impl World<'_> {
         let tally = &self.cluster.tally;
         let which = self.choices.index(tally.disputes().count() + usize::from(!tally.frozen().is_empty()));
         let dispute = tally.disputes().nth(which);
+        if let Some((id, _)) = dispute.filter(|_| self.choices.chance(25)) {
+            // Another operator may decide on it meanwhile.
+            return self.reverse(Some(id));
+        }
         let command = dispute.map(|(id, bookings)| {
             let verdict = match self.choices.below(8) {
                 0..4 => Verdict::Void,

@@ -10,6 +10,7 @@ use holdfast_ledger::event::Effect;
 use holdfast_ledger::rules::RULES_VERSION_MAX;
 use holdfast_ledger::{Book, Command, ReservationId};
 
+use super::reversals::BookingRows;
 use crate::facts::DAY_MS;
 use crate::found::{Found, Kind};
 use crate::subject::Named;
@@ -74,6 +75,8 @@ pub struct Cluster {
     pub tally: Tally,
     /// What archived accounts had spent, by unit, as the first member reported it.
     pub archived_spent: [u128; 4],
+    /// The rows of bookings, as the first member wrote them.
+    pub rows: BookingRows,
     pub found: Vec<Found>,
 }
 
@@ -128,6 +131,7 @@ impl Cluster {
             log: Vec::new(),
             tally,
             archived_spent: [0; 4],
+            rows: BookingRows::default(),
             found: Vec::new(),
         }
     }
@@ -199,6 +203,7 @@ impl Cluster {
                 let (stamp_ms, revision_before) = (entry.header.stamp_ms, committed.revision_before);
                 self.tally.follow(stamp_ms, revision_before, &entry.commands, &answers, &effects);
                 self.found.extend(self.tally.ask_for_neighbours(&member.book));
+                self.rows.take(&member.book);
                 add_archived(&mut self.archived_spent, &effects);
                 committed.first = Some((digest, answers.clone()));
                 answers

@@ -16,6 +16,7 @@ mod program;
 mod proxied;
 mod reconciling;
 mod requests;
+mod reversals;
 mod shards;
 mod trouble;
 mod turns;
@@ -220,6 +221,7 @@ struct World<'a> {
     rushes_left: u32,
     late_left: u32,
     operator_left: u32,
+    reversals_left: u32,
     has_cheats: bool,
     cheats_left: u32,
     floods_left: u32,
@@ -326,6 +328,7 @@ impl<'a> World<'a> {
             rushes_left,
             late_left: 3,
             operator_left: 3,
+            reversals_left: 2,
             has_cheats: cheats_left > 0,
             cheats_left,
             floods_left: u32::from(variant == Variant::Small),

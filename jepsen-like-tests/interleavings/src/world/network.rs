@@ -322,7 +322,7 @@ pub fn words(command: &Command) -> String {
             )
         }
         Command::Sent { by: Some(Sender::Gateway), command, .. } => format!("its own {}", words(command)),
-        Command::Sent { by: None, command, .. } => words(command),
+        Command::Sent { by: None | Some(Sender::Operator(_)), command, .. } => words(command),
         Command::Sent { by: Some(Sender::Caller(tenant)), command, .. } => {
             format!("{tenant}'s {}", words(command))
         }
@@ -331,6 +331,7 @@ pub fn words(command: &Command) -> String {
             format!("report {}{key} of {}", report.id, asked(&report.request))
         }
         Command::ResolveDispute(resolve) => format!("decide dispute {}: {:?}", resolve.id, resolve.verdict),
+        Command::Reverse(it) => format!("reverse {} as {}: {:?}", it.booking.id, it.id, it.amounts),
         Command::Start(start) => format!("start {} as {}", start.id, start.operation),
         Command::Settle(settle) => {
             let amounts: Vec<_> =

@@ -16,6 +16,7 @@ enum Mishap {
     Rush,
     Late,
     Operate,
+    Reverse,
     HeldUp,
     Correct,
     Leader,
@@ -77,6 +78,7 @@ impl World<'_> {
             (Mishap::Rush, self.rushes_left > 0),
             (Mishap::Late, self.late_left > 0 && !self.sent.is_empty()),
             (Mishap::Operate, trouble.publishes && self.operator_left > 0),
+            (Mishap::Reverse, self.reversals_left > 0 && self.cluster.tally.settled_ids().next().is_some()),
             (Mishap::HeldUp, !self.messages.is_empty()),
             (Mishap::Correct, self.cluster.tally.estimated().next().is_some()),
             (Mishap::Leader, trouble.leaders && several),
@@ -92,6 +94,10 @@ impl World<'_> {
             Mishap::Rush => self.rush(),
             Mishap::Late => self.repeat_late(),
             Mishap::Operate => self.operate(),
+            Mishap::Reverse => {
+                self.reversals_left -= 1;
+                self.reverse(None);
+            }
             Mishap::HeldUp => self.hold_up(),
             Mishap::Correct => self.correct(),
             Mishap::Leader => self.change_leader(),

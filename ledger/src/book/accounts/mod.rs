@@ -6,6 +6,7 @@ pub(crate) mod lineage;
 pub(super) mod names;
 pub(super) mod openings;
 mod replay;
+mod reversals;
 pub(super) mod statement_rows;
 pub(super) mod statements;
 pub(super) mod touch;

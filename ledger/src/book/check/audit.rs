@@ -36,6 +36,7 @@ use crate::query::{AuditReport, TenantVersion, ViolatedRule, Violation};
 use crate::record::{Account, ClosedAccount, Columns, Header, Lane, Lineage, Tombstone};
 use crate::shard::{GatewayRow, Shard, ShardKeyId, ShardKeyRow};
 use crate::usage::LastRun;
+use crate::usage::reversal::ReversedBooking;
 use crate::webhook::WebhookRow;
 
 /// Violations found so far.
@@ -105,6 +106,7 @@ impl Book {
             disputes: &self.disputes,
             shadows: &self.shadows,
             adjustments: &self.adjustments,
+            reversals: &self.reversals,
             webhooks: &self.webhooks,
             credentials: &self.credentials,
             gateways: &self.gateways,
@@ -207,6 +209,7 @@ impl BookSnapshot {
             disputes: &self.disputes,
             shadows: &self.shadows,
             adjustments: &self.adjustments,
+            reversals: &self.reversals,
             webhooks: &self.webhooks,
             credentials: &self.credentials,
             gateways: &self.gateways,
@@ -241,6 +244,7 @@ struct Everything<'a> {
     disputes: &'a SharedMap<ReservationId, Dispute>,
     shadows: &'a Shadows,
     adjustments: &'a SharedMap<AdjustmentId, AdjustmentRow>,
+    reversals: &'a SharedMap<ReservationId, ReversedBooking>,
     webhooks: &'a SharedMap<TenantId, WebhookRow>,
     credentials: &'a SharedMap<CredentialId, CredentialRow>,
     gateways: &'a SharedMap<GatewayName, GatewayRow>,
@@ -393,6 +397,7 @@ impl Everything<'_> {
         let small = small.chain(self.tenant_labels.values().map(TenantLabels::hash));
         let small = small.chain(self.amounts.values().flatten().map(Version::hash));
         let small = small.chain(self.disputes.values().map(Dispute::hash));
+        let small = small.chain(self.reversals.values().map(ReversedBooking::hash));
         let small = small.chain(self.gateways.values().map(GatewayRow::hash));
         let small = small.chain(self.shard_keys.values().map(ShardKeyRow::hash));
         let small = small.chain(self.retired.values().map(RetiredMember::hash));

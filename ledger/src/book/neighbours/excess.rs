@@ -38,6 +38,14 @@ fn own_amount(lineage: &Lineage) -> Option<u128> {
 }
 
 impl Book {
+    /// The route whose maximums apply to a booking. They guard against callers, so none applies to an operator's report.
+    #[inline]
+    fn route_that_bounds(&self, row: &BookReservation) -> Option<&Route> {
+        let is_operators =
+            row.extras.as_ref().is_some_and(|extras| extras.reported && extras.resolved_by.is_some());
+        self.route_of(row).filter(|_| !is_operators)
+    }
+
     /// The breach that booking `actual` would be. The lineages must be touched. `before`: the usage that a correction replaces.
     pub(crate) fn find_breach(
         &self,
@@ -45,7 +53,7 @@ impl Book {
         actual: &Amounts,
         before: Option<&Amounts>,
     ) -> Option<Breach> {
-        let route = self.route_of(row)?;
+        let route = self.route_that_bounds(row)?;
         let grew = |unit: Unit, amount: u64| {
             before.is_none_or(|before| before.get(unit).is_none_or(|before| amount > before))
         };
@@ -82,7 +90,7 @@ impl Book {
     }
 
     fn excess_of_overrun(&self, row: &BookReservation, actual: &Amounts, booked: &Amounts) -> Excess {
-        let Some(route) = self.route_of(row) else { return Excess::NONE };
+        let Some(route) = self.route_that_bounds(row) else { return Excess::NONE };
         let is_frozen = self.is_subject_frozen(row);
         // What a gateway has measured or an operator has stated is real, so its own tenant pays for it.
         let is_real =

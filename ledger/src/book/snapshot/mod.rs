@@ -29,6 +29,7 @@ use crate::query::TenantVersion;
 use crate::record::{CalendarRow, ClosedAccount, Header, Lineage, Record, Tombstone};
 use crate::shard::{GatewayRow, Shard, ShardKeyId, ShardKeyRow};
 use crate::usage::LastRun;
+use crate::usage::reversal::ReversedBooking;
 use crate::webhook::WebhookRow;
 
 /// A book frozen at a revision.
@@ -49,6 +50,7 @@ pub struct BookSnapshot {
     pub(super) disputes: SharedMap<ReservationId, Dispute>,
     pub(super) shadows: Arc<Shadows>,
     pub(super) adjustments: SharedMap<AdjustmentId, AdjustmentRow>,
+    pub(super) reversals: SharedMap<ReservationId, ReversedBooking>,
     pub(super) webhooks: SharedMap<TenantId, WebhookRow>,
     pub(super) credentials: SharedMap<CredentialId, CredentialRow>,
     pub(super) gateways: SharedMap<GatewayName, GatewayRow>,
@@ -82,6 +84,7 @@ impl Book {
             disputes: self.disputes.clone(),
             shadows: Arc::clone(&self.shadows),
             adjustments: self.adjustments.clone(),
+            reversals: self.reversals.clone(),
             webhooks: self.webhooks.clone(),
             credentials: self.credentials.clone(),
             gateways: self.gateways.clone(),
@@ -114,7 +117,7 @@ impl BookSnapshot {
         let small = small.plus(self.credentials.len()).plus(self.events.len()).plus(self.statements.len());
         let small = small.plus(self.gateways.len()).plus(self.shard_keys.len()).plus(self.shards.len());
         let small = small.plus(self.traffic.records()).plus(self.retired.len()).plus(self.last_runs.len());
-        let small = small.plus(self.tenant_labels.len()).plus(self.values.len());
+        let small = small.plus(self.tenant_labels.len()).plus(self.values.len()).plus(self.reversals.len());
         let versions: usize =
             self.tenants.values().map(Vec::len).chain(self.amounts.values().map(Vec::len)).exact_sum();
         let rows = self.lineages.len().plus(self.closed.len()).plus(self.tombstones.len());
@@ -161,6 +164,7 @@ impl BookSnapshot {
             .chain(self.disputes.values().map(|row| Record::Dispute(row.clone())))
             .chain(shadows)
             .chain(adjustments)
+            .chain(self.reversals.values().map(|row| Record::ReversedBooking(row.clone())))
             .chain(webhooks)
             .chain(credentials)
             .chain(gateways)

@@ -67,6 +67,10 @@ impl Restoring {
             Record::Dispute(row) => self.add_dispute(row),
             Record::Shadow(counts) => self.add_shadow(counts),
             Record::Adjustment(row) => self.add_adjustment(row),
+            Record::ReversedBooking(row) => {
+                self.book.put_reversed(row);
+                Ok(())
+            }
             Record::Webhook(row) => self.add_webhook(row),
             Record::Credential(row) => self.add_credential(row),
             Record::Gateway(row) => self.add_gateway(row),

@@ -170,6 +170,9 @@ pub fn compare_answer(answer: &Answer, verdict: &Verdict, model: &Model) -> Resu
         (Answer::Webhook { changed }, Verdict::Webhook { changed: c }) => changed == c,
         (Answer::Credential { changed }, Verdict::Credential { changed: c }) => changed == c,
         (Answer::Adjusted(receipt), Verdict::Adjusted(booked)) => booked_of(receipt) == **booked,
+        (Answer::Reversed(done), Verdict::Reversed(part, is_new)) => {
+            (done.part, done.is_new) == (**part, *is_new)
+        }
         (
             Answer::Ticked { .. } | Answer::Rules { .. } | Answer::TrafficReported | Answer::DisputeResolved,
             Verdict::Done,
@@ -206,6 +209,7 @@ fn same_refusal(refusal: &Refusal, verdict: &Verdict) -> bool {
         (Refusal::IdTooOld { floor_ms }, Verdict::IdTooOld(floor)) => floor_ms == floor,
         (Refusal::IdInFuture { latest_ms }, Verdict::IdInFuture(latest)) => latest_ms == latest,
         (Refusal::AdjustmentConflict, Verdict::AdjustmentConflict) => true,
+        (Refusal::Reversal(obstacle), Verdict::Obstacle(wanted)) => obstacle == wanted,
         (Refusal::EpochClosed { running_start_ms }, Verdict::EpochClosed(running)) => {
             running_start_ms == running
         }

@@ -18,6 +18,7 @@ use holdfast_ledger::ids::{
 use holdfast_ledger::plan::{Level, Override, Plan, TenantRecord};
 use holdfast_ledger::record::{FreezeScope, Lane, LineageKey};
 use holdfast_ledger::traffic::{AnsweredKey, AnsweredSums, RefusedKey, ReportTraffic};
+use holdfast_ledger::usage::reversal::Reverse;
 use holdfast_ledger::webhook::{Webhook, WebhookSecret, WebhookUrl};
 use holdfast_ledger::{Adjust, Adjustment, AdjustmentId, Amounts, ReservationId, SentLabels, Unit};
 use rand::{RngExt, SeedableRng};
@@ -28,6 +29,7 @@ pub use labelled::Marks;
 use crate::epochs::BEGIN_MS;
 use crate::naive::Model;
 use crate::plans::{self, RECORDS, Scale, VARIANTS, record};
+use crate::reverse::recorded;
 use crate::traffic::gateway;
 
 /// A whole script.
@@ -98,6 +100,12 @@ pub enum Act {
     Decide {
         id: Id,
         bookings: Option<u64>,
+    },
+    /// `act`: the number of the reversal's own id.
+    Reverse {
+        id: Id,
+        act: u8,
+        amounts: Amounts,
     },
     Publish {
         variant: u8,
@@ -273,10 +281,15 @@ impl Script {
         let first = Act::Publish { variant: 0, expected: None, force: false };
         writer.play(&script, &first);
         script.steps.push(Step { after_ms: 0, joins: false, restores: false, act: first });
+        let mut reversals = ChaCha8Rng::seed_from_u64(!seed);
         for _ in 0..writer.random.random_range(20..120) {
             let step = writer.step();
             writer.play(&script, &step.act);
             script.steps.push(step);
+            for step in writer.reversals(&mut reversals) {
+                writer.play(&script, &step.act);
+                script.steps.push(step);
+            }
         }
         script
     }
@@ -324,6 +337,13 @@ impl Script {
                 actor,
                 reason: "test".to_owned(),
             }),
+            Act::Reverse { id, act, amounts } => Command::Reverse(Box::new(Reverse {
+                id: AdjustmentId((*act).into()),
+                amounts: *amounts,
+                actor,
+                reason: "test".to_owned(),
+                booking: recorded::blank(id.ulid()),
+            })),
             Act::Unknown { id, operation: number } => {
                 Command::ReportUnknown(ReportUnknown { id: id.ulid(), operation: operation(number) })
             }
@@ -585,6 +605,28 @@ impl Writer {
             }
             _ => Act::Tick,
         }
+    }
+
+    /// Sometimes up to three reversals of one booking, whole or in part.
+    fn reversals(&self, random: &mut ChaCha8Rng) -> Vec<Step> {
+        let booked: Vec<&Id> =
+            self.ids.iter().filter(|id| self.model.booked.contains_key(&id.ulid())).collect();
+        if booked.is_empty() || !random.random_ratio(1, 16) {
+            return Vec::new();
+        }
+        let id = *booked[random.random_range(0..booked.len())];
+        let (used, count) = (self.model.booked[&id.ulid()].1, random.random_range(1..4));
+        let step = |_| {
+            let unit = [Unit::Tokens, Unit::Micros, Unit::Requests][random.random_range(0..3)];
+            let part = used
+                .get(unit)
+                .filter(|_| random.random_ratio(3, 4))
+                .map(|used| random.random_range(0..=used));
+            let amounts = part.map_or(Amounts::NONE, |part| Amounts::NONE.with(unit, part));
+            let act = Act::Reverse { id, act: random.random_range(0..4), amounts };
+            Step { after_ms: 0, joins: random.random_bool(0.5), restores: random.random_ratio(1, 4), act }
+        };
+        (0..count).map(step).collect()
     }
 
     /// Sometimes decides on the newest dispute. A corrected one may have two bookings, so it is always voided.

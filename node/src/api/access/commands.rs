@@ -71,6 +71,11 @@ impl Caller {
         Ok(hidden)
     }
 
+    /// The caller's name, if it has the role of an operator.
+    pub(in crate::api) fn as_operator(&self) -> Option<ActorName> {
+        self.role.includes(Role::Operator).then(|| self.name.clone())
+    }
+
     /// A tenant cannot put a gateway's name into the usage record.
     fn drop_gateway_name(&self, command: &mut Command) {
         let said = self.tenant().and_then(|_| v1::UsageDetails::decode(command.details()).ok());

@@ -11,7 +11,7 @@ use holdfast_proto::{Failure, FieldError, v1};
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::api::{Context, access, deadline, failures};
+use crate::api::{Context, access, deadline, failures, fields};
 
 pub(crate) struct LedgerService {
     pub(crate) cx: Arc<Context>,
@@ -42,7 +42,15 @@ impl LedgerService {
         request: Request<v1::ReportRequest>,
     ) -> Result<v1::CommandAnswer, Failure> {
         let at = deadline::of_call(request.metadata(), self.cx.bounds.deadline)?;
-        let by = sender(&request, request.get_ref().by_gateway.then_some(Sender::Gateway))?;
+        let operator = fields::optional_name("operator", request.get_ref().operator.as_deref())?;
+        let operator = operator.and_then(|said| match access::caller() {
+            Some(caller) => caller.as_operator(),
+            None => Some(said),
+        });
+        let by = sender(
+            &request,
+            request.get_ref().by_gateway.then_some(Sender::Gateway).or(operator.map(Sender::Operator)),
+        )?;
         let report = decode_report(request.get_ref())?;
         let (answer, revision) = self.cx.propose_sent(report, by, at).await?;
         encode_answer(&answer, revision, None)

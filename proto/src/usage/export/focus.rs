@@ -118,7 +118,7 @@ impl Focus {
         line.plain("Usage");
         line.plain(if corrects_earlier_month { "Correction" } else { "" });
         line.plain("Usage-Based");
-        line.text(format!("{} {}", usage::kind_name(kind), row.id).trim_end());
+        line.text(format!("{} {}", usage::kind_of_row(row), row.id).trim_end());
         let (quantity, unit) = match amount(row, v1::Unit::Tokens) {
             0 => (amount(row, v1::Unit::Requests), "Requests"),
             tokens => (tokens, "Tokens"),

@@ -103,7 +103,7 @@ fn cells(row: &v1::UsageRow) -> [String; 8] {
     [
         grouped(row.number),
         instant(row.at_ms / 1_000 * 1_000),
-        usage::kind_name(row.kind()).to_owned(),
+        usage::kind_of_row(row).to_owned(),
         who,
         name(&row.model),
         shown(tokens, signed(tokens)),

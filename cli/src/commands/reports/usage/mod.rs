@@ -4,6 +4,7 @@ mod compare;
 mod export;
 mod list;
 mod report;
+mod reverse;
 mod selection;
 mod verify;
 
@@ -23,6 +24,8 @@ pub enum Command {
     Export(export::Args),
     /// Set a provider's own statement beside the record, by day and model
     Compare(compare::Args),
+    /// Take back what a request or report has booked, on all its limits and in all reports
+    Reverse(reverse::Args),
     /// Check that every member has the same rows, and that they add up to the accounts
     Verify,
 }
@@ -34,6 +37,7 @@ pub async fn run(settings: &Settings, command: Command) -> Outcome {
         Command::Report(args) => report::run(settings, args).await,
         Command::Export(args) => export::run(settings, args).await,
         Command::Compare(args) => compare::run(settings, args).await,
+        Command::Reverse(args) => reverse::run(settings, args).await,
         Command::Verify => verify::run(settings).await,
     }
 }

@@ -14,7 +14,7 @@ use crate::tally::{Place, Tally};
 pub(in crate::tally) struct Dispute {
     bookings: u64,
     /// The amount on each leg of the reservation.
-    amounts: Vec<u64>,
+    pub(super) amounts: Vec<u64>,
 }
 
 impl Tally {
@@ -55,7 +55,7 @@ impl Tally {
         }
     }
 
-    fn owe_dispute(&mut self, id: ReservationId, step: DisputeStep, by_leg: &[u64]) {
+    pub(super) fn owe_dispute(&mut self, id: ReservationId, step: DisputeStep, by_leg: &[u64]) {
         let mut largest = Amounts::NONE;
         for (leg, amount) in self.life(id).into_iter().flat_map(|life| &life.legs).zip(by_leg) {
             largest.set(leg.unit, largest.get(leg.unit).max(Some(*amount).filter(|amount| *amount > 0)));

@@ -4,6 +4,7 @@ mod breaches;
 mod ceilings;
 mod disputes;
 mod reports;
+mod reversals;
 
 use holdfast_ledger::answer::{Answer, Reason, Refusal};
 use holdfast_ledger::command::{Command, Reserve, Sender};
@@ -38,6 +39,14 @@ pub struct Protections {
     pub confirmed: u64,
     /// Disputes that operators voided.
     pub voided: u64,
+    /// Reversals that were booked.
+    pub reversals: u64,
+    /// Reversals that came again.
+    pub reversals_repeated: u64,
+    /// Reversals that voided a dispute.
+    pub reversed_in_dispute: u64,
+    /// Reversals of more than was left.
+    pub reversed_too_much: u64,
     /// Commands that were refused at a ceiling, or at their tenant's share of it.
     pub at_ceiling: u64,
     /// Reservations with unknown usage whose slots returned.
@@ -57,6 +66,10 @@ impl Protections {
         self.disputed += other.disputed;
         self.confirmed += other.confirmed;
         self.voided += other.voided;
+        self.reversals += other.reversals;
+        self.reversals_repeated += other.reversals_repeated;
+        self.reversed_in_dispute += other.reversed_in_dispute;
+        self.reversed_too_much += other.reversed_too_much;
         self.at_ceiling += other.at_ceiling;
         self.slots_returned += other.slots_returned;
         self.settled_as_held += other.settled_as_held;

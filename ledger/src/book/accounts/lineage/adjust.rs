@@ -127,8 +127,7 @@ impl Lineage {
                 format!("is more than what was used in this epoch, which is {used}"),
             ));
         }
-        self.current.columns.corrected.increase(amount);
-        self.credit(amount, Source::Refund, sink);
+        self.refund(amount, sink);
         Ok(())
     }
 

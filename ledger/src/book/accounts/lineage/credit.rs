@@ -42,6 +42,20 @@ impl Lineage {
         }
     }
 
+    /// Lowers the usage of the running epoch, and credits the amount.
+    pub(crate) fn refund(&mut self, amount: u128, sink: &mut Sink) {
+        self.current.columns.corrected.increase(amount);
+        self.credit(amount, Source::Refund, sink);
+    }
+
+    /// Credits usage of an epoch that has ended. Its account may be archived, and its statement is final. So the amount only repays
+    /// debt, as in [`Lineage::credit_closed`], and that counts in the sum of the archived accounts.
+    pub(crate) fn refund_after_epoch(&mut self, amount: u128, sink: &mut Sink) {
+        let repaid = amount.min(self.debt);
+        self.archived_debt.decrease(repaid as i128);
+        self.lower_debt(repaid, sink);
+    }
+
     /// Repays debt on the current account. Returns what is left of the amount.
     fn repay_here(&mut self, amount: u128, sink: &mut Sink) -> u128 {
         if self.debt == 0 {

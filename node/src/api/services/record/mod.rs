@@ -4,6 +4,7 @@ pub(crate) mod history;
 mod list;
 mod long;
 mod reading;
+mod reverse;
 pub(super) mod statements;
 pub(super) mod traffic;
 
@@ -111,6 +112,13 @@ impl v1::usage_record_server::UsageRecord for RecordService {
             }
         };
         self.cx.answer(added.await)
+    }
+
+    async fn reverse(
+        &self,
+        request: Request<v1::ReverseRequest>,
+    ) -> Result<Response<v1::ReverseResponse>, Status> {
+        self.cx.answer(reverse::propose(&self.cx, request).await)
     }
 }
 

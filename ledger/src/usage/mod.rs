@@ -1,6 +1,8 @@
 //! The rows of the usage record. The book numbers them and hands them to its host after each entry; it keeps none of them.
 //! docs/concepts/usage-record.md has the rules.
 
+pub mod reversal;
+
 use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
@@ -196,6 +198,8 @@ pub enum BookingKind {
     Confirmation(ActorName),
     /// This operator has charged or corrected this limit.
     Adjustment(ActorName, LimitId),
+    /// An operator has taken back a booking, or a part of it.
+    Reversal(Box<reversal::Reverse>),
     /// A request that ran without the ledger.
     Run {
         /// The shard that has admitted it; `None`: an `open` route let it pass.

@@ -1,0 +1,111 @@
+//! Predicts reversals, from the tally's own legs. The command tells only which legs are on totals, and their epochs.
+
+use holdfast_ledger::answer::{Answer, Refusal};
+use holdfast_ledger::dispute::DisputeStep;
+use holdfast_ledger::plan::Level;
+use holdfast_ledger::usage::reversal::{Obstacle, OpenEnds, Part, Reverse};
+use holdfast_ledger::{Amounts, ReservationId, Unit};
+
+use crate::found::Kind;
+use crate::tally::news::News;
+use crate::tally::{Estimate, Leg, Tally, is_settled};
+
+impl Tally {
+    /// All reservations and reports that were settled, also those that the ledger has forgotten.
+    pub fn settled_ids(&self) -> impl Iterator<Item = ReservationId> {
+        self.known.keys().copied().filter(|id| self.state(*id).is_some_and(is_settled))
+    }
+
+    pub(in crate::tally) fn on_reverse(&mut self, reverse: &Reverse, answer: &Answer) {
+        let expected = self.judge_reversal(reverse);
+        if let Ok((part, true)) = expected {
+            self.book_reversal(reverse, part);
+        }
+        let is_right = match answer {
+            Answer::Reversed(done) => expected == Ok((done.part, done.is_new)),
+            Answer::Refused(refusal) => expected.as_ref() == Err(refusal),
+            _ => false,
+        };
+        if !is_right {
+            self.unexpected(
+                Kind::DoubleSettle,
+                "reverse",
+                reverse.booking.id,
+                answer,
+                &format!("{expected:?}"),
+            );
+        }
+    }
+
+    /// What a reversal takes back, and whether it is new.
+    fn judge_reversal(
+        &mut self,
+        Reverse { id, amounts, booking, .. }: &Reverse,
+    ) -> Result<(Part, bool), Refusal> {
+        let (life, used) =
+            self.life(booking.id).cloned().zip(self.spent(booking.id)).ok_or(Refusal::NotFound)?;
+        if let Some(part) = life.reversals.iter().find(|part| part.id == *id) {
+            self.protections.reversals_repeated += 1;
+            return if part.asked == *amounts {
+                Ok((*part, false))
+            } else {
+                Err(Refusal::AdjustmentConflict)
+            };
+        }
+        let is_estimate = life.estimate == Estimate::Open && self.remembered(booking.id).is_some();
+        let open_ends = OpenEnds { is_estimate, is_disputed: self.disputes.contains_key(&booking.id) };
+        if self.clock_ms >= booking.until_ms {
+            return Err(Refusal::Reversal(Obstacle::TooOld));
+        }
+        if life.reversals.is_empty() && open_ends != booking.open_ends {
+            return Err(Refusal::Reversal(Obstacle::Changed));
+        }
+        let (mut before, mut left) = (Amounts::NONE, Amounts::NONE);
+        let mut fits = true;
+        for unit in Unit::ALL {
+            let is_tenants =
+                |leg: &&Leg| leg.unit == unit && self.lineages.at(leg.place).level() == Level::Tenant;
+            let cost =
+                used.get(unit).unwrap_or(0) - life.legs.iter().find(is_tenants).map_or(0, |leg| leg.unbooked);
+            let rest = cost - life.reversals.iter().filter_map(|part| part.returned.get(unit)).sum::<u64>();
+            let asked = if amounts.is_empty() { rest } else { amounts.get(unit).unwrap_or(0) };
+            fits &= asked <= rest;
+            before.set(unit, Some(rest).filter(|rest| *rest > 0));
+            left.set(unit, rest.checked_sub(asked).filter(|left| *left > 0));
+        }
+        if !fits || (before.is_empty() && (booking.legs.is_empty() || !life.reversals.is_empty())) {
+            self.protections.reversed_too_much += 1;
+            return Err(Refusal::Reversal(Obstacle::Left(before)));
+        }
+        Ok((
+            Part {
+                id: *id,
+                asked: *amounts,
+                returned: if amounts.is_empty() { before } else { *amounts },
+                left,
+            },
+            true,
+        ))
+    }
+
+    fn book_reversal(&mut self, Reverse { booking, .. }: &Reverse, part: Part) {
+        let (id, clock_ms, used) = (booking.id, self.clock_ms, self.spent(booking.id).unwrap_or_default());
+        self.protections.reversals += 1;
+        self.owe(News::Reversed(id, part.returned));
+        if let Some(dispute) = self.disputes.remove(&id) {
+            self.protections.reversed_in_dispute += 1;
+            self.owe_dispute(id, DisputeStep::Voided, &dispute.amounts);
+        }
+        let Some(life) = self.known.get_mut(&id).and_then(|known| known.life.as_mut()) else { return };
+        life.reversals.push(part);
+        for leg in &mut life.legs {
+            let told = booking.legs.iter().find(|told| self.lineages.find(&*told.lineage) == Some(leg.place));
+            let has = used.get(leg.unit).unwrap_or(0) - leg.unbooked - leg.reversed;
+            let back = has.saturating_sub(part.left.get(leg.unit).unwrap_or(0));
+            leg.reversed += back;
+            if let Some(told) = told {
+                self.lineages.reverse(leg.place, told.epoch_start_ms, back, clock_ms);
+            }
+        }
+    }
+}

@@ -1,0 +1,148 @@
+//! Reverse: an operator takes back a booking, whole or in part.
+
+use crate::answer::{Answer, Refusal};
+use crate::apply::invalid;
+use crate::book::{Book, amount};
+use crate::dispute::{ResolveDispute, Verdict};
+use crate::event::{EventKind, SubjectAct};
+use crate::exact::Exact;
+use crate::limits::REVERSALS_IN_PART_MAX;
+use crate::record::{Leg, LimitKind};
+use crate::unit::{Amounts, saturate};
+use crate::usage::reversal::{Obstacle, Part, RecordedLeg, Reverse, Reversed, ReversedBooking};
+use crate::usage::{Booking, BookingKind, Change, Content, Who};
+
+impl Book {
+    pub(super) fn apply_reverse(&mut self, reverse: &Reverse) -> Result<Answer, Refusal> {
+        let Reverse { id, amounts, actor, reason, booking } = reverse;
+        let mut parts = self.reversals.get(&booking.id).map_or_else(Vec::new, |known| known.parts.clone());
+        for leg in &booking.legs {
+            self.slot_of_recorded(leg).map_or(Ok(()), |slot| self.touch(slot))?;
+        }
+        if let Some(known) = parts.iter().find(|known| known.id == *id) {
+            return match known.asked == *amounts {
+                true => Ok(self.reversed(reverse, *known, false)),
+                false => Err(Refusal::AdjustmentConflict),
+            };
+        }
+        let part = self.next_part(reverse, &parts)?;
+        if parts.is_empty() {
+            self.make_room_for_reversal()?;
+        }
+        if self.disputes.get(&booking.id).is_some_and(|dispute| !dispute.is_sum) {
+            let (actor, reason) = (actor.clone(), reason.clone());
+            self.apply_resolve_dispute(&ResolveDispute {
+                id: booking.id,
+                verdict: Verdict::Void,
+                actor,
+                reason,
+            })?;
+        }
+        let mut changed = Vec::new();
+        for leg in &booking.legs {
+            // No account keeps more than is left of the cost. So the first reversal also takes back what was disputed.
+            let kept = |part: &Part| leg.amount.min(part.left.get(leg.unit).unwrap_or(0));
+            changed.extend(self.reverse_leg(leg, parts.last().map_or(leg.amount, kept).minus(kept(&part))));
+        }
+        self.add_reversal(reverse, &part, &changed);
+        parts.push(part);
+        self.put_reversed(ReversedBooking { id: booking.id, until_ms: booking.until_ms, parts });
+        Ok(self.reversed(reverse, part, true))
+    }
+
+    /// What a new reversal takes back, after the booking's `earlier` ones.
+    fn next_part(&self, reverse: &Reverse, earlier: &[Part]) -> Result<Part, Refusal> {
+        let Reverse { id, amounts, booking, .. } = reverse;
+        if let Some((unit, _)) = amounts.iter().find(|(_, amount)| *amount == 0) {
+            return Err(invalid("amounts", format!("{unit} must be at least 1")));
+        }
+        let before = earlier.last().map_or(booking.cost, |last| last.left);
+        let returned = if amounts.is_empty() { before } else { *amounts };
+        let has_nothing = before.is_empty() && (!earlier.is_empty() || booking.legs.is_empty());
+        let left = Change::of(|unit| amount(&before, unit).minus(amount(&returned, unit))).used;
+        let obstacle = match earlier.is_empty() {
+            _ if self.header.clock_ms >= booking.until_ms => Obstacle::TooOld,
+            // A leader with a shorter window has let the book forget them.
+            true if booking.is_reversed => Obstacle::TooOld,
+            true if self.open_ends(booking.id) != booking.open_ends => Obstacle::Changed,
+            _ if has_nothing || returned.iter().any(|(unit, asked)| Some(asked) > before.get(unit)) => {
+                Obstacle::Left(before)
+            }
+            _ if earlier.len() >= REVERSALS_IN_PART_MAX && !left.is_empty() => Obstacle::TooManyParts,
+            _ => return Ok(Part { id: *id, asked: *amounts, returned, left }),
+        };
+        Err(Refusal::Reversal(obstacle))
+    }
+
+    /// The slot of a leg's lineage. `None`: the book has dropped it, so it has neither usage nor debt.
+    fn slot_of_recorded(&self, leg: &RecordedLeg) -> Option<u32> {
+        let slot = self.derived.find_lineage(&self.lineages, leg.lineage.as_ref().into());
+        slot.filter(|slot| self.lineages.get(*slot).unit == leg.unit)
+    }
+
+    fn is_in_epoch(&self, slot: u32, leg: &RecordedLeg) -> bool {
+        let lineage = self.lineages.get(slot);
+        // The epoch of a withdrawn limit ends without a next one.
+        let runs = lineage.epoch_end_ms.is_none_or(|end_ms| end_ms > self.header.clock_ms);
+        runs && lineage.kind == LimitKind::Total
+            && lineage.current.epoch_start_ms.unwrap_or(0) == leg.epoch_start_ms
+    }
+
+    /// Credits an amount of a leg whose lineage was touched. Returns the account whose usage it has lowered, and by how much.
+    fn reverse_leg(&mut self, leg: &RecordedLeg, amount: u64) -> Option<Leg> {
+        let slot = self.slot_of_recorded(leg)?;
+        self.note_lineage(slot);
+        let (is_in_epoch, held_before) =
+            (self.is_in_epoch(slot, leg), self.held_before(slot, self.lineages.get(slot)));
+        let (lineage, sink) = (self.lineages.get_mut(slot), &mut self.derived.sink);
+        let changed = if is_in_epoch {
+            // An operator may have corrected the same usage.
+            let amount =
+                amount.min(saturate(u128::try_from(lineage.settled_usage(held_before)).unwrap_or(0)));
+            lineage.refund(amount.into(), sink);
+            Some(Leg { lineage: slot, account: lineage.current.number, amount })
+        } else {
+            lineage.refund_after_epoch(amount.into(), sink);
+            None
+        };
+        self.put_away(slot);
+        self.schedule_drop(slot);
+        changed
+    }
+
+    /// Writes the row and the event. The row has the labels of the booking, also if its tenant has others by now.
+    fn add_reversal(&mut self, reverse: &Reverse, part: &Part, changed: &[Leg]) {
+        let Reverse { actor, reason, booking, .. } = reverse;
+        changed.iter().for_each(|leg| self.add_leg(leg, 0.minus(i128::from(leg.amount)), (0, 0)));
+        let (kind, who) = (BookingKind::Reversal(Box::new(reverse.clone())), booking.who.clone());
+        let row = Booking { kind, id: Some(booking.id), who, gateway: None, generation: booking.generation };
+        let details = if part.left.is_empty() { &booking.details_of_rest } else { &booking.details_of_part };
+        let change = Change { used: Amounts::NONE, returned: part.returned };
+        self.add_row(Content::Booking(Box::new(row)), change, details.clone());
+        let Who { tenant, user, labels, .. } = booking.who.clone();
+        let act = SubjectAct::new("REVERSED", actor, format!("usage of {} was taken back", booking.id));
+        let (reason, reservation, amounts) = (reason.clone(), Some(booking.id), part.returned);
+        self.push_event(EventKind::SubjectActed(Box::new(SubjectAct {
+            reason,
+            tenant,
+            user,
+            labels,
+            reservation,
+            amounts,
+            ..act
+        })));
+    }
+
+    fn reversed(&self, reverse: &Reverse, part: Part, is_new: bool) -> Answer {
+        let ended = reverse.booking.legs.iter().filter_map(|leg| {
+            let repaid = match self.slot_of_recorded(leg) {
+                Some(slot) if self.is_in_epoch(slot, leg) => return None,
+                Some(slot) => saturate(self.lineages.get(slot).earlier_repaid),
+                None => 0,
+            };
+            let taken_back = leg.amount.saturating_sub(part.left.get(leg.unit).unwrap_or(0));
+            (taken_back > 0).then(|| RecordedLeg { amount: repaid.min(taken_back), ..leg.clone() })
+        });
+        Answer::Reversed(Box::new(Reversed { part, is_new, ended: ended.collect() }))
+    }
+}

@@ -1,0 +1,153 @@
+//! Reversals: the leader reads a booking's rows, proposes the command, and says what it leaves as it is.
+
+use std::sync::Arc;
+
+use holdfast_ledger::usage::reversal::{Obstacle, Recorded, RecordedLeg, Reversed};
+use holdfast_ledger::{Answer, Book, Command, Refusal, ReservationId, Unit};
+use holdfast_proto::convert::labels::{encode_labels, subject_flags};
+use holdfast_proto::json::words::{argument, grouped_wide, with_currency};
+use holdfast_proto::usage::{Selector, is, read_row, reversal_of};
+use holdfast_proto::{ErrorReason, Failure, v1};
+use tonic::Request;
+
+use crate::api::{Context, deadline, failures, fields};
+use crate::usage::{Needle, Reader, Scan};
+
+/// Between the read and the command, a booking can be corrected once, and its dispute can be opened and decided.
+const ATTEMPTS_MAX: usize = 4;
+
+/// How far the time in an id may be ahead of its first row, ms. For a run, it is from the clock of a gateway or a caller.
+const ID_AHEAD_MS: u64 = 24 * 3_600_000;
+
+pub(super) async fn propose(
+    cx: &Arc<Context>,
+    request: Request<v1::ReverseRequest>,
+) -> Result<v1::ReverseResponse, Failure> {
+    let at = deadline::of_call(request.metadata(), cx.bounds.deadline)?;
+    let id: ReservationId = fields::name("booking", &request.get_ref().booking)?;
+    cx.point(false, at).await?;
+    cx.check_recording()?;
+    let mut attempts = 1;
+    loop {
+        let (open_ends, last_row) = cx.replica().read(|book| (book.open_ends(id), book.last_row()));
+        let rows = cx.read_record(None, move |_, reader| rows_of(reader, id, last_row)).await?;
+        let reverse = reversal_of(request.get_ref(), &rows, cx.reversal_window_ms, open_ends)?.ok_or_else(|| {
+            let message = "the usage record has no booked request or report with this id; `holdfast usage list` shows the ids. \
+                           A request gets its row when it ends. To undo an adjustment, book the opposite one";
+            Failure::new(ErrorReason::NotFound, message)
+        })?;
+        let booking = reverse.booking.clone();
+        match cx.propose_one(Command::Reverse(Box::new(reverse)), at).await? {
+            (Answer::Reversed(done), revision) => {
+                return Ok(v1::ReverseResponse {
+                    revision,
+                    stays: cx.replica().read(|book| what_stays(book, &booking, &rows, &done)),
+                    tenant: booking.who.tenant.map(|name| name.to_string()).unwrap_or_default(),
+                    user: booking.who.user.map(|name| name.to_string()),
+                    currency: booking.currency,
+                    returned: Some(done.part.returned.into()),
+                    left: Some(done.part.left.into()),
+                    changed: done.is_new,
+                });
+            }
+            (Answer::Refused(Refusal::Reversal(Obstacle::Changed)), _) if attempts < ATTEMPTS_MAX => {
+                attempts += 1
+            }
+            (Answer::Refused(refusal), revision) => return Err(Failure::from(&refusal).at_revision(revision)),
+            _ => return Err(failures::lost_answer()),
+        }
+    }
+}
+
+/// The whole rows with an id, up to a number. Missing rows are an error, since one of them may belong to the booking.
+fn rows_of(reader: &mut Reader<'_>, id: ReservationId, last_row: u64) -> Result<Vec<v1::UsageRow>, Failure> {
+    let (text, mut rows) = (id.to_string(), Vec::new());
+    let first = reader.search_time(id.time_ms().saturating_sub(ID_AHEAD_MS))?;
+    let mut scan = Scan::of(first..last_row + 1, Needle::of(&Selector::new(&[is("id", [&text])])?));
+    while reader.step(&mut scan, |number, stored| {
+        if read_row(stored, number, false)?.id == text {
+            rows.push(read_row(stored, number, true)?);
+        }
+        Ok(true)
+    })? {}
+    Ok(rows)
+}
+
+fn what_stays(
+    book: &Book,
+    booking: &Recorded,
+    rows: &[v1::UsageRow],
+    done: &Reversed,
+) -> Vec<v1::ReversalNote> {
+    let mut notes = Vec::new();
+    let mut note = |kind: &str, text: String, command: Option<String>| {
+        notes.push(v1::ReversalNote {
+            kind: kind.into(),
+            text,
+            command: command.map(|words| format!("holdfast {words}")),
+        });
+    };
+    let Some(tenant) = &booking.who.tenant else { return Vec::new() };
+    for freeze in book.freezes().filter(|freeze| freeze.scope.tenant == *tenant) {
+        let v1::FreezeScope { tenant, user, route, model, region, .. } = (&freeze.scope).into();
+        let is_of_user = freeze.scope.user.is_none() || freeze.scope.user == booking.who.user;
+        if is_of_user && Some(&freeze.scope.route) == booking.who.route.as_ref() {
+            let labels = encode_labels(&freeze.labels);
+            let flags = subject_flags(&v1::LimitSubject {
+                tenant: Some(tenant),
+                user,
+                model,
+                region,
+                labels,
+                ..Default::default()
+            });
+            let command = format!("route unfreeze {}{flags} --reason reversed", argument(&route));
+            note("freeze", format!("The route {route} stays frozen."), Some(command));
+        }
+    }
+    let legs = rows.iter().find_map(|row| row.receipt.as_ref()).into_iter().flat_map(|receipt| &receipt.legs);
+    for leg in legs.filter(|leg| leg.epoch_start_ms.is_none() && leg.unit() != v1::Unit::Slots) {
+        let text = format!(
+            "The bucket {} gets nothing back. It refills by itself; a grant ends its debt at once.",
+            leg.limit
+        );
+        note("bucket", text, None);
+    }
+    let has_sum = || book.disputes_after(None).any(|dispute| dispute.is_sum && dispute.tenant == *tenant);
+    if rows.iter().any(|row| row.disputed.is_some()) && has_sum() {
+        let text =
+            "The tenant has a sum of disputes, which may have the disputed part of this booking. It stays.";
+        note(
+            "summed_dispute",
+            text.into(),
+            Some(format!("disputed list --tenant {}", argument(tenant.as_str()))),
+        );
+    }
+    for RecordedLeg { lineage, unit, amount, .. } in &done.ended {
+        let limit = &lineage.limit;
+        note(
+            "ended_epoch",
+            format!("The booking's epoch of {limit} has ended, so the reversal only repays debt there."),
+            None,
+        );
+        let shown = match (unit, &booking.currency) {
+            (Unit::Micros, Some(currency)) => with_currency(*amount, currency),
+            _ => format!("{} {unit}", grouped_wide((*amount).into())),
+        };
+        if *amount > 0 {
+            let command = format!(
+                "adjust {limit}{} --grant {amount} --reason reversed",
+                subject_flags(&lineage.as_ref().into())
+            );
+            note(
+                "repaid_debt",
+                format!("The running epoch of {limit} has repaid {shown} of earlier debt. That stays used."),
+                Some(command),
+            );
+        }
+    }
+    if rows.iter().any(|row| row.kind() == v1::UsageKind::ShardRun) {
+        note("shard", "The request ran on an emergency shard, whose usage stays on the limits.".into(), None);
+    }
+    notes
+}

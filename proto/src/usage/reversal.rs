@@ -1,0 +1,243 @@
+//! Reversals: a booking as the sum of its rows, and the stored forms of the command and of the book's row.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use holdfast_ledger::labels::LineageId;
+use holdfast_ledger::record::Lane;
+use holdfast_ledger::usage::Who;
+use holdfast_ledger::usage::reversal::{OpenEnds, Part, Recorded, RecordedLeg, Reverse, ReversedBooking};
+use holdfast_ledger::{Amounts, Details, Receipt, Unit};
+
+use super::export::amount;
+use super::{BOOKINGS, decode_details, details};
+use crate::convert::amounts::{amounts_or_none, none_if_empty};
+use crate::convert::labels::{decode_labels, encode_labels};
+use crate::convert::operators::checked_reason;
+use crate::convert::traffic::{name_if_any, text_of};
+use crate::field::{FieldError, InField, name, required};
+use crate::table::{convert, nested};
+use crate::v1::{self, UsageKind, UsageRow};
+use crate::words::{Word, word};
+
+/// The text of a reversal in the column `kind`.
+pub const REVERSAL: &str = "reversal";
+
+/// Whether a row is an operator's reversal. Its kind is that of a correction, so that programs of earlier releases count it.
+pub fn is_reversal(row: &UsageRow) -> bool {
+    row.kind() == UsageKind::Correction && !row.reason.is_empty()
+}
+
+/// The command for a request. `rows`: the whole rows with the booking's id, oldest first. `None`: they are no booking of a request.
+/// The booking can be taken back for `window_ms` after its first row.
+pub fn reversal_of(
+    request: &v1::ReverseRequest,
+    rows: &[UsageRow],
+    window_ms: u64,
+    open_ends: OpenEnds,
+) -> Result<Option<Reverse>, FieldError> {
+    let is_of_request = |row: &&UsageRow| {
+        BOOKINGS.contains(&row.kind()) && !matches!(row.kind(), UsageKind::Adjustment | UsageKind::Shard)
+    };
+    // Retention may have removed the first row.
+    let is_first = |row: &&UsageRow| !matches!(row.kind(), UsageKind::Correction | UsageKind::Confirmation);
+    let Some(first) = rows.iter().find(is_of_request).filter(is_first) else { return Ok(None) };
+    // The ledger has not checked the id of a run, so another tenant may have used it.
+    let own = rows.iter().filter(is_of_request).filter(|row| row.tenant == first.tenant);
+    let (reversals, own): (Vec<_>, Vec<_>) = own.partition(|row| is_reversal(row));
+    let (details_of_part, details_of_rest) = details_of(&own);
+    let booking = Recorded {
+        details_of_part,
+        details_of_rest,
+        until_ms: first.at_ms.saturating_add(window_ms),
+        is_reversed: !reversals.is_empty(),
+        open_ends,
+        ..decode_booking(&sum_of(first, &own)?)?
+    };
+    decode_request(request, booking).map(Some)
+}
+
+/// The first row, with the amounts and the legs of all rows.
+fn sum_of(first: &UsageRow, rows: &[&UsageRow]) -> Result<v1::LogBooking, FieldError> {
+    // The confirmation of a sum of disputes also has the usage of other bookings.
+    let is_confirmed = rows.iter().any(|row| row.kind() == UsageKind::Confirmation);
+    let receipt = rows.iter().rev().find_map(|row| row.receipt.clone()).filter(|_| is_confirmed);
+    let whole =
+        receipt.map(Receipt::try_from).transpose()?.and_then(|receipt| receipt.used()).unwrap_or_default();
+    let own_part = |unit, sum: i128| {
+        u64::try_from(sum.max(0)).unwrap_or(u64::MAX).min(whole.get(unit).unwrap_or(u64::MAX))
+    };
+    let mut cost = Amounts::NONE;
+    for unit in Unit::ALL {
+        let sum: i128 =
+            rows.iter().map(|row| amount(row, v1::Unit::try_from(unit.number()).unwrap_or_default())).sum();
+        cost.set(unit, Some(own_part(unit, sum)).filter(|sum| *sum > 0));
+    }
+    let mut legs: Vec<v1::UsageLeg> = Vec::new();
+    let all = || rows.iter().flat_map(|row| &row.legs);
+    for leg in all() {
+        let same = all().filter(|other| other.subject == leg.subject);
+        let used = own_part(
+            word("unit", leg.unit)?,
+            same.map(|of| i128::from(of.used) - i128::from(of.returned)).sum(),
+        );
+        if used > 0 && legs.iter().all(|known| known.subject != leg.subject) {
+            legs.push(v1::UsageLeg { used, ..leg.clone() });
+        }
+    }
+    let UsageRow {
+        id,
+        tenant,
+        user,
+        labels,
+        route,
+        model,
+        region,
+        currency,
+        shadow,
+        generation,
+        ended_at_ms,
+        ..
+    } = first.clone();
+    let used = none_if_empty(cost);
+    Ok(v1::LogBooking {
+        id,
+        tenant,
+        user,
+        labels,
+        route,
+        model,
+        region,
+        currency,
+        shadow,
+        generation,
+        ended_at_ms,
+        used,
+        legs,
+    })
+}
+
+/// A reversal has the names that reports group by. The one that leaves nothing also takes back the tokens by class.
+fn details_of(rows: &[&UsageRow]) -> (Details, Details) {
+    let row = rows.iter().rev().find(|row| row.details.is_some());
+    let v1::UsageDetails { gateway, model, upstream, status, tokens, provider_id, trace_id, .. } =
+        row.and_then(|row| row.details.clone()).unwrap_or_default();
+    let gateway =
+        rows.iter().map(|row| &row.gateway).find(|name| !name.is_empty()).cloned().unwrap_or(gateway);
+    let names =
+        v1::UsageDetails { gateway, model, upstream, status, provider_id, trace_id, ..Default::default() };
+    // Those of an estimate are in no sum.
+    let tokens = tokens.into_iter().filter(|_| row.is_some_and(|row| row.kind() != UsageKind::Estimate));
+    let tokens = tokens.map(|item| v1::UsageItem { price: None, ..item }).collect();
+    (details(names.clone()), details(v1::UsageDetails { tokens, ..names }))
+}
+
+fn decode_request(wire: &v1::ReverseRequest, booking: Recorded) -> Result<Reverse, FieldError> {
+    Ok(Reverse {
+        id: name("id", &wire.id)?,
+        amounts: amounts_or_none(wire.amounts.as_ref()).in_field("amounts")?,
+        actor: name("actor", &wire.actor)?,
+        reason: checked_reason(&wire.reason)?,
+        booking,
+    })
+}
+
+/// A booking without its details, and without what the leader has seen.
+fn decode_booking(row: &v1::LogBooking) -> Result<Recorded, FieldError> {
+    let lane = if row.shadow { Lane::Shadow } else { Lane::Enforced };
+    let leg = |leg: &v1::UsageLeg| {
+        let mut lineage = LineageId::try_from(required("subject", leg.subject.as_ref())?)?;
+        lineage.lane = lane;
+        let (unit, epoch_start_ms) = (word("unit", leg.unit)?, leg.epoch_start_ms);
+        Ok(RecordedLeg { lineage: Arc::new(lineage), unit, epoch_start_ms, amount: leg.used })
+    };
+    Ok(Recorded {
+        id: name("id", &row.id)?,
+        who: Who {
+            tenant: name_if_any("tenant", &row.tenant)?,
+            user: name_if_any("user", &row.user)?,
+            labels: decode_labels("labels", &row.labels)?,
+            route: name_if_any("route", &row.route)?,
+            model: name_if_any("model", &row.model)?,
+            region: name_if_any("region", &row.region)?,
+        },
+        lane,
+        currency: Some(row.currency.clone()).filter(|code| !code.is_empty()),
+        generation: row.generation,
+        ended_at_ms: row.ended_at_ms,
+        cost: amounts_or_none(row.used.as_ref())?,
+        legs: row.legs.iter().map(leg).collect::<Result<_, FieldError>>()?,
+        details_of_part: Details::NONE,
+        details_of_rest: Details::NONE,
+        until_ms: 0,
+        is_reversed: false,
+        open_ends: OpenEnds::default(),
+    })
+}
+
+impl From<&Reverse> for v1::LogReverse {
+    fn from(Reverse { id, amounts, actor, reason, booking }: &Reverse) -> Self {
+        let Who { tenant, user, labels, route, model, region } = &booking.who;
+        let leg = |RecordedLeg { lineage, unit, epoch_start_ms, amount }: &RecordedLeg| v1::UsageLeg {
+            subject: Some(lineage.as_ref().into()),
+            unit: unit.number(),
+            epoch_start_ms: *epoch_start_ms,
+            used: *amount,
+            ..Default::default()
+        };
+        let (id, actor, reason) = (id.to_string(), actor.to_string(), reason.clone());
+        v1::LogReverse {
+            request: Some(v1::ReverseRequest {
+                id,
+                booking: String::new(),
+                amounts: none_if_empty(*amounts),
+                actor,
+                reason,
+            }),
+            booking: Some(v1::LogBooking {
+                id: booking.id.to_string(),
+                tenant: text_of(tenant.as_ref()),
+                user: text_of(user.as_ref()),
+                labels: encode_labels(labels),
+                route: text_of(route.as_ref()),
+                model: text_of(model.as_ref()),
+                region: text_of(region.as_ref()),
+                shadow: booking.lane == Lane::Shadow,
+                currency: text_of(booking.currency.as_ref()),
+                generation: booking.generation,
+                ended_at_ms: booking.ended_at_ms,
+                used: none_if_empty(booking.cost),
+                legs: booking.legs.iter().map(leg).collect(),
+            }),
+            details_of_part: Bytes::copy_from_slice(booking.details_of_part.as_bytes()),
+            details_of_rest: Bytes::copy_from_slice(booking.details_of_rest.as_bytes()),
+            until_ms: booking.until_ms,
+            is_reversed: booking.is_reversed,
+            is_estimate: booking.open_ends.is_estimate,
+            is_disputed: booking.open_ends.is_disputed,
+        }
+    }
+}
+
+impl TryFrom<&v1::LogReverse> for Reverse {
+    type Error = FieldError;
+
+    fn try_from(wire: &v1::LogReverse) -> Result<Self, FieldError> {
+        let booking = Recorded {
+            details_of_part: decode_details(&wire.details_of_part)?,
+            details_of_rest: decode_details(&wire.details_of_rest)?,
+            until_ms: wire.until_ms,
+            is_reversed: wire.is_reversed,
+            open_ends: OpenEnds { is_estimate: wire.is_estimate, is_disputed: wire.is_disputed },
+            ..decode_booking(required("booking", wire.booking.as_ref())?).in_field("booking")?
+        };
+        decode_request(required("request", wire.request.as_ref())?, booking)
+    }
+}
+
+nested! { Reverse as LogReverse: |it| it.into(), |wire| wire.try_into(); }
+
+convert! {
+    ReversedBooking <=> StoredReversedBooking { id, until_ms, parts }
+    Part <=> StoredReversal { id, asked, returned, left }
+}
