@@ -405,6 +405,7 @@ const GATEWAY_ROUTES: &[(&str, Rule)] = &[
     ("GET /api/admin/disputes", only(&[Observer])),
     ("POST /api/admin/disputes/{id}/confirm", only(&[Operator])),
     ("POST /api/admin/disputes/{id}/void", only(&[Operator])),
+    ("POST /api/admin/usage/requests/{id}/reverse", only(&[Operator])),
     ("GET /api/admin/unknown", only(&[Observer]).or_leads()),
     ("POST /api/admin/unknown/{id}/resolve", only(&[Operator])),
     ("GET /api/admin/plan", only(&[Observer])),

@@ -128,6 +128,13 @@ const CASES: &[(&str, &str, &str, &[&str])] = &[
     ("listDisputes", "GET /disputes", "", &["OP"]),
     ("confirmDispute", "POST /disputes/$ID/confirm", r#"{"bookings": 1, "reason": "r"}"#, OPERATORS),
     ("voidDispute", "POST /disputes/$ID/void", r#"{"reason": "r"}"#, OPERATORS),
+    ("reverseRequest", "POST /usage/requests/$ID/reverse", r#"{"reason": "r"}"#, OPERATORS),
+    (
+        "reverseRequest",
+        "POST /usage/requests/$ID/reverse",
+        r#"{"amounts": {"tokens": 1}, "reason": "r"}"#,
+        OPERATORS,
+    ),
     ("listUnknown", "GET /unknown?tenant=$T", "", LED),
     (
         "resolveUnknown",
@@ -174,7 +181,7 @@ async fn prepare(company: &Company, operation: &str, (tenant, user): (&str, &str
             let key = json!({"name": format!("made{number}"), "tenant": tenant, "user": user});
             return company.ask(201, OPERATOR, "POST /keys", key).await["id"].as_str().unwrap().to_owned();
         }
-        "getRequest" => return company.spend(tenant, user, 1, 1).await,
+        "getRequest" | "reverseRequest" => return company.spend(tenant, user, 1, 1).await,
         "listDisputes" | "confirmDispute" | "voidDispute" => {
             return company.spend(tenant, &format!("{user}{number}"), 200_000, 1).await;
         }

@@ -1,11 +1,12 @@
-//! Usage that waits for an operator: disputed and unknown.
+//! What an operator decides about usage: disputed, unknown and wrongly booked.
 
 use holdfast_client::v1;
 use holdfast_proto::convert::operators::checked_reason;
 use holdfast_proto::documents;
-use holdfast_proto::json::{Changed, Dispute, Instant, Labels, UnitAmounts};
+use holdfast_proto::json::{Changed, Dispute, Instant, Labels, Reversal, UnitAmounts};
 use holdfast_proto::ledger::command::ResolveUnknown;
 use holdfast_proto::ledger::dispute::{ResolveDispute, Verdict};
+use holdfast_proto::ledger::{AdjustmentId, ReservationId};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -102,4 +103,30 @@ pub(super) async fn resolve(call: &Call, Resolution { actual, reason }: Resoluti
         reason: checked_reason(&reason)?,
     };
     Ok(Changed::of(true, call.client.resolve_unknown(&resolve).await?.revision))
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Reversing {
+    /// A ULID for this reversal. A repeated call with it changes nothing
+    id: Option<String>,
+    /// Absent: all that is left
+    amounts: Option<Quantities>,
+    reason: String,
+}
+
+pub(super) async fn reverse(call: &Call, Reversing { id, amounts, reason }: Reversing) -> Answer<Reversal> {
+    let amounts = match amounts {
+        Some(named) if named.0.is_empty() => {
+            return Err("amounts is empty; leave it out to take back all that is left".into());
+        }
+        Some(named) => Some(fields::amounts("amounts", &named, &*call.needed_plan().await?)?.into()),
+        None => None,
+    };
+    let id = fields::optional_name("id", id.as_deref())?
+        .unwrap_or_else(|| AdjustmentId::from_parts(call.client.ledger_ms(), rand::random()));
+    let (booking, actor) = (call.named::<ReservationId>("id")?.to_string(), call.actor()?.to_string());
+    let request =
+        v1::ReverseRequest { id: id.to_string(), booking, amounts, actor, reason: checked_reason(&reason)? };
+    Ok(Reversal::of(&request, &call.client.reverse(request.clone()).await?))
 }

@@ -108,6 +108,8 @@ operations! {
     confirmDispute "POST /api/admin/disputes/{id}/confirm" (decisions::Confirmation) = decisions::confirm,
         "Books disputed usage, unless it has grown since it was read";
     voidDispute "POST /api/admin/disputes/{id}/void" (decisions::Reason) = decisions::void, "Drops disputed usage";
+    reverseRequest "POST /api/admin/usage/requests/{id}/reverse" (decisions::Reversing) = decisions::reverse,
+        "Takes back what a request or report has booked, whole or in part";
     listUnknown "GET /api/admin/unknown" ? "tenant after most" = decisions::unknown, "Reservations with unknown usage, oldest first";
     resolveUnknown "POST /api/admin/unknown/{id}/resolve" (decisions::Resolution) = decisions::resolve, "Says what such a reservation has used";
 

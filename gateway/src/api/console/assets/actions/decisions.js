@@ -1,12 +1,13 @@
-// What an operator decides about disputed and unknown usage.
+// What an operator decides about disputed, unknown and wrongly booked usage.
 
+import { refresh } from "../app/address.js";
 import { send } from "../app/api.js";
-import { field, input } from "../parts/controls.js";
-import { ask } from "../parts/dialog.js";
+import { button, field, input } from "../parts/controls.js";
+import { ask, openDialog } from "../parts/dialog.js";
 import { h } from "../parts/dom.js";
 import { capital, whoText } from "../text/names.js";
 import { fromTyped, toTyped, unitName } from "../text/units.js";
-import { reasonField } from "./common.js";
+import { newUlid, reasonField } from "./common.js";
 
 /** @import { Amount, Who } from "../app/types.js" */
 /** @typedef {Who & { id: string, at: string, bookings: number, amounts: { limit: string, unit: string, amount: Amount }[] }} Dispute */
@@ -39,7 +40,7 @@ export function voidDispute(dispute) {
   const about = h(
     "p",
     {},
-    "The number was wrong, and shared limits never book its disputed part. Then adjust the subject’s own limits, and lift its freeze.",
+    "The number was wrong, and shared limits never book its disputed part. Then take the booking back on its request’s page.",
   );
   ask({ title: `Void the usage of ${whoText(dispute)}`, content: [about, reason.element], confirm: "Void usage", act });
 }
@@ -61,4 +62,34 @@ export function resolveUnknown(unknown) {
     boxes.map(({ unit, box }) => field(capital(unitName(unit)), box)),
   );
   ask({ title: `Resolve a request of ${whoText(unknown)}`, content: [about, fields, reason.element], confirm: "Book usage", act });
+}
+
+/**
+ * @param {string} booking
+ * @param {boolean} hasCost
+ */
+export function reverseRequest(booking, hasCost) {
+  const boxes = (hasCost ? ["micros", "tokens"] : ["tokens"]).map((unit) => ({ unit, box: input("") }));
+  const reason = reasonField();
+  // If an answer is lost, the same id keeps a second click from booking again.
+  const id = newUlid(Date.now());
+  const act = async () => {
+    const parts = boxes.filter(({ box }) => box.value.trim()).map(({ unit, box }) => [unit, fromTyped(box.value, unit)]);
+    const amounts = parts.length > 0 ? Object.fromEntries(parts) : undefined;
+    /** @type {{ stays: { text: string, command: string | null }[] }} */
+    const { stays } = await send("POST", `usage/requests/${encodeURIComponent(booking)}/reverse`, { id, amounts, reason: reason.read() });
+    if (stays.length === 0) return "The usage is taken back.";
+    return () => {
+      refresh();
+      const notes = stays.map(({ text, command }) => h("p", {}, text, " ", command && h("code", {}, command)));
+      openDialog("The usage is taken back", (close) => [notes, h("div", { class: "row end" }, button("Close", close))]);
+    };
+  };
+  const about = h("p", {}, "It comes off all its limits and off the bill. Leave the amounts empty to take back all that is left.");
+  const fields = h(
+    "div",
+    { class: "fields" },
+    boxes.map(({ unit, box }) => field(capital(unitName(unit)), box)),
+  );
+  ask({ title: "Take back this request", content: [about, fields, reason.element], confirm: "Take back usage", isGrave: true, act });
 }

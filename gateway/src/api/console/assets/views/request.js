@@ -1,8 +1,11 @@
 // One request: who sent it, the arithmetic of its price, and the limits that booked it.
 
+import { reverseRequest } from "../actions/decisions.js";
 import { addressOf } from "../app/address.js";
 import { absent, get } from "../app/api.js";
+import { may } from "../app/session.js";
 import { card, columns, empty, heading, stack, tiles } from "../parts/blocks.js";
+import { button } from "../parts/controls.js";
 import { h, joined } from "../parts/dom.js";
 import { loaded } from "../parts/loading.js";
 import { sum } from "../parts/plot.js";
@@ -68,7 +71,8 @@ function details(row) {
     ["Provider’s id", code(row.provider_id)],
     ["Trace id", code(row.trace_id)],
     ["Lane", row.lane === "shadow" && "shadow"],
-    ["Booked by", name(row.actor)],
+    [row.kind === "reversal" ? "Taken back by" : "Booked by", name(row.actor)],
+    ["Reason", row.reason],
   ]);
 }
 
@@ -79,7 +83,7 @@ function show(rows) {
   const { currency, started_at, ended_at } = whole;
   const added = (/** @type {"micros" | "tokens"} */ unit) => sum(rows.map((row) => BigInt(row[unit] ?? 0)));
   const tookMs = started_at && ended_at ? Date.parse(ended_at) - Date.parse(started_at) : undefined;
-  const isEstimate = rows.at(-1)?.source === "estimated";
+  const isEstimate = rows.filter((row) => row.kind !== "reversal").at(-1)?.source === "estimated";
   const noPrice = isEstimate
     ? empty("This usage is an estimate", "The provider reported no usage. If it does so later, a correction has the arithmetic.")
     : empty("No prices were recorded", "The caller reported only the amounts, or the plan has no price for this model.");
@@ -96,6 +100,8 @@ function show(rows) {
       cell: ({ leg }) => (leg.unit === "micros" ? exactMoney(leg.change, currency) : `${count(leg.change)} ${leg.unit}`),
     },
   ]);
+  const isBooked = whole.kind !== "adjustment" && whole.kind !== "shard" && whole.source !== undefined;
+  const reverse = isBooked && may("reverseRequest") && button("Take back", () => reverseRequest(whole.id ?? "", currency !== undefined));
   return [
     tiles([
       currency !== undefined && { title: "Cost", figure: exactMoney(added("micros"), currency), note: isEstimate && "estimated" },
@@ -105,7 +111,7 @@ function show(rows) {
     ]),
     columns(
       card("How the price comes about", whole.arithmetic ? stack(priceTable(whole.arithmetic, currency), rounding) : noPrice),
-      card("Details", details(whole)),
+      card("Details", details(whole), reverse),
     ),
     legs.length > 0 && card("Booked on these limits", booked),
   ];
