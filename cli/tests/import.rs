@@ -185,7 +185,7 @@ fn what_litellm_has_spent_is_used_of_the_budgets_and_is_no_cost() {
     let import = save(folder, &[("teams", teams), ("keys", keys), ("tags", tags)]);
     let node = Site::new(folder, "").start(&["--bootstrap"]);
     let imported = enforce(&node, folder, &import);
-    let command = "holdfast adjust key-money-total --set-used '0.25 USD' --tenant web --label key=ci --reason 'spent in LiteLLM' #";
+    let command = "holdfast adjust key-money-total --set-used '0.25 USD' --tenant web --label 'key=ci' --reason 'spent in LiteLLM' #";
     assert!(imported["spent_commands"][0].as_str().unwrap().starts_with(command), "{imported}");
 
     let set = with(&import, &["--set-amounts"]);

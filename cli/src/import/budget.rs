@@ -262,10 +262,11 @@ pub fn read_amount(value: &Node, kind: &Kind, path: &str, notes: &mut Notes) -> 
     Some(Found { amount: Some(amount), at: value.at.clone(), spent: None })
 }
 
-/// Adds a limit. If the budget already has a limit of this kind, the smaller amount is kept.
+/// Adds a limit. If the budget already has a limit of this kind, the smaller amount is kept, with what is spent.
 pub fn put(budget: &mut Budget, kind: Kind, found: Found) {
     let is_smaller = |known: &Found| found.amount.unwrap_or(u64::MAX) < known.amount.unwrap_or(u64::MAX);
     if budget.get(&kind).is_none_or(is_smaller) {
-        budget.insert(kind, found);
+        let spent = found.spent.clone().or_else(|| budget.get(&kind)?.spent.clone());
+        budget.insert(kind, Found { spent, ..found });
     }
 }
