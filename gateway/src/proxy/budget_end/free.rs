@@ -2,15 +2,16 @@
 //!
 //! The ledger admits nothing for a caller that owes tokens or money. But an agent needs these paths to start, and a caller must be
 //! able to cancel what adds to its debt. So the gateway books such a request as a report, if its limits on requests have room.
-//! A cancel passes any limit and any freeze. If the ledger has refused it, it is not counted.
+//! A cancel passes any limit and any freeze. It is counted only where the limits have room.
 
 use axum::http::Method;
 use axum::http::request::Parts;
-use holdfast_client::{Amounts, SentLabels, Unit, v1};
+use holdfast_client::{Amounts, Failure, SentLabels, Unit, v1};
 use holdfast_proto::ledger::answer::Reason;
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::plan::{Level, Limit};
 
+use crate::admission::policy::Policy;
 use crate::admission::reports::Origin;
 use crate::admission::{Admitted, Refusal};
 use crate::llm::Form;
@@ -45,30 +46,34 @@ pub(in crate::proxy) async fn despite_debt(
         return Err(refusal);
     };
     let is_cancel = head.method == Method::POST && head.uri.path().ends_with("/cancel");
-    let failure = match &refusal {
-        Refusal::Limit(_) | Refusal::Busy(_) if is_cancel => return Ok(Admitted::booked(policy)),
-        Refusal::Limit(failure) => failure,
-        _ => return Err(refusal),
+    let passes = match &refusal {
+        Refusal::Limit(failure) => count(proxy, &policy, (request, labels), failure).await || is_cancel,
+        Refusal::Busy(_) => is_cancel,
+        _ => false,
     };
+    if passes { Ok(Admitted::booked(policy)) } else { Err(refusal) }
+}
+
+/// Books the request if only a debt has refused it, and its limits on requests have room. Returns whether it is booked.
+async fn count(
+    proxy: &Proxy,
+    policy: &Policy,
+    (request, labels): (&Request, &SentLabels),
+    failure: &Failure,
+) -> bool {
     let is_debt = (failure.facts.rejection.as_ref())
         .is_some_and(|no| no.reason == Reason::Debt && matches!(no.unit, Unit::Tokens | Unit::Micros));
-    if !is_debt {
-        return Err(refusal);
-    }
     let own =
         policy.counting(request, &failure.facts.quota).filter(|counted| counted.limit.unit == Unit::Requests);
     let left = own.filter_map(|counted| counted.line.remaining).min();
     // The ledger does not tell what is left of a shared limit. So only a limit of the caller's own keeps a flood from using it up.
     let is_shared = |limit: &Limit| limit.unit == Unit::Requests && limit.scope.level == Level::Global;
     let has_room = left.map_or_else(|| !policy.plan().limits_for(request).any(is_shared), |left| left > 0);
-    if !has_room {
-        return Err(refusal);
+    if !is_debt || !has_room {
+        return false;
     }
     let one = Request { amounts: Amounts::NONE.with(Unit::Requests, 1), ..request.clone() };
     let details = proxy.admission.details(v1::UsageDetails::default());
     let usage = proxy.reports.usage(one, labels.clone(), None, Origin::MeasuredOverrun, details);
-    match proxy.reports.book_or_wait(usage).await {
-        Ok(_) => Ok(Admitted::booked(policy)),
-        Err(_) => Err(refusal),
-    }
+    proxy.reports.book_or_wait(usage).await.is_ok()
 }
