@@ -85,7 +85,7 @@ impl From<u64> for Wide {
 
 /// A number for each name
 #[derive(Clone, Debug, Default, JsonSchema)]
-#[schemars(inline, extend("patternProperties" = {"_str$": {"type": "string"}}))]
+#[schemars(inline, extend("patternProperties" = {"_str$": {"type": ["integer", "string"]}}))]
 pub struct Counts(pub BTreeMap<String, Wide>);
 
 impl Counts {
