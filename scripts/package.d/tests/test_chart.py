@@ -14,13 +14,14 @@ import subprocess
 import kubernetes_validate
 import test_upgrade
 import yaml
-from place import scratch, wait_for
+from place import answers, scratch, wait_for
 from pods import CHART, NODE, PROGRAM, Release, merged, render
 from test_image import unpack
 
 EARLIEST = "1.25"
 GATEWAY = "holdfast-gateway-0"
-CONFIG = 'requests.not_ready_ms = 100\naccess.mode = "closed"\n[upstream]\nurl = "http://127.0.0.1:9000"\n'
+STAND_IN = "http://127.0.0.1:9000"
+CONFIG = f'requests.not_ready_ms = 100\naccess.mode = "closed"\n[upstream]\nurl = "{STAND_IN}"\n'
 PLAN = """schema: admissionBudget.v1
 routes: [{ name: all, match: { route: "*" } }]
 limits: { tokens-month: { scope: tenant, unit: tokens, period: { limit: 1_000_000, every: month } } }
@@ -111,6 +112,7 @@ def play(made, place):
     pods["holdfast-0"].ask("plan", "apply", "-", text=PLAN)
     key = pods["holdfast-0"].ask("key", "create", "app", "--tenant", "acme").strip()
     stand_in = pods[GATEWAY].place.start([PROGRAM, "stand-in"], stderr=subprocess.DEVNULL)
+    wait_for(lambda: answers(f"{STAND_IN}/v1/models"), "the stand-in listens")
     pods[GATEWAY].wait_for_probe("readinessProbe")
 
     update_the_gateway(release, key, stand_in)
