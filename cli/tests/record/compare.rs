@@ -23,7 +23,7 @@ fn book(node: &Node) -> String {
             .await;
         for details in [answered, unpriced, unanswered] {
             let mut held =
-                client.reserve(Request::new("web", "chat").model("large").micros(1)).await.unwrap();
+                client.reserve(Request::new("web", "chat").model("large").tokens(1).micros(1)).await.unwrap();
             held.start("op").await.unwrap();
             held.set_details(usage::check_details(&details).unwrap());
             match details.model.is_empty() {

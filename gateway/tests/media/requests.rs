@@ -39,7 +39,7 @@ async fn each_answer_is_booked_at_its_price() {
             120_000,
             0,
         ),
-        (IMAGES, json!({"prompt": "a", "size": "500x500", "n": 2}), 10_000, 0),
+        (IMAGES, json!({"model": "dall-e-2", "prompt": "a", "size": "500x500", "n": 2}), 10_000, 0),
         (
             "/v1/images/edits",
             json!({"model": "painter", "prompt": "a cat...", "images": [{}]}),
