@@ -1,1 +1,799 @@
-export {};
+// The answers of the admin API, from /openapi.json. Do not edit. To write this file again:
+//   UPDATE_GOLDEN=1 cargo test --workspace --test gateway console_types
+
+/** The console takes the text of a number above 2^53. */
+export type Count = number | string;
+
+export type Adjustment = {
+  actor: string;
+  after: Standing;
+  at_ms: Count;
+  before: Standing;
+  booked_revision: Count;
+  epoch: string;
+  generation: Count;
+  id: string;
+  labels?: Labels;
+  limit: string;
+  model: string | null;
+  reason: string;
+  region: string | null;
+  revision: Count;
+  route: string | null;
+  tenant: string | null;
+  unit: UnitName;
+  user: string | null;
+  what: AdjustmentKind;
+};
+
+export type AdjustmentKind = {
+  boost?: Count;
+  charge?: Count;
+  correct?: Count;
+  end_boost?: string;
+  grant?: Count;
+  set_used?: Count;
+  take?: Count;
+  until?: Instant;
+};
+
+export type AmountSource = {
+  actor: string;
+  labels?: Labels;
+  limit: string;
+  model: string | null;
+  region: string | null;
+  route: string | null;
+  set_at: Instant;
+  tenant: string | null;
+  user: string | null;
+};
+
+export type Audit = {
+  nodes: Array<NodeAudit>;
+  ok: boolean;
+  problems: Array<string>;
+};
+
+export type Balance = {
+  boosts?: Array<Boost>;
+  debt: Count;
+  disputed: Count;
+  epoch: string;
+  forecast: Forecast | null;
+  frozen: boolean;
+  generation: Count;
+  held: Count;
+  id: string;
+  labels?: Labels;
+  lane: LaneName;
+  level: LevelName;
+  limit: Count | null;
+  model?: string;
+  ratio: number;
+  region?: string;
+  remaining: Count | null;
+  reset_at: Instant | null;
+  route?: string;
+  subject: SubjectNames;
+  suspended: boolean;
+  tier: TierName;
+  unit: UnitName;
+  used: Count;
+};
+
+export type Balances = {
+  at: Instant;
+  balances: Array<Balance>;
+  currency: string | null;
+  subjects: Count;
+};
+
+export type Boost = {
+  amount: Count;
+  id: string;
+  until: Instant;
+};
+
+export type Calculation = {
+  cost: Decimal | null;
+  factors: Array<Factor>;
+  lines: Array<PricedItem>;
+  sum: Decimal | null;
+};
+
+export type Changed = {
+  changed: boolean;
+  etag?: string;
+  generation?: Count;
+  revision: Count;
+  secret?: string;
+};
+
+export type Cluster = {
+  cluster_id: string;
+  leader: Count | null;
+  members: Array<Member>;
+  notes: Array<string>;
+  now: Instant;
+  rules_version: Count | null;
+};
+
+export type Decimal = string;
+
+export type Dispute = {
+  amounts: Array<DisputedAmount>;
+  at: Instant;
+  bookings: Count;
+  id: string;
+  route: string | null;
+  tenant: string;
+  user: string | null;
+};
+
+export type DisputedAmount = {
+  amount?: Count;
+  epoch: string;
+  labels?: Labels;
+  limit: string;
+  model: string | null;
+  region: string | null;
+  route: string | null;
+  tenant: string | null;
+  unit: UnitName;
+};
+
+export type Disputes = {
+  disputes: Array<Dispute>;
+  next: string | null;
+};
+
+export type Event = {
+  actor?: string;
+  adjustment?: string;
+  allowed?: Count;
+  amount?: string;
+  at: Instant;
+  credential?: string;
+  currency?: string;
+  disputed?: UnitAmounts;
+  epoch?: Instant;
+  first_rolled_back?: Count;
+  forced?: boolean;
+  generation?: Count;
+  kind: string;
+  labels?: Labels;
+  lane?: LaneName;
+  limit?: string;
+  model?: string;
+  percent?: number;
+  reason?: string;
+  region?: string;
+  reservation?: string;
+  resets_at?: Instant;
+  restored?: Count;
+  revision: Count;
+  route?: string;
+  rules_version?: number;
+  runs_out_at?: Instant;
+  sequence: Count;
+  tenant?: string;
+  text: string;
+  tier?: TierName;
+  unit?: UnitName;
+  used?: Count;
+  user?: string;
+};
+
+export type Events = {
+  events: Array<Event>;
+  next: string | null;
+};
+
+export type ExplainedLimit = {
+  asked: Count | null;
+  labels?: Labels;
+  limit: string;
+  model: string | null;
+  quota: Limit | null;
+  refuses: string | null;
+  region: string | null;
+  route: string | null;
+  source: string;
+  source_set?: AmountSource;
+  source_tier?: string;
+  tenant: string | null;
+  user: string | null;
+};
+
+export type ExplainedRefusal = {
+  cause: string;
+  labels?: Labels;
+  level: LevelName | null;
+  limit: string | null;
+  message: string;
+  raise?: string;
+  reason: string;
+  reset_at: Instant | null;
+  retry_after_ms: Count | null;
+  unit: UnitName | null;
+};
+
+export type Explanation = {
+  admitted: boolean;
+  at: Instant;
+  currency: string | null;
+  generation: Count;
+  labels: Labels;
+  lane: LaneName;
+  limits: Array<ExplainedLimit>;
+  refusal: ExplainedRefusal | null;
+  revision: Count;
+  route: string;
+  skipped: Array<SkippedLimit>;
+  tenant: string;
+  tier: TierName | null;
+  user: string | null;
+};
+
+export type Factor = {
+  name: string;
+  percent: Count;
+};
+
+export type Finding = {
+  line: Count;
+  path: string;
+  problem: string;
+};
+
+export type Findings = Array<Finding>;
+
+export type Forecast = {
+  at_reset: Count;
+  runs_out_at: Instant | null;
+};
+
+export type Freeze = {
+  actor?: string;
+  at: Instant;
+  labels?: Labels;
+  limit?: string;
+  model?: string;
+  reason?: string;
+  region?: string;
+  reservation?: string;
+  route: string;
+  tenant: string;
+  unit?: UnitName;
+  used?: Count;
+  user?: string;
+};
+
+export type Freezes = {
+  freezes: Array<Freeze>;
+  next: string | null;
+};
+
+export type Gateway = {
+  boot_epoch: Count;
+  name: string;
+  registered_at: Instant;
+};
+
+export type Gateways = {
+  gateways: Array<Gateway>;
+  next: string | null;
+};
+
+export type Group = {
+  label: string;
+  value: string;
+};
+
+export type HiddenAmount = {
+  after: LimitAmount | null;
+  before: LimitAmount | null;
+  by: string;
+  in_force: LimitAmount | null;
+  labels?: Labels;
+  limit: string;
+  model: string | null;
+  region: string | null;
+  remove: string;
+  route: string | null;
+  tenant: string | null;
+  user: string | null;
+};
+
+export type HiddenChange = HiddenAmount | HiddenLabel;
+
+export type HiddenLabel = {
+  after: string | null;
+  by: string;
+  in_force: string;
+  label: string;
+  remove: string;
+  tenant: string;
+};
+
+export type Instant = string;
+
+export type Key = {
+  actor: string;
+  created_at: Instant;
+  description: string;
+  expired: boolean;
+  expires_at: Instant | null;
+  forward_only: boolean;
+  id: string;
+  labels: Labels;
+  names_users: boolean;
+  role: RoleName | null;
+  secret?: string;
+  set_at: Instant;
+  tenant: string | null;
+  user: string | null;
+};
+
+export type Keys = {
+  keys: Array<Key>;
+  next: string | null;
+};
+
+export type Labels = { [name: string]: string };
+
+export type LaneName = "enforced" | "shadow";
+
+export type LastAudit = {
+  at: Instant;
+  ok: boolean;
+  revision: Count;
+  violations: Count;
+};
+
+export type Led = {
+  groups: Array<Group>;
+  tenants: Array<string>;
+};
+
+export type Left = {
+  amount: Decimal;
+  currency: string;
+  limit: string;
+  until: Instant | null;
+};
+
+export type LevelName = "global" | "tenant" | "user";
+
+export type Limit = {
+  boosts?: Array<Boost>;
+  debt: Count;
+  disputed: Count;
+  epoch: string;
+  frozen: boolean;
+  generation: Count;
+  held: Count;
+  id: string;
+  labels?: Labels;
+  lane: LaneName;
+  level: LevelName;
+  limit: Count | null;
+  model?: string;
+  ratio: number;
+  region?: string;
+  remaining: Count | null;
+  reset_at: Instant | null;
+  route?: string;
+  suspended: boolean;
+  tier: TierName;
+  unit: UnitName;
+  used: Count;
+};
+
+export type LimitAmount = {
+  amount: Count | null;
+  burst?: Count;
+};
+
+export type LimitLoss = {
+  debt?: Count;
+  held?: Count;
+  limit: string;
+  reservations: Count;
+  text: string;
+  unit: UnitName;
+};
+
+export type ListedTenant = {
+  labels: Labels;
+  main: Balance | null;
+  tenant: string;
+  tier: string | null;
+};
+
+export type Me = {
+  currency: string | null;
+  display_name: string | null;
+  freezes: Array<Freeze>;
+  key_days_max: Count | null;
+  key_prefix: string | null;
+  labels: Labels;
+  leads: Led;
+  left: Left | null;
+  limits: Array<Balance>;
+  may: Array<string>;
+  name: string;
+  now: Instant;
+  plan: PlanNames | null;
+  role: RoleName;
+  tenant: string | null;
+  user: string | null;
+};
+
+export type Member = {
+  access: string | null;
+  client: string;
+  clock_off_ms: Count | null;
+  id: Count;
+  lag: Count | null;
+  last_audit: LastAudit | null;
+  reachable: boolean;
+  revision: Count | null;
+  role: string | null;
+  version: string | null;
+  voter: boolean;
+};
+
+export type NodeAudit = {
+  accounts?: Count;
+  client: string;
+  clock_ms?: Count;
+  digest?: string;
+  generation?: Count;
+  node: Count;
+  ok: boolean;
+  problem?: string;
+  reservations_open?: Count;
+  revision?: Count;
+  rules_version?: number;
+  sums?: { [name: string]: { [name: string]: Count } };
+  violations?: Array<Violation>;
+};
+
+export type Overrides = { [name: string]: LimitAmount };
+
+export type Plan = {
+  actor: string;
+  document: string;
+  etag: string;
+  generation: Count;
+  published_at: Instant;
+  published_at_ms: Count;
+  restored: Count | null;
+};
+
+export type PlanChange = {
+  after: string | null;
+  before: string | null;
+  path: string;
+};
+
+export type PlanCheck = {
+  ok: boolean;
+  problems: Findings;
+  warnings: Findings;
+};
+
+export type PlanDiff = {
+  changes: Array<PlanChange>;
+  destructive: Array<LimitLoss>;
+  effect: Array<Stopped>;
+  hidden: Array<HiddenChange>;
+  hidden_more: Count;
+  same: boolean;
+};
+
+export type PlanHead = {
+  actor: string;
+  generation: Count;
+  published_at: Instant;
+  published_at_ms: Count;
+  restored: Count | null;
+};
+
+export type PlanLabel = {
+  from: string;
+  name: string;
+  required: boolean;
+};
+
+export type PlanLimit = {
+  id: string;
+  labels: Array<string>;
+  level: string;
+  scope: string;
+  total: boolean;
+  unit: UnitName;
+};
+
+export type PlanNames = {
+  generation: Count;
+  labels: Array<PlanLabel>;
+  limits: Array<PlanLimit>;
+  models: Array<string>;
+  routes: Array<string>;
+  tiers: Array<string>;
+};
+
+export type PlanStatus = {
+  generation: Count;
+  revision: Count;
+  rollbacks: Array<RollbackStatus>;
+  rollouts: Array<RouteRollout>;
+};
+
+export type Plans = {
+  plans: Array<PlanHead>;
+};
+
+export type PricedItem = {
+  amount: Decimal | null;
+  name: string;
+  per_million: Decimal | null;
+  quantity: Count;
+};
+
+export type Record = {
+  limits: Overrides;
+  tier: string | null;
+  users: { [name: string]: Overrides };
+};
+
+export type RequestRow = {
+  arithmetic?: Calculation;
+  kind: string;
+  number: Count;
+};
+
+export type RequestRows = {
+  id: string;
+  rows: Array<RequestRow>;
+};
+
+export type Reversal = {
+  booking: string;
+  changed: boolean;
+  currency: string | null;
+  id: string;
+  left: UnitAmounts;
+  returned: UnitAmounts;
+  revision: Count;
+  stays: Array<ReversalNote>;
+  tenant: string;
+  user: string | null;
+};
+
+export type ReversalNote = {
+  command: string | null;
+  kind: string;
+  text: string;
+};
+
+export type RoleName = "caller" | "member" | "lead" | "gateway" | "observer" | "operator" | "admin";
+
+export type RollbackStatus = {
+  actor: string;
+  at_ms: Count;
+  debts: { [name: string]: Count };
+  drained: boolean;
+  first: Count;
+  generation: Count;
+  held: { [name: string]: Count };
+  last: Count;
+  reserved: Count;
+  restored: Count;
+  started: Count;
+  usage_unknown: Count;
+};
+
+export type RouteRollout = {
+  degraded_heavy: Count;
+  degraded_light: Count;
+  normal: Count;
+  rejected: { [name: string]: Count };
+  rejected_by_tenant: { [name: string]: { [name: string]: Count } };
+  rollout: string;
+  route: string;
+  since: Instant | null;
+  undecided: Count;
+};
+
+export type SetAmounts = {
+  amounts: Array<SubjectAmount>;
+  next: string | null;
+};
+
+export type Shard = {
+  amounts: UnitAmounts;
+  back: UnitAmounts;
+  boot_epoch: Count;
+  ended_at: Instant | null;
+  expires_at: Instant;
+  holder: string;
+  id: string;
+  issued_at: Instant;
+  limiter: boolean;
+  lost_at: Instant;
+  model: string | null;
+  region: string | null;
+  route: string;
+  schema: string;
+  spent: UnitAmounts;
+  state: string;
+  tenant: string;
+  unknown: UnitAmounts;
+};
+
+export type Shards = {
+  next: string | null;
+  shards: Array<Shard>;
+};
+
+export type SkippedLimit = {
+  limit: string;
+  why: string;
+};
+
+export type Standing = {
+  debt: Count;
+  held: Count;
+  limit: Count | null;
+  remaining: Count | null;
+  used: Count;
+};
+
+export type Stopped = {
+  after: Count;
+  before: Count | null;
+  subject: SubjectNames;
+  unit: UnitName;
+  used: Count;
+};
+
+export type SubjectAmount = {
+  actor: string;
+  amount: Count | null;
+  burst?: Count;
+  generation: Count;
+  set_at: Instant;
+  subject: SubjectNames;
+};
+
+export type SubjectLimits = {
+  at: Instant;
+  currency: string | null;
+  freezes: Array<Freeze>;
+  limits: Array<Balance>;
+  next: string | null;
+  tenant: string | null;
+  user: string | null;
+};
+
+export type SubjectNames = {
+  labels?: Labels;
+  limit: string;
+  model: string | null;
+  region: string | null;
+  route: string | null;
+  tenant: string | null;
+  user: string | null;
+};
+
+export type SumLine = {
+  audio_input_tokens: Count;
+  audio_output_tokens: Count;
+  by: { [name: string]: string | null };
+  cache_write_hour_tokens: Count;
+  cache_write_tokens: Count;
+  cached_tokens: Count;
+  cost: Decimal;
+  currency: string | null;
+  input_tokens: Count;
+  micros: Count;
+  output_tokens: Count;
+  reasoning_tokens: Count;
+  refused: Count;
+  requests: Count;
+  rest?: boolean;
+  rows: Count;
+  tokens: Count;
+};
+
+export type Tenant = {
+  actor?: string;
+  etag: string;
+  from: string | null;
+  labels: Labels;
+  labels_set: Labels;
+  record: Record | null;
+  set_at?: Instant;
+  tenant: string;
+};
+
+export type Tenants = {
+  next: string | null;
+  tenants: Array<ListedTenant>;
+  total: Count;
+};
+
+export type TierName = "NORMAL" | "DEGRADED_LIGHT" | "DEGRADED_HEAVY";
+
+export type UnitAmounts = {
+  micros?: Count;
+  requests?: Count;
+  slots?: Count;
+  tokens?: Count;
+};
+
+export type UnitName = "requests" | "tokens" | "slots" | "micros";
+
+export type Unknown = {
+  id: string;
+  labels: Labels;
+  reserved: UnitAmounts;
+  route: string;
+  since: Instant;
+  tenant: string;
+  user: string | null;
+};
+
+export type Unknowns = {
+  next: string | null;
+  unknown: Array<Unknown>;
+};
+
+export type UsageRow = {
+  kind: string;
+  number: Count;
+};
+
+export type UsageRows = {
+  more: boolean;
+  next: string | null;
+  rows: Array<UsageRow>;
+};
+
+export type UsageSums = {
+  adjustments?: Array<SumLine>;
+  by: Array<string>;
+  from: Instant | null;
+  lines: Array<SumLine>;
+  record_began_at: Instant | null;
+  until: Instant | null;
+  zone: string;
+};
+
+export type Violation = {
+  invariant: string;
+  text: string;
+};
+
+export type Webhook = {
+  actor: string;
+  cursor: Count;
+  failures: Count;
+  format: string;
+  problem: string | null;
+  secret_fingerprint: string;
+  set_at: Instant;
+  tenant: string;
+  url: string;
+  waiting: Count;
+  waiting_since: Instant | null;
+};
+
+export type Webhooks = {
+  next: string | null;
+  webhooks: Array<Webhook>;
+};

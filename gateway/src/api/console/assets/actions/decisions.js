@@ -9,9 +9,7 @@ import { capital, whoText } from "../text/names.js";
 import { fromTyped, toTyped, unitName } from "../text/units.js";
 import { newUlid, reasonField } from "./common.js";
 
-/** @import { Amount, Who } from "../app/types.js" */
-/** @typedef {Who & { id: string, at: string, bookings: number, amounts: { limit: string, unit: string, amount: Amount }[] }} Dispute */
-/** @typedef {Who & { id: string, since: string, reserved: Record<string, Amount> }} Unknown */
+/** @import { Dispute, Unknown } from "../../generated/answers.js" */
 
 /** @param {Dispute} dispute */
 export function confirmDispute(dispute) {
@@ -47,8 +45,8 @@ export function voidDispute(dispute) {
 
 /** @param {Unknown} unknown */
 export function resolveUnknown(unknown) {
-  const units = Object.keys(unknown.reserved).filter((unit) => unit === "tokens" || unit === "micros");
-  const boxes = units.map((unit) => ({ unit, box: input(toTyped(unknown.reserved[unit], unit), { required: true }) }));
+  const units = /** @type {const} */ (["micros", "tokens"]).filter((unit) => unit in unknown.reserved);
+  const boxes = units.map((unit) => ({ unit, box: input(toTyped(unknown.reserved[unit] ?? 0, unit), { required: true }) }));
   const reason = reasonField();
   const act = async () => {
     const actual = Object.fromEntries(boxes.map(({ unit, box }) => [unit, fromTyped(box.value, unit)]));

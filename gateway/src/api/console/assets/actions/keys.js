@@ -33,7 +33,7 @@ function showSecret({ secret }) {
 /** @param {boolean} isOwn */
 function endField(isOwn) {
   const daysMax = isOperator() && !isOwn ? null : me.key_days_max;
-  const days = [1, 7, 30, 90, 365].filter((some) => daysMax === null || some < daysMax);
+  const days = [1, 7, 30, 90, 365].filter((some) => daysMax === null || some < Number(daysMax));
   /** @type {[string, string][]} */
   const options = days.map((some) => [String(some), `in ${counted(some, "day")}`]);
   // Without an end in the request, the gateway takes the latest that it allows.

@@ -2,6 +2,7 @@
 
 import { call, documentOf, page } from "./api.js";
 
+/** @import { ListedTenant } from "../../generated/answers.js" */
 /** @import { Me, Who } from "./types.js" */
 
 /** @type {Me} */
@@ -27,7 +28,7 @@ async function readTenantsLed() {
     /** @type {string | null} */
     let after = null;
     do {
-      /** @type {import("./api.js").Page<{ tenant: string }>} */
+      /** @type {import("./api.js").Page<ListedTenant>} */
       const { entries, next } = await page("tenants", { label: `${label}=${value}`, most: 1000, after });
       for (const { tenant } of entries) names.add(tenant);
       after = next;

@@ -10,8 +10,9 @@ import { counted } from "../text/amounts.js";
 import { name } from "../text/names.js";
 import { freezeItem } from "./freezes.js";
 
+/** @import { Cluster, Webhook } from "../../generated/answers.js" */
+
 /** @typedef {Parameters<typeof items>[0]} Items */
-/** @typedef {{ tenant: string, failures: number, problem: string | null }} Webhook */
 
 const SHOWN_MAX = 4;
 
@@ -39,7 +40,7 @@ async function waiting(path, noun, detail) {
 
 /** @returns {Promise<Items>} */
 async function members() {
-  /** @type {import("../views/cluster.js").Cluster} */
+  /** @type {Cluster} */
   const cluster = await get("cluster");
   return cluster.members.flatMap(({ id, reachable, last_audit }) => {
     const problem = !reachable ? "does not answer" : last_audit?.ok === false && "failed its last audit";
@@ -52,7 +53,7 @@ async function webhooks() {
   /** @type {import("../app/api.js").Page<Webhook>[]} */
   const [platform, tenants] = await Promise.all([page("webhooks", { tenant: "{platform}" }), page("webhooks", { most: 1000 })]);
   const all = [...platform.entries.map((webhook) => ({ ...webhook, tenant: "the platform" })), ...tenants.entries];
-  const failing = all.filter(({ failures }) => failures > 0).slice(0, SHOWN_MAX);
+  const failing = all.filter(({ failures }) => failures !== 0).slice(0, SHOWN_MAX);
   return failing.map(({ tenant, problem }) => ({ tone: "warn", text: ["The webhook of ", name(tenant), " fails"], detail: problem }));
 }
 

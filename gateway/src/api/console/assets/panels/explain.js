@@ -12,16 +12,7 @@ import { capital, sentence, whoLink } from "../text/names.js";
 import { time } from "../text/times.js";
 import { figure, inMoney, leftText } from "../text/units.js";
 
-/** @import { Amount, Line, Subject } from "../app/types.js" */
-
-/**
- * @typedef {object} Explanation
- * @property {boolean} admitted
- * @property {string} lane
- * @property {{ message: string, limit?: string, reset_at?: string | null } | null} refusal
- * @property {(Subject & { quota: Omit<Line, "subject"> | null, asked: Amount | null, refuses: string | null })[]} limits
- * @property {{ limit: string, why: string }[]} skipped
- */
+/** @import { Explanation } from "../../generated/answers.js" */
 
 /** The route of chats, unless the gateway's configuration names another. */
 const USUAL_ROUTE = "chat.generate";

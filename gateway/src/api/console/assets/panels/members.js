@@ -13,6 +13,7 @@ import { count } from "../text/amounts.js";
 import { legible, whoLink } from "../text/names.js";
 import { subjectBars, limitCell, lineText, outlook } from "./limits.js";
 
+/** @import { Balances } from "../../generated/answers.js" */
 /** @import { Key, Line } from "../app/types.js" */
 
 const ROWS_MAX = 25;
@@ -26,7 +27,7 @@ const RUNS_MAX = 6;
  */
 async function balances(tenant, isWanted, most = BALANCES_MAX) {
   const limits = (me.plan?.limits ?? []).filter(({ level, labels, total }) => total && isWanted(level, labels));
-  /** @type {{ balances: Line[] }[]} */
+  /** @type {Balances[]} */
   const answers = await Promise.all(limits.map(({ id }) => get("balances", { tenant, limit: id, most })));
   return answers.flatMap((answer) => answer.balances).sort((one, other) => other.ratio - one.ratio);
 }

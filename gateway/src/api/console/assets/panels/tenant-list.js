@@ -9,8 +9,8 @@ import { count, counted } from "../text/amounts.js";
 import { name, whoLink } from "../text/names.js";
 import { limitCell, outlook } from "./limits.js";
 
-/** @import { Labels, Line } from "../app/types.js" */
-/** @typedef {{ tenant: string, tier: string | null, labels: Labels, main: Line | null }} Entry */
+/** @import { ListedTenant } from "../../generated/answers.js" */
+/** @import { Labels } from "../app/types.js" */
 
 /** @param {Labels} labels */
 export function groupLinks(labels) {
@@ -22,7 +22,7 @@ export function groupLinks(labels) {
 /** @param {{ search?: string | null, label?: string[] }} query */
 export function tenantList(query) {
   /**
-   * @param {Entry[]} entries
+   * @param {ListedTenant[]} entries
    * @param {number} [total]
    */
   const show = (entries, total = entries.length) => {

@@ -8,17 +8,7 @@ import { hunks } from "../text/lines.js";
 import { name, whoText } from "../text/names.js";
 import { inMoney, withUnit } from "../text/units.js";
 
-/** @import { Amount, Subject } from "../app/types.js" */
-
-/**
- * @typedef {object} Difference
- * @property {boolean} same
- * @property {{ path: string, before: string | null, after: string | null }[]} changes
- * @property {{ limit: string, text: string }[]} destructive
- * @property {(Partial<Subject> & { remove: string })[]} hidden
- * @property {number} hidden_more
- * @property {{ subject: Subject, unit: string, used: Amount, before: Amount | null, after: Amount }[]} effect
- */
+/** @import { PlanDiff } from "../../generated/answers.js" */
 
 const CONTEXT_LINES = 2;
 const CHANGES_MAX = 100;
@@ -48,7 +38,7 @@ export function textDifference(before, after) {
   return h("pre", { class: "difference", tabindex: 0, role: "group", "aria-label": "Changed lines" }, parts);
 }
 
-/** @param {Difference} difference */
+/** @param {PlanDiff} difference */
 export function effects({ same, changes, destructive, hidden, hidden_more, effect }) {
   if (same) return callout("", "The limits, routes and prices stay the same.");
   const changed = table("Changes", changes.slice(0, CHANGES_MAX), [
@@ -59,7 +49,7 @@ export function effects({ same, changes, destructive, hidden, hidden_more, effec
   const refused = effect.map(({ subject, unit, used, after }) =>
     h("span", {}, name(whoText(subject)), ` has used ${withUnit(used, unit)} of ${subject.limit}, which becomes ${withUnit(after, unit)}.`),
   );
-  const unchanged = hidden.map((one) => h("span", {}, name(whoText(one)), one.limit && `, ${one.limit}`, ": ", h("code", {}, one.remove)));
+  const unchanged = hidden.map((one) => h("span", {}, name(whoText(one)), "limit" in one && `, ${one.limit}`, ": ", h("code", {}, one.remove)));
   return [
     changed,
     changes.length > CHANGES_MAX && h("small", {}, `And ${counted(changes.length - CHANGES_MAX, "more change")}.`),
@@ -74,7 +64,7 @@ export function effects({ same, changes, destructive, hidden, hidden_more, effec
         "",
         h("b", {}, "These keep what somebody has set for them. The command lets the plan count again."),
         unchanged,
-        hidden_more > 0 && `And ${hidden_more} more.`,
+        hidden_more !== 0 && `And ${hidden_more} more.`,
       ),
     destructive.length > 0 &&
       callout(

@@ -11,9 +11,7 @@ import { problemBox } from "../parts/loading.js";
 import { effects, textDifference } from "./difference.js";
 import { keepDraft } from "./draft.js";
 
-/** @import { Difference } from "./difference.js" */
-/** @typedef {{ generation: number, published_at: string, actor: string, restored: number | null }} Version */
-/** @typedef {Version & { document: string, etag: string }} Plan */
+/** @import { Plan, PlanDiff } from "../../generated/answers.js" */
 
 /**
  * @param {string} title
@@ -35,7 +33,7 @@ function ifOvertaken(error) {
 /** @param {import("./draft.js").Draft} draft */
 export async function review({ text, base, etag }) {
   try {
-    /** @type {[Plan | undefined, Difference | undefined]} */
+    /** @type {[Plan | undefined, PlanDiff | undefined]} */
     const [inForce, difference] =
       etag === null ? [undefined, undefined] : await Promise.all([get("plan"), send("POST", "plan/diff", { document: text })]);
     if (inForce && inForce.etag !== etag) {
@@ -74,7 +72,7 @@ export async function review({ text, base, etag }) {
 export async function rollBack(inForce, to) {
   const title = `Back to generation ${to}`;
   try {
-    /** @type {[Plan, Difference]} */
+    /** @type {[Plan, PlanDiff]} */
     const [earlier, difference] = await Promise.all([get(`plans/${to}`), send("POST", "plan/diff", { to })]);
     const content = [effects(difference), earlier.document !== inForce.document && textDifference(inForce.document, earlier.document)];
     if (!may("rollBackPlan")) return tell(title, content);

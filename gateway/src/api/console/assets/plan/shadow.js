@@ -10,23 +10,15 @@ import { count, counted, percent } from "../text/amounts.js";
 import { name, whoLink } from "../text/names.js";
 import { time } from "../text/times.js";
 
+/** @import { PlanStatus, RouteRollout } from "../../generated/answers.js" */
 /** @import { Amount } from "../app/types.js" */
-
-/**
- * @typedef {Record<"normal" | "degraded_light" | "degraded_heavy" | "undecided", Amount> & {
- *   route: string, rollout: string, since: string | null,
- *   rejected: Record<string, Amount>, rejected_by_tenant: Record<string, Record<string, Amount>>
- * }} Rollout
- */
-
-/** @typedef {Record<"reserved" | "started" | "usage_unknown", Amount> & { restored: number, drained: boolean }} RollBack */
 
 const NAMES_MAX = 6;
 
 /** @param {Record<string, Amount>} byLimit */
 const added = (byLimit) => sum(Object.values(byLimit).map(BigInt));
 
-/** @param {Rollout} rollout */
+/** @param {RouteRollout} rollout */
 function results({ route, rollout, since, normal, degraded_light, degraded_heavy, undecided, rejected, rejected_by_tenant }) {
   const refused = added(rejected);
   const all = refused + sum([normal, degraded_light, degraded_heavy, undecided].map(BigInt));
@@ -62,7 +54,7 @@ function results({ route, rollout, since, normal, degraded_light, degraded_heavy
 
 export function shadowCard() {
   const content = loaded(async () => {
-    /** @type {{ rollouts: Rollout[], rollbacks: RollBack[] }} */
+    /** @type {PlanStatus} */
     const { rollouts, rollbacks } = await get("plan/status");
     const open = rollbacks
       .filter(({ drained }) => !drained)

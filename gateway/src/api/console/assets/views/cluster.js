@@ -18,24 +18,8 @@ import { name, whoInTenant, whoLink } from "../text/names.js";
 import { DAY_MS, distance, time } from "../text/times.js";
 import { withUnit } from "../text/units.js";
 
-/** @import { Dispute, Unknown } from "../actions/decisions.js" */
+/** @import { Audit, Cluster, Dispute, Gateway, Shard, Unknown } from "../../generated/answers.js" */
 /** @import { Amount, Freeze, Sums } from "../app/types.js" */
-
-/**
- * @typedef {object} Member
- * @property {number} id
- * @property {string} client
- * @property {boolean} voter
- * @property {boolean} reachable
- * @property {string | null} role
- * @property {string | null} version
- * @property {Amount | null} lag
- * @property {number | null} clock_off_ms
- * @property {{ at: string, ok: boolean, violations: number } | null} last_audit
- */
-
-/** @typedef {{ cluster_id: string, leader: number | null, rules_version: number | null, members: Member[], notes: string[] }} Cluster */
-/** @typedef {{ holder: string, tenant: string, state: string, amounts: Record<string, Amount>, expires_at: string }} Shard */
 
 const PAGE = { most: 10 };
 
@@ -64,7 +48,7 @@ function health({ leader, members, notes, rules_version }) {
       kind: "minor",
       cell: ({ last_audit: audit }) => audit && (audit.ok ? time(audit.at) : badge(counted(audit.violations, "violation"), "bad")),
     },
-    { title: "Clock", kind: "number minor", cell: ({ clock_off_ms: ms }) => ms != null && `${ms < 0 ? "" : "+"}${ms} ms` },
+    { title: "Clock", kind: "number minor", cell: ({ clock_off_ms: ms }) => ms != null && `${Number(ms) < 0 ? "" : "+"}${ms} ms` },
     { title: "Lag", kind: "number", cell: (member) => member.lag != null && count(member.lag) },
   ]);
   return [
@@ -96,7 +80,7 @@ function health({ leader, members, notes, rules_version }) {
 
 function audit() {
   const result = loaded(async () => {
-    /** @type {{ ok: boolean, problems: string[], nodes: { node: number, ok: boolean, accounts?: Amount, problem?: string }[] }} */
+    /** @type {Audit} */
     const { ok, problems, nodes } = await send("POST", "audit");
     const verdict = ok
       ? callout("good", h("b", {}, "Every account adds up, and the members agree."))
@@ -123,13 +107,16 @@ function audit() {
   dialog.addEventListener("close", refresh);
 }
 
+/** @param {Dispute["amounts"][number] & { amount_str?: string }} one A sum beyond 64 bits comes only as text. */
+const disputed = (one) => `${withUnit(one.amount ?? one.amount_str ?? null, one.unit)} of ${one.limit}`;
+
 /** @param {Dispute[]} all */
 function disputes(all) {
   if (all.length === 0) return empty("Nothing is disputed", "Usage far past the plan’s maximums waits here for your decision.");
   /** @param {Dispute} one */
   const item = (one) => ({
     text: whoInTenant(one),
-    detail: joined([time(one.at), ...one.amounts.map(({ limit, unit, amount }) => `${withUnit(amount, unit)} of ${limit}`)]),
+    detail: joined([time(one.at), ...one.amounts.map(disputed)]),
     tools: may("voidDispute") && [
       rowButton("Confirm", one.id, () => confirmDispute(one)),
       rowButton("Void", one.id, () => voidDispute(one)),
@@ -152,7 +139,7 @@ function unknown(all) {
 
 /** Only a gateway that may have emergency shards registers. The others are known by the requests that they have booked. */
 async function gateways() {
-  /** @type {[import("../app/api.js").Page<{ name: string, registered_at: string }>, { lines: Sums[] }]} */
+  /** @type {[import("../app/api.js").Page<Gateway>, { lines: Sums[] }]} */
   const [registered, { lines }] = await Promise.all([
     page("gateways", { most: 1000 }),
     get("usage/report", { from: new Date(now() - DAY_MS).toISOString(), by: "gateway", most: 100 }),

@@ -12,6 +12,7 @@ import { card, empty, heading } from "../parts/blocks.js";
 import { h } from "../parts/dom.js";
 import { loaded } from "../parts/loading.js";
 
+/** @import { Balances } from "../../generated/answers.js" */
 /** @import { Line, Quota } from "../app/types.js" */
 
 const BARS_MAX = 4;
@@ -27,7 +28,7 @@ async function widest() {
   if (shared.length > 0) return shared.sort((one, other) => isGroup(one) - isGroup(other) || other.ratio - one.ratio);
   const limits = me.plan?.limits.filter(({ level, labels, total }) => level === "tenant" && labels.length === 0 && total) ?? [];
   const limit = (limits.find(({ unit }) => unit === "micros") ?? limits.at(0))?.id;
-  /** @type {{ balances: Line[] }} */
+  /** @type {Pick<Balances, "balances">} */
   const { balances } = limit ? await get("balances", { limit, order: "largest", most: BARS_MAX }) : { balances: [] };
   return balances;
 }
@@ -47,7 +48,7 @@ function forecasts() {
 
 function nearLimits() {
   const content = loaded(async () => {
-    /** @type {{ balances: Line[] }} */
+    /** @type {Balances} */
     const { balances } = await get("balances", { most: 200 });
     const near = balances.filter((line) => line.subject.tenant && toneOf({ ...line, frozen: false }));
     // A run that has reached its cap stays full until it ends. Such runs must not hide the budgets that people live on.

@@ -18,9 +18,8 @@ import { merge } from "../text/lines.js";
 import { name } from "../text/names.js";
 import { distance, time } from "../text/times.js";
 
+/** @import { Finding, Plan, PlanCheck, PlanHead } from "../../generated/answers.js" */
 /** @import { Draft } from "../plan/draft.js" */
-/** @import { Plan, Version } from "../plan/publish.js" */
-/** @typedef {{ line: number | null, path: string, problem: string }} Finding */
 
 /** The pause in typing after which the text is checked. */
 const PAUSE_MS = 400;
@@ -84,9 +83,9 @@ function discard() {
  */
 async function findings(field) {
   const text = field.text();
-  /** @type {{ problems: Finding[], warnings: Finding[] }} */
+  /** @type {PlanCheck} */
   const { problems, warnings } = await send("POST", "plan/check", { document: text });
-  if (field.text() === text) field.mark(problems.flatMap(({ line }) => line ?? []));
+  if (field.text() === text) field.mark(problems.map(({ line }) => Number(line)));
   /** @type {(tone: "bad" | "warn") => (finding: Finding) => Parameters<typeof items>[0][number]} */
   const item =
     (tone) =>
@@ -94,7 +93,7 @@ async function findings(field) {
       return {
         tone,
         text: [path && [h("code", {}, path), " "], problem],
-        tools: line ? button(`Line ${line}`, () => field.goTo(line), { class: "quiet" }) : null,
+        tools: line ? button(`Line ${line}`, () => field.goTo(Number(line)), { class: "quiet" }) : null,
       };
     };
   const all = [...problems.map(item("bad")), ...warnings.map(item("warn"))];
@@ -103,18 +102,18 @@ async function findings(field) {
 
 /** @param {Plan} inForce */
 function history(inForce) {
-  /** @param {Version} version */
+  /** @param {PlanHead} version */
   const item = ({ generation, published_at, actor, restored }) => ({
     text: `Generation ${generation}`,
     detail: joined([time(published_at), name(actor), restored != null && `as generation ${restored}`]),
     tools:
       generation === inForce.generation
         ? badge("in force", "good")
-        : rowButton(may("rollBackPlan") ? "Roll back" : "Compare", `to generation ${generation}`, () => rollBack(inForce, generation)),
+        : rowButton(may("rollBackPlan") ? "Roll back" : "Compare", `to generation ${generation}`, () => rollBack(inForce, Number(generation))),
   });
   return card(
     "Versions",
-    paged("plans", { most: undefined }, (/** @type {Version[]} */ versions) => items(versions.map(item))),
+    paged("plans", { most: undefined }, (/** @type {PlanHead[]} */ versions) => items(versions.map(item))),
   );
 }
 

@@ -15,23 +15,16 @@ import { capital, name, pairs, whoInTenant, whoLink, whoText } from "../text/nam
 import { time } from "../text/times.js";
 import { outcome } from "./requests.js";
 
+/** @import { Calculation } from "../../generated/answers.js" */
 /** @import { Amount, Row, Subject } from "../app/types.js" */
 
-/**
- * @typedef {object} Arithmetic
- * @property {{ name: string, quantity: Amount, per_million: string | null, amount: string | null }[]} lines
- * @property {string} sum
- * @property {{ name: string, percent: number }[]} factors
- * @property {string} cost
- */
-
-/** @typedef {Row & { arithmetic?: Arithmetic, legs?: (Subject & { unit: string, change: Amount })[] }} WholeRow */
+/** @typedef {Row & { arithmetic?: Calculation, legs?: (Subject & { unit: string, change: Amount })[] }} WholeRow */
 
 /** @param {string | undefined} id */
 const code = (id) => id && h("code", {}, id);
 
 /**
- * @param {Arithmetic} arithmetic
+ * @param {Calculation} arithmetic
  * @param {string | undefined} currency
  */
 function priceTable({ lines, sum: all, factors, cost }, currency) {

@@ -26,8 +26,8 @@ import { capital, labelsOf, name, pairs, partsOf, queryOf, whoLink, whoText } fr
 import { time } from "../text/times.js";
 import { withUnit } from "../text/units.js";
 
-/** @import { Amount, Key, Labels, Line, Quota, Subject, Who } from "../app/types.js" */
-/** @typedef {{ subject: Subject, amount: Amount | null, set_at: string, actor: string }} SetAmount */
+/** @import { SubjectAmount, Tenant } from "../../generated/answers.js" */
+/** @import { Key, Labels, Line, Quota, Who } from "../app/types.js" */
 
 /** @param {Who} who */
 const identity = (who) => JSON.stringify(partsOf(who));
@@ -37,7 +37,7 @@ const identity = (who) => JSON.stringify(partsOf(who));
  * @param {Who} who
  */
 async function amountsSet(who) {
-  /** @type {import("../app/api.js").Page<SetAmount> | undefined} */
+  /** @type {import("../app/api.js").Page<SubjectAmount> | undefined} */
   const found = may("listAmounts") ? await page("amounts", { ...queryOf(who), most: 1000 }).catch(absent) : undefined;
   const own = found?.entries.filter(({ subject }) => identity(subject) === identity(who)) ?? [];
   const all = own.map(({ subject, amount, set_at, actor }) => {
@@ -106,7 +106,7 @@ function keyCard(found) {
 /** @param {string} tenant */
 function groupsOf(tenant) {
   return load(h("span", { class: "groups" }), async () => {
-    /** @type {{ labels: Labels } | undefined} */
+    /** @type {Tenant | undefined} */
     const record = await get(`tenants/${encodeURIComponent(tenant)}`).catch(() => undefined);
     const mayMove = record && isOperator() && labelNames("tenant").length > 0;
     return (
