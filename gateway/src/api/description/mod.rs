@@ -57,7 +57,8 @@ pub fn document() -> Value {
             "title": "Holdfast gateway",
             "version": "1",
             "description": "The gateway's own paths, the API for reservations, and the paths of OpenAI's and Anthropic's interfaces that it \
-                            forwards. Errors are `application/problem+json`, or the provider's error object on forwarded paths.",
+                            forwards. Errors are `application/problem+json`, or the provider's error object on forwarded paths. Over 2^53 an amount \
+                            is also there as text, under `NAME_str`.",
             "license": {"name": "Apache-2.0", "identifier": "Apache-2.0"},
         },
         "security": [{"key": []}],
