@@ -101,8 +101,14 @@ pub(super) fn read(text: &str, bill: &mut ProviderBill) -> Result<(), String> {
             ));
         }
         let day = days.read(record.get(titles.day).unwrap_or_default()).map_err(wrong)?;
-        let (cost, sign) = cell(record, titles.cost).map(|cell| split_currency(&cell)).unzip();
-        let cost = cost.map(|cost| costs.read(&cost, COST_DIGITS)).transpose().map_err(wrong)?;
+        let written = cell(record, titles.cost);
+        let (cost, sign) = written.as_deref().map(split_currency).unzip();
+        // An error quotes the cell as the file has it.
+        let read = |(cost, written): (String, &String)| {
+            let quoted = |problem: String| problem.replacen(&format!("{cost:?}"), &format!("{written:?}"), 1);
+            costs.read(&cost, COST_DIGITS).map_err(quoted)
+        };
+        let cost = cost.zip(written.as_ref()).map(read).transpose().map_err(wrong)?;
         let tokens =
             cell(record, titles.tokens).map(|cell| Numbers::whole(&cell)).transpose().map_err(wrong)?;
         bill.currencies.extend(

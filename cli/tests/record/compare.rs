@@ -143,7 +143,12 @@ fn a_table_gives_the_same_however_a_spreadsheet_has_saved_it() {
         let wanted = json!([["large", null, "1003.500000", "1000.500000"]]);
         assert_eq!(compared(&node, &file), wanted, "{}", String::from_utf8_lossy(&content));
     }
+    let two = save(folder.path(), "two.csv", format!("{clean}{day},small,7\n"));
+    let total = ask(&node, &format!("usage compare {two} --model large"))["total"].clone();
+    assert_eq!(total["difference"]["cost"], "1000.500000");
+    assert_fails(&node, &format!("usage compare {two} {two}"), 2, "name each file only once");
     for (content, options, code, part) in [
+        (clean.replace("1000.5", "NaN"), "", 2, "NaN"),
         (clean.replace("1000.5", "1000.5 EUR"), "", 1, "the statement is in EUR, and the record in USD"),
         (clean.replace("cost", "cost €"), "", 1, "the statement is in €"),
         (clean.replace(&day, "2020-01-31"), "", 1, "the record has no usage on these days"),

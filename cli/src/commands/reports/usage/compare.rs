@@ -76,12 +76,16 @@ const REPORTS: [(&str, Add); 3] = [
 
 /// Shows both sides and their difference. A difference is no failure.
 pub async fn run(settings: &Settings, Args { files, selection: options }: Args) -> Outcome {
-    let mut bill = ProviderBill::default();
+    let (mut bill, mut seen) = (ProviderBill::default(), BTreeSet::new());
     for file in &files {
         let wrong = |problem: String| {
             Failure::usage(format!("cannot read {}: {}", file.display(), one_line(&problem)))
         };
-        bill.add(read_bytes(file, FILE_BYTES_MAX)?).map_err(wrong)?;
+        let bytes = read_bytes(file, FILE_BYTES_MAX)?;
+        bill.add(bytes.clone()).map_err(wrong)?;
+        if !seen.insert(bytes) {
+            return Err(wrong("an earlier file has the same content; name each file only once".to_owned()));
+        }
     }
     let (client, zone) = (calls::client(settings)?, options.zone.iana_name().unwrap_or_default());
     let (selection, days) = common_days(&bill, &options, options.read(&client).await?)?;
@@ -124,10 +128,14 @@ pub async fn run(settings: &Settings, Args { files, selection: options }: Args) 
     let mut lines: BTreeMap<_, _> = stated
         .map(|((day, model), provider)| ((day.to_string(), model), Line { provider, ..Line::default() }))
         .collect();
+    let names = model_names(&lines.keys().map(|(_, model)| model.clone()).collect(), &reports[0].lines);
+    if !options.model.is_empty() && bill.is_by_model() {
+        let chosen: BTreeSet<&String> = options.model.iter().chain(names.values()).collect();
+        lines.retain(|(_, model), _| chosen.contains(model));
+    }
     let mut total = Line::default();
     total.provider.tokens = lines.values().map(|line| line.provider.tokens).sum();
     total.provider.micros = lines.values().map(|line| line.provider.micros).sum();
-    let names = model_names(&lines.keys().map(|(_, model)| model.clone()).collect(), &reports[0].lines);
     for ((_, add), report) in REPORTS.iter().zip(&reports) {
         for sums in &report.lines {
             let model =

@@ -29,7 +29,7 @@ pub struct Selection {
     key: Vec<String>,
     /// Only requests that name this model; may be repeated
     #[arg(long)]
-    model: Vec<String>,
+    pub model: Vec<String>,
     /// Only rows with this label, for example department=research; may be repeated
     #[arg(long, value_name = "NAME=VALUE", value_parser = parse::label)]
     label: Vec<(String, String)>,
