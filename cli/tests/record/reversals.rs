@@ -64,6 +64,7 @@ fn case_307_a_reversal_in_part_lowers_the_bill_and_every_limit() {
         json!([id, -4_000_000, "refund", null])
     );
     assert!(rows[0]["actor"].is_string(), "{rows}");
+    assert!(run(&node, "usage list").stdout.contains(&format!("{id} refund")));
     assert_eq!(ask(&node, "usage list --where kind=correction")["rows"], json!([]));
     assert!(run(&node, "events").stdout.contains("REVERSED"));
 
@@ -176,6 +177,7 @@ fn wrong_reversals_change_nothing_also_at_once_and_after_a_restart() {
     assert_fails(&node, &format!("{reverse} --id {adjustment}"), 3, "was used before");
     ask(&node, &reverse);
     assert_fails(&node, &reverse, 3, "nothing is left");
+    assert_fails(&node, &reverse, 3, "shows the booking and its reversals");
 }
 
 #[test]

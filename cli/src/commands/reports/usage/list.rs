@@ -93,6 +93,7 @@ fn cells(row: &v1::UsageRow) -> [String; 8] {
         (Some(event), _) => format!("{} {}", event.kind, event.text),
         (_, Some(statement)) => statement.subject.as_ref().map(|of| of.limit.clone()).unwrap_or_default(),
         _ if row.refused > 0 => format!("refused {}: {} {}", grouped(row.refused), row.reason, row.limit),
+        _ if usage::kind_of_row(row) == "reversal" => format!("{} {}", row.id, row.reason),
         _ => match usage::adjusted(row) {
             Some((unit, amount)) => {
                 format!("{} {} by {}", row.id, row.limit, signed_amount(unit, amount, &row.currency))

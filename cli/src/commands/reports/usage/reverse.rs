@@ -1,6 +1,6 @@
 //! `holdfast usage reverse`: takes back a booking.
 
-use holdfast_client::{CallError, v1};
+use holdfast_client::{CallError, ErrorReason, v1};
 use holdfast_ledger::{AdjustmentId, ReservationId};
 use holdfast_proto::json::Reversal;
 
@@ -23,7 +23,7 @@ pub struct Args {
     /// Why you take it back; stored in its row, which the tenant can read
     #[arg(long)]
     reason: String,
-    /// The reversal's own id, a ULID; a command that is repeated with the same id changes nothing [default: a new id]
+    /// The reversal's own id, a ULID; a command that is repeated with the same id for the same booking changes nothing [default: a new id]
     #[arg(long, value_name = "ULID")]
     id: Option<AdjustmentId>,
 }
@@ -38,13 +38,17 @@ pub async fn run(settings: &Settings, Args { booking, amounts, reason, id }: Arg
     let request =
         v1::ReverseRequest { id: id.to_string(), booking: booking.to_string(), amounts, actor, reason };
     let answer = client.reverse(request.clone()).await.map_err(|error| {
-        let advice = matches!(error, CallError::Unknown(_))
-            .then(|| format!("Repeat the command with --id {id}: it is booked only once."));
-        advice
-            .into_iter()
-            .fold(calls::failure(&format!("usage reverse {booking}"), error), |failure, advice| {
-                failure.advise(advice)
-            })
+        let (is_unknown, reason) = (matches!(error, CallError::Unknown(_)), error.reason());
+        let failure = calls::failure(&format!("usage reverse {booking}"), error);
+        match reason {
+            _ if is_unknown => {
+                failure.advise(format!("Repeat the command with --id {id}: it is booked only once."))
+            }
+            Some(ErrorReason::Conflict) => failure.advise(format!(
+                "Nothing was changed. `holdfast usage list {booking}` shows the booking and its reversals."
+            )),
+            _ => failure,
+        }
     })?;
     let money = money::for_table(settings, &client, answer.currency.is_some()).await;
     settings
