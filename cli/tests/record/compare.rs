@@ -150,7 +150,7 @@ fn a_table_gives_the_same_however_a_spreadsheet_has_saved_it() {
     for (content, options, code, part) in [
         (clean.replace("1000.5", "NaN"), "", 2, "NaN"),
         (clean.replace("1000.5", "1000.5 EUR"), "", 1, "the statement is in EUR, and the record in USD"),
-        (clean.replace("cost", "cost €"), "", 1, "the statement is in €"),
+        (clean.replace("cost", "cost €"), "", 1, "€\\\", and the record in USD"),
         (clean.replace(&day, "2020-01-31"), "", 1, "the record has no usage on these days"),
         (clean.clone(), "--month 2020-01", 2, "has none of these days"),
         (clean.replace("1000.5", "1000,5"), "", 2, "line 2: it has more cells"),

@@ -81,8 +81,12 @@ impl Schemas {
                 }
                 "additionalProperties" if rule == true => true,
                 "patternProperties" => {
-                    let mut members = value.as_object().into_iter().flatten();
-                    members.all(|(name, text)| !name.ends_with("_str") || is_of(text, &rule["_str$"]["type"]))
+                    for (name, twin) in
+                        value.as_object().into_iter().flatten().filter(|one| one.0.ends_with("_str"))
+                    {
+                        found.extend(self.problems(&rule["_str$"], twin, &format!("{at}.{name}")));
+                    }
+                    true
                 }
                 "items" => {
                     for item in value.as_array().into_iter().flatten() {
