@@ -12,7 +12,7 @@ use crate::labels::{AmountVersion, Labels, LineageId};
 use crate::plan::Level;
 use crate::record::{Columns, FreezeScope, Lane};
 use crate::shard::{RunTwice, ShardEvent, ShardKeyId};
-use crate::unit::{Amounts, Unit};
+use crate::unit::Unit;
 
 /// An event with its place in the order of all events.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -56,40 +56,6 @@ pub struct Act {
     pub actor: ActorName,
     /// What was done, for people.
     pub what: String,
-}
-
-/// The event of any act on a tenant's usage or limits. A further kind of act needs no variant of [`EventKind`] and no stored form.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SubjectAct {
-    /// Its kind, who did it, and what was done.
-    pub act: Act,
-    /// The reason that the actor gave; empty: none.
-    pub reason: String,
-    /// The tenant, whose webhook and leads get the event; `None`: the act concerns no single tenant.
-    pub tenant: Option<TenantId>,
-    /// The user within the tenant.
-    pub user: Option<UserId>,
-    /// The labels of the subject.
-    pub labels: Labels,
-    /// The reservation that the act concerns.
-    pub reservation: Option<ReservationId>,
-    /// The amounts that the act has moved.
-    pub amounts: Amounts,
-}
-
-impl SubjectAct {
-    /// An act without a subject, amounts or a reason. Fill in what the act has.
-    pub fn new(kind: &str, actor: &ActorName, what: impl Into<String>) -> SubjectAct {
-        SubjectAct {
-            act: Act { kind: kind.to_owned(), actor: actor.clone(), what: what.into() },
-            reason: String::new(),
-            tenant: None,
-            user: None,
-            labels: Labels::NONE,
-            reservation: None,
-            amounts: Amounts::NONE,
-        }
-    }
 }
 
 /// What happened.
@@ -241,8 +207,6 @@ pub enum EventKind {
     },
     /// Somebody acted on the cluster itself.
     Acted(Box<Act>),
-    /// Somebody acted on a subject. Only commands since [`crate::rules::ONE_BILL`] make this event.
-    SubjectActed(Box<SubjectAct>),
     /// A gateway process was registered. Earlier processes of this gateway get no more shards.
     GatewayRegistered {
         /// The gateway.
@@ -306,7 +270,6 @@ impl EventKind {
             EventKind::WebhookSet { tenant, .. } => Some(tenant).filter(|tenant| !tenant.is_platform()),
             EventKind::AmountSet(version) => version.subject.tenant.as_ref(),
             EventKind::CredentialSet { tenant, .. } => tenant.as_ref(),
-            EventKind::SubjectActed(acted) => acted.tenant.as_ref(),
             EventKind::Dispute(event) => Some(&event.tenant),
             EventKind::Shard(event) => Some(&event.tenant),
             EventKind::ShardRunTwice(twice) => Some(&twice.tenant),

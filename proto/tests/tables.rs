@@ -1,52 +1,14 @@
-//! The general event and answer of an act, and the paths in the errors of conversions that come from a table.
+//! The general answer of an act, and the paths in the errors of conversions that come from a table.
 
 use holdfast_ledger::answer::{Answer, Refusal};
 use holdfast_ledger::command::{Renew, RollBack, SetKey};
 use holdfast_ledger::dispute::ResolveDispute;
-use holdfast_ledger::event::{Event, EventKind, SubjectAct};
-use holdfast_ledger::{Amounts, Command, Record, ReservationId, Unit};
+use holdfast_ledger::{Command, Record, ReservationId};
 use holdfast_proto::convert::answers::changed_by;
-use holdfast_proto::convert::events::encode_event;
 use holdfast_proto::{FieldError, v1};
-
-fn event(act: SubjectAct) -> Event {
-    Event { sequence: 1, at_ms: 2, revision: 3, kind: EventKind::SubjectActed(Box::new(act)) }
-}
-
-fn act() -> SubjectAct {
-    SubjectAct::new("TAKEN_BACK", &"kim".parse().unwrap(), "5 tokens are taken back")
-}
 
 fn error<T>(decoded: Result<T, FieldError>) -> FieldError {
     decoded.err().unwrap()
-}
-
-#[test]
-fn the_event_of_an_act_shows_what_the_act_has() {
-    let bare = encode_event(&event(act()));
-    assert_eq!(bare.text, "5 tokens are taken back, by kim");
-    assert_eq!((bare.tenant, bare.reason, bare.amounts), (None, None, None));
-
-    let (id, amounts) = (ReservationId(7), Amounts::NONE.with(Unit::Tokens, 5));
-    let (tenant, user) = ("acme".parse().ok(), "ada".parse().ok());
-    let full =
-        event(SubjectAct { tenant, user, reservation: Some(id), amounts, reason: "a typo".into(), ..act() });
-    assert_eq!(full.kind.tenant().map(|tenant| tenant.as_str()), Some("acme"));
-    let expected = v1::Event {
-        sequence: 1,
-        at_ms: 2,
-        revision: 3,
-        kind: "TAKEN_BACK".into(),
-        tenant: Some("acme".into()),
-        user: Some("ada".into()),
-        reservation: Some(id.to_string()),
-        amounts: Some(amounts.into()),
-        actor: Some("kim".into()),
-        reason: Some("a typo".into()),
-        text: "5 tokens are taken back, by kim: a typo".into(),
-        ..Default::default()
-    };
-    assert_eq!(encode_event(&full), expected);
 }
 
 #[test]

@@ -4,13 +4,13 @@ use crate::answer::{Answer, Refusal};
 use crate::apply::invalid;
 use crate::book::{Book, amount};
 use crate::dispute::{ResolveDispute, Verdict};
-use crate::event::{EventKind, SubjectAct};
+use crate::event::{Act, EventKind};
 use crate::exact::Exact;
 use crate::limits::REVERSALS_IN_PART_MAX;
 use crate::record::{Leg, LimitKind};
 use crate::unit::{Amounts, saturate};
 use crate::usage::reversal::{Obstacle, Part, RecordedLeg, Reverse, Reversed, ReversedBooking};
-use crate::usage::{Booking, BookingKind, Change, Content, Who};
+use crate::usage::{Booking, BookingKind, Change, Content};
 
 impl Book {
     pub(super) fn apply_reverse(&mut self, reverse: &Reverse) -> Result<Answer, Refusal> {
@@ -112,24 +112,19 @@ impl Book {
 
     /// Writes the row and the event. The row has the labels of the booking, also if its tenant has others by now.
     fn add_reversal(&mut self, reverse: &Reverse, part: &Part, changed: &[Leg]) {
-        let Reverse { actor, reason, booking, .. } = reverse;
+        let Reverse { actor, booking, .. } = reverse;
         changed.iter().for_each(|leg| self.add_leg(leg, 0.minus(i128::from(leg.amount)), (0, 0)));
-        let (kind, who) = (BookingKind::Reversal(Box::new(reverse.clone())), booking.who.clone());
+        let (kind, who) = (BookingKind::Confirmation(actor.clone()), booking.who.clone());
         let row = Booking { kind, id: Some(booking.id), who, gateway: None, generation: booking.generation };
         let details = if part.left.is_empty() { &booking.details_of_rest } else { &booking.details_of_part };
         let change = Change { used: Amounts::NONE, returned: part.returned };
         self.add_row(Content::Booking(Box::new(row)), change, details.clone());
-        let Who { tenant, user, labels, .. } = booking.who.clone();
-        let act = SubjectAct::new("REVERSED", actor, format!("usage of {} was taken back", booking.id));
-        let (reason, reservation, amounts) = (reason.clone(), Some(booking.id), part.returned);
-        self.push_event(EventKind::SubjectActed(Box::new(SubjectAct {
-            reason,
-            tenant,
-            user,
-            labels,
-            reservation,
-            amounts,
-            ..act
+        self.derived.rows.reversals.insert(self.header.last_row, reverse.clone());
+        let what = format!("usage of {} was taken back", booking.id);
+        self.push_event(EventKind::Acted(Box::new(Act {
+            kind: "REVERSED".to_owned(),
+            actor: actor.clone(),
+            what,
         })));
     }
 

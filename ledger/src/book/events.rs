@@ -12,7 +12,7 @@ use crate::book::store::bytes::RowBytes;
 use crate::book::store::hashing::write_scope;
 use crate::book::{Book, Counted, Kept};
 use crate::dispute::DisputeEvent;
-use crate::event::{Effect, Event, EventKind, Progress, SubjectAct};
+use crate::event::{Effect, Event, EventKind, Progress};
 use crate::exact::Exact;
 use crate::ids::{RouteName, TenantId, UserId};
 use crate::limits::{EVENTS_KEPT_MAX, EVENTS_KEPT_MS};
@@ -219,17 +219,6 @@ fn write_kind(kind: &EventKind, out: &mut RowBytes) {
             out.put_text(&act.kind);
             out.put_text(act.actor.as_str());
             out.put_text(&act.what);
-        }
-        EventKind::SubjectActed(acted) => {
-            let SubjectAct { act, reason, tenant, user, labels, reservation, amounts } = acted.as_ref();
-            out.put_u8(81);
-            for text in [&act.kind, act.actor.as_str(), &act.what, reason, labels.as_text()] {
-                out.put_text(text);
-            }
-            out.put_optional_text(tenant.as_ref().map(TenantId::as_str));
-            out.put_optional_text(user.as_ref().map(UserId::as_str));
-            out.put_u128(reservation.map_or(0, |reservation| reservation.0));
-            out.put_options(Unit::ALL.map(|unit| amounts.get(unit)));
         }
         EventKind::GatewayRegistered { name, boot_epoch } => {
             out.put_u8(40);

@@ -222,6 +222,7 @@ impl Book {
         self.derived.position = 0;
         self.derived.rows.rows.clear();
         self.derived.rows.legs.clear();
+        self.derived.rows.reversals.clear();
         self.header.index = header.index;
         self.header.term = header.term;
         self.header.clock_ms = self.header.clock_ms.max(header.stamp_ms);

@@ -79,7 +79,7 @@ impl Book {
             return;
         }
         self.header.last_row.increase(1);
-        let Rows { rows, legs } = &mut self.derived.rows;
+        let Rows { rows, legs, .. } = &mut self.derived.rows;
         let legs = rows.last().map_or(0, |row| row.legs.end)..legs.len();
         let (number, revision) = (self.header.last_row, self.header.revision);
         rows.push(Row { number, revision, content, change, legs, details });

@@ -3,6 +3,7 @@
 
 pub mod reversal;
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
@@ -78,6 +79,15 @@ pub struct Rows {
     pub rows: Vec<Row>,
     /// The legs of all rows.
     pub legs: Vec<RowLeg>,
+    /// By the number of their row. They are no part of [`Row`], since the client crate takes that type and it must not grow.
+    pub reversals: BTreeMap<u64, reversal::Reverse>,
+}
+
+impl Rows {
+    /// The act that has made this row, if the row takes back a booking.
+    pub fn reversal(&self, row: &Row) -> Option<&reversal::Reverse> {
+        self.reversals.get(&row.number)
+    }
 }
 
 /// One row of the record.
@@ -194,12 +204,10 @@ pub struct Who {
 /// What a [`Booking`] is.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BookingKind {
-    /// This operator has confirmed disputed usage.
+    /// This operator has changed what a booking costs: by confirming disputed usage, or by a [reversal](Rows::reversal).
     Confirmation(ActorName),
     /// This operator has charged or corrected this limit.
     Adjustment(ActorName, LimitId),
-    /// An operator has taken back a booking, or a part of it.
-    Reversal(Box<reversal::Reverse>),
     /// A request that ran without the ledger.
     Run {
         /// The shard that has admitted it; `None`: an `open` route let it pass.

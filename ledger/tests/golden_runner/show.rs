@@ -357,9 +357,6 @@ pub fn event(kind: &EventKind) -> String {
             let whose = tenant.as_ref().map_or("an operator", |tenant| tenant.as_str());
             format!("credential {did} {id} of {whose} by {actor}")
         }
-        EventKind::SubjectActed(acted) => {
-            format!("{} by {}: {}", acted.act.kind, acted.act.actor, acted.act.what)
-        }
         EventKind::Acted(act) => format!("{} by {}: {}", act.kind, act.actor, act.what),
         EventKind::RulesRaised { rules_version, actor } => format!("rules {rules_version} by {actor}"),
         EventKind::TenantSet { generation, tenant, actor } => {

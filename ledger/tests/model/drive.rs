@@ -423,7 +423,7 @@ fn enforced_events(book: &Book, left_out: &BTreeSet<ReservationId>) -> Vec<(u64,
         | EventKind::Forgiven { lineage, .. } => Key::from(&**lineage).lane == Lane::Enforced,
         EventKind::Breached { lane, .. } => *lane == Lane::Enforced,
         EventKind::UnknownResolved { reservation, .. } => !left_out.contains(reservation),
-        EventKind::SubjectActed(acted) => acted.reservation.is_none_or(|id| !left_out.contains(&id)),
+        EventKind::Acted(act) => !left_out.iter().any(|id| act.what.contains(&id.to_string())),
         _ => true,
     };
     let enforced = book.events_from(0).filter(|event| is_enforced(&event.kind));

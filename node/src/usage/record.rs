@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use holdfast_ledger::Book;
-use holdfast_proto::usage::{RowContext, put_row};
+use holdfast_proto::usage::{RowContext, put_any_row};
 use parking_lot::Mutex;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -137,7 +137,7 @@ impl UsageRecord {
             if waiting.open.bytes() == 0 {
                 waiting.opened_ms = at_ms;
             }
-            waiting.open.push(at_ms, |out| put_row(out, row, &context));
+            waiting.open.push(at_ms, |out| put_any_row(out, row, rows.reversal(row), &context));
         }
         waiting.last = book.last_row();
     }

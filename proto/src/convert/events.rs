@@ -2,7 +2,7 @@
 
 use holdfast_ledger::adjust::{Adjust, Adjustment, AdjustmentReceipt};
 use holdfast_ledger::answer::Tier;
-use holdfast_ledger::event::{Act, Event, EventKind, FORECAST, Progress, SubjectAct};
+use holdfast_ledger::event::{Event, EventKind, FORECAST, Progress};
 use holdfast_ledger::ids::{ActorName, TenantId};
 use holdfast_ledger::labels::{AmountVersion, Labels, LineageId};
 use holdfast_ledger::plan::Override;
@@ -10,7 +10,6 @@ use holdfast_ledger::record::{FreezeScope, Lane};
 use holdfast_ledger::shard::{ShardEvent, ShardStep};
 use holdfast_ledger::unit::Amounts;
 
-use crate::convert::amounts::none_if_empty;
 use crate::convert::labels::encode_labels;
 use crate::convert::operators::encode_scope;
 use crate::json::instant;
@@ -149,7 +148,6 @@ fn described(kind: &EventKind) -> v1::Event {
             text: format!("{}, by {}", act.what, act.actor),
             ..Default::default()
         },
-        EventKind::SubjectActed(acted) => subject_acted(acted),
         EventKind::GatewayRegistered { name, boot_epoch } => v1::Event {
             kind: "GATEWAY_REGISTERED".into(),
             gateway: Some(name.to_string()),
@@ -219,25 +217,6 @@ fn crossed(lineage: &LineageId, percent: u8, tier: Tier, progress: Option<&Progr
         );
     }
     v1::Event { text: says.join("; "), ..wire }
-}
-
-fn subject_acted(acted: &SubjectAct) -> v1::Event {
-    let SubjectAct { act: Act { kind, actor, what }, reason, tenant, user, labels, reservation, amounts } =
-        acted;
-    let reason = Some(reason.clone()).filter(|reason| !reason.is_empty());
-    let why = reason.as_ref().map(|reason| format!(": {reason}")).unwrap_or_default();
-    v1::Event {
-        kind: kind.clone(),
-        tenant: tenant.as_ref().map(ToString::to_string),
-        user: user.as_ref().map(ToString::to_string),
-        labels: encode_labels(labels),
-        reservation: reservation.map(|id| id.to_string()),
-        amounts: none_if_empty(*amounts),
-        actor: Some(actor.to_string()),
-        reason,
-        text: format!("{what}, by {actor}{why}"),
-        ..Default::default()
-    }
 }
 
 fn amount_set(AmountVersion { subject, generation, amount, actor, .. }: &AmountVersion) -> v1::Event {

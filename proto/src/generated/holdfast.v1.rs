@@ -1046,9 +1046,6 @@ pub struct Event {
     /// When the limit runs out at the pace of its epoch. Absent: not before the end, or it is too early to say.
     #[prost(uint64, optional, tag = "84")]
     pub runs_out_at_ms: ::core::option::Option<u64>,
-    /// The amounts that an act has moved, if it has moved any.
-    #[prost(message, optional, tag = "90")]
-    pub amounts: ::core::option::Option<Amounts>,
 }
 #[derive(Eq, Hash)]
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -16866,7 +16863,7 @@ pub struct StoredEvent {
     pub revision: u64,
     #[prost(
         oneof = "stored_event::Kind",
-        tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 20, 25, 30, 35, 40, 41, 42, 43, 60, 70, 71, 80, 81"
+        tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 20, 25, 30, 35, 40, 41, 42, 43, 60, 70, 71, 80"
     )]
     pub kind: ::core::option::Option<stored_event::Kind>,
 }
@@ -16926,29 +16923,7 @@ pub mod stored_event {
         TenantLabelsSet(super::EventTenantLabelsSet),
         #[prost(message, tag = "80")]
         Acted(super::StoredAct),
-        /// Since rules version 11.
-        #[prost(message, tag = "81")]
-        SubjectActed(super::EventSubjectActed),
     }
-}
-#[derive(Eq, Hash)]
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct EventSubjectActed {
-    #[prost(message, optional, tag = "1")]
-    pub act: ::core::option::Option<StoredAct>,
-    #[prost(string, tag = "2")]
-    pub reason: ::prost::alloc::string::String,
-    #[prost(string, optional, tag = "3")]
-    pub tenant: ::core::option::Option<::prost::alloc::string::String>,
-    #[prost(string, optional, tag = "4")]
-    pub user: ::core::option::Option<::prost::alloc::string::String>,
-    #[prost(message, repeated, tag = "5")]
-    pub labels: ::prost::alloc::vec::Vec<Label>,
-    /// 16 bytes, big endian.
-    #[prost(bytes = "bytes", optional, tag = "6")]
-    pub reservation: ::core::option::Option<::prost::bytes::Bytes>,
-    #[prost(message, optional, tag = "7")]
-    pub amounts: ::core::option::Option<Amounts>,
 }
 #[derive(Eq, Hash)]
 #[derive(Clone, PartialEq, ::prost::Message)]

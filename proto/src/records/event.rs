@@ -1,6 +1,6 @@
 //! Events.
 
-use holdfast_ledger::event::{Event, EventKind, Progress, SubjectAct};
+use holdfast_ledger::event::{Event, EventKind, Progress};
 
 use crate::convert::operators::{decode_scope, decode_scope_labels, encode_scope};
 use crate::convert::webhooks::owner;
@@ -15,14 +15,13 @@ convert! {
         decode { kind: decode_variant(required("kind", kind.as_ref())?)? }
     }
     Progress <=> StoredProgress { unit, currency, used, allowed, epoch_end_ms, runs_out_ms }
-    SubjectAct <=> EventSubjectActed { act, reason, tenant, user, labels, reservation, amounts }
 }
 
 variants! {
     EventKind <=> Wire
     wrapped {
         Dispute "dispute", Adjusted "adjusted", Shard "shard", ShardRunTwice "shard_run_twice", Acted "acted",
-        SubjectActed "subject_acted", AmountSet "amount_set",
+        AmountSet "amount_set",
     }
     inline {
         Crossed "crossed" <=> EventCrossed { lineage, epoch_start_ms, percent, tier, progress }

@@ -8,6 +8,7 @@ use holdfast_ledger::answer::{Receipt, State};
 use holdfast_ledger::event::{Event, Statement};
 use holdfast_ledger::labels::LineageId;
 use holdfast_ledger::record::{Columns, Lane};
+use holdfast_ledger::usage::reversal::Reverse;
 use holdfast_ledger::usage::{Booking, BookingKind, Content, Row, RowLeg, Who};
 use holdfast_ledger::{Amounts, Unit};
 use prost::Message;
@@ -84,8 +85,14 @@ fn put_any(out: &mut Vec<u8>, field: u32, amounts: &Amounts) {
     }
 }
 
-/// Appends a row.
+/// Appends a row that is no reversal.
 pub fn put_row(out: &mut Vec<u8>, row: &Row, of: &RowContext<'_>) {
+    put_any_row(out, row, None, of);
+}
+
+/// Appends a row, with what `Rows::reversal` has for it. It is for nodes, and no part of the client crate's promise.
+#[doc(hidden)]
+pub fn put_any_row(out: &mut Vec<u8>, row: &Row, reversal: Option<&Reverse>, of: &RowContext<'_>) {
     let Row { number: _, revision, content, change, legs, details } = row;
     fixed64::encode(field::RECORD, &of.record, out);
     put_number(out, field::AT_MS, of.at_ms);
@@ -96,7 +103,7 @@ pub fn put_row(out: &mut Vec<u8>, row: &Row, of: &RowContext<'_>) {
             put_number(out, field::GENERATION, *generation);
         }
         Content::Ended(receipt) => put_ending(out, receipt, of),
-        Content::Booking(booking) => put_booking(out, booking, of),
+        Content::Booking(booking) => put_booking(out, booking, reversal, of),
         Content::Event(event) => {
             let event = history_event(event);
             put_number(out, field::KIND, UsageKind::Event as u64);
@@ -174,27 +181,25 @@ fn put_ending(out: &mut Vec<u8>, receipt: &Receipt, of: &RowContext<'_>) {
     }
 }
 
-fn put_booking(out: &mut Vec<u8>, booking: &Booking, of: &RowContext<'_>) {
+fn put_booking(out: &mut Vec<u8>, booking: &Booking, reversal: Option<&Reverse>, of: &RowContext<'_>) {
     let Booking { kind, id, who: Who { tenant, user, labels, route, model, region }, gateway, generation } =
         booking;
     let mut currency = of.currency;
     let kind = match kind {
         BookingKind::Confirmation(actor) => {
             put_text(out, field::ACTOR, Some(actor.as_str()));
-            UsageKind::Confirmation
+            reversal.map_or(UsageKind::Confirmation, |Reverse { reason, booking, .. }| {
+                put_text(out, field::REASON, Some(reason));
+                put_number(out, field::SHADOW, (booking.lane == Lane::Shadow).into());
+                put_number(out, field::ENDED_AT_MS, booking.ended_at_ms);
+                currency = booking.currency.as_deref();
+                UsageKind::Correction
+            })
         }
         BookingKind::Adjustment(actor, limit) => {
             put_text(out, field::ACTOR, Some(actor.as_str()));
             put_text(out, field::LIMIT, Some(limit.as_str()));
             UsageKind::Adjustment
-        }
-        BookingKind::Reversal(reverse) => {
-            put_text(out, field::ACTOR, Some(reverse.actor.as_str()));
-            put_text(out, field::REASON, Some(&reverse.reason));
-            put_number(out, field::SHADOW, (reverse.booking.lane == Lane::Shadow).into());
-            put_number(out, field::ENDED_AT_MS, reverse.booking.ended_at_ms);
-            currency = reverse.booking.currency.as_deref();
-            UsageKind::Correction
         }
         BookingKind::Run { shard, started_at_ms, ended_at_ms } => {
             put_number(out, field::STARTED_AT_MS, *started_at_ms);

@@ -4,7 +4,7 @@ use holdfast_ledger::command::{Report, Request, Sender};
 use holdfast_ledger::dispute::{
     Dispute, DisputeEvent, DisputeStep, DisputedLeg, Excess, ResolveDispute, Verdict,
 };
-use holdfast_ledger::event::{Act, EventKind, SubjectAct};
+use holdfast_ledger::event::{Act, EventKind};
 use holdfast_ledger::labels::LineageId;
 use holdfast_ledger::record::{Lane, LineageKey};
 use holdfast_ledger::usage::Who;
@@ -125,17 +125,6 @@ impl Random {
             return EventKind::Acted(self.act());
         }
         let Dispute { id, tenant, user, route, .. } = self.dispute();
-        if self.flip() {
-            return EventKind::SubjectActed(Box::new(SubjectAct {
-                act: *self.act(),
-                reason: self.text(),
-                tenant: self.flip().then_some(tenant),
-                user,
-                labels: self.labels(),
-                reservation: self.flip().then_some(id),
-                amounts: self.amounts(),
-            }));
-        }
         let step = self.one_of(&[DisputeStep::Opened, DisputeStep::Confirmed, DisputeStep::Voided]);
         let (amounts, actor, reason) = (self.amounts(), self.maybe(Random::name), self.text());
         EventKind::Dispute(Box::new(DisputeEvent { step, id, tenant, user, route, amounts, actor, reason }))

@@ -27,7 +27,7 @@ pub(super) enum News {
     Unfrozen(Subject),
     Resolved(ReservationId),
     Adjusted(AdjustmentId),
-    Reversed(ReservationId, Amounts),
+    Reversed(ReservationId),
     Published(u64),
     /// The new generation, and the one that is in force again.
     RolledBack(u64, u64),
@@ -204,8 +204,8 @@ impl Tally {
             EventKind::Unfrozen { scope, labels, .. } => News::Unfrozen(Subject::of_freeze(scope, labels)?),
             EventKind::UnknownResolved { reservation, .. } => News::Resolved(*reservation),
             EventKind::Adjusted(receipt) => News::Adjusted(receipt.command.id),
-            EventKind::SubjectActed(acted) if acted.act.kind == "REVERSED" => {
-                News::Reversed(acted.reservation?, acted.amounts)
+            EventKind::Acted(act) if act.kind == "REVERSED" => {
+                News::Reversed(act.what.split(' ').find_map(|word| word.parse().ok())?)
             }
             EventKind::PlanPublished { generation, .. } => News::Published(*generation),
             EventKind::RolledBack { generation, restored, .. } => News::RolledBack(*generation, *restored),
@@ -222,7 +222,6 @@ impl Tally {
             | EventKind::WebhookSet { .. }
             | EventKind::CredentialSet { .. }
             | EventKind::Acted(_)
-            | EventKind::SubjectActed(_)
             | EventKind::RulesRaised { .. } => return None,
         })
     }

@@ -1,8 +1,9 @@
 //! Operators who take back bookings. The command comes from the rows, by the code that a leader uses.
 
+use holdfast_ledger::usage::reversal::Reverse;
 use holdfast_ledger::usage::{Content, Row, RowLeg};
 use holdfast_ledger::{AdjustmentId, Amounts, Book, Command, ReservationId, Unit};
-use holdfast_proto::usage::{RowContext, put_row, read_row, reversal_of};
+use holdfast_proto::usage::{RowContext, put_any_row, read_row, reversal_of};
 use holdfast_proto::v1;
 
 use super::World;
@@ -11,9 +12,12 @@ use crate::found::{Found, Kind};
 /// How long a booking can be taken back, ms. Some worlds last longer.
 const WINDOW_MS: u64 = 120_000;
 
-/// The rows with an id, each with its time and its legs.
+/// A row with its id, its time, its legs and its reversal.
+type Kept = (ReservationId, u64, Row, Vec<RowLeg>, Option<Reverse>);
+
+/// The rows with an id.
 #[derive(Default)]
-pub struct BookingRows(Vec<(ReservationId, u64, Row, Vec<RowLeg>)>);
+pub struct BookingRows(Vec<Kept>);
 
 impl BookingRows {
     /// Adds the rows of the last entry.
@@ -25,16 +29,27 @@ impl BookingRows {
                 _ => None,
             };
             let legs = &book.rows().legs[row.legs.clone()];
-            self.0.extend(
-                id.map(|id| (id, book.clock_ms(), Row { legs: 0..legs.len(), ..row.clone() }, legs.to_vec())),
-            );
+            self.0.extend(id.map(|id| {
+                (
+                    id,
+                    book.clock_ms(),
+                    Row { legs: 0..legs.len(), ..row.clone() },
+                    legs.to_vec(),
+                    book.rows().reversal(row).cloned(),
+                )
+            }));
         }
     }
 
     fn of(&self, id: ReservationId) -> impl Iterator<Item = v1::UsageRow> {
-        self.0.iter().filter(move |(of, ..)| *of == id).filter_map(|(_, at_ms, row, legs)| {
+        self.0.iter().filter(move |(of, ..)| *of == id).filter_map(|(_, at_ms, row, legs, reversal)| {
             let mut bytes = Vec::new();
-            put_row(&mut bytes, row, &RowContext { record: 1, at_ms: *at_ms, currency: None, legs });
+            put_any_row(
+                &mut bytes,
+                row,
+                reversal.as_ref(),
+                &RowContext { record: 1, at_ms: *at_ms, currency: None, legs },
+            );
             read_row(&bytes, row.number, true).ok()
         })
     }

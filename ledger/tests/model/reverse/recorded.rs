@@ -51,11 +51,11 @@ impl Bookings {
                 }
                 Content::Booking(booking) => {
                     match (&booking.kind, booking.id.and_then(|id| self.0.get_mut(&id))) {
-                        (BookingKind::Confirmation(_), Some(known)) => known,
-                        (BookingKind::Reversal(_), Some(known)) => {
+                        (_, Some(known)) if book.rows().reversal(row).is_some() => {
                             known.is_reversed = true;
                             continue;
                         }
+                        (BookingKind::Confirmation(_), Some(known)) => known,
                         _ => continue,
                     }
                 }

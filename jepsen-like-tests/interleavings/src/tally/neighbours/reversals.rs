@@ -91,7 +91,7 @@ impl Tally {
     fn book_reversal(&mut self, Reverse { booking, .. }: &Reverse, part: Part) {
         let (id, clock_ms, used) = (booking.id, self.clock_ms, self.spent(booking.id).unwrap_or_default());
         self.protections.reversals += 1;
-        self.owe(News::Reversed(id, part.returned));
+        self.owe(News::Reversed(id));
         if let Some(dispute) = self.disputes.remove(&id) {
             self.protections.reversed_in_dispute += 1;
             self.owe_dispute(id, DisputeStep::Voided, &dispute.amounts);
