@@ -128,7 +128,9 @@ def play(made, place):
     follow(release, "The last survivor")
     follow(release, "Restore")
     assert used(release) == before > 0
-    assert post(pods[GATEWAY], key, {"input": "Hello"})["usage"]["output_tokens"] == 20
+    # A restored cluster refuses new ids for its first seconds.
+    hello = wait_for(lambda: post(pods[GATEWAY], key, {"input": "Hello"}, b"before the oldest accepted time"), "new ids are accepted")
+    assert hello["usage"]["output_tokens"] == 20
     said = "".join(log.read_text() for log in place.glob("*.log"))
     assert "handing leadership over" in said, "the last update has restarted the leader, which hands over first"
 
@@ -148,12 +150,15 @@ def certificates(folder, image):
     return {file.name: file.read_text() for file in folder.iterdir() if file.name not in ("ca.key", "issued.pem")}
 
 
-def post(gateway, key, body):
+def post(gateway, key, body, too_early=None):
+    """The answer, or None if it is a refusal with the text `too_early`."""
     connection = http.client.HTTPConnection(gateway.address, 8080, timeout=120)
     body = json.dumps({"model": "large", "max_output_tokens": 20} | body)
     connection.request("POST", "/v1/responses", body, {"Authorization": f"Bearer {key}"})
     answer = connection.getresponse()
     text = answer.read()
+    if too_early and answer.status == 400 and too_early in text:
+        return None
     assert answer.status == 200, text
     return json.loads(text)
 
