@@ -29,6 +29,8 @@ def build(target):
     flags = [f"--remap-path-prefix={home}=/cargo", f"--remap-path-prefix={pathlib.Path.cwd()}=/holdfast"]
     # Cargo prefers this variable to RUSTFLAGS, and paths in it may have spaces.
     own = {"CARGO_PROFILE_DIST_DEBUG": "line-tables-only", "CARGO_ENCODED_RUSTFLAGS": "\x1f".join(flags)}
+    # Cargo would hash the path of .cargo/compile into the program, which would then differ between two clones.
+    own["RUSTC_WORKSPACE_WRAPPER"] = ""
     # With CARGO_BUILD_TARGET, the program would be in another folder.
     environment = {name: value for name, value in os.environ.items() if name != "CARGO_BUILD_TARGET"} | own
     command = ["cargo", "rustc", "--locked", "--profile", "dist", "--package", "holdfast-cli", "--bin", "holdfast"]
