@@ -2,7 +2,7 @@
 //! the expected answer and the accounts that the command changes. After each command the test audits the book. A second
 //! replica, which is restored from a snapshot after each command, must give the same answers.
 //!
-//! `UPDATE_GOLDEN=1 cargo test -p holdfast-ledger --test ledger golden` writes the current answers into the scripts. Review the
+//! `UPDATE_GOLDEN=1 scripts/test --test ledger golden` writes the current answers into the scripts. Review the
 //! difference before you commit it.
 
 use std::collections::BTreeSet;

@@ -59,8 +59,7 @@ fn workspace() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
 }
 
-/// Whether the program is newer than every source file. Cargo would know exactly. But a build of this program alone uses other
-/// features of shared dependencies than a build of the workspace, and would compile them again.
+/// Whether the program is newer than every source file. Cargo would know exactly, but it waits for any other build.
 fn is_up_to_date(program: &Path) -> bool {
     let Ok(built) = program.metadata().and_then(|data| data.modified()) else { return false };
     SOURCES.iter().all(|folder| newest(&workspace().join(folder)).is_none_or(|newest| newest <= built))
@@ -82,17 +81,26 @@ fn profile_directory(here: &Path) -> PathBuf {
 }
 
 fn build(profile_directory: &Path) -> Result<(), BinaryError> {
-    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    let mut command = Command::new(cargo);
-    command.current_dir(workspace()).args(["build", "--quiet", "--bins"]);
+    let mut command;
     match profile_directory.file_name().and_then(|name| name.to_str()) {
-        Some("debug") | None => {}
+        Some("debug") | None => {
+            command = Command::new(workspace().join("scripts/run"));
+            command.args(["holdfast", "--version"]);
+        }
         Some(profile) => {
-            command.args(["--profile", profile]);
+            command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+            command.current_dir(workspace()).args(["build", "--quiet", "--bins", "--profile", profile]);
         }
     }
     if let Some(target) = profile_directory.parent() {
-        command.arg("--target-dir").arg(target);
+        command.env("CARGO_TARGET_DIR", target);
+    }
+    // Cargo and the runner of tests set these for this process. Build scripts watch them, so their crates would be compiled again.
+    let of_this_run = ["CARGO_PKG_", "CARGO_MANIFEST_", "RUSTC_BOOTSTRAP"];
+    for (name, _) in std::env::vars_os() {
+        if of_this_run.iter().any(|start| name.to_string_lossy().starts_with(start)) {
+            command.env_remove(name);
+        }
     }
     let output = command.output().map_err(BinaryError::Cargo)?;
     match output.status.success() {

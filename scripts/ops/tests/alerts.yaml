@@ -1,4 +1,4 @@
-# Which alerts fire, and that none does while all is well. scripts/check-alerts runs it. The first test has every metric that a rule reads.
+# Which alerts fire, and that none does while all is well. scripts/check.d/alerts runs it. The first test has every metric that a rule reads.
 rule_files: [../alerts.yaml]
 evaluation_interval: 1m
 tests:

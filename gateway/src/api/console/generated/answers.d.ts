@@ -1,5 +1,5 @@
 // The answers of the admin API, from /openapi.json. Do not edit. To write this file again:
-//   UPDATE_GOLDEN=1 cargo test --workspace --test gateway console_types
+//   UPDATE_GOLDEN=1 scripts/test --test gateway console_types
 
 /** The console takes the text of a number above 2^53. */
 export type Count = number | string;
