@@ -6,6 +6,8 @@ mod company;
 mod paths_of_0_2_0;
 #[path = "released/0.3.0/paths.rs"]
 mod paths_of_0_3_0;
+#[path = "released/0.4.0/paths.rs"]
+mod paths_of_0_4_0;
 mod surface;
 
 use std::path::{Path, PathBuf};
@@ -31,9 +33,9 @@ fn releases() -> impl Iterator<Item = &'static str> {
     rows.filter_map(|row| row.split_whitespace().next())
 }
 
-/// The releases whose data `scripts/record-data` has recorded. [`company`] has that of 0.3.0.
+/// The releases whose data `scripts/record-data` has recorded. [`company`] has that of the others.
 fn scripted_releases() -> impl Iterator<Item = &'static str> {
-    releases().filter(|release| *release != "0.3.0")
+    releases().filter(|release| company::RELEASES.iter().all(|(other, _)| other != release))
 }
 
 fn recorded(release: &str) -> PathBuf {

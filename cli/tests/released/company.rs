@@ -1,4 +1,4 @@
-//! The data of a company that 0.3.0 wrote: labels, amounts for one subject, keys of all roles, a webhook and the usage record.
+//! The data of a company that a release wrote: labels, amounts for one subject, keys of all roles, a webhook and the usage record.
 
 use std::collections::BTreeMap;
 use std::net::TcpListener;
@@ -9,6 +9,9 @@ use serde_json::Value;
 use super::{expected, restored, still_says, unpacked};
 use crate::common::node::eventually;
 use crate::common::{Answer, Dev};
+
+/// The releases that have such data, each with its rules version.
+pub const RELEASES: [(&str, u32); 2] = [("0.3.0", 10), ("0.4.0", 11)];
 
 /// Where the recorded webhook sends its events.
 const WEBHOOK: &str = "127.0.0.1:24599";
@@ -22,7 +25,7 @@ fn for_life(quota: &Value) -> Value {
 }
 
 /// Checks what the data and its backup both have. `ask` runs a command against the cluster.
-fn has_the_recorded_company(folder: &Path, ask: impl Fn(&[&str]) -> Answer) {
+fn has_the_recorded_company(folder: &Path, rules_version: u32, ask: impl Fn(&[&str]) -> Answer) {
     let said = |name: &str| expected(folder, name);
     let same = |now: &Value, earlier: &Value| assert!(still_says(now, earlier), "{now}\n{earlier}");
     same(&ask(&["tenant", "list"]).document(), &said("tenants"));
@@ -59,10 +62,17 @@ fn has_the_recorded_company(folder: &Path, ask: impl Fn(&[&str]) -> Answer) {
         same(&rows[&earlier["number"].as_u64()], earlier);
     }
 
+    // Two refunds have left 100 tokens of this booking. The time for refunds ends 100 days after the data was recorded.
+    if let Some(refunded) = said("ids")["reversed"].as_str() {
+        let refused = ask(&["usage", "reverse", refunded, "--amount", "tokens=101", "--reason", "too much"]);
+        let said = refused.stdout + &refused.stderr;
+        assert!(said.contains("100 tokens left") || said.contains("too old to be taken back"), "{said}");
+    }
+
     let started = said("ids")["started"].as_str().unwrap().to_owned();
     let settle = ["settle", &started, "--operation", "op-2", "--actual", "tokens=100"];
     assert_eq!(ask(&settle).document()["state"], "SETTLED");
-    assert_eq!(ask(&["upgrade", "status"]).document()["rules_version"], 10);
+    assert_eq!(ask(&["upgrade", "status"]).document()["rules_version"], rules_version);
     is_consistent(&ask);
 }
 
@@ -77,10 +87,18 @@ fn the_data_and_the_backup_of_a_company_open_whole() {
     let _receiver = eventually("the webhook's port is free", || {
         TcpListener::bind(WEBHOOK).map_err(|error| error.to_string())
     });
-    let folder = unpacked("0.3.0", "company.tar.gz");
+    // One after the other, since they have the same ports.
+    for (release, rules_version) in RELEASES {
+        println!("release {release}");
+        opens_whole(release, rules_version);
+    }
+}
+
+fn opens_whole(release: &str, rules_version: u32) {
+    let folder = unpacked(release, "company.tar.gz");
     let folder = folder.path();
     let dev = Dev::start_with(&folder.join("data"), &["--plan", folder.join("plan.yaml").to_str().unwrap()]);
-    has_the_recorded_company(folder, |args| dev.ask(args));
+    has_the_recorded_company(folder, rules_version, |args| dev.ask(args));
     // A restore skips numbers of events, and moves the cursor with them.
     let cursor = |list: Value| list["webhooks"][0]["cursor"].as_u64().unwrap();
     assert_eq!(
@@ -94,5 +112,5 @@ fn the_data_and_the_backup_of_a_company_open_whole() {
     assert_eq!(dev.stop(), Some(0));
 
     let (node, _ports) = restored(folder, folder.join("with-usage.backup").to_str().unwrap());
-    has_the_recorded_company(folder, |args| node.ask(args));
+    has_the_recorded_company(folder, rules_version, |args| node.ask(args));
 }

@@ -28,9 +28,10 @@ use super::sum::Sum;
 
 const TENANTS: u64 = 30;
 
-/// The rules versions that brought emergency shards and reports.
+/// The rules versions that brought emergency shards, reports and refunds.
 const SHARDS: u32 = 3;
 const REPORTS: u32 = 10;
+const REFUNDS: u32 = 11;
 
 /// Limits that refuse nobody.
 const WIDE: &str = "
@@ -62,6 +63,8 @@ pub struct Log {
     adjustments: Vec<AdjustmentId>,
     #[cfg(not(before_0_2_0))]
     shards: Vec<ShardId>,
+    #[cfg(not(before_0_4_0))]
+    bookings: super::recorded::Bookings,
     /// What the reservations do next.
     later: VecDeque<Command>,
 }
@@ -83,6 +86,8 @@ impl Log {
             adjustments: Vec::new(),
             #[cfg(not(before_0_2_0))]
             shards: Vec::new(),
+            #[cfg(not(before_0_4_0))]
+            bookings: Default::default(),
             later: VecDeque::new(),
         };
         let mut first = vec![log.publish(0, true)];
@@ -182,6 +187,8 @@ impl Log {
         self.book.drain_effects().iter().for_each(|effect| self.sum.add_effect(effect));
         #[cfg(not(before_0_3_0))]
         self.sum.add_rows(&self.book);
+        #[cfg(not(before_0_4_0))]
+        self.bookings.take(&self.book);
         self.sum.add_digest(&self.book);
         answers
     }
@@ -294,6 +301,8 @@ impl Log {
         match self.random.random_range(0..100) {
             #[cfg(not(before_0_3_0))]
             0..8 if self.rules_version >= REPORTS => self.report_or_verdict(id),
+            #[cfg(not(before_0_4_0))]
+            8..20 if self.rules_version >= REFUNDS => self.refund_or_report(id),
             0..55 => {
                 let tenant = self.random.random_range(0..TENANTS);
                 let user = self.random.random_ratio(3, 4).then(|| self.random.random_range(0..9));
@@ -338,6 +347,29 @@ impl Log {
             unreachable!()
         };
         Command::Report(Box::new(Report { id, request: Request { minimum: Amounts::NONE, ..request }, key }))
+    }
+
+    /// An operator's refund of a booking, whole or in part. If the id has no booking, an operator's report or verdict.
+    #[cfg(not(before_0_4_0))]
+    fn refund_or_report(&mut self, id: ReservationId) -> Command {
+        use holdfast_ledger::command::Sender;
+        use holdfast_ledger::usage::reversal::Reverse;
+
+        let Some(booking) = self.bookings.read(&self.book, id, 120_000) else {
+            return self.report_or_verdict(id).sent_by(Some(&Sender::Operator(actor())));
+        };
+        let amounts = match self.random.random_range(0..4) {
+            0 => Amounts::NONE,
+            tokens => Amounts::NONE.with(Unit::Tokens, tokens),
+        };
+        let id = AdjustmentId::from_parts(self.now_ms, self.number());
+        Command::Reverse(Box::new(Reverse {
+            id,
+            amounts,
+            actor: actor(),
+            reason: "test".to_owned(),
+            booking,
+        }))
     }
 
     fn of_operator(&mut self) -> Option<Command> {

@@ -74,6 +74,18 @@ impl Sum {
             Answer::ShardKey { changed } => self.add_numbers("shard key", &[changed.into()]),
             #[cfg(not(before_0_3_0))]
             Answer::DisputeResolved => self.add_numbers("dispute resolved", &[]),
+            #[cfg(not(before_0_4_0))]
+            Answer::Reversed(done) => {
+                self.add_numbers("reversed", &[done.part.id.0, done.is_new.into()]);
+                for (kind, amounts) in [("returned", done.part.returned), ("left", done.part.left)] {
+                    for (unit, amount) in amounts.iter() {
+                        self.add_numbers(&format!("{kind} {unit}"), &[amount.into()]);
+                    }
+                }
+                for leg in &done.ended {
+                    self.add_numbers("ended", &[leg.epoch_start_ms.into(), leg.amount.into()]);
+                }
+            }
             other => panic!("no command of the log has this answer: {other:?}"),
         }
     }
@@ -89,13 +101,16 @@ impl Sum {
     /// The rows that the last entry has added to the usage record.
     #[cfg(not(before_0_3_0))]
     pub fn add_rows(&mut self, book: &Book) {
-        use holdfast_proto::usage::{RowContext, put_row};
+        use holdfast_proto::usage::{self, RowContext};
 
         let rows = book.rows();
         let context = RowContext { record: 1, at_ms: book.clock_ms(), currency: None, legs: &rows.legs };
         for row in &rows.rows {
             let mut bytes = row.number.to_le_bytes().to_vec();
-            put_row(&mut bytes, row, &context);
+            #[cfg(before_0_4_0)]
+            usage::put_row(&mut bytes, row, &context);
+            #[cfg(not(before_0_4_0))]
+            usage::put_any_row(&mut bytes, row, rows.reversal(row), &context);
             self.add(&bytes);
         }
     }

@@ -1,4 +1,4 @@
-//! The messages that releases 0.2.0 and 0.3.0 had with `Eq` and `Hash`, or with `Copy`. If one loses a trait, this does not build.
+//! The messages that releases 0.2.0 to 0.4.0 had with `Eq` and `Hash`, or with `Copy`. If one loses a trait, this does not build.
 //!
 //! Never remove a name. A message with `Copy` can gain only numbers and flags; no message can gain a map.
 
@@ -56,6 +56,32 @@ each! { is_hashable:
     WatchEventsRequest, Webhook, WebhookEntry, Wide, WideAmount, adjustment_kind::Kind,
     append_entries_response::Outcome, limit_amount::Rule, limit_override::Rule, plan_ref::Plan,
     read_history_request::Of, save_backup_response::Part, shadow_decision::Decision, stored_rule::Rule,
+}
+
+// Since 0.4.0.
+each! { is_hashable:
+    AddRunsRequest, AmountEntry, Amounts, AppendEntriesRequest, AuditResponse, BackupHead, BatchCommand,
+    BatchRequest, CloseShardRequest, CloseShardResponse, CommandAnswer, CorrectRequest, Correction,
+    DiffPlansResponse, Dispute, Entry, EventDispute, EventShard, EventTenantLabelsSet, ExplainRequest,
+    ExplainedLimit, FastCommand, FastRequest, FoundTenant, GetQuotaResponse, GetReservationResponse,
+    GetTenantResponse, HeartbeatRequest, HeartbeatResponse, HiddenAmount, IdentifyRequest, IdentifyResponse,
+    InstallSnapshotRequest, IssueBudgetRequest, IssueBudgetResponse, IssueShardsRequest, KeyOptions,
+    ListAmountsRequest, ListAmountsResponse, ListCredentialsResponse, ListDisputesResponse,
+    ListMembersResponse, ListOpenResponse, ListPlansResponse, ListShardKeysResponse, ListShardsResponse,
+    ListTenantLabelsResponse, ListTenantsResponse, ListTopResponse, ListTrafficResponse, ListUnknownResponse,
+    ListUsageRequest, ListWebhooksResponse, LogBooking, LogCloseShard, LogCommand, LogCorrect, LogEntry,
+    LogIssueShard, LogReport, LogReportTraffic, LogReserve, LogResolveUnknown, LogReverse, LogSetAmount,
+    LogSetKey, LogSetTenant, LogSetTenantLabels, LogSettle, Membership, PlanStatusResponse, Receipt,
+    ReceiptExtras, RecordStatus, ReportRequest, ReportTrafficRequest, Request, ReserveRequest,
+    ResolveUnknownRequest, ReversalNote, ReverseRequest, ReverseResponse, RollbackStatus, RouteRollout,
+    SearchBalancesRequest, SearchBalancesResponse, SearchFreezesResponse, SearchTenantsRequest,
+    SearchTenantsResponse, SetAmountRequest, SetKeyRequest, SetTenantLabelsRequest, SetTenantRequest,
+    SettleRequest, ShardAsk, ShardCertificate, ShardEntry, SnapshotHead, SnapshotRecord, StatusResponse,
+    StoredDispute, StoredEnd, StoredEvent, StoredLineage, StoredReservation, StoredReversal,
+    StoredReversedBooking, StoredShadow, StoredShard, StoredShardCorrection, StoredShardEnd, StoredTenant,
+    StoredTenantLabels, TenantEntry, TenantLabelsEntry, TenantRecord, TopLine, TrafficHour, UnknownUsage,
+    UpgradeStatusResponse, UsageCheck, UsageDetails, UsageLeg, UsageReportRequest, UsageRun, UsageSelection,
+    UserOverrides, VoteRequest, WatchEventsResponse, WatchUsageRequest,
 }
 
 each! { is_copy:
