@@ -16,7 +16,7 @@ use crate::transport::dial::lock;
 /// The scheduler decides only the order. Whether there is capacity is decided by the ledger. So reserve a request first, then
 /// wait here for a slot, and start the reservation when the slot is free: [`Waiting::start`] does the last two.
 ///
-/// Clones share the slots. The scheduler runs no task and no timer. Its guarantees are in docs/concepts/fairness.md.
+/// Clones share the slots. The scheduler runs no task and no timer. Its guarantees are in client/FAIRNESS.md.
 #[derive(Clone, Debug)]
 pub struct Scheduler {
     state: Arc<Mutex<SchedulerState>>,

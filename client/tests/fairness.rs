@@ -1,4 +1,4 @@
-//! Waiting tenants get their weighted shares, within the bound that docs/concepts/fairness.md proves.
+//! Waiting tenants get their weighted shares, within the bound that client/FAIRNESS.md proves.
 
 #[allow(dead_code)]
 #[path = "../examples/fairness.rs"]

@@ -6,7 +6,7 @@ use holdfast_proto::ledger::plan::Plan;
 use holdfast_tls::authority::{Authority, Validity};
 
 /// The page with the table of all keys.
-const KEYS: &str = include_str!("../../docs/reference/gateway-keys.md");
+const KEYS: &str = include_str!("../../docs/reference/gateway-configuration.md");
 /// The page with the first day.
 const MANUAL: &str = include_str!("../../docs/start/first-day.md");
 /// The other pages with configurations of a gateway.
@@ -50,10 +50,13 @@ fn the_document_tells_every_key_and_its_default() {
     for (key, default) in values(&GatewayConfig::default()) {
         // The default of `paths` is too long for a table.
         let row = if key == "paths" { "| `paths` | ".into() } else { format!("| `{key}` | `{default}` |") };
-        assert!(KEYS.contains(&row), "docs/reference/gateway-keys.md lacks {row}");
+        assert!(KEYS.contains(&row), "docs/reference/gateway-configuration.md lacks {row}");
     }
     for key in &known {
-        assert!(KEYS.contains(&format!("| `{key}` | ")), "docs/reference/gateway-keys.md lacks {key}");
+        assert!(
+            KEYS.contains(&format!("| `{key}` | ")),
+            "docs/reference/gateway-configuration.md lacks {key}"
+        );
     }
     let (_, table) = KEYS.split_once("| key | default | meaning |\n").unwrap();
     for row in table.lines().take_while(|line| line.starts_with('|')).skip(1) {
@@ -62,14 +65,14 @@ fn the_document_tells_every_key_and_its_default() {
         let is_open =
             matches!(key, "upstream.tenant_keys" | "upstream.tenant_key_files" | "upstream.aliases");
         let is_known = is_open || known.iter().any(|known| known == key);
-        assert!(is_known, "docs/reference/gateway-keys.md tells of {key}, which does not exist");
+        assert!(is_known, "docs/reference/gateway-configuration.md tells of {key}, which does not exist");
     }
 
     let paths = blocks(KEYS, "toml")[0];
     assert_eq!(
         load(paths, [], []),
         Ok(GatewayConfig::default()),
-        "the built-in paths in docs/reference/gateway-keys.md"
+        "the built-in paths in docs/reference/gateway-configuration.md"
     );
 }
 

@@ -1,4 +1,4 @@
-//! Fault tests of nodes and gateways, and the checkers for their results. `docs/internals/testing.md` explains them. Those of the ledger
+//! Fault tests of nodes and gateways, and the checkers for their results. `TESTING.md` explains them. Those of the ledger
 //! alone are in the crate `holdfast-interleavings`.
 //!
 //! | tests | where their faults are |

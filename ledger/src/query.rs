@@ -263,7 +263,7 @@ pub struct Violation {
     pub detail: String,
 }
 
-/// The rules that can be violated. `docs/internals/invariants.md` explains them.
+/// The rules that can be violated. `ledger/INVARIANTS.md` explains them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ViolatedRule {
     /// The equation.

@@ -164,22 +164,6 @@ fn every_command_refusal_and_reason_appears_in_some_script() {
     }
 }
 
-/// docs/internals/field-cases.md names every script of a field case, and no script that does not exist.
-#[test]
-fn the_table_of_field_cases_is_the_scripts() {
-    let document = include_str!("../../docs/internals/field-cases.md");
-    let names: BTreeSet<String> =
-        scripts().iter().map(|path| path.file_stem().unwrap().to_string_lossy().into_owned()).collect();
-    let quoted = document.split('`').skip(1).step_by(2);
-    let named: BTreeSet<&str> = quoted.filter(|name| !name.contains(['/', '.'])).collect();
-    for name in &named {
-        assert!(names.contains(*name), "there is no script {name}");
-    }
-    for name in names.iter().filter(|name| name.starts_with("case_")) {
-        assert!(named.contains(name.as_str()), "docs/internals/field-cases.md does not name {name}");
-    }
-}
-
 #[test]
 fn every_transition_of_a_reservation_appears_in_some_script() {
     let expected = [

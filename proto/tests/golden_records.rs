@@ -1,5 +1,5 @@
 //! The bytes of every snapshot row. If a test here fails, the stored format has changed: then also change the format's version
-//! and docs/internals/format.md.
+//! and node/FORMATS.md.
 
 use std::fmt::Write;
 use std::sync::Arc;

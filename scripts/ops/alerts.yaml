@@ -104,7 +104,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} removes rows of the usage record before their time"
-          description: "Raise `usage.bytes_max`, or export the rows (docs/concepts/usage-record.md)."
+          description: "Raise `usage.bytes_max`, or export the rows (docs/reference/usage-record.md)."
           runbook_url: docs/operate/alerts.md#holdfastusagerecordfull
       - alert: HoldfastUsageRowsMissing
         expr: holdfast_usage_rows_missing > 0 unless increase(holdfast_usage_rows_copied_total[5m]) > 0

@@ -1,4 +1,4 @@
-//! What docs/operate/restarts.md promises: reloads, a gateway's drain, and the members that a gateway remembers.
+//! What docs/operate/runbook.md promises: reloads, a gateway's drain, and the members that a gateway remembers.
 
 mod drain;
 mod members;

@@ -1,4 +1,4 @@
-//! Measures how far tenants get from their shares, and compares it with the bound of docs/concepts/fairness.md.
+//! Measures how far tenants get from their shares, and compares it with the bound of client/FAIRNESS.md.
 
 /// The properties of a tenant that its bound depends on.
 pub struct Profile {

@@ -1,6 +1,6 @@
 //! The configuration of a gateway: its keys, their defaults and their checks.
 //!
-//! The crate `holdfast-config` loads it, as it does a node's. `docs/reference/gateway-keys.md` says what each key means to an operator.
+//! The crate `holdfast-config` loads it, as it does a node's. `docs/reference/gateway-configuration.md` says what each key means to an operator.
 
 mod checks;
 mod connections;

@@ -1,4 +1,4 @@
-//! Interleavings, a part of tier 1 in `docs/internals/testing.md`: a million small simulated clusters (*worlds*), each derived from a seed
+//! Interleavings, a part of tier 1 in `TESTING.md`: a million small simulated clusters (*worlds*), each derived from a seed
 //! and a number.
 //!
 //! A world has a few gateways and a few members, with faults between them. The gateways are the client crate's own state machines

@@ -67,7 +67,7 @@ pub struct Report {
     pub usage_unknown_ms: Histogram<u64>,
     /// Commands per world, for the plot.
     pub commands: Histogram<u64>,
-    /// Largest distance of a tenant from its weighted share, in thousandths of the bound in docs/concepts/fairness.md.
+    /// Largest distance of a tenant from its weighted share, in thousandths of the bound in client/FAIRNESS.md.
     pub fairness_max: u64,
     /// A hash of all events. It is the same for the same seed and count.
     pub trace: u64,

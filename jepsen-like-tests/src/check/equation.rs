@@ -1,4 +1,4 @@
-//! The account equation holds: every node's audit of its own state (C1 to C10 in docs/internals/invariants.md) has no violations.
+//! The account equation holds: every node's audit of its own state (C1 to C10 in ledger/INVARIANTS.md) has no violations.
 
 use super::{Finding, Findings};
 use crate::evidence::NodeAudit;

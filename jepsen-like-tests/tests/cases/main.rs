@@ -1,5 +1,5 @@
 //! Field cases that need a cluster: small examples of faults that are known from other limiters. They run on the simulated
-//! cluster. docs/internals/field-cases.md has the list with their numbers.
+//! cluster.
 
 mod admission;
 mod failure;

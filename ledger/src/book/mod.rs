@@ -58,7 +58,7 @@
 //! A reservation that is still open when the day ends stays on account 0 and is settled there.
 //!
 //! [`crate::record::Columns`] explains every column. Comments cite the invariants of the book as C1 to C10; they are in
-//! `docs/internals/invariants.md`, and the account equation is C1.
+//! `ledger/INVARIANTS.md`, and the account equation is C1.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

@@ -1,5 +1,5 @@
 //! The rows of the usage record. The book numbers them and hands them to its host after each entry; it keeps none of them.
-//! docs/concepts/usage-record.md has the rules.
+//! docs/reference/usage-record.md has the rules.
 
 pub mod reversal;
 

@@ -2,7 +2,7 @@
 //! and a new cluster begins with it.
 //!
 //! A backup file is a head and a snapshot of the book in the format of the node's own snapshots. The blocks of the usage record may
-//! follow. Layout: docs/internals/format.md.
+//! follow. Layout: node/FORMATS.md.
 //!
 //! # Architecture invariants
 //!

@@ -1,7 +1,7 @@
 //! The file `witness`: the last entry that each member is known to have acknowledged.
 //!
 //! `guards/rollback.rs` explains what it is good for. It is text, so that an operator can read it. The other members know the
-//! same, so a damaged file, or one of a newer format, is ignored and replaced. Layout: docs/internals/format.md.
+//! same, so a damaged file, or one of a newer format, is ignored and replaced. Layout: node/FORMATS.md.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;

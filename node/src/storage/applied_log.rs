@@ -1,4 +1,4 @@
-//! A file with every applied entry, for programs that check a cluster from outside (docs/internals/testing.md).
+//! A file with every applied entry, for programs that check a cluster from outside (TESTING.md).
 //!
 //! The file is not part of the node's data. The node never reads it, never waits until it is durable, and never shortens
 //! it. Written lines survive a crash of the process, but not of the machine.

@@ -1,5 +1,5 @@
 //! The file `clock`: a note of a member whose clock is far ahead of the ledger's time. Without it, the ledger would follow the wrong
-//! clocks after a restart of all members, because they could not tell how long they were stopped. Layout: docs/internals/format.md.
+//! clocks after a restart of all members, because they could not tell how long they were stopped. Layout: node/FORMATS.md.
 
 use std::io;
 

@@ -2,7 +2,7 @@
 //!
 //! A member that lost its disk and returns under its old id could vote twice in a term, or lose acknowledged commands. Raft
 //! cannot detect that. So each new directory gets a disk id, a random number, which the membership and every message between
-//! members contain. Both ends refuse a disk that the membership does not contain. Layout: docs/internals/format.md.
+//! members contain. Both ends refuse a disk that the membership does not contain. Layout: node/FORMATS.md.
 
 use std::{fmt, io};
 

@@ -1,4 +1,4 @@
-//! This node's copy of the usage record. docs/concepts/usage-record.md has the rules.
+//! This node's copy of the usage record. docs/reference/usage-record.md has the rules.
 //!
 //! # Architecture invariants
 //!

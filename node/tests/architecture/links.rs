@@ -26,8 +26,12 @@ fn anchor(heading: &str) -> String {
 }
 
 fn pages() -> Vec<PathBuf> {
-    let at_the_top = ["README.md", "ARCHITECTURE.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md"];
-    let mut pages = at_the_top.map(|name| root().join(name)).to_vec();
+    // The pages for developers lie beside the code.
+    let beside =
+        ["", "client", "gateway", "jepsen-like-tests", "ledger", "node"].map(|name| root().join(name));
+    let files = beside.iter().flat_map(|folder| std::fs::read_dir(folder).unwrap());
+    let mut pages: Vec<_> = files.map(|entry| entry.unwrap().path()).collect();
+    pages.retain(|path| path.extension().is_some_and(|extension| extension == "md"));
     let mut folders = vec![root().join("docs")];
     while let Some(folder) = folders.pop() {
         for path in std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {

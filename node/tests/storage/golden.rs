@@ -1,5 +1,5 @@
 //! Golden bytes of stored files. Every later version must read them. If a test fails here, the stored format has changed:
-//! raise the format's version, and keep reading the old one. docs/internals/format.md describes these bytes.
+//! raise the format's version, and keep reading the old one. node/FORMATS.md describes these bytes.
 
 use std::sync::Arc;
 

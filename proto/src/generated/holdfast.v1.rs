@@ -11351,7 +11351,7 @@ pub mod backups_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// Backups of the whole ledger. docs/internals/format.md has the format of the file.
+    /// Backups of the whole ledger. node/FORMATS.md has the format of the file.
     #[derive(Debug, Clone)]
     pub struct BackupsClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -11521,7 +11521,7 @@ pub mod backups_server {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
     }
-    /// Backups of the whole ledger. docs/internals/format.md has the format of the file.
+    /// Backups of the whole ledger. node/FORMATS.md has the format of the file.
     #[derive(Debug)]
     pub struct BackupsServer<T> {
         inner: Arc<T>,

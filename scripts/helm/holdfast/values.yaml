@@ -57,7 +57,7 @@ gateway:
   # Chart 0.2.0 ran the gateways as a Deployment. auto: it serves on until an upgrade finds the StatefulSet ready. Tools that only render
   # the chart, such as Argo CD, cannot see that: set true for the upgrade from 0.2.0, and false when the new pods are ready.
   keepDeployment: auto
-  # Keys of docs/reference/gateway-keys.md, as TOML. The chart sets listen, name, endpoints and data_dir. The pods' grace period follows
+  # Keys of docs/reference/gateway-configuration.md, as TOML. The chart sets listen, name, endpoints and data_dir. The pods' grace period follows
   # requests.not_ready_ms and requests.drain_ms, so set them here and not in the secret.
   config: |
     requests.drain_ms = 300_000

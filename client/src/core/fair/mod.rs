@@ -11,7 +11,7 @@
 //!
 //! Two things are added to the algorithm. A request of higher priority is due as if it cost less (`PRIORITY_LEAD_MAX`), but is
 //! charged in full: priority makes it start earlier and gives no larger share. And the charge is corrected once the real cost
-//! is known. The resulting bounds, with their proofs, are in docs/concepts/fairness.md.
+//! is known. The resulting bounds, with their proofs, are in client/FAIRNESS.md.
 
 mod line;
 #[cfg(test)]

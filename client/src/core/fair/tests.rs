@@ -150,7 +150,7 @@ fn priority_comes_first_between_tenants_too() {
     assert_eq!([run_next(&mut queue, 10), run_next(&mut queue, 10)], [high, low]);
 }
 
-/// Checks the bound of docs/concepts/fairness.md with a steady supply of new tenants, each with the best weight and priority.
+/// Checks the bound of client/FAIRNESS.md with a steady supply of new tenants, each with the best weight and priority.
 #[test]
 fn nobody_starves_behind_ever_new_tenants() {
     const ROOM: usize = 16;

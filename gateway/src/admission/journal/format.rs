@@ -1,4 +1,4 @@
-//! The bytes of the file: a header, then frames of changes. Layout: docs/internals/format.md.
+//! The bytes of the file: a header, then frames of changes. Layout: node/FORMATS.md.
 //!
 //! A frame is written only after the one before it was synced. So a broken frame at the end was never confirmed, and is cut
 //! off. A broken frame with a whole one after it is damage.

@@ -2,7 +2,7 @@
 //! and key.
 //!
 //! A write is confirmed when it is on the device. One thread writes all waiting changes as a group, and syncs once for the
-//! group. docs/internals/format.md describes the bytes.
+//! group. node/FORMATS.md describes the bytes.
 //!
 //! # Architecture invariants
 //!

@@ -49,7 +49,7 @@ struct Queue {
     failed_at: Option<Instant>,
 }
 
-/// The value in the journal. docs/internals/format.md describes it.
+/// The value in the journal. node/FORMATS.md describes it.
 #[derive(Clone, PartialEq, Message)]
 struct Stored {
     #[prost(message, optional, tag = "1")]

@@ -1,4 +1,4 @@
-//! The journal entries of shards. With them, a later start can report what was used. docs/internals/format.md describes the entries.
+//! The journal entries of shards. With them, a later start can report what was used. node/FORMATS.md describes the entries.
 //!
 //! 1. The certificate of a shard is written, with the secret of this start, before the shard admits anything.
 //! 2. A run is written before it goes upstream, and its end soon afterwards. If the end is missing, its usage is unknown.

@@ -1,7 +1,7 @@
 //! Images, speech, transcription, rerank and moderation: what a request is expected to use, and what its answer says.
 //!
 //! Providers bill these by tokens or by pieces, depending on the model. So a request is measured in both ways, and the price of
-//! its model decides which of the numbers count. docs/guides/media.md lists the assumptions.
+//! its model decides which of the numbers count. docs/guides/prices.md lists the assumptions.
 
 mod multipart;
 mod request;

@@ -50,7 +50,7 @@ struct Json {
     seconds: f64,
     violations: u64,
     by_kind: BTreeMap<&'static str, Value>,
-    /// Largest distance of a waiting tenant from its weighted share, relative to the bound in docs/concepts/fairness.md. More than 1 is a
+    /// Largest distance of a waiting tenant from its weighted share, relative to the bound in client/FAIRNESS.md. More than 1 is a
     /// violation.
     fairness_error_max: f64,
     unknown_p99_s: f64,

@@ -58,7 +58,7 @@ pub struct WorldReport {
     /// How long usage was unknown to the ledger, in ms of simulated time in which the world ran.
     pub usage_unknown_ms: Vec<u64>,
     /// Largest distance of a waiting tenant from its weighted share of a gateway's slots, in thousandths of the bound in
-    /// docs/concepts/fairness.md.
+    /// client/FAIRNESS.md.
     pub fairness_max: u64,
 }
 

@@ -99,7 +99,7 @@ impl Turns {
         Some((actor, self.in_thousandths(error)))
     }
 
-    /// The bound of docs/concepts/fairness.md: (2 - 1/L) times the sum of each tenant's largest cost divided by its weight.
+    /// The bound of client/FAIRNESS.md: (2 - 1/L) times the sum of each tenant's largest cost divided by its weight.
     fn in_thousandths(&self, error: i128) -> u64 {
         let priority =
             self.shares.priorities.iter().max().map_or(0, |most| (*most).min(PRIORITY_LEAD_MAX - 1));

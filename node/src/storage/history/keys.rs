@@ -1,4 +1,4 @@
-//! The keys of the history index. All are in one tree, so that a batch is atomic. Layout: docs/internals/format.md.
+//! The keys of the history index. All are in one tree, so that a batch is atomic. Layout: node/FORMATS.md.
 
 use super::record::{HistoryId, HistoryRecord};
 

@@ -1,4 +1,4 @@
-//! A record of the history index and its stored form. Layout: docs/internals/format.md.
+//! A record of the history index and its stored form. Layout: node/FORMATS.md.
 
 use bincode::config::{Configuration, Fixint, Limit, LittleEndian};
 use bincode::{Decode, Encode};
@@ -35,7 +35,7 @@ pub struct HistoryRecord {
     pub body: Vec<u8>,
 }
 
-/// Fixed-width integers, so that docs/internals/format.md can describe the bytes without bincode's variable lengths. The limit is
+/// Fixed-width integers, so that node/FORMATS.md can describe the bytes without bincode's variable lengths. The limit is
 /// necessary: without it a damaged length could cause an allocation that aborts the process.
 fn config() -> Configuration<LittleEndian, Fixint, Limit<HISTORY_RECORD_BYTES_MAX>> {
     bincode::config::standard().with_fixed_int_encoding().with_limit()

@@ -1,4 +1,4 @@
-//! The frame: the smallest unit that the log writes and checks. Layout: docs/internals/format.md.
+//! The frame: the smallest unit that the log writes and checks. Layout: node/FORMATS.md.
 
 use crate::storage::codec::Cursor;
 

@@ -1,4 +1,4 @@
-//! The records in a frame's payload. Layout: docs/internals/format.md.
+//! The records in a frame's payload. Layout: node/FORMATS.md.
 
 use super::types::{EntryKind, LogPosition, LogVote};
 use crate::storage::codec::Cursor;

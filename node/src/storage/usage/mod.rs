@@ -1,5 +1,5 @@
 //! The files of the usage record: segments with compressed blocks of rows, and an index that can be rebuilt from them.
-//! docs/internals/format.md describes the bytes.
+//! node/FORMATS.md describes the bytes.
 //!
 //! A row never changes, and is the same on every member. So segments may overlap, and whatever is lost or damaged is simply a range
 //! of numbers that this member lacks.
