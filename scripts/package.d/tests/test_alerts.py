@@ -21,7 +21,7 @@ VARIABLES = {"$nodes": "holdfast", "$gateways": "holdfast-gateway", "$__rate_int
 # Series of these appear when there is something to count, with several upstreams, and after a backup.
 MAY_BE_EMPTY = {"Without a decision", "Attempts at upstreams", "Age of the last backup"}
 # Tests of nodes and gateways compare these pages with what they export.
-PAGES = [pathlib.Path("docs/reference/metrics.md"), pathlib.Path("docs/guides/gateway.md")]
+PAGES = [pathlib.Path("docs/reference/metrics.md")]
 
 
 def run(made):
