@@ -195,8 +195,10 @@ pub const REFUSAL_BYTES_MAX: usize = 16 << 10;
 /// How long the gateway waits for the text of an upstream's error. The caller waits too.
 pub const REFUSAL_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How long the beginning of a stream is kept back while it has no content. If it fails meanwhile because of the platform's
-/// account, another upstream can still answer.
+/// How long the gateway waits for the usage if a caller leaves when the model has finished. It usually follows within milliseconds.
+pub(crate) const USAGE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The default of `upstream.hold_back_ms`.
 pub const OPENING_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The maximum number of characters of an upstream's error that the log shows.

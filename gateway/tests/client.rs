@@ -30,6 +30,12 @@ impl Answer {
         serde_json::from_str(&self.text).unwrap()
     }
 
+    /// Whether the gateway has ended this stream with its error event for an incomplete answer.
+    pub fn broke_off(&self) -> bool {
+        self.is_whole
+            && self.events(false).pop().is_some_and(|last| last["error"]["code"] == "upstream_failed")
+    }
+
     /// The documents of all events except the last `[DONE]`, which must be there if `done` is set.
     pub fn events(&self, done: bool) -> Vec<Value> {
         assert_eq!(self.headers["content-type"], "text/event-stream; charset=utf-8");

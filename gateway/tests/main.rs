@@ -11,6 +11,7 @@ mod cluster;
 mod config;
 mod cost;
 mod envoy;
+mod faults;
 mod floors;
 mod http;
 mod labels;

@@ -61,6 +61,12 @@ pub struct Upstream {
     pub connect_ms: u64,
     /// How long the first byte of an answer may take, ms.
     pub first_byte_ms: u64,
+    /// How long the first content of a stream may take from the start of the attempt, ms. 0: no limit.
+    pub first_content_ms: u64,
+    /// How long a stream without content is held back, so that another upstream can still answer, ms.
+    pub hold_back_ms: u64,
+    /// Whether a stream is read to its end after its caller has left, so that the reported usage is booked.
+    pub finish_abandoned_streams: bool,
     /// How long an answer may pause, ms.
     pub pause_ms: u64,
     /// The maximum size of an answer that is not streamed, bytes.
@@ -100,6 +106,9 @@ impl Default for Upstream {
             turn_ms: 30_000,
             connect_ms: 5_000,
             first_byte_ms: 300_000,
+            first_content_ms: 0,
+            hold_back_ms: crate::limits::OPENING_TIMEOUT.as_millis() as u64,
+            finish_abandoned_streams: false,
             pause_ms: 120_000,
             answer_bytes_max: 64 << 20,
         }

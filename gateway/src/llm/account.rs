@@ -10,7 +10,6 @@ use memchr::memmem;
 use serde_json::{Value, json};
 
 use super::events::data_of;
-use super::stream::Seen;
 
 /// Values of `code`, `type` or `reason`, in lower case.
 const CODES: &[&str] = &[
@@ -78,10 +77,6 @@ const BEGINNINGS: &[&str] = &[
     "your account balance is insufficient",
 ];
 
-/// Types of events that come before an answer has any content.
-const OPENINGS: [&str; 5] =
-    ["ping", "message_start", "response.created", "response.queued", "response.in_progress"];
-
 /// How sure it is that an error is about the platform's account.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum AccountError {
@@ -107,18 +102,10 @@ impl AccountError {
         let message = error.as_str().or_else(|| error.get("message").or(error.get("detail"))?.as_str());
         message.and_then(|message| by_message(&message.trim().to_lowercase(), request)).or_else(inner)
     }
-
-    /// As [`AccountError::of`], for an answer with a good status. If the provider has billed something, it is none.
-    pub(crate) fn despite_success(answer: &[u8], request: &[&[u8]]) -> Option<AccountError> {
-        let document = names_error(answer).then(|| serde_json::from_slice::<Value>(answer).ok())??;
-        let told = document.get("response").unwrap_or(&document);
-        let has_used = told.pointer("/usage/total_tokens").is_some_and(|tokens| tokens != 0);
-        AccountError::of(answer, request).filter(|_| !has_used)
-    }
 }
 
 /// The member that describes the error, or the document itself.
-fn error_in(document: &Value) -> &Value {
+pub(super) fn error_in(document: &Value) -> &Value {
     let places = ["/error", "/response/error", "/choices/0/error"];
     places
         .iter()
@@ -131,7 +118,7 @@ fn may_have_error(answer: &[u8]) -> bool {
 }
 
 /// Whether JSON has the text `"error"`, other than as a member that is null. Quick enough for every event.
-fn names_error(json: &[u8]) -> bool {
+pub(super) fn names_error(json: &[u8]) -> bool {
     const NAME: &[u8] = b"\"error\"";
     static FINDER: LazyLock<memmem::Finder<'_>> = LazyLock::new(|| memmem::Finder::new(NAME));
     FINDER.find_iter(json).any(|at| {
@@ -184,20 +171,6 @@ fn quotes(part: &[u8], words: &str) -> Vec<String> {
         }
     }
     found
-}
-
-/// Whether an event only opens a stream or keeps it alive, so that another upstream could still answer instead.
-pub(crate) fn is_opening(event: &[u8]) -> bool {
-    let Some(data) = data_of(event) else { return true };
-    let mut seen = Seen::default();
-    seen.look(event);
-    !seen.has_written
-        && serde_json::from_slice::<Value>(&data).is_ok_and(|chunk| match chunk["choices"].as_array() {
-            Some(choices) => {
-                seen.usage.is_none() && choices.iter().all(|choice| choice["finish_reason"].is_null())
-            }
-            None => chunk["type"].as_str().is_some_and(|kind| OPENINGS.contains(&kind)),
-        })
 }
 
 /// The event with `message` in place of its error, if that is about the platform's account.

@@ -28,6 +28,7 @@ mod estimate;
 mod events;
 mod media;
 mod openai;
+mod provider_error;
 mod rewrite;
 mod size;
 mod spec;
@@ -36,8 +37,9 @@ mod stream;
 mod usage;
 #[cfg(test)]
 mod usage_tests;
+mod verdict;
 
-pub(crate) use account::{AccountError, is_opening, without_account_error};
+pub(crate) use account::{AccountError, without_account_error};
 pub use answer::{Answer, is_error, read_answer};
 pub(crate) use answer::{AnswerNames, read_named_answer};
 pub(crate) use apis::{APIS, BACKGROUND_FORM, DEFAULT_API, MEDIA_FORM};
@@ -52,9 +54,11 @@ pub use estimate::{Estimate, bound_of, estimate, estimator_digest, satisfies_est
 pub use events::{Events, data_of};
 pub(crate) use media::{Media, MediaAnswer, Medium, Multipart};
 pub use openai::ResponseState;
+pub(crate) use provider_error::ProviderError;
 pub use rewrite::{ask_for_usage, bound_completion, degrade};
 pub use size::tokens_of_text;
 pub(crate) use spec::{Api, BuiltInPath, ErrorFacts, PathKind, QuotaReset};
 pub(crate) use stored::IdFields;
 pub use stream::Seen;
 pub use usage::Usage;
+pub(crate) use verdict::{Expected, Verdict};

@@ -10,6 +10,7 @@ use super::apis::APIS;
 use super::events::data_of;
 use super::size::{Name, Size, Written};
 use super::usage::{Usage, UsageObject};
+use super::verdict::{Progress, Step};
 
 /// What a stream has reported so far.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -33,6 +34,7 @@ pub struct Seen {
     /// `/v1/messages`: the reasoning that the running block has shown.
     pub(super) shown: Size,
     pub(crate) names: AnswerNames,
+    pub(crate) progress: Progress,
 }
 
 /// An event of a stream, with the members that the APIs read. It is parsed once, whatever API it belongs to.
@@ -42,7 +44,8 @@ pub struct Seen {
 pub(super) struct Event<'a> {
     #[serde(rename = "type", borrow)]
     kind: Option<Name<'a>>,
-    choices: Option<Vec<Choice>>,
+    #[serde(borrow)]
+    choices: Option<Vec<Choice<'a>>>,
     /// `/v1/responses`: the next piece of text. `/v1/messages`: the next piece of a block.
     #[serde(borrow)]
     pub(super) delta: Option<&'a RawValue>,
@@ -70,7 +73,11 @@ pub(super) struct Event<'a> {
 /// The text that a chunk adds to one completion. Other fields are not text of the model.
 #[derive(Deserialize, Default)]
 #[serde(default)]
-struct Choice {
+struct Choice<'a> {
+    #[serde(borrow)]
+    index: Option<&'a RawValue>,
+    #[serde(borrow)]
+    finish_reason: Option<&'a RawValue>,
     text: Option<Written>,
     delta: Option<Message>,
 }
@@ -84,6 +91,8 @@ pub(super) type ReadEvent = for<'a> fn(&Event<'a>, &'a [u8], &mut Seen) -> Optio
 pub(super) struct Meaning<'a> {
     /// What the model has written in it, outside `choices`.
     pub(super) written: Size,
+    /// How far it takes the answer, apart from `written`.
+    pub(super) step: Step,
     /// Whether the model begins to write.
     pub(super) is_first: bool,
     /// Whether the stream reports its end.
@@ -97,7 +106,14 @@ pub(super) struct Meaning<'a> {
 impl Meaning<'_> {
     /// An event that only continues the answer.
     pub(super) fn of(written: Size) -> Self {
-        Meaning { written, is_first: false, is_last: false, answer: None, read_merged: None }
+        Meaning {
+            written,
+            step: Step::Content,
+            is_first: false,
+            is_last: false,
+            answer: None,
+            read_merged: None,
+        }
     }
 }
 
@@ -107,11 +123,26 @@ impl Event<'_> {
         self.kind.as_ref().map_or("", Name::as_str)
     }
 
+    /// Its step if no API has a reader for it.
+    fn step(&self) -> Step {
+        match (self.kind(), &self.choices) {
+            (_, choices) if self.usage.is_some() && choices.as_ref().is_none_or(Vec::is_empty) => Step::End,
+            ("ping" | "keepalive", _) | (_, Some(_)) => Step::Empty,
+            ("", None) => Step::Foreign,
+            _ => Step::Content,
+        }
+    }
+
     /// The size of what the model has written in `delta`.
     pub(super) fn delta_size(&self) -> Size {
         // The transcript of a sound comes in events of its own.
         if self.kind().ends_with("audio.delta") { Size::default() } else { read_as::<Written>(self.delta).0 }
     }
+}
+
+/// The step of an event that begins a part of the answer. The kind of part that has the text is announced before the model works on it.
+pub(super) fn step_of_part(part: Option<&RawValue>, kind_of_text: &str) -> Step {
+    if read_as::<Event<'_>>(part).kind() == kind_of_text { Step::Empty } else { Step::Content }
 }
 
 /// Reads a value in the form that its event has. Empty if it is absent or has another form.
@@ -127,22 +158,32 @@ impl Seen {
             self.done = true;
             return true;
         }
+        self.progress.look_for_error(event, &data);
         // One check of the whole event is quicker than one for each of its strings.
         let text = str::from_utf8(&data).map_or_else(|_| String::from_utf8_lossy(&data), Cow::from);
         // An event that the gateway cannot read is left to the client.
         let Ok(chunk) = serde_json::from_str::<Event<'_>>(&text) else {
             // Some providers keep the connection alive with other data.
-            self.has_unread |= data.trim_ascii_start().starts_with(b"{");
+            let is_unread = data.trim_ascii_start().starts_with(b"{");
+            self.has_unread |= is_unread;
+            self.progress.take(if is_unread { Step::Unread } else { Step::Foreign }, false);
             return true;
         };
         let meaning = APIS.iter().find_map(|api| (api.read_event)(&chunk, &data, self));
-        let meaning = meaning.unwrap_or_else(|| Meaning::of(chunk.delta_size()));
-        let mut written = meaning.written;
+        let meaning =
+            meaning.unwrap_or_else(|| Meaning { step: chunk.step(), ..Meaning::of(chunk.delta_size()) });
+        let (mut written, mut step) = (meaning.written, meaning.step);
         for choice in chunk.choices.iter().flatten() {
             written.add(choice.text.unwrap_or_default().0);
             written.add(choice.delta.unwrap_or_default().0);
+            let is_last = !matches!(read_as::<&str>(choice.finish_reason), "" | "null" | "error");
+            step = self.progress.choice(read_as(choice.index), is_last).unwrap_or(step);
         }
-        self.has_written |= written != Size::default();
+        let has_written = written != Size::default();
+        if has_written && matches!(step, Step::Empty | Step::Foreign) {
+            step = Step::Content;
+        }
+        self.has_written |= has_written;
         self.unreported.add(written);
         self.done |= meaning.is_last;
         let answer = meaning.answer.or(chunk.response).unwrap_or_default();
@@ -161,6 +202,7 @@ impl Seen {
             }
             (usage, _) => usage.and_then(|usage| usage.read()),
         };
+        self.progress.take(step, has_written || usage.is_some_and(|usage| usage.total > 0));
         if let Some(usage) = usage {
             // Some providers write zeros until they know the usage, or for what they have reported before.
             if usage.classes.completion() > 0 || !self.has_written {

@@ -1,7 +1,7 @@
 //! Passes answers on to the caller.
 
 use std::borrow::Cow;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::StatusCode;
@@ -18,18 +18,13 @@ use hyper::body::Body as _;
 use serde::de::IgnoredAny;
 use tokio::sync::mpsc;
 
-use super::Proxy;
-use super::coalesce::Coalesced;
-use super::exchange::{Caller, Counted, stopping};
+use super::exchange::{Caller, Counted};
 use super::replay::Replays;
 use super::request::Key;
 use super::stored::TenantIds;
-use super::upstream_errors::OF_ACCOUNT;
 use crate::answer::{ErrorAnswer, Standing};
 use crate::config::Upstream;
 use crate::lazy_timeout::lazy_timeout;
-use crate::limits::DONE_TIMEOUT;
-use crate::llm::{Api, Events, Form, Seen, without_account_error};
 use crate::upstream::headers::for_caller;
 
 /// A part of a body, or an error if the body ends too early.
@@ -59,41 +54,18 @@ pub(super) enum Last {
     Whole { caller: Caller, status: StatusCode, headers: HeaderMap, body: Bytes },
     /// The end of a stream.
     Stream { parts: mpsc::Sender<Part>, rest: Bytes, is_whole: bool },
-    /// The end of a stream that the gateway has cut because it stops. `rest` ends with an error event.
-    Cut { parts: mpsc::Sender<Part>, rest: Bytes },
-}
-
-/// The result of passing on a stream.
-pub(super) struct Passed {
-    pub(super) seen: Seen,
-    /// The end of the stream, kept back until the request is settled.
-    pub(super) rest: Bytes,
-    /// Whether the upstream ended the stream without a fault.
-    pub(super) is_whole: bool,
-    /// Set if the gateway has cut the stream because it stops: the last event, or nothing. `rest` has only whole events then.
-    pub(super) cut_after: Option<Bytes>,
-    /// When the model's first token arrived.
-    pub(super) first_token: Option<Instant>,
+    /// The end of a stream that has failed, and has an error event. `code` is the outcome.
+    Cut { parts: mpsc::Sender<Part>, rest: Bytes, code: &'static str, has_content: bool },
 }
 
 impl Last {
-    /// Ends a stream with `rest` and an error event. `before`: the last event of the upstream.
-    pub(super) fn cut(
-        parts: mpsc::Sender<Part>,
-        rest: &[u8],
-        (api, form): (&Api, Form),
-        before: &[u8],
-    ) -> Last {
-        Last::Cut { parts, rest: [rest, stopping().event(api, form, before).as_bytes()].concat().into() }
-    }
-
     /// The outcome under which the request is counted.
     pub(super) fn outcome(&self) -> &'static str {
         match self {
             Last::Nobody => "hung_up",
             Last::Problem(_, problem) => problem.code(),
             Last::Stream { is_whole: false, .. } => "broken_off",
-            Last::Cut { .. } => stopping().code(),
+            Last::Cut { code, .. } => code,
             Last::Whole { .. } | Last::Stream { .. } => "done",
         }
     }
@@ -123,7 +95,7 @@ impl Last {
 
     /// Whether the caller got nothing of an answer.
     pub(super) fn is_unanswered(&self) -> bool {
-        matches!(self, Last::Nobody | Last::Problem(..))
+        matches!(self, Last::Nobody | Last::Problem(..) | Last::Cut { has_content: false, .. })
     }
 
     /// Sends the rest of the answer to the caller, who may have disconnected.
@@ -144,7 +116,7 @@ impl Last {
                 drop(caller.send(Ok(respond(status, headers, Body::from(body)))));
             }
             // The body ends in order: an aborted connection may lose its last bytes.
-            Last::Cut { parts, rest } => drop(parts.send(Ok(rest)).await),
+            Last::Cut { parts, rest, .. } => drop(parts.send(Ok(rest)).await),
             Last::Stream { parts, rest, is_whole } => {
                 if !rest.is_empty() {
                     drop(parts.send(Ok(rest)).await);
@@ -181,7 +153,7 @@ impl Answering {
     }
 
     /// Marks the ids of stored objects as the tenant's. Takes a whole body or whole events.
-    fn tagged(&self, text: Bytes) -> Bytes {
+    pub(super) fn tagged(&self, text: Bytes) -> Bytes {
         match &self.ids {
             Some(ids) => ids.tagged(text),
             None => text,
@@ -236,120 +208,6 @@ impl Answering {
         let body = Body::from_stream(stream::poll_fn(move |context| parts.poll_recv(context)));
         respond(status, self.headers(upstream), body)
     }
-
-    /// Passes a stream on, event by event, until it reports its end, ends, breaks off, or the caller or gateway stops it.
-    /// `is_background`: also reads the provider's id of the response if the caller has hung up.
-    pub(super) async fn pass_on(
-        &self,
-        body: PooledBody,
-        parts: &mpsc::Sender<Part>,
-        hides_usage: bool,
-        is_background: bool,
-        upstream: &Upstream,
-        proxy: &Proxy,
-    ) -> Passed {
-        let pause = Duration::from_millis(upstream.pause_ms);
-        let unread = Duration::from_millis(proxy.config.requests.unread_ms);
-        let (mut events, mut seen) = (Events::default(), Seen::default());
-        let mut rest = BytesMut::new();
-        let (mut first_token, mut last_event, mut is_cut) = (None, Bytes::new(), false);
-        let mut body = Coalesced::new(body);
-        let is_whole = loop {
-            let frame = tokio::select! {
-                biased;
-                frame = lazy_timeout(pause, body.next()) => frame,
-                () = parts.closed(), if !is_background || seen.response.is_some() => break false,
-                () = proxy.cut.cancelled() => {
-                    is_cut = true;
-                    break false;
-                }
-            };
-            let bytes = match frame {
-                Ok(Some(Ok(bytes))) => bytes,
-                Ok(None) => break true,
-                Ok(Some(Err(error))) => {
-                    tracing::warn!(
-                        error = with_causes(&error),
-                        "a stream of the upstream broke off; the gateway settles what it has seen"
-                    );
-                    break false;
-                }
-                Err(_) => {
-                    tracing::warn!(
-                        "a stream of the upstream sent nothing for `upstream.pause_ms`; the gateway settles what it has seen"
-                    );
-                    break false;
-                }
-            };
-            events.push(&bytes);
-            // Events that arrived together are sent together.
-            let mut part = BytesMut::with_capacity(bytes.len());
-            while let Some(event) = events.next_event() {
-                let shown = seen.look(&event) || !hides_usage;
-                let event = hidden(event);
-                if seen.done {
-                    // The end of the stream is kept back until the request is settled.
-                    rest.extend_from_slice(&event);
-                } else if shown {
-                    part.extend_from_slice(&event);
-                    if !event.starts_with(b":") {
-                        last_event = event;
-                    }
-                }
-            }
-            if first_token.is_none() && seen.has_written {
-                first_token = Some(Instant::now());
-            }
-            let is_needed = is_background && seen.response.is_none();
-            if !part.is_empty() {
-                let room = tokio::select! {
-                    biased;
-                    room = lazy_timeout(unread, parts.reserve()) => room,
-                    // A caller that reads slowly must not delay the settlement.
-                    () = proxy.cut.cancelled() => {
-                        part.unsplit(rest);
-                        (rest, is_cut) = (part, !seen.done);
-                        break seen.done;
-                    }
-                };
-                match room {
-                    Ok(Ok(room)) => room.send(Ok(self.tagged(part.freeze()))),
-                    _ if is_needed => {}
-                    _ => {
-                        return Passed {
-                            seen,
-                            rest: Bytes::new(),
-                            is_whole: false,
-                            cut_after: None,
-                            first_token,
-                        };
-                    }
-                }
-            }
-            if seen.done {
-                // The body usually ends right after this. Reading its end allows the connection to be used again.
-                let _ =
-                    lazy_timeout(DONE_TIMEOUT, async { while let Some(Ok(_)) = body.next().await {} }).await;
-                break true;
-            }
-        };
-        let left = events.rest();
-        if !left.is_empty() {
-            seen.look(&left);
-            if !is_cut {
-                rest.extend_from_slice(&hidden(left));
-            }
-        }
-        let cut_after = is_cut.then_some(last_event);
-        Passed { seen, rest: self.tagged(rest.freeze()), is_whole, cut_after, first_token }
-    }
-}
-
-/// An event without the provider's words about the platform's account.
-fn hidden(event: Bytes) -> Bytes {
-    let Some(hidden) = without_account_error(&event, OF_ACCOUNT) else { return event };
-    tracing::error!("a stream has failed because of this gateway's key or account at the upstream");
-    hidden
 }
 
 fn respond(status: StatusCode, headers: HeaderMap, body: Body) -> Response {

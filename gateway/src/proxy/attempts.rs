@@ -30,8 +30,9 @@ pub(super) enum Outcome {
     Answered,
     /// The attempt says nothing about the upstream: the caller hung up, the gateway is stopping, or the request cannot be sent.
     GivenUp,
-    /// The upstream has refused this request, and another one may take it. A caller can cause this, so it is no failure.
-    Declined,
+    /// The upstream has not served this request, and another one may take it. A caller can cause this, so it is no failure. The string
+    /// is the label in metrics.
+    Declined(&'static str),
     /// The upstream failed. The string is the label of the failure in metrics.
     Failed(&'static str),
 }
@@ -48,8 +49,7 @@ impl Outcome {
         match self {
             Outcome::Answered => "answered",
             Outcome::GivenUp => "given_up",
-            Outcome::Declined => "refused",
-            Outcome::Failed(word) => word,
+            Outcome::Declined(word) | Outcome::Failed(word) => word,
         }
     }
 }
@@ -86,7 +86,7 @@ impl Job {
                     }
                     self.next_slot(ending.estimated, &mut last).await
                 }
-                Outcome::Declined => self.next_slot(ending.estimated, &mut last).await,
+                Outcome::Declined(_) => self.next_slot(ending.estimated, &mut last).await,
                 _ => None,
             };
             let next = next.and_then(|next| Some((next, last.take_caller()?)));

@@ -14,7 +14,7 @@ const ID_HEADERS: [&str; 4] = ["request-id", "x-request-id", "apim-request-id", 
 pub(super) struct Facts {
     /// The upstream that was asked last.
     pub(super) upstream: String,
-    /// The status of its answer. Without one, that of the gateway's error.
+    /// The status of its answer. Without an answer, that of the gateway's error.
     pub(super) status: u16,
     /// Its id of the request, or else of the answer.
     pub(super) provider_id: String,

@@ -6,9 +6,9 @@ mod azure;
 mod background;
 mod batches;
 mod budget_end;
-mod coalesce;
 mod exchange;
 mod facts;
+mod failure;
 mod job;
 mod media;
 mod models;
@@ -21,6 +21,7 @@ mod replay;
 mod request;
 mod state;
 mod stored;
+mod streaming;
 mod tally;
 mod upstream_errors;
 

@@ -1,6 +1,5 @@
 //! Errors of the upstream: which ones are about the platform's account, and what the log and the caller learn of them.
 
-use axum::http::header::CONTENT_ENCODING;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, Response, StatusCode};
 use holdfast_https::{Pieces, PooledBody};
@@ -10,10 +9,8 @@ use serde_json::Value;
 use tokio::time::{Instant, timeout_at};
 
 use crate::answer::ErrorAnswer;
-use crate::limits::{
-    EVENT_BYTES_MAX, OPENING_TIMEOUT, REFUSAL_BYTES_MAX, REFUSAL_CHARS_MAX, REFUSAL_TIMEOUT,
-};
-use crate::llm::{AccountError, Events, data_of, is_opening};
+use crate::limits::{REFUSAL_BYTES_MAX, REFUSAL_CHARS_MAX, REFUSAL_TIMEOUT};
+use crate::llm::AccountError;
 use crate::upstream::Upstream;
 
 /// What the caller reads instead of an error about the platform's account.
@@ -26,42 +23,15 @@ pub(super) fn of_account() -> ErrorAnswer {
 }
 
 /// Whether an answer or the data of an event is an error about the platform's account. `head` and `sent` are the request.
-pub(super) fn about_account(
-    status: StatusCode,
-    said: &[u8],
-    head: &Parts,
-    sent: &Pieces,
-) -> Option<AccountError> {
-    let read = if status.is_success() { AccountError::despite_success } else { AccountError::of };
-    read(said, &[])?;
+pub(super) fn about_account(said: &[u8], head: &Parts, sent: &Pieces) -> Option<AccountError> {
+    AccountError::of(said, &[])?;
     let address: Vec<u8> = percent_decode_str(&head.uri.to_string().replace('+', " ")).collect();
     let sent = sent.joined();
     let request: Vec<&[u8]> = [&sent[..], &address[..]]
         .into_iter()
         .chain(head.headers.values().map(HeaderValue::as_bytes))
         .collect();
-    read(said, &request)
-}
-
-/// The data of the first event that is more than an opening, if it comes soon. The stream keeps all its bytes.
-pub(super) async fn first_content(answer: &mut Response<PooledBody>) -> Option<Vec<u8>> {
-    if answer.headers().contains_key(CONTENT_ENCODING) {
-        return None;
-    }
-    let (until, mut events, mut kept) = (Instant::now() + OPENING_TIMEOUT, Events::default(), 0);
-    while kept < EVENT_BYTES_MAX {
-        let Some(bytes) = timeout_at(until, answer.body_mut().peek()).await.ok()? else {
-            // Some servers send an error as it is, or without the end of an event.
-            let rest = events.rest();
-            return Some(data_of(&rest).map_or_else(|| rest.to_vec(), |data| data.into_owned()));
-        };
-        kept += bytes.len();
-        events.push(&bytes);
-        if let Some(event) = std::iter::from_fn(|| events.next_event()).find(|event| !is_opening(event)) {
-            return Some(data_of(&event)?.into_owned());
-        }
-    }
-    None
+    AccountError::of(said, &request)
 }
 
 /// Logs an error that the caller must not see, and completes the caller's answer: whether and when to try again.

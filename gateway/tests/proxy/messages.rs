@@ -59,13 +59,18 @@ async fn a_message_that_breaks_off_is_charged_for_what_was_seen() {
     let world = World::new(&plan("", TOKENS)).await;
     let door = world.door("a", both).await;
     // The first event reports 500 tokens of the prompt; after seven more, some words have come.
-    for (tenant, fault, is_whole) in
+    for (tenant, fault, is_told) in
         [("cut", "stand_in_cut_after", false), ("error", "stand_in_error_after", true)]
     {
         let orders = json!({"stand_in_prompt_tokens": 500, fault: 8});
         let answer =
             ask(&door, tenant, json!({"stream": true, "max_tokens": 5_000, "metadata": orders})).await;
-        assert_eq!((answer.status.as_u16(), answer.is_whole), (200, is_whole), "{}", answer.text);
+        assert_eq!(
+            (answer.status.as_u16(), answer.is_whole, answer.broke_off()),
+            (200, true, !is_told),
+            "{}",
+            answer.text
+        );
         let used = world.used(tenant, "tokens").await;
         assert!((505..560).contains(&used), "{tenant}: {used}");
     }

@@ -35,7 +35,7 @@ async fn case_21_a_broken_stream_is_settled_with_what_was_seen() {
     let broken = door
         .chat("acme", json!({"stream": true, "max_tokens": 1000, "metadata": {"stand_in_cut_after": 5}}))
         .await;
-    assert!(!broken.is_whole, "the caller can see that the stream broke off");
+    assert!(broken.broke_off(), "the caller can see that the stream broke off");
     let used = world.used("acme", "tokens").await;
     assert!((1..200).contains(&used), "{used}");
     world.audit().await;
@@ -72,7 +72,7 @@ async fn case_110_reasoning_counts_in_a_stream_that_is_cut() {
         let metadata = json!({"stand_in_tokens": 300, "stand_in_reasoning_tokens": 300, "stand_in_cut_after": 101,
             "stand_in_reasoning_field": field});
         let more = json!({"stream": true, "max_tokens": 1000, "metadata": metadata});
-        assert!(!door.chat(&tenant, more).await.is_whole);
+        assert!(door.chat(&tenant, more).await.broke_off());
         let used = world.used(&tenant, "tokens").await;
         assert!((100..200).contains(&used), "{field}: {used}");
     }
@@ -163,9 +163,9 @@ async fn case_27_a_long_stream_is_renewed() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stream_that_stalls_is_cut_and_settled() {
     let world = World::new(&plan("", TOKENS)).await;
-    let door = world.door("a", |config| config.upstream.pause_ms = 200).await;
+    let door = world.door("a", |config| config.upstream.pause_ms = 1_000).await;
     let stalls = json!({"stream": true, "metadata": {"stand_in_stall_after": 3}});
     let answer = tokio::time::timeout(Duration::from_secs(20), door.chat("acme", stalls)).await.unwrap();
-    assert!(!answer.is_whole);
+    assert!(answer.broke_off());
     assert!(world.used("acme", "tokens").await > 0);
 }

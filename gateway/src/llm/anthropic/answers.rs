@@ -5,8 +5,9 @@ use serde::de::IgnoredAny;
 
 use crate::llm::answer::{Answer, AnswerNames};
 use crate::llm::size::{Sealed, Size, Written};
-use crate::llm::stream::{Event, Meaning, Seen, read_as};
+use crate::llm::stream::{Event, Meaning, Seen, read_as, step_of_part};
 use crate::llm::usage::{Usage, UsageObject};
+use crate::llm::verdict::Step;
 
 /// The model's output in a block, or in the delta that an event adds to a block. These fields exclude the results of the
 /// provider's own tools.
@@ -73,8 +74,10 @@ pub(super) fn read_event<'a>(event: &Event<'a>, _data: &'a [u8], seen: &mut Seen
         "content_block_start" => {
             seen.shown = Size::default();
             seen.names.charges.note_item(&read_as(event.content_block));
-            return Some(Meaning::of(read_as::<Block>(event.content_block).written(&mut seen.shown)));
+            let written = read_as::<Block>(event.content_block).written(&mut seen.shown);
+            return Some(Meaning { step: step_of_part(event.content_block, "text"), ..Meaning::of(written) });
         }
+        "content_block_stop" => return Some(Meaning { step: Step::PartEnd, ..Meaning::of(Size::default()) }),
         "content_block_delta" => {
             return Some(Meaning::of(read_as::<Block>(event.delta).written(&mut seen.shown)));
         }
@@ -83,6 +86,7 @@ pub(super) fn read_event<'a>(event: &Event<'a>, _data: &'a [u8], seen: &mut Seen
     Some(Meaning {
         // This delta only says why the answer ends.
         written: if kind == "delta" { Size::default() } else { event.delta_size() },
+        step: if kind == "start" { Step::Empty } else { Step::End },
         is_first: kind == "start",
         is_last: kind == "stop",
         answer: (kind == "start").then(|| read_as(event.message)),

@@ -5,8 +5,9 @@ use serde::de::IgnoredAny;
 
 use crate::llm::answer::{Answer, AnswerNames, Message};
 use crate::llm::size::{Size, Written};
-use crate::llm::stream::{Event, Meaning, Seen, read_as};
+use crate::llm::stream::{Event, Meaning, Seen, read_as, step_of_part};
 use crate::llm::usage::{Usage, UsageObject};
+use crate::llm::verdict::Step;
 
 /// The text of an answer.
 #[derive(Default, Deserialize)]
@@ -63,7 +64,14 @@ pub(super) fn read_event<'a>(event: &Event<'a>, _data: &'a [u8], seen: &mut Seen
     }
     seen.is_over |= matches!(kind, "completed" | "incomplete" | "failed" | "cancelled");
     seen.response = seen.response.take().or_else(|| read_as(event.response.as_ref()?.id));
-    Some(Meaning { is_last: matches!(kind, "completed" | "incomplete"), ..Meaning::of(written) })
+    let step = match kind {
+        "created" | "queued" | "in_progress" | "content_part.added" => Step::Empty,
+        "output_item.added" => step_of_part(event.item, "message"),
+        _ if seen.is_over => Step::End,
+        _ if kind.ends_with(".done") => Step::PartEnd,
+        _ => Step::Content,
+    };
+    Some(Meaning { step, is_last: matches!(kind, "completed" | "incomplete"), ..Meaning::of(written) })
 }
 
 /// What a provider says about a response of `/v1/responses`.

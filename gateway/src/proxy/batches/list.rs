@@ -20,7 +20,8 @@ use crate::llm::Body;
 use crate::proxy::answering::{Last, collect};
 use crate::proxy::background::{get, poll_slot};
 use crate::proxy::exchange::{Caller, stopping};
-use crate::proxy::job::{Job, bad_upstream};
+use crate::proxy::failure::bad_upstream;
+use crate::proxy::job::Job;
 
 /// The index of an upstream, and its id of an object.
 type Object = (usize, String);

@@ -21,7 +21,8 @@ use holdfast_proto::ledger::plan::Price;
 use serde_json::value::RawValue;
 
 use super::background::{self, RunsAt, get};
-use super::job::{Job, bad_upstream};
+use super::failure::bad_upstream;
+use super::job::Job;
 use super::request::ParsedRequest;
 use super::stored::BatchIds;
 use super::{Proxy, arrive};

@@ -15,14 +15,16 @@ use crate::lazy_timeout::lazy_timeout;
 use crate::limits::{ANSWER_PARTS_WAITING, EVENT_BYTES_MAX};
 use crate::llm::{Events, MediaAnswer, Medium, data_of};
 use crate::proxy::answering::{COST, Last};
+use crate::proxy::attempts::{Attempt, Outcome};
 use crate::proxy::exchange::Caller;
 use crate::proxy::job::Job;
 use crate::upstream::Upstream;
 
 impl Job {
-    /// Whether [`Job::relay`] passes on a successful answer.
-    pub(in crate::proxy) fn relays(&self, is_stream: bool) -> bool {
-        self.parsed.media.as_ref().is_some_and(|media| is_stream || media.medium == Medium::Speech)
+    /// Whether [`Job::relay`] passes on a successful answer of this type that has no events. Speech that is text may be an error.
+    pub(in crate::proxy) fn relays(&self, content_type: &[u8]) -> bool {
+        let is_text = content_type.starts_with(b"application/json") || content_type.starts_with(b"text/html");
+        self.parsed.media.as_ref().is_some_and(|media| media.medium == Medium::Speech && !is_text)
             || self.parsed.batch.as_ref().is_some_and(|call| call.is_download())
     }
 
@@ -32,12 +34,12 @@ impl Job {
         answer: Response<PooledBody>,
         caller: Caller,
         upstream: &Upstream,
-    ) -> (OperationEnd, Last) {
+    ) -> Attempt {
+        upstream.answered();
+        self.free_body();
         let Some(media) = self.parsed.media.take() else {
-            return (
-                OperationEnd::used(Amounts::NONE),
-                self.pass_bytes(answer, caller, upstream, |_| {}).await,
-            );
+            let last = self.pass_bytes(answer, caller, upstream, |_| {}).await;
+            return Outcome::Answered.with((OperationEnd::used(Amounts::NONE), last));
         };
         let kind = answer.headers().get(CONTENT_TYPE);
         let has_events = kind.is_some_and(|kind| kind.as_bytes().starts_with(b"text/event-stream"));
@@ -78,13 +80,11 @@ impl Job {
             *rest = format!(": {COST}: {cost}\n").into();
         }
         // After a part of an event, the caller could not read an error event.
-        let is_cut = !is_whole && has_events && unfinished.is_empty() && self.proxy.cut.is_cancelled();
-        match last {
-            Last::Stream { parts, rest, .. } if is_cut && is_plain => {
-                (ending, Last::cut(parts, &rest, (self.api, self.parsed.form), &[]))
-            }
+        let is_cut = !is_whole && has_events && unfinished.is_empty();
+        Outcome::Answered.with(match last {
+            Last::Stream { parts, rest, .. } if is_cut && is_plain => (ending, self.cut(parts, &rest, &[])),
             last => (ending, last),
-        }
+        })
     }
 
     /// Passes a body on unchanged, and shows each piece to `look`. The body ends for the caller when the result is delivered.

@@ -16,7 +16,8 @@ use crate::limits::MODELS_TIMEOUT;
 use crate::llm::Api;
 use crate::proxy::answering::{Last, collect};
 use crate::proxy::exchange::{Caller, stopping};
-use crate::proxy::job::{Job, bad_upstream};
+use crate::proxy::failure::bad_upstream;
+use crate::proxy::job::Job;
 use crate::upstream::{MODELS_PATH, Upstream, UpstreamSlot, model_in_path};
 
 impl Job {
