@@ -210,6 +210,25 @@ pub const UPSTREAM_FAILURES_MAX: u32 = 5;
 /// How long requests prefer other upstreams. Then one request tests whether the failed upstream answers again.
 pub const UPSTREAM_PAUSE: Duration = Duration::from_secs(10);
 
+/// The longest `Retry-After` that the gateway honours. A wrong header must not keep requests away for hours.
+pub(crate) const UPSTREAM_WAIT_MAX: Duration = Duration::from_secs(60);
+
+/// Such waits that the gateway remembers for an upstream. Each request searches them.
+pub(crate) const UPSTREAM_WAITS_MAX: usize = 64;
+
+/// The wait before a retry if the upstream names none, ms. It is random, so that failed requests do not return together.
+pub(crate) const RETRY_WAIT_MS: std::ops::Range<u64> = 250..500;
+
+/// How often the gateway reads the files with API keys.
+pub(crate) const KEY_FILE_ROUND: Duration = Duration::from_secs(1);
+
+/// Cancels of one object that pass a refusal: the first, and the two retries of an SDK. After [`CANCEL_PAUSE`], as many pass again.
+pub(crate) const CANCEL_TRIES_MAX: u32 = 3;
+pub(crate) const CANCEL_PAUSE: Duration = Duration::from_secs(60);
+
+/// Objects whose cancels the gateway counts. An entry takes some 200 bytes.
+pub(crate) const CANCELLED_MAX: u64 = 100_000;
+
 /// The maximum number of models per upstream for which the gateway remembers the accepted fields. An entry has about 50 bytes.
 pub const UPSTREAM_MODELS_LEARNED_MAX: usize = 1_000;
 

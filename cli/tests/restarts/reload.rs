@@ -157,7 +157,10 @@ fn keys_in_files_are_read_again() {
     save("beta.key", "sk-beta-second");
     let line = gateway.reload(&format!("{config}api_key_env = \"PATH\"\n"));
     assert!(line.contains("cannot be set beside api_key_env"), "{line}");
-    assert_eq!(keys(&gateway)[0], "Bearer sk-first-0123456789abcdef");
+    crate::common::node::eventually("the files are followed, although no reload has succeeded", || {
+        let keys = keys(&gateway);
+        if keys.iter().all(|key| key.contains("second")) { Ok(()) } else { Err(format!("{keys:?}")) }
+    });
 
     gateway.reload(&config);
     assert_eq!(keys(&gateway), ["Bearer sk-second-0123456789abcdef", "Bearer sk-beta-second"]);

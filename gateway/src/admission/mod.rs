@@ -252,15 +252,17 @@ impl Admission {
         }
     }
 
-    fn note_refusal(
-        &self,
-        no: &Failure,
-        request: &command::Request,
-        labels: &SentLabels,
-        policy: &Arc<Policy>,
-    ) {
-        if let Some(rejection) = &no.facts.rejection {
+    /// Counts a refusal that the caller gets. The proxy lets some refused requests pass.
+    pub(crate) fn count_refusal(&self, refusal: &Refusal, request: &command::Request, labels: &SentLabels) {
+        if let Refusal::Limit(no) = refusal
+            && let Some(rejection) = &no.facts.rejection
+        {
             self.traffic.refused(request, labels, rejection);
+        }
+    }
+
+    fn note_refusal(&self, no: &Failure, request: &command::Request, policy: &Arc<Policy>) {
+        if let Some(rejection) = &no.facts.rejection {
             self.shards.refused(request, rejection, policy);
         }
         let user = request.user.as_ref().map_or("", |user| user.as_str());
@@ -294,7 +296,7 @@ impl Admission {
             }
             Asked::Refused(failure) if failure.reason == ErrorReason::Conflict => Refusal::KeyConflict,
             Asked::Refused(failure) if failure.facts.rejection.is_some() => {
-                self.note_refusal(&failure, request, labels, policy);
+                self.note_refusal(&failure, request, policy);
                 Refusal::Limit(failure)
             }
             Asked::Refused(failure) | Asked::Invalid(failure) => Refusal::Invalid(failure),

@@ -68,6 +68,11 @@ impl ErrorAnswer {
         self.status
     }
 
+    /// Whether the same request may succeed later, and costs nothing twice.
+    pub(crate) fn allows_retry(&self) -> bool {
+        self.should_retry != Some(false)
+    }
+
     /// Makes an error answer.
     pub fn new(status: StatusCode, code: &'static str, detail: impl Into<String>) -> Self {
         ErrorAnswer {

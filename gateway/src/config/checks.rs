@@ -225,6 +225,12 @@ impl Upstream {
                 say(&format!("models[{at}]"), problem);
             }
         }
+        if self.failover_errors.iter().any(|error| error.trim().is_empty()) {
+            say(
+                "failover_errors",
+                "has an empty entry; each must be a code, a status, or the beginning of a message".to_owned(),
+            );
+        }
         for (alias, model) in &self.aliases {
             let name = format!("aliases.{alias}");
             if let Err(error) = alias.parse::<ModelName>() {

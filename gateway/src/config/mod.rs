@@ -26,7 +26,7 @@ pub use connections::{Access, AccessMode, Ledger, Requests};
 pub use envoy::{Envoy, EnvoyCount, EnvoyUnit};
 pub use holdfast_config::{ConfigProblem, ConfigProblem as Problem};
 pub use paths::{Method, PathRule};
-pub(crate) use secrets::ApiKey;
+pub(crate) use secrets::{ApiKey, Source};
 pub use upstreams::{CompletionBound, Upstream};
 pub(crate) use upstreams::{is_azures, is_version, upstream_path};
 

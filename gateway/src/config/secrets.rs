@@ -12,7 +12,7 @@ use crate::limits::{IDS_SECRET_BYTES_MIN, SECRET_FILE_BYTES_MAX};
 #[derive(Clone, Copy)]
 pub(crate) enum Source<'a> {
     Variable(&'a str),
-    /// A reload reads it again. The variables of a running process never change.
+    /// It may change. The variables of a running process never change.
     File(&'a Path),
 }
 
@@ -90,11 +90,11 @@ impl ApiKey {
 }
 
 impl Upstream {
-    pub(super) fn api_key_source(&self) -> Option<Source<'_>> {
+    pub(crate) fn api_key_source(&self) -> Option<Source<'_>> {
         Source::either(&self.api_key_env, &self.api_key_file)
     }
 
-    pub(super) fn ids_secret_source(&self) -> Option<Source<'_>> {
+    pub(crate) fn ids_secret_source(&self) -> Option<Source<'_>> {
         Source::either(&self.ids_secret_env, &self.ids_secret_file)
     }
 

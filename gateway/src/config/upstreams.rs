@@ -30,7 +30,7 @@ pub struct Upstream {
     pub aliases: BTreeMap<String, String>,
     /// Environment variable with the upstream's API key; empty: none is sent. Callers' own credentials never go upstream.
     pub api_key_env: String,
-    /// A file with that key, in place of the variable. A reload reads it again.
+    /// A file with that key, in place of the variable. The gateway follows its changes.
     pub api_key_file: PathBuf,
     /// Environment variables with API keys for the requests of single tenants, by tenant. They replace the one of `api_key_env`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
@@ -67,6 +67,10 @@ pub struct Upstream {
     pub hold_back_ms: u64,
     /// Whether a stream is read to its end after its caller has left, so that the reported usage is booked.
     pub finish_abandoned_streams: bool,
+    /// The longest wait before one retry here, after a failure that has cost nothing, ms. 0: no retry.
+    pub retry_wait_ms_max: u64,
+    /// Refusals that send a request to the next upstream: error codes, statuses, or beginnings of messages.
+    pub failover_errors: Vec<String>,
     /// How long an answer may pause, ms.
     pub pause_ms: u64,
     /// The maximum size of an answer that is not streamed, bytes.
@@ -109,6 +113,8 @@ impl Default for Upstream {
             first_content_ms: 0,
             hold_back_ms: crate::limits::OPENING_TIMEOUT.as_millis() as u64,
             finish_abandoned_streams: false,
+            retry_wait_ms_max: 0,
+            failover_errors: Vec::new(),
             pause_ms: 120_000,
             answer_bytes_max: 64 << 20,
         }

@@ -96,7 +96,8 @@ impl Decisions {
         if self.door.outage.lasts().is_some() {
             return self.without_ledger(&asked, until, permit).await;
         }
-        match self.ask(&mut asked, until).await {
+        let decided = self.ask(&mut asked, until).await;
+        match decided.inspect_err(|no| self.door.admission.count_refusal(no, &asked.request, &asked.labels)) {
             Ok(admission) => {
                 let answer = admitted(&asked, &admission);
                 self.door.traffic.counted(&asked.request, asked.used);

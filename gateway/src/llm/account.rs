@@ -5,11 +5,8 @@
 
 use std::sync::LazyLock;
 
-use bytes::Bytes;
 use memchr::memmem;
-use serde_json::{Value, json};
-
-use super::events::data_of;
+use serde_json::Value;
 
 /// Values of `code`, `type` or `reason`, in lower case.
 const CODES: &[&str] = &[
@@ -173,32 +170,11 @@ fn quotes(part: &[u8], words: &str) -> Vec<String> {
     found
 }
 
-/// The event with `message` in place of its error, if that is about the platform's account.
-pub(crate) fn without_account_error(event: &[u8], message: &str) -> Option<Bytes> {
-    let data = names_error(event).then(|| data_of(event))??;
-    AccountError::of(&data, &[])?;
-    let mut document: Value = serde_json::from_slice(&data).ok()?;
-    let error = json!({"type": "api_error", "code": "upstream_failed", "message": message});
-    let mut is_flat = true;
-    for place in ["/error", "/response/error", "/choices/0/error"] {
-        if let Some(told) = document.pointer_mut(place).filter(|told| !told.is_null()) {
-            (*told, is_flat) = (error.clone(), false);
-        }
-    }
-    if is_flat {
-        document = json!({"type": "error", "code": "upstream_failed", "message": message});
-    }
-    let name = String::from_utf8_lossy(event)
-        .lines()
-        .find(|line| line.starts_with("event:"))
-        .map(|line| format!("{line}\n"));
-    Some(format!("{}data: {document}\n\n", name.unwrap_or_default()).into())
-}
-
 #[cfg(test)]
 mod tests {
     use rand::{RngExt, SeedableRng};
     use rand_chacha::ChaCha8Rng;
+    use serde_json::json;
 
     use super::AccountError::{Certain, Echo, Likely};
     use super::*;

@@ -65,6 +65,14 @@ impl ProviderError {
         is_error.then(|| ProviderError::of(said))
     }
 
+    /// Whether a list has its status, one of its codes, or the beginning of its message.
+    pub(crate) fn is_among(&self, list: &[String], status: StatusCode) -> bool {
+        let mut entries = list.iter().map(|entry| entry.trim().to_lowercase());
+        entries.any(|entry| {
+            entry == status.as_str() || self.codes.contains(&entry) || self.message.starts_with(&entry)
+        })
+    }
+
     /// `None` if the gateway does not know this error, so that a caller may have caused it.
     pub(crate) fn status(&self) -> Option<StatusCode> {
         let number =

@@ -8,6 +8,13 @@ use serde_json::Value;
 use super::apis::Form;
 use super::body::{Body, BodyError};
 
+/// Fields, each with those that providers refuse without it.
+const DEPENDENTS: [(&str, &[&str]); 3] = [
+    ("tools", &["tool_choice", "parallel_tool_calls"]),
+    ("functions", &["function_call"]),
+    ("logprobs", &["top_logprobs"]),
+];
+
 /// Makes a request cheaper, as the plan says. Returns the new model if it has changed.
 ///
 /// # Errors
@@ -15,6 +22,8 @@ use super::body::{Body, BodyError};
 pub fn degrade(form: Form, body: &mut Body, rewrite: &Rewrite) -> Result<Option<String>, BodyError> {
     for field in &rewrite.without {
         (form.spec().remove_field)(body, field);
+        let dependents = DEPENDENTS.iter().filter(|(needed, _)| needed == field);
+        dependents.flat_map(|(_, others)| *others).for_each(|other| body.remove(other));
     }
     if let Some(most) = rewrite.max_tokens {
         bound_completion(form, body, most)?;
@@ -94,6 +103,12 @@ mod tests {
         assert_eq!(degraded(r#"{"max_tokens":500.0,"model":"a"}"#).0, r#"{"max_tokens":100,"model":"a"}"#);
         // A limit is added if the request has none.
         assert_eq!(degraded(r#"{"model":"tiny"}"#).0, r#"{"max_completion_tokens":100,"model":"tiny"}"#);
+    }
+
+    #[test]
+    fn case_407_fields_that_need_tools_go_with_them() {
+        let asked = r#"{"max_tokens":9,"tools":[1],"tool_choice":"auto","parallel_tool_calls":false}"#;
+        assert_eq!(degraded(asked).0, r#"{"max_tokens":9}"#);
     }
 
     #[test]

@@ -10,7 +10,7 @@ use super::apis::APIS;
 use super::events::data_of;
 use super::size::{Name, Size, Written};
 use super::usage::{Usage, UsageObject};
-use super::verdict::{Progress, Step};
+use super::verdict::{Expected, Progress, Step};
 
 /// What a stream has reported so far.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -202,6 +202,11 @@ impl Seen {
             }
             (usage, _) => usage.and_then(|usage| usage.read()),
         };
+        // Some providers report the final usage beside an empty choice.
+        let reports_output = !meaning.is_first && usage.is_some_and(|usage| usage.classes.completion() > 0);
+        if step == Step::Empty && reports_output && !self.progress.has_answer(Expected::Api) {
+            step = Step::PartEnd;
+        }
         self.progress.take(step, has_written || usage.is_some_and(|usage| usage.total > 0));
         if let Some(usage) = usage {
             // Some providers write zeros until they know the usage, or for what they have reported before.

@@ -4,6 +4,7 @@
 //! operation, and is charged once: for the attempt that was answered, or else for what was held, if an attempt may still run.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use holdfast_client::core::OperationEnd;
 use holdfast_client::{Amounts, Unit};
@@ -21,6 +22,8 @@ pub(super) struct Attempt {
     pub(super) ending: OperationEnd,
     /// What the caller still has to get then.
     pub(super) last: Last,
+    /// How long the upstream has asked to wait.
+    pub(super) retry_after: Option<Duration>,
 }
 
 /// What an attempt says about its upstream.
@@ -42,7 +45,7 @@ const OF_ACCOUNT: [&str; 2] = ["overloaded", "refused"];
 
 impl Outcome {
     pub(super) fn with(self, (ending, last): (OperationEnd, Last)) -> Attempt {
-        Attempt { outcome: self, ending, last }
+        Attempt { outcome: self, ending, last, retry_after: None }
     }
 
     fn label(self) -> &'static str {
@@ -69,7 +72,7 @@ impl Job {
         }
         loop {
             let UpstreamSlot { upstream, slot } = current;
-            let Attempt { outcome, ending, mut last } = self.attempt(&upstream, caller).await;
+            let Attempt { outcome, ending, mut last, retry_after } = self.attempt(&upstream, caller).await;
             slot.finish(ending.actual.get(Unit::Tokens).unwrap_or(self.parsed.estimate.total()).max(1));
             if let Some(name) = upstream.label() {
                 self.proxy.metrics.count_attempt(name, outcome.label());
@@ -83,10 +86,17 @@ impl Job {
                     // The key or account of one tenant says nothing about the requests of others.
                     if !(OF_ACCOUNT.contains(&word) && upstream.has_key_of(&self.tenant)) {
                         upstream.failed();
+                        if let Some(wait) = retry_after {
+                            self.candidates.keep_away(&upstream, wait, word == "overloaded");
+                        }
                     }
-                    self.next_slot(ending.estimated, &mut last).await
+                    let may_pass = word != "refused"
+                        && matches!(&last, Last::Problem(_, problem) if problem.allows_retry());
+                    let wait = (may_pass && !ending.estimated)
+                        .then(|| self.candidates.retry(&upstream, retry_after));
+                    self.next_slot(ending.estimated, wait.flatten(), &mut last).await
                 }
-                Outcome::Declined(_) => self.next_slot(ending.estimated, &mut last).await,
+                Outcome::Declined(_) => self.next_slot(ending.estimated, None, &mut last).await,
                 _ => None,
             };
             let next = next.and_then(|next| Some((next, last.take_caller()?)));
@@ -113,7 +123,7 @@ impl Job {
         let mut corrected = None;
         loop {
             let body = self.body.for_upstream(takes, added, &upstream.config.aliases);
-            if self.candidates.is_empty() && added == Added::default() {
+            if !self.candidates.may_follow(upstream) && added == Added::default() {
                 // The body is not sent again, so its memory is freed right after sending.
                 self.body = Outgoing::default();
             }
@@ -143,17 +153,28 @@ impl Job {
 
     /// Waits for a slot at the next upstream. `None` if the request must not go on, or if nobody waits for it any more.
     ///
-    /// `may_run`: the upstream that has failed may still work on the request.
-    async fn next_slot(&mut self, may_run: bool, last: &mut Last) -> Option<UpstreamSlot> {
+    /// `may_run`: the upstream that has failed may still work on the request. `wait`: the time before a retry.
+    async fn next_slot(
+        &mut self,
+        may_run: bool,
+        wait: Option<Duration>,
+        last: &mut Last,
+    ) -> Option<UpstreamSlot> {
         if self.candidates.is_empty() || (may_run && !self.may_run_twice) {
             return None;
         }
         let proxy = Arc::clone(&self.proxy);
+        let next = async {
+            if let Some(wait) = wait {
+                Box::pin(tokio::time::sleep(wait)).await;
+            }
+            self.candidates.next().await
+        };
         tokio::select! {
             biased;
             () = last.hung_up() => None,
             () = proxy.cut.cancelled() => None,
-            slot = self.candidates.next() => slot.ok(),
+            slot = next => slot.ok(),
         }
     }
 

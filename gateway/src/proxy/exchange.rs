@@ -154,7 +154,7 @@ impl Exchange {
             priority: route.map_or(0, |route| route.priority),
             cost: self.parsed.estimate.total().max(1),
         };
-        Candidates::new(std::mem::take(&mut self.upstreams), turn)
+        Candidates::new(std::mem::take(&mut self.upstreams), turn, self.parsed.model.clone())
     }
 
     /// Waits for a slot upstream. `None`: the caller has hung up, and dropping the reservation releases it.

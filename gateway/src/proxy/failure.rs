@@ -109,10 +109,9 @@ impl Job {
         sent: Option<&Pieces>,
         upstream: &Upstream,
     ) -> Option<Failure> {
-        upstream_errors::log(StatusCode::OK, &error.said, upstream);
         let status = error.status();
-        let moves_on =
-            status == Some(StatusCode::FORBIDDEN) || (status.is_none() && !self.candidates.is_empty());
+        let is_chosen = status.is_none_or(|status| error.is_among(&upstream.config.failover_errors, status));
+        let moves_on = status == Some(StatusCode::FORBIDDEN) || (is_chosen && !self.candidates.is_empty());
         self.failure_of_account(StatusCode::OK, &error.said, sent, upstream)
             .or_else(|| self.failure_of_status(status?))
             .or_else(|| {

@@ -28,7 +28,9 @@ use super::request::ParsedRequest;
 use super::tally::UsageTally;
 use super::upstream_errors;
 use crate::answer::ErrorAnswer;
-use crate::llm::{Api, Expected, Form, ResponseState, Verdict, is_error};
+use crate::llm::{
+    Api, Expected, Form, ProviderError, ResponseState, Verdict, forbidden, is_error, without_account_ids,
+};
 use crate::upstream::{Candidates, NoAnswer, Takes, Upstream, UpstreamSlot};
 
 /// A request that runs upstream.
@@ -171,8 +173,9 @@ impl Job {
             upstream.log_refused_key(&self.tenant, status);
         }
         if let Some(failure) = self.failure_of_status(status) {
+            let retry_after = upstream_errors::wait_ms(answer.headers()).map(Duration::from_millis);
             let problem = Box::pin(upstream_errors::explain(failure.problem, answer, upstream)).await;
-            return Failure { problem, ..failure }.tell(caller);
+            return Attempt { retry_after, ..Failure { problem, ..failure }.tell(caller) };
         }
         self.answering.answered_by(upstream.index);
         if !status.is_success() {
@@ -189,7 +192,7 @@ impl Job {
             drop(body);
             return Box::pin(self.relay(answer, caller, upstream)).await;
         }
-        if self.candidates.is_empty() {
+        if !self.candidates.may_follow(upstream) {
             self.free_body();
         }
         self.whole(answer, caller, upstream, body).await
@@ -262,6 +265,7 @@ impl Job {
                 Verdict::Answer => {}
                 Verdict::Nothing => failure = Some(self.failure_without_answer(&body, upstream)),
                 Verdict::Error(error) => {
+                    upstream_errors::log(head.status, &error.said, upstream);
                     failure = self.failure_of_error(&error, Some(&sent), upstream);
                     refused = Some(OperationEnd::used(self.tally.zero_tokens()));
                 }
@@ -291,9 +295,17 @@ impl Job {
                 }
             }
         };
-        let last = Last::Whole { caller, status: head.status, headers: head.headers, body };
+        let is_declined = is_forbidden
+            || (refused.is_some()
+                && ProviderError::of(&body).is_among(&upstream.config.failover_errors, head.status));
         if is_forbidden {
-            // Another upstream may allow the request that this upstream forbids.
+            body = forbidden(&body, self.api);
+        } else if refused.is_some() {
+            body = without_account_ids(body);
+        }
+        let last = Last::Whole { caller, status: head.status, headers: head.headers, body };
+        if is_declined {
+            // Another upstream may take the request that this upstream refuses.
             return Outcome::Declined("refused").with((ending, last));
         }
         upstream.answered();

@@ -163,6 +163,7 @@ async fn handle(
         Err(refusal) => {
             Box::pin(budget_end::despite_debt(proxy, (&head, rule.read_as()), (&request, &labels), refusal))
                 .await
+                .inspect_err(|refusal| proxy.admission.count_refusal(refusal, &request, &labels))
                 .map_err(|refusal| budget_end::refused(proxy, refusal, &request, &parsed, price.as_deref()))?
         }
     };

@@ -1,6 +1,7 @@
-//! Repeated requests at this gateway: running ones and kept answers by their `Idempotency-Key`, and requests without an answer.
+//! Repeated requests at this gateway: running ones and kept answers by their `Idempotency-Key`, requests without an answer, and cancels.
 
 use std::collections::HashMap;
+use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -14,7 +15,10 @@ use parking_lot::Mutex;
 
 use super::request::Key;
 use crate::answer::ErrorAnswer;
-use crate::limits::{REPLAY_ANSWER_BYTES_MAX, REPLAY_BYTES_MAX, REPLAY_TTL, UNANSWERED_MAX};
+use crate::limits::{
+    CANCEL_PAUSE, CANCEL_TRIES_MAX, CANCELLED_MAX, REPLAY_ANSWER_BYTES_MAX, REPLAY_BYTES_MAX, REPLAY_TTL,
+    UNANSWERED_MAX,
+};
 use crate::upstream::headers::for_caller;
 
 /// An answer that is kept.
@@ -33,6 +37,9 @@ pub(crate) struct Replays {
     answered: Mutex<Recent<[u8; 16], StoredAnswer>>,
     /// Requests that were charged without an answer. Maps the digest of a request to the end of its last attempt.
     unanswered: Mutex<Recent<u128, Instant>>,
+    /// How many cancels of an object have passed a refusal, by the hash of its tenant and path.
+    cancels: Mutex<Recent<u64, u32>>,
+    hasher: RandomState,
 }
 
 /// Keeps a key in use for as long as it lives.
@@ -55,6 +62,8 @@ impl Replays {
         let unanswered = ceilings.add("replay_unanswered", UNANSWERED_MAX as u64);
         Replays {
             running: Arc::default(),
+            cancels: Mutex::new(Recent::new(ceilings.add("repeated_cancels", CANCELLED_MAX), CANCEL_PAUSE)),
+            hasher: RandomState::new(),
             answered: Mutex::new(Recent::new(ceilings.add("replay_bytes", REPLAY_BYTES_MAX), REPLAY_TTL)),
             // An attempt ends long after it began, and `left_unanswered` checks the time from its beginning.
             unanswered: Mutex::new(Recent::new(unanswered, 4 * REPLAY_TTL)),
@@ -85,6 +94,18 @@ impl Replays {
     /// Records that a request was answered. The next equal request counts as a new request.
     pub(super) fn has_answer(&self, fingerprint: u128) {
         self.unanswered.lock().remove(fingerprint);
+    }
+
+    /// Counts a cancel that was refused. Returns whether it passes all the same.
+    pub(super) fn passes_cancel(&self, tenant: &TenantId, path: &str) -> bool {
+        let object =
+            self.hasher.hash_one((tenant, percent_encoding::percent_decode_str(path).collect::<Vec<u8>>()));
+        let (mut cancels, now) = (self.cancels.lock(), Instant::now());
+        let passed = cancels.get(object, now).copied().unwrap_or(0);
+        if passed < CANCEL_TRIES_MAX {
+            cancels.insert(tenant, object, passed + 1, 1, now);
+        }
+        passed < CANCEL_TRIES_MAX
     }
 
     /// Begins a request with a key, unless the same request is running or was answered.

@@ -24,6 +24,7 @@ use crate::admission::traffic::Traffic;
 use crate::admission::{Accounting, Admission};
 use crate::config::{ConfigProblem, GatewayConfig};
 use crate::identity::Credentials;
+use crate::limits::KEY_FILE_ROUND;
 use crate::metrics::Metrics;
 use crate::upstream::Upstreams;
 
@@ -38,6 +39,15 @@ impl CurrentProxy {
 
     pub(crate) fn get(&self) -> Arc<Proxy> {
         Arc::clone(&self.0.read())
+    }
+
+    /// Follows the files with the API keys of its upstreams, until the future is dropped.
+    pub(crate) async fn follow_keys(self) {
+        loop {
+            tokio::time::sleep(KEY_FILE_ROUND).await;
+            let upstreams = Arc::clone(&self.get().upstreams);
+            drop(tokio::task::spawn_blocking(move || upstreams.follow_keys()).await);
+        }
     }
 
     pub(crate) fn set(&self, proxy: Proxy) {

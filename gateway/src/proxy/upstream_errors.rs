@@ -124,13 +124,19 @@ fn without_keys(text: &str) -> String {
     shown
 }
 
-/// How long the upstream asks to wait, ms. A date instead of a number counts as absent.
-fn wait_ms(headers: &HeaderMap) -> Option<u64> {
+/// How long the upstream asks to wait, ms. A date in the past counts as absent.
+pub(super) fn wait_ms(headers: &HeaderMap) -> Option<u64> {
     let number = |name: &str| {
         let number = headers.get(name)?.to_str().ok()?.trim().parse::<f64>().ok()?;
         (number.is_finite() && number >= 0.0).then_some(number)
     };
-    let ms = number("retry-after-ms").or_else(|| Some(number("retry-after")? * 1_000.0))?;
+    let until_date = || {
+        let date = jiff::fmt::rfc2822::parse(headers.get("retry-after")?.to_str().ok()?).ok()?;
+        Some(date.timestamp().duration_since(jiff::Timestamp::now()).as_secs_f64())
+            .filter(|seconds| *seconds > 0.0)
+    };
+    let ms =
+        number("retry-after-ms").or_else(|| Some(number("retry-after").or_else(until_date)? * 1_000.0))?;
     // A number that is too large becomes the largest one.
     Some(ms.ceil() as u64)
 }
@@ -172,7 +178,7 @@ mod tests {
             assert_eq!(told(status, Some(("retry-after-ms", "1500.5")), b"x"), (after("2"), None));
             assert_eq!(told(status, Some(("retry-after", "900")), b"[]"), (after("900"), no.clone()));
         }
-        for odd in ["-1", "NaN", "inf", "soon", "Wed, 21 Oct 2026 07:28:00 GMT"] {
+        for odd in ["-1", "NaN", "inf", "soon", "Wed, 21 Oct 2015 07:28:00 GMT"] {
             assert_eq!(told(503, Some(("retry-after", odd)), b"{}"), (None, None), "{odd}");
         }
         assert_eq!(told(504, Some(("retry-after", "7")), b""), (None, None));

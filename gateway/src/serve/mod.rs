@@ -224,10 +224,11 @@ impl Gateway {
             stop.clone(),
         );
         begin(reporting.boxed());
+        let current = CurrentProxy::new(Arc::clone(&proxy));
+        begin(stop.clone().run_until_cancelled_owned(current.clone().follow_keys()).map(drop).boxed());
         background.close();
         metrics.access_open.set((config.access.mode == AccessMode::Open).into());
         log_start(&config, &listener, certificates.callers.is_some());
-        let current = CurrentProxy::new(Arc::clone(&proxy));
         metrics.last_reload_successful.set(1);
         reloads(Reloader { proxy: current.clone(), aliases, metrics: Arc::clone(metrics) });
         ready();

@@ -2,19 +2,24 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use axum::http::StatusCode;
 use holdfast_client::{KeptSlot, Slot, Turn};
+use holdfast_proto::ledger::ids::ModelName;
 
 use super::Upstream;
 use crate::answer::ErrorAnswer;
 use crate::lazy_timeout::lazy_timeout;
+use crate::limits::RETRY_WAIT_MS;
 
 /// The upstreams that were not asked yet, in order.
 pub(crate) struct Candidates {
     left: VecDeque<Arc<Upstream>>,
     turn: Turn,
+    model: Option<ModelName>,
+    /// The indexes of the upstreams that have had their retry.
+    retried: Vec<usize>,
 }
 
 /// An upstream with a slot for the request.
@@ -30,9 +35,9 @@ pub(crate) struct FreeSlot {
 }
 
 impl FreeSlot {
-    /// `None` if the request would have to wait, or if the upstream keeps failing.
+    /// `None` if the request would have to wait, or if the upstream keeps failing or has asked for a wait.
     pub(crate) fn at(upstream: &Arc<Upstream>) -> Option<FreeSlot> {
-        if upstream.is_failing() {
+        if upstream.is_failing() || upstream.waits.holds(None, Instant::now()) {
             return None;
         }
         Some(FreeSlot { slot: upstream.scheduler.keep_slot()?, upstream: Arc::clone(upstream) })
@@ -40,12 +45,47 @@ impl FreeSlot {
 }
 
 impl Candidates {
-    pub(crate) fn new(upstreams: Vec<Arc<Upstream>>, turn: Turn) -> Candidates {
-        Candidates { left: upstreams.into(), turn }
+    pub(crate) fn new(upstreams: Vec<Arc<Upstream>>, turn: Turn, model: Option<ModelName>) -> Candidates {
+        Candidates { left: upstreams.into(), turn, model, retried: Vec::new() }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
         self.left.is_empty()
+    }
+
+    /// Whether the request may be sent again after its attempt at this upstream.
+    pub(crate) fn may_follow(&self, upstream: &Upstream) -> bool {
+        !self.is_empty() || self.may_retry(upstream)
+    }
+
+    fn may_retry(&self, upstream: &Upstream) -> bool {
+        upstream.config.retry_wait_ms_max > 0 && !self.retried.contains(&upstream.index)
+    }
+
+    /// Puts an upstream first again, if it has a retry left and the wait fits. Returns the wait. `asked`: its `Retry-After`.
+    pub(crate) fn retry(&mut self, upstream: &Arc<Upstream>, asked: Option<Duration>) -> Option<Duration> {
+        let most = Duration::from_millis(upstream.config.retry_wait_ms_max);
+        let wait =
+            asked.unwrap_or_else(|| Duration::from_millis(rand::random_range(RETRY_WAIT_MS)).min(most));
+        (self.may_retry(upstream) && wait <= most && !upstream.is_failing()).then(|| {
+            self.retried.push(upstream.index);
+            self.left.push_front(Arc::clone(upstream));
+            wait
+        })
+    }
+
+    /// Keeps requests like this one away from an upstream. `is_rate_limit`: the size of the request may be the reason.
+    pub(crate) fn keep_away(&self, upstream: &Upstream, wait: Duration, is_rate_limit: bool) {
+        upstream.waits.add(
+            self.model(),
+            if is_rate_limit { self.turn.cost } else { 0 },
+            wait,
+            Instant::now(),
+        );
+    }
+
+    fn model(&self) -> &str {
+        self.model.as_ref().map_or("", ModelName::as_str)
     }
 
     /// Takes all remaining upstreams.
@@ -77,10 +117,12 @@ impl Candidates {
         Err(busy(why))
     }
 
-    /// The next upstream. Those that fail again and again come last.
+    /// The next upstream. Those that fail again and again, or have asked for a wait, come last.
     fn pick(&mut self) -> Option<Arc<Upstream>> {
-        let well =
-            if self.left.len() > 1 { self.left.iter().position(|upstream| upstream.is_well()) } else { None };
+        let request = Some((self.model(), self.turn.cost));
+        let is_ready =
+            |upstream: &Arc<Upstream>| !upstream.waits.holds(request, Instant::now()) && upstream.is_well();
+        let well = if self.left.len() > 1 { self.left.iter().position(is_ready) } else { None };
         self.left.remove(well.unwrap_or(0))
     }
 }

@@ -3,11 +3,12 @@
 
 mod failover;
 pub(crate) mod headers;
+mod keys;
 mod opening;
 mod selection;
+mod waits;
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
@@ -24,8 +25,10 @@ use parking_lot::{Mutex, MutexGuard};
 use quick_cache::sync::Cache;
 
 use self::headers::{address, for_upstream};
+use self::keys::Keys;
+use self::waits::Waits;
 use crate::breaker::Breaker;
-use crate::config::{self, ApiKey, CompletionBound};
+use crate::config::{self, CompletionBound};
 use crate::limits::{
     RESPONSE_QUESTIONS_MAX, UPSTREAM_FAILURES_MAX, UPSTREAM_MODELS_LEARNED_MAX, UPSTREAM_PAUSE,
 };
@@ -49,14 +52,14 @@ pub(crate) struct Upstream {
     pool: Pool,
     url: Uri,
     takes: Match,
-    key: Option<ApiKey>,
-    tenant_keys: BTreeMap<TenantId, ApiKey>,
+    keys: Keys,
     /// The fields that the upstream accepts for each model, if they differ from the default.
     learned: Cache<String, Takes>,
     /// Whether it has overrun a limit in `max_completion_tokens`. This holds for all models, since some servers take any name.
     ignores_bound: AtomicBool,
     /// `None` for the only upstream, which is always asked.
     breaker: Option<Mutex<Breaker>>,
+    waits: Waits,
     started: Instant,
     /// The content of `ca_file`, so that a reload notices a change.
     authorities: Option<Vec<u8>>,
@@ -96,12 +99,6 @@ impl Upstream {
     /// # Errors
     /// What is wrong with the address or a key. The message does not contain a key.
     pub(crate) fn new(index: usize, config: &config::Upstream) -> Result<Self, String> {
-        let mut tenant_keys = BTreeMap::new();
-        for (tenant, source) in config.tenant_key_sources() {
-            let name =
-                tenant.parse::<TenantId>().map_err(|error| format!("the tenant {tenant:?} {error}"))?;
-            tenant_keys.insert(name, ApiKey::read(source)?);
-        }
         let url: Uri = config.url.parse().map_err(|error| format!("the URL: {error}"))?;
         let trust = config.trust().map_err(|problem| format!("ca_file {problem}"))?;
         Ok(Upstream {
@@ -112,11 +109,11 @@ impl Upstream {
             pool: Pool::trusting(url.clone(), Duration::from_millis(config.connect_ms), trust),
             url,
             takes: config.takes(),
-            key: config.api_key()?,
-            tenant_keys,
+            keys: Keys::read(config)?,
             learned: Cache::new(UPSTREAM_MODELS_LEARNED_MAX),
             ignores_bound: AtomicBool::new(false),
             breaker: None,
+            waits: Waits::default(),
             started: Instant::now(),
             authorities: std::fs::read(&config.ca_file).ok(),
             successor: OnceLock::new(),
@@ -168,7 +165,7 @@ impl Upstream {
         if let Some((name, version)) = api.version_header {
             headers.entry(name).or_insert(HeaderValue::from_static(version));
         }
-        let Some(key) = self.tenant_keys.get(tenant).or(self.key.as_ref()) else { return };
+        let Some(key) = self.keys.of(tenant) else { return };
         if let Some(name) = api.key_header {
             headers.insert(name, key.plain.clone());
         }
@@ -178,9 +175,9 @@ impl Upstream {
         if api.key_header.is_none() || (self.config.dialect.apis().len() > 1 && !is_owner) {
             // Azure takes API keys in this header on all paths, and as a bearer only below `/openai/v1`.
             if config::is_azures(&self.url) && !key.is_token() {
-                headers.insert("api-key", key.plain.clone());
+                headers.insert("api-key", key.plain);
             } else {
-                headers.insert(header::AUTHORIZATION, key.bearer.clone());
+                headers.insert(header::AUTHORIZATION, key.bearer);
             }
         }
     }
@@ -203,21 +200,6 @@ impl Upstream {
                 "the upstream refuses this gateway's own credential, or its account has no money left"
             );
         }
-    }
-
-    /// Whether requests of this tenant have an API key of their own here.
-    pub(crate) fn has_key_of(&self, tenant: &TenantId) -> bool {
-        self.tenant_keys.contains_key(tenant)
-    }
-
-    /// A text of the upstream without the API keys, which some providers repeat in their errors.
-    pub(crate) fn without_key(&self, text: &str) -> String {
-        let keys = self.key.iter().chain(self.tenant_keys.values());
-        let mut keys: Vec<&str> = keys.filter_map(|key| key.plain.to_str().ok()).collect();
-        // One key may be the beginning of another.
-        keys.sort_by_key(|key| std::cmp::Reverse(key.len()));
-        let hide = |text: String, key: &str| text.replace(key, "…");
-        keys.into_iter().filter(|key| !key.is_empty()).fold(text.to_owned(), hide)
     }
 
     /// The fields that the upstream accepts for a model, as configured or as learned so far.
@@ -315,6 +297,8 @@ impl Upstream {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use std::collections::BTreeMap;
+
     use super::*;
     use crate::llm::{DEFAULT_API, Dialect};
 
@@ -411,7 +395,7 @@ mod tests {
         let sent = |url: &str, key: &str| {
             let mut upstream = upstream(url);
             let (bearer, plain) = (format!("Bearer {key}").parse().unwrap(), key.parse().unwrap());
-            upstream.key = Some(ApiKey { bearer, plain });
+            upstream.keys.shared = Some(keys::Key::new(config::ApiKey { bearer, plain }));
             let mut headers = HeaderMap::new();
             upstream.identify(&mut headers, &"acme".parse().unwrap(), DEFAULT_API);
             let (name, value) = headers.iter().next().unwrap();

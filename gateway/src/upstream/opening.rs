@@ -92,7 +92,7 @@ impl Upstream {
     fn after(mut self, earlier: Arc<Upstream>) -> Arc<Upstream> {
         let (now, before) = (&self.config, &earlier.config);
         let is_unchanged = now == before
-            && (&self.key, &self.tenant_keys) == (&earlier.key, &earlier.tenant_keys)
+            && self.keys.are_as(&earlier.keys)
             && self.authorities == earlier.authorities
             && self.breaker.is_some() == earlier.breaker.is_some();
         if is_unchanged {

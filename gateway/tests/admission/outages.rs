@@ -82,7 +82,7 @@ async fn case_112_what_a_status_of_the_upstream_costs() {
     let refused = ask("refused", 403).await;
     assert_eq!(refused.status, 403);
     assert!(
-        refused.document()["error"]["message"].as_str().unwrap().contains("as ordered"),
+        refused.document()["error"]["message"].as_str().unwrap().contains("forbids this request"),
         "{}",
         refused.text
     );

@@ -1,13 +1,15 @@
 //! Providers that fail: what the caller gets, what it pays, and what the provider sees.
 
 mod abandoned;
+mod credentials;
+mod retries;
 mod status_200;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use axum::body::Body;
-use axum::http::{HeaderMap, Response};
+use axum::http::Response;
 use futures_util::{StreamExt, stream};
 use holdfast_gateway::{Dialect, Upstream};
 use parking_lot::Mutex;
@@ -65,7 +67,7 @@ fn whole(status: u16, body: &str) -> Reply {
 
 struct Provider {
     upstream: Upstream,
-    asked: Arc<Mutex<Vec<(Instant, HeaderMap)>>>,
+    asked: Arc<Mutex<Vec<Instant>>>,
 }
 
 impl Provider {
@@ -74,25 +76,28 @@ impl Provider {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let (address, asked) = (listener.local_addr().unwrap(), Arc::new(Mutex::new(Vec::new())));
         let (noted, replies) = (Arc::clone(&asked), replies.to_vec());
-        let router: axum::Router =
-            axum::Router::new().fallback(move |headers: HeaderMap, body: String| async move {
-                assert!(body.contains("model"), "the request has lost its body");
-                let reply = replies[noted.lock().len().min(replies.len() - 1)].clone();
-                noted.lock().push((Instant::now(), headers));
-                let head = reply
-                    .headers
-                    .iter()
-                    .fold(Response::builder(), |head, (name, value)| head.header(*name, value));
-                head.status(reply.status)
-                    .body(Body::from_stream(stream::iter(reply.parts).then(send)))
-                    .unwrap()
-            });
+        let router: axum::Router = axum::Router::new().fallback(move |body: String| async move {
+            assert!(body.contains("model"), "the request has lost its body");
+            let reply = replies[noted.lock().len().min(replies.len() - 1)].clone();
+            noted.lock().push(Instant::now());
+            let head = reply
+                .headers
+                .iter()
+                .fold(Response::builder(), |head, (name, value)| head.header(*name, value));
+            head.status(reply.status).body(Body::from_stream(stream::iter(reply.parts).then(send))).unwrap()
+        });
         tokio::spawn(async move { axum::serve(listener, router).await });
         let (name, url) = (format!("at-{}", address.port()), format!("http://{address}"));
         // On a busy machine, the first events may take seconds.
         let upstream =
             Upstream { name, url, dialect: Dialect::Both, hold_back_ms: 60_000, ..Upstream::default() };
         Provider { upstream, asked }
+    }
+
+    /// The time between its first two requests.
+    fn gap(&self) -> Duration {
+        let asked = self.asked.lock();
+        asked[1] - asked[0]
     }
 
     fn count(&self) -> usize {

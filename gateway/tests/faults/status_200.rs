@@ -73,6 +73,7 @@ async fn case_401_an_empty_answer_is_an_answer_and_is_paid() {
     for (path, reply) in [
         (CHAT, events(&[ROLE, FINISH])),
         (CHAT, events(&[USAGE])),
+        (CHAT, events(&[&USAGE.replace("[]", "[{}]"), "[DONE]"])),
         (CHAT, whole(200, r#"{"choices":[{"message":{"content":""},"finish_reason":"length"}]}"#)),
         (MESSAGES, events(&[START, r#"{"type":"message_delta","delta":{"stop_reason":"end_turn"}}"#])),
         (MESSAGES, whole(200, r#"{"content":[],"stop_reason":"refusal"}"#)),
@@ -112,16 +113,13 @@ async fn case_402_the_time_to_the_first_content_is_limited() {
     let trial = Trial::with_spare(&world, &slow, |it| it.first_content_ms = 150).await;
     for _ in 0..7 {
         assert!(is_good(&trial.ask(CHAT).await));
-        assert_eq!(
-            trial.first.count(),
-            trial.spare.count(),
-            "a caller can make a model slow, so no breaker opens"
-        );
     }
+    let metrics = trial.door.get("/metrics", &[]).await.text;
+    assert!(metrics.contains("outcome=\"late\"} 7"), "a caller can make a model slow, so no breaker opens");
     assert_eq!(trial.used().await, 7 * USED);
     for (hold_back_ms, status) in [(60_000, 504), (0, 200)] {
         let trial =
-            Trial::alone(&world, &slow, |it| (it.first_content_ms, it.hold_back_ms) = (150, hold_back_ms))
+            Trial::alone(&world, &slow, |it| (it.first_content_ms, it.hold_back_ms) = (1_500, hold_back_ms))
                 .await;
         for _ in 0..2 {
             let answer = trial.ask(CHAT).await;

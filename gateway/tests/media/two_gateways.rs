@@ -95,3 +95,29 @@ async fn case_315_nothing_refuses_a_cancel() {
         assert_eq!(doors.chat(name, json!({"max_tokens": 9})).await.status, 429, "it is still frozen");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn case_406_a_frozen_tenant_repeats_a_cancel_only_a_few_times() {
+    let world = world().await;
+    let door = world.door("a", never_asks).await;
+    let mut paths = Vec::new();
+    for (_, kind) in KINDS {
+        paths.push(begin(&door, ("acme", kind), slow(kind)).await);
+    }
+    let scope = FreezeScope::of_route("acme".parse().unwrap(), None, "all".parse().unwrap());
+    world
+        .ledger
+        .freeze(&Freeze { scope, actor: "ops".parse().unwrap(), reason: "leaked".into() })
+        .await
+        .unwrap();
+    for path in paths {
+        for round in 0..10 {
+            let status = send(&door, "acme", "POST", &format!("{path}/cancel?round={round}")).await.status;
+            assert_eq!(status == 429, round >= 3, "{path}, round {round}: {status}");
+        }
+    }
+    // A gateway reports its traffic when it stops.
+    door.stop().await;
+    let traffic = world.ledger.traffic(0, Some("acme")).await.unwrap();
+    assert_eq!(traffic.hours.iter().flat_map(|hour| &hour.refused).map(|row| row.requests).sum::<u64>(), 21);
+}

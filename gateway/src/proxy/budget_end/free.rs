@@ -2,7 +2,7 @@
 //!
 //! The ledger admits nothing for a caller that owes tokens or money. But an agent needs these paths to start, and a caller must be
 //! able to cancel what adds to its debt. So the gateway books such a request as a report, if its limits on requests have room.
-//! A cancel passes any limit and any freeze. It is counted only where the limits have room.
+//! A cancel passes any limit and any freeze, unless it is repeated often. It is counted only where the limits have room.
 
 use axum::http::Method;
 use axum::http::request::Parts;
@@ -46,9 +46,10 @@ pub(in crate::proxy) async fn despite_debt(
         return Err(refusal);
     };
     let is_cancel = head.method == Method::POST && head.uri.path().ends_with("/cancel");
+    let cancels = || is_cancel && proxy.replays.passes_cancel(&request.tenant, head.uri.path());
     let passes = match &refusal {
-        Refusal::Limit(failure) => count(proxy, &policy, (request, labels), failure).await || is_cancel,
-        Refusal::Busy(_) => is_cancel,
+        Refusal::Limit(failure) => count(proxy, &policy, (request, labels), failure).await || cancels(),
+        Refusal::Busy(_) => cancels(),
         _ => false,
     };
     if passes { Ok(Admitted::booked(policy)) } else { Err(refusal) }

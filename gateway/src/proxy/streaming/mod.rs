@@ -19,6 +19,7 @@ use super::background::{self, RunsAt};
 use super::exchange::{Caller, stopping};
 use super::failure::{Failure, broke_off};
 use super::job::Job;
+use super::upstream_errors;
 use crate::lazy_timeout::lazy_timeout;
 use crate::limits::{ANSWER_PARTS_WAITING, EVENT_BYTES_MAX};
 use crate::llm::{Events, Expected, Form, ProviderError, Seen, Verdict};
@@ -65,7 +66,9 @@ impl Job {
         };
         let failure = match opening {
             Opening::Begun => None,
-            Opening::Error(error) => self.failure_of_error(&error, Some(&sent), upstream),
+            Opening::Error(error) => self
+                .failure_of_error(&error, Some(&sent), upstream)
+                .inspect(|_| upstream_errors::log(answer.status(), &error.said, upstream)),
             // Some servers send an error or a whole answer as it is, without events.
             Opening::Ended => return self.whole(answer, caller, upstream, sent).await,
             Opening::Slow => Some(Failure::slow()),

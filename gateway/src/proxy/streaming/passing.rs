@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use axum::http::StatusCode;
 use bytes::{Bytes, BytesMut};
 use holdfast_https::{PooledBody, with_causes};
 use tokio::sync::mpsc;
@@ -9,10 +10,10 @@ use tokio::sync::mpsc;
 use super::coalesce::Coalesced;
 use crate::lazy_timeout::lazy_timeout;
 use crate::limits::{DONE_TIMEOUT, USAGE_TIMEOUT};
-use crate::llm::{Events, Expected, Seen, data_of, without_account_error};
+use crate::llm::{Events, Expected, Seen, data_of, redacted_event};
 use crate::proxy::answering::Part;
 use crate::proxy::job::Job;
-use crate::proxy::upstream_errors::OF_ACCOUNT;
+use crate::proxy::upstream_errors::{self, OF_ACCOUNT};
 use crate::upstream::Upstream;
 
 /// Why the gateway has stopped reading a stream.
@@ -102,7 +103,7 @@ impl Job {
             let mut part = BytesMut::with_capacity(bytes.len());
             while let Some(event) = events.next_event() {
                 let shown = seen.look(&event) || !self.hides_usage;
-                let event = hidden(event);
+                let event = hidden(event, upstream);
                 if seen.done {
                     // The end of the stream is kept back until the request is settled.
                     rest.extend_from_slice(&event);
@@ -146,10 +147,10 @@ impl Job {
         let unfinished = events.rest();
         if (expected == Expected::Anything && end != End::Stopping) || seen.progress.ends_unread() {
             seen.look(&unfinished);
-            rest.extend_from_slice(&hidden(unfinished));
+            rest.extend_from_slice(&hidden(unfinished, upstream));
         } else if lacks_only_its_end(&unfinished) {
             seen.look(&unfinished);
-            rest.extend_from_slice(hidden(unfinished).trim_ascii_end());
+            rest.extend_from_slice(hidden(unfinished, upstream).trim_ascii_end());
             rest.extend_from_slice(b"\n\n");
         }
         let rest = if left_at.is_none() { self.answering.tagged(rest.freeze()) } else { Bytes::new() };
@@ -177,8 +178,8 @@ fn lacks_only_its_end(bytes: &[u8]) -> bool {
 }
 
 /// An event without the provider's words about the platform's account.
-fn hidden(event: Bytes) -> Bytes {
-    let Some(hidden) = without_account_error(&event, OF_ACCOUNT) else { return event };
-    tracing::error!("a stream has failed because of this gateway's key or account at the upstream");
+fn hidden(event: Bytes, upstream: &Upstream) -> Bytes {
+    let Some(hidden) = redacted_event(&event, OF_ACCOUNT) else { return event };
+    upstream_errors::log(StatusCode::OK, &data_of(&event).unwrap_or_default(), upstream);
     hidden
 }

@@ -1,0 +1,67 @@
+//! Removes from a provider's errors what callers must not learn about the platform's account. The log has the original.
+
+use axum::http::StatusCode;
+use bytes::Bytes;
+use serde_json::{Value, json};
+
+use super::account::{AccountError, error_in, names_error};
+use super::{Api, ErrorFacts, ProviderError, data_of};
+
+const FORBIDDEN: &str =
+    "the upstream forbids this request; the gateway's operator can read the reason in the log";
+
+/// Beginnings of the names of accounts, projects and roles, each with the punctuation that the rest may have.
+const ID_PREFIXES: [(&str, &str); 4] =
+    [("arn:aws", "-_:/.@+="), ("projects/", "-_"), ("org-", ""), ("proj_", "")];
+
+/// The body for the caller in place of a 403. It keeps only the code, since any other member may name a project or a role.
+pub(crate) fn forbidden(said: &[u8], api: &Api) -> Bytes {
+    let document: Value = serde_json::from_slice(said).unwrap_or_default();
+    let code = error_in(&document)["code"].as_str().unwrap_or("upstream_forbidden");
+    let facts =
+        ErrorFacts { status: StatusCode::FORBIDDEN, code, message: FORBIDDEN, is_refusal: false, unit: None };
+    (api.error_body)((api.error)(&facts)).to_string().into()
+}
+
+/// An error that the caller needs to read, without the names that are known by their form.
+pub(crate) fn without_account_ids(said: Bytes) -> Bytes {
+    let Ok(mut text) = String::from_utf8(said.to_vec()) else { return said };
+    for (prefix, punctuation) in ID_PREFIXES {
+        let is_of_name = |char: char| char.is_ascii_alphanumeric() || punctuation.contains(char);
+        let mut parts = text.split(prefix);
+        let first = parts.next().unwrap_or_default().to_owned();
+        text = parts.fold(first, |shown, part| shown + prefix + "..." + part.trim_start_matches(is_of_name));
+    }
+    text.into()
+}
+
+/// What the caller gets of an event that is an error; `None` for other events. `of_account` replaces an error about the account.
+pub(crate) fn redacted_event(event: &Bytes, of_account: &str) -> Option<Bytes> {
+    let data = names_error(event).then(|| data_of(event))??;
+    let error = ProviderError::find(&data)?;
+    match AccountError::of(&data, &[]) {
+        Some(_) => with_message(event, &data, of_account),
+        None if error.status() == Some(StatusCode::FORBIDDEN) => with_message(event, &data, FORBIDDEN),
+        None => Some(without_account_ids(event.clone())),
+    }
+}
+
+/// The event with `message` in place of its error.
+fn with_message(event: &[u8], data: &[u8], message: &str) -> Option<Bytes> {
+    let mut document: Value = serde_json::from_slice(data).ok()?;
+    let error = json!({"type": "api_error", "code": "upstream_failed", "message": message});
+    let mut is_flat = true;
+    for place in ["/error", "/response/error", "/choices/0/error"] {
+        if let Some(told) = document.pointer_mut(place).filter(|told| !told.is_null()) {
+            (*told, is_flat) = (error.clone(), false);
+        }
+    }
+    if is_flat {
+        document = json!({"type": "error", "code": "upstream_failed", "message": message});
+    }
+    let name = String::from_utf8_lossy(event)
+        .lines()
+        .find(|line| line.starts_with("event:"))
+        .map(|line| format!("{line}\n"));
+    Some(format!("{}data: {document}\n\n", name.unwrap_or_default()).into())
+}

@@ -1,0 +1,124 @@
+//! The API keys of an upstream. A key in a file follows that file, since tokens expire within an hour.
+
+use std::collections::BTreeMap;
+
+use holdfast_proto::ledger::ids::TenantId;
+use parking_lot::RwLock;
+
+use super::{Upstream, Upstreams};
+use crate::config::{self, ApiKey, Source};
+
+/// The gateway's own key at an upstream, and the keys of single tenants.
+pub(super) struct Keys {
+    pub(super) shared: Option<Key>,
+    of_tenants: BTreeMap<TenantId, Key>,
+}
+
+pub(super) struct Key(RwLock<KeyState>);
+
+struct KeyState {
+    current: ApiKey,
+    /// Running requests still have it, and a provider may repeat it in an error.
+    previous: ApiKey,
+    is_unreadable: bool,
+}
+
+impl Key {
+    pub(super) fn new(key: ApiKey) -> Key {
+        Key(RwLock::new(KeyState { previous: key.clone(), current: key, is_unreadable: false }))
+    }
+
+    fn current(&self) -> ApiKey {
+        self.0.read().current.clone()
+    }
+
+    /// Reads the source again if it is a file. Returns whether the key has changed.
+    fn follow(&self, source: Source<'_>) -> bool {
+        let Source::File(file) = source else { return false };
+        let read = ApiKey::read(source);
+        let mut state = self.0.write();
+        let was_unreadable = std::mem::replace(&mut state.is_unreadable, read.is_err());
+        match read {
+            Ok(key) if key != state.current => {
+                tracing::info!(file = %file.display(), "the gateway uses a new key for an upstream");
+                state.previous = std::mem::replace(&mut state.current, key);
+                return true;
+            }
+            Err(why) if !was_unreadable => {
+                tracing::warn!(why, "the gateway keeps the last key for an upstream")
+            }
+            _ => {}
+        }
+        false
+    }
+}
+
+impl Keys {
+    pub(super) fn read(config: &config::Upstream) -> Result<Keys, String> {
+        let mut of_tenants = BTreeMap::new();
+        for (tenant, source) in config.tenant_key_sources() {
+            let name =
+                tenant.parse::<TenantId>().map_err(|error| format!("the tenant {tenant:?} {error}"))?;
+            of_tenants.insert(name, Key::new(ApiKey::read(source)?));
+        }
+        Ok(Keys { shared: config.api_key()?.map(Key::new), of_tenants })
+    }
+
+    /// The key for a request of this tenant.
+    pub(super) fn of(&self, tenant: &TenantId) -> Option<ApiKey> {
+        self.of_tenants.get(tenant).or(self.shared.as_ref()).map(Key::current)
+    }
+
+    /// Whether both have the same values. They must be of the same configuration.
+    pub(super) fn are_as(&self, other: &Keys) -> bool {
+        self.all().map(Key::current).eq(other.all().map(Key::current))
+    }
+
+    fn all(&self) -> impl Iterator<Item = &Key> {
+        self.shared.iter().chain(self.of_tenants.values())
+    }
+}
+
+impl Upstream {
+    /// Whether requests of this tenant have an API key of their own here.
+    pub(crate) fn has_key_of(&self, tenant: &TenantId) -> bool {
+        self.keys.of_tenants.contains_key(tenant)
+    }
+
+    /// A text of the upstream without the API keys, which some providers repeat in their errors.
+    pub(crate) fn without_key(&self, text: &str) -> String {
+        let keys: Vec<ApiKey> =
+            self.keys.all().flat_map(|key| [key.current(), key.0.read().previous.clone()]).collect();
+        let mut keys: Vec<&str> = keys.iter().filter_map(|key| key.plain.to_str().ok()).collect();
+        // One key may be the beginning of another.
+        keys.sort_by_key(|key| std::cmp::Reverse(key.len()));
+        let hide = |text: String, key: &str| text.replace(key, "…");
+        keys.into_iter().filter(|key| !key.is_empty()).fold(text.to_owned(), hide)
+    }
+}
+
+impl Upstreams {
+    /// Reads the files with API keys again, and blocks meanwhile. The secrets for ids stay as they are.
+    pub(crate) fn follow_keys(&self) {
+        for upstream in &self.all {
+            let Upstream { config, keys, .. } = upstream.as_ref();
+            let is_new = keys
+                .shared
+                .as_ref()
+                .zip(config.api_key_source())
+                .is_some_and(|(key, source)| key.follow(source));
+            if is_new && config.ids_secret_source().is_none() {
+                tracing::warn!(
+                    upstream = upstream.label(),
+                    "the earlier key also signs the ids of responses, files and batches, so they become invalid at the next reload or \
+                     restart; a key that changes needs `ids_secret_file` or `ids_secret_env`"
+                );
+            }
+            for (tenant, source) in config.tenant_key_sources() {
+                if let Some(key) = tenant.parse().ok().and_then(|name: TenantId| keys.of_tenants.get(&name)) {
+                    key.follow(source);
+                }
+            }
+        }
+    }
+}
