@@ -4,9 +4,9 @@ import tenants
 
 
 class Tenant(tenants.Tenant):
-    def client(self, on_answer=lambda response: None, **options):
+    def client(self, on_answer=lambda response: None, gateway=tenants.GATEWAY, **options):
         http = openai.DefaultHttpxClient(event_hooks={"response": [self.note, on_answer]})
-        return openai.OpenAI(base_url=f"{tenants.GATEWAY}/v1", api_key=self.key, http_client=http, **options)
+        return openai.OpenAI(base_url=f"{gateway}/v1", api_key=self.key, http_client=http, **options)
 
 
 @pytest.fixture
