@@ -10,7 +10,8 @@ const KEYS: &str = include_str!("../../docs/reference/gateway-configuration.md")
 /// The page with the first day.
 const MANUAL: &str = include_str!("../../docs/start/first-day.md");
 /// The other pages with configurations of a gateway.
-const OTHERS: [&str; 3] = [
+const OTHERS: [&str; 4] = [
+    include_str!("../../docs/guides/clouds.md"),
     include_str!("../../docs/guides/clients.md"),
     include_str!("../../docs/guides/envoy.md"),
     include_str!("../../docs/guides/upstreams.md"),
@@ -81,12 +82,16 @@ fn the_document_tells_every_key_and_its_default() {
 fn the_examples_of_the_documents_are_read() {
     let folder = tempfile::tempdir().unwrap();
     let (authority, _) = Authority::make(folder.path(), "test", Validity::days(1)).unwrap();
+    for name in ["vertex.token", "ids.secret"] {
+        std::fs::write(folder.path().join(name), "a secret that is long enough to sign").unwrap();
+    }
     for page in OTHERS.into_iter().chain([MANUAL, KEYS]) {
         let blocks = blocks(page, "toml");
         assert!(!blocks.is_empty());
         for block in blocks {
             let block =
                 &block.replace("/etc/holdfast/company-ca.pem", authority.certificate().to_str().unwrap());
+            let block = &block.replace("/etc/holdfast", folder.path().to_str().unwrap());
             assert!(has_only_unset_variables(block), "{block}\n{:?}", load::<GatewayConfig>(block, [], []));
         }
     }
@@ -409,4 +414,11 @@ fn the_page_of_the_gateway_is_not_forwarded() {
         load::<GatewayConfig>(&file, [], []).err().unwrap_or_default().len()
     };
     assert_eq!([problems_of("/usage"), problems_of("/usage/*"), problems_of("/usages")], [1, 0, 0]);
+}
+
+/// The loader learns the type of a list's elements from the sample, and would drop a list that has none there.
+#[test]
+fn every_list_can_be_set() {
+    let sample = GatewayConfig::sample().to_table().to_string();
+    assert!(!sample.contains("[]"), "{sample}");
 }

@@ -158,6 +158,7 @@ impl Configuration for GatewayConfig {
         let mut sample =
             GatewayConfig { oidc: holdfast_oidc::Settings::sample(), ..GatewayConfig::default() };
         sample.paths.iter_mut().for_each(|rule| rule.methods = vec![Method::Get]);
+        sample.requests.shared_files = vec!["file-*".into()];
         sample.cors_origins = vec!["https://app.my.internal".into()];
         let (key, value) = ("usage".into(), "tokens".into());
         sample.envoy.counts = vec![EnvoyCount { key, value, unit: EnvoyUnit::Tokens, reported: true }];
@@ -166,6 +167,7 @@ impl Configuration for GatewayConfig {
             aliases: BTreeMap::from([("*".into(), "gpt-5.2".into())]),
             tenant_keys: BTreeMap::from([("*".into(), "ACME_OPENAI_KEY".into())]),
             tenant_key_files: BTreeMap::from([("*".into(), "acme.key".into())]),
+            failover_errors: vec!["context_length_exceeded".into()],
             stream_options: Some(true),
             completion_bound: Some(CompletionBound::MaxTokens),
             ..Upstream::default()

@@ -79,7 +79,8 @@ impl ApiKey {
             Ok(value)
         };
         let key = source.read()?;
-        let key = key.trim();
+        // A cloud's command prints its token in quotes if the output is JSON, and a copied key may have a zero-width space.
+        let key = key.trim_matches(|char: char| char.is_whitespace() || matches!(char, '"' | '\u{200b}'));
         Ok(ApiKey { bearer: header(&format!("Bearer {key}"))?, plain: header(key)? })
     }
 

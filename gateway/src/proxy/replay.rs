@@ -62,7 +62,7 @@ impl Replays {
         let unanswered = ceilings.add("replay_unanswered", UNANSWERED_MAX as u64);
         Replays {
             running: Arc::default(),
-            cancels: Mutex::new(Recent::new(ceilings.add("repeated_cancels", CANCELLED_MAX), CANCEL_PAUSE)),
+            cancels: Mutex::new(Recent::new(ceilings.add("replay_cancels", CANCELLED_MAX), CANCEL_PAUSE)),
             hasher: RandomState::new(),
             answered: Mutex::new(Recent::new(ceilings.add("replay_bytes", REPLAY_BYTES_MAX), REPLAY_TTL)),
             // An attempt ends long after it began, and `left_unanswered` checks the time from its beginning.

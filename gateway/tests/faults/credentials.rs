@@ -25,7 +25,7 @@ async fn case_363_a_new_token_is_sent_and_ids_stay_valid_at_all_gateways() {
         };
         // A shell empties the file before the command that prints the token has run.
         save("token", "");
-        save("beta", "second-of-beta");
+        save("beta", "\"second-of-beta\"\u{200b}\n");
         eventually("the tenant's new key is sent", async || sends("beta", "second-of-beta").await).await;
         assert!(sends("acme", "ya29.first-0123456789").await.is_some());
         save("token", "\u{feff}ya29.second-0123456789\r\n");

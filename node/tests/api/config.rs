@@ -303,3 +303,11 @@ fn who_may_call_is_checked_and_a_secret_is_not_repeated() {
     assert!(said[1].starts_with("access.admin_hash (line 3): is not a SHA-256"), "{said:#?}");
     assert!(said.len() == 2 && !said[1].contains("hf_ops"), "{said:#?}");
 }
+
+/// The loader learns the type of a list's elements from the sample, and would drop a list that has none there.
+#[test]
+fn every_list_can_be_set() {
+    use holdfast_config::Configuration;
+    let sample = NodeConfig::sample().to_table().to_string();
+    assert!(!sample.contains("[]"), "{sample}");
+}
